@@ -35,8 +35,7 @@
 #define REGISTRATION_GRACE_NS (5 * NM_SECOND)
 /* Changes of other jobs cause no new verdict, so their instances are read again. */
 #define CATALOG_POLL_NS (5 * NM_SECOND)
-#define CATALOG_READS_MAX                                                                \
-    4096 /* instances, jobs and allocations that one verdict skips */
+#define CATALOG_READS_MAX 32768 /* rows, tasks and services that one verdict searches */
 #define REASON_BYTES_MAX 400
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
@@ -46,6 +45,7 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
+#define SEARCH_TEXT "The namespace is too large to find an instance that passes checks"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
@@ -1800,9 +1800,10 @@ static bool service_has_passing_instance(struct health_tally *tally, const char 
 }
 
 /* `is_loose` makes a name with variables match each name. */
-static bool services_include(const nm_list *services, const struct service_tally *wanted,
-                             bool is_loose)
+static bool services_include(struct health_tally *tally, const nm_list *services,
+                             const struct service_tally *wanted, bool is_loose)
 {
+    tally->catalog_reads += 1 + (int)services->n;
     for (uint32_t i = 0; i < services->n; i++) {
         const struct nm_service *service = services->v[i];
 
@@ -1814,19 +1815,20 @@ static bool services_include(const nm_list *services, const struct service_tally
     return false;
 }
 
-static bool group_offers_service(const struct nm_task_group *group,
+static bool group_offers_service(struct health_tally *tally,
+                                 const struct nm_task_group *group,
                                  const struct service_tally *service, bool is_loose)
 {
     for (uint32_t i = 0; i < group->tasks.n; i++)
-        if (services_include(&NM_AT(nm_task, group->tasks, i)->services, service,
+        if (services_include(tally, &NM_AT(nm_task, group->tasks, i)->services, service,
                              is_loose))
             return true;
-    return services_include(&group->services, service, is_loose);
+    return services_include(tally, &group->services, service, is_loose);
 }
 
 /* Counts the allocation's instance of a service in an external catalog, if it has one. */
-static void service_add_alloc(const struct health_tally *tally,
-                              struct service_tally *service, const struct nm_alloc *alloc)
+static void service_add_alloc(struct health_tally *tally, struct service_tally *service,
+                              const struct nm_alloc *alloc)
 {
     const char *cursor = alloc->service_fault;
     const struct nm_task_group *group;
@@ -1836,14 +1838,14 @@ static void service_add_alloc(const struct health_tally *tally,
         !nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
         absences_get_presence(tally->absences, alloc->node_id) != NODE_PRESENT)
         return;
-    while (service_record_next(&cursor, &record))
+    for (; service_record_next(&cursor, &record); tally->catalog_reads++)
         if (nm_streq(record.name, service->name) &&
             nm_streq(record.provider, service->provider))
             service_add_record(service, &record, DOWN);
     /* Without records, no check is ignored, or the client is Nomad's. */
     group = sched_group(alloc->job, alloc->task_group);
     if (group && nm_empty(alloc->service_fault) && !alloc->unready &&
-        group_offers_service(group, service,
+        group_offers_service(tally, group, service,
                              nm_streq(alloc->job_id, tally->job->id) &&
                                  group_has_ignored_check(group)))
         service->best = HEALTHY;
@@ -1866,8 +1868,10 @@ static void service_add_job(struct health_tally *tally, struct service_tally *se
     const struct nm_alloc *alloc;
     bool can_offer = false;
 
+    if (tally->catalog_reads > CATALOG_READS_MAX || nm_state_is(job->status, NM_JOB_DEAD))
+        return;
     for (uint32_t i = 0; !can_offer && i < job->task_groups.n; i++)
-        can_offer = group_offers_service(job->task_groups.v[i], service, true);
+        can_offer = group_offers_service(tally, job->task_groups.v[i], service, true);
     while (can_offer && (alloc = service_search_next(tally, service, &allocs)) != NULL)
         service_add_alloc(tally, service, alloc);
 }
@@ -1903,6 +1907,8 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
         if (service->best == HEALTHY ||
             (!is_external && service_has_passing_instance(tally, service->name)))
             has_working = true;
+        else if (tally->catalog_reads > CATALOG_READS_MAX)
+            verdict_merge(&verdict, (struct health_verdict){ PROGRESSING, SEARCH_TEXT });
         else if (service->best > verdict.state)
             verdict =
                 VERDICT(tally, service->best,

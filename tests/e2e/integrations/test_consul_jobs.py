@@ -263,6 +263,28 @@ def test_one_instance_must_pass_an_ignored_check_of_consul():
     agent.close()
 
 
+def test_long_search_for_a_passing_instance_is_no_fault():
+    consul = Consul().start()
+    agent = agent_start(consul)
+
+    def run(name, service, count, group=''):
+        group += ''.join(service.replace('"web"', f'"web{i}"') for i in range(count))
+        agent.cli('job', 'run', '-detach', '-', stdin=JOB % {'name': name, 'group': group, 'task': ''})
+
+    plain = 'service {\nname = "web"\n}\n'
+    run('primary', plain, 60)
+    run('standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'), 60)
+    health_wait(agent, 'standby', "'healthy'")
+    run('other', plain, 10, 'constraint {\nattribute = "${node.class}"\nvalue = "none"\n}\n')
+    other = agent.get('/v1/job/other')
+    for i in range(80):
+        agent.put('/v1/jobs', {'Job': other | {'ID': f'other{i}'}})
+    health_wait(agent, 'standby', "'progressing', 'Reason': 'The namespace is too large")
+    agent.cli('job', 'stop', '-detach', 'primary')
+    health_wait(agent, 'standby', "'down'")
+    agent.close()
+
+
 def test_old_result_of_consul_restarts_no_task():
     consul = Consul().start()
     agent = agent_start(consul)
