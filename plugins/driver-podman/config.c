@@ -3,6 +3,7 @@
  * defaults that nomad-driver-podman documents. Access to the node needs permission. */
 #include "podman.h"
 
+#include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
 
 #define F(T, m, ...) NOMAD_FIELD(struct T, m, __VA_ARGS__)
@@ -28,6 +29,7 @@ static const struct nomad_field settings_rows[] = {
       .doc = "Allow image archives only for jobs of archive_namespaces. The name of an "
              "image without a registry matches only images of localhost and docker.io. "
              "Only tasks with a device block get GPUs."),
+    NODE_IDENTITY_FIELD(struct settings, "the registry logins of a hardened node"),
     F(settings, allow_registries, .doc = RIGHTS_REGISTRIES_DOC),
     F(settings, archive_namespaces, .doc = RIGHTS_ARCHIVES_DOC),
     F(settings, overcommit_namespaces, .doc = RIGHTS_OVERCOMMIT_DOC),

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes a task's image available in Podman: uses an existing image, loads an archive, or
  * pulls the image. */
+#include "common/cloud/node_identity.h"
 #include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
@@ -8,6 +9,10 @@
 #include "common/task/unknown.h"
 #include "common/text/linux_options.h"
 #include "podman.h"
+
+static const char login_advice[] =
+    "; to use the registry logins of the node, add the job's namespace to namespaces of "
+    "the agent's plugin \"podman\"";
 
 static const char *text_skip_prefix(const char *name, const char *prefix)
 {
@@ -59,9 +64,9 @@ static bool image_is_usable(struct nomad_task *task, const char *name)
 }
 
 /* Checks the response of a pull, which has a JSON line for each step. An error is one of
- * these lines. */
+ * these lines. `advice` follows its text. */
 static int image_check_pull(struct nomad_task *task, const char *image,
-                            const struct nomad_http_response *rs)
+                            const struct nomad_http_response *rs, const char *advice)
 {
     const char *p = rs->body ? rs->body : "", *end = p + rs->body_n;
     char message[1024];
@@ -69,8 +74,8 @@ static int image_check_pull(struct nomad_task *task, const char *image,
 
     if (rs->status >= 300) {
         engine_read_error(rs->body, rs->body_n, message, sizeof message);
-        return nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s", image,
-                          engine_explain_error(message), message);
+        return nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s%s", image,
+                          engine_explain_error(message), message, advice);
     }
     while (r == 0 && p < end) {
         const char *line = memchr(p, '\n', (size_t)(end - p));
@@ -78,9 +83,9 @@ static int image_check_pull(struct nomad_task *task, const char *image,
         json_t *object = json_loadb(p, n, 0, NULL);
 
         if (*json_text(object, "error"))
-            r = nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s", image,
+            r = nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s%s", image,
                            engine_explain_error(json_text(object, "error")),
-                           json_text(object, "error"));
+                           json_text(object, "error"), advice);
         json_decref(object);
         p += n + 1;
     }
@@ -102,14 +107,21 @@ static int image_pull(struct nomad_task *task, const char *image, const struct a
                          ? json_pack("{s:s,s:s}", "username", auth->username, "password",
                                      auth->password)
                          : NULL;
+    /* Podman does not report whether it has used a login, so other pulls are private. */
+    bool is_anonymous = !object && settings->hardened &&
+                        !node_identity_is_allowed(&settings->namespaces, task->ns);
     int private_pull = -1, r = 0;
 
+    /* A user name replaces all logins of the node, and without a password Podman requests
+     * an anonymous token. With "{}", it would still read those in its home folder. */
+    if (is_anonymous && !(object = json_pack("{s:s}", "username", "anonymous")))
+        abort();
     if (object) {
         text = json_dumps(object, JSON_COMPACT);
         value = coded = text_to_base64url(text);
         rq.headers = (nomad_map){ 1, &key, &value };
     }
-    if (object && settings->hardened)
+    if (!is_anonymous && settings->hardened)
         r = private_pull_begin(task, image, &private_pull);
     if (r == 0)
         r = engine_request_raw(
@@ -120,9 +132,9 @@ static int image_pull(struct nomad_task *task, const char *image, const struct a
                        "Failed to pull `%s`: it took longer than image_pull_timeout",
                        image);
     else if (r == 0)
-        r = image_check_pull(task, image, &rs);
+        r = image_check_pull(task, image, &rs, is_anonymous ? login_advice : "");
     if (r == 0 && settings->hardened)
-        r = image_record_pull(task, image, object != NULL);
+        r = image_record_pull(task, image, !is_anonymous);
     private_pull_end(task, private_pull, r);
     task->host->http_free(&rs);
     json_decref(object);

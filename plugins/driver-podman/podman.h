@@ -31,7 +31,7 @@ struct settings {
     struct volumes_settings *volumes;
     bool recover_stopped, disable_log_collection, allow_privileged, hardened;
     nomad_strings allow_caps, allow_devices, allow_security_opts, allow_registries,
-        allow_sysctls, archive_namespaces, overcommit_namespaces;
+        allow_sysctls, archive_namespaces, overcommit_namespaces, namespaces;
     nomad_duration client_http_timeout;
 };
 struct auth {

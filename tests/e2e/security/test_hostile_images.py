@@ -341,6 +341,23 @@ def test_podman_needs_listed_registries_in_a_cloud():
     node.agent.until(lambda: refusal in str(node.agent.allocs('web', 'pending')), 'the refusal of the prefetch')
 
 
+@pytest.mark.parametrize('file', ['containers/auth.json', '.docker/config.json'])
+def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
+    for variable in 'HOME', 'XDG_RUNTIME_DIR':
+        monkeypatch.setenv(variable, str(tmp_path))
+    registry, node = Registry(is_private=True), Node('podman', 'namespaces = ["trusted"]')
+    node.agent.cli('namespace', 'apply', 'trusted')
+    node.engine.run_client('login', '--tls-verify=false', '--authfile', tmp_path / file, '-u', 'team', '-p', 'secret', registry.address)
+    image, refusal = registry.add_image('private'), "add the job's namespace to namespaces"
+    check_contains(node.run(image), refusal)
+    check_contains(node.run(image, 'auth_soft_fail = true\n' + shell('true'), login='username = "team"\n'), refusal)
+    not_utf8 = 'template {\n destination = "local/env"\n env = true\n data = "NAME={{ `/w==` | base64Decode }}"\n}'
+    check_contains(node.run(image, login='username = "${NAME}"\n', task=not_utf8), refusal)
+    assert image not in node.list_images()
+    check_contains(node.run(image, namespace='trusted'), SUCCESS)
+    check_contains(node.run(image), refusal)
+
+
 def test_login_of_operator_allows_registry():
     registry, logins = Registry(), pathlib.Path('/srv/logins.json')
     logins.write_text(json.dumps({'auths': {registry.address: {'username': 'team', 'password': 'secret'}}}))
