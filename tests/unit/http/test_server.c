@@ -54,7 +54,7 @@ static void handle_stream(struct http_request *request, void *arg)
 /* A response that a worker thread writes. */
 static struct {
     sem_t may; /* posted when the writer can start */
-    pthread_t by;
+    _Atomic pthread_t by;
     _Atomic int begun;
     int over;
 } long_response;

@@ -90,7 +90,7 @@ static void page_add_example(struct nm_buf *out, struct shown_examples *shown,
 {
     char name[128], *above;
     const char *at;
-    size_t indent;
+    size_t indent = 0;
 
     snprintf(name, sizeof name, "%.*s", (int)length, title);
     above = strstr(name, " of ");
