@@ -7,8 +7,9 @@
 #include "common/engine/metadata.h"
 #include "goplugin.h"
 
-/* time that the driver gets to stop a task, in addition to the task's own timeout */
-#define STOP_NS (60 * SECOND)
+/* Time that the driver gets to stop a task, in addition to the task's own timeout. The
+ * host allows one minute, in which task_stop() must also be able to force the stop. */
+#define STOP_NS (20 * SECOND)
 #define END_S 10 /* seconds to wait for the exit event after a stop */
 #define SHORT_NS (30 * SECOND)
 #define RUNNING 1

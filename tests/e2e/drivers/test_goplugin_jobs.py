@@ -440,14 +440,15 @@ def test_driver_crashes_during_the_start_of_batch_work():
 
 
 @pytest.mark.full
-def test_refused_stop_is_forced():
+@pytest.mark.parametrize('kill_signal, timeout', [('SIGWINCH', 60), ('SIGXFSZ', 120)], ids=['refused', 'unanswered'])
+def test_failed_stop_is_forced(kill_signal, timeout):
     agent = agent_configure().start()
-    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600', task='kill_signal = "SIGWINCH"')
+    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600', task=f'kill_signal = "{kill_signal}"')
     alloc = agent.wait_for_alloc('j')
     agent.wait_for_log(alloc['ID'], 'ready')
     pid = int(alloc_logs(agent, alloc).split()[0])
     agent.cli('job', 'stop', '-detach', 'j')
-    agent.wait_for_alloc('j', 'complete')
+    agent.until(lambda: agent.allocs('j', 'complete'), 'the second attempt to stop', timeout=timeout)
     assert not process_is_alive(pid)
 
 

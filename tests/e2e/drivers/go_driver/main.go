@@ -236,6 +236,9 @@ func stop(in object) (object, error) {
 	if err != nil {
 		return nil, err
 	}
+	if in["signal"] == "SIGXFSZ" {
+		select {}
+	}
 	if in["signal"] == "SIGWINCH" {
 		return nil, errors.New("unsupported signal")
 	}
