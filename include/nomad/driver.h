@@ -9,7 +9,8 @@
  *
  * start returns when the task runs. If it fails with -EAGAIN, the task is restarted as
  * its restart policy allows. With any other error the task fails permanently. A task
- * whose start failed is destroyed too.
+ * whose start failed is destroyed too. If the driver does not know whether the task has
+ * started, start returns -EINPROGRESS; the host then calls forget and recover.
  *
  * recover replaces start after a restart of the agent or of the plugin's worker process.
  * The host has restored the saved state; the driver finds the running task again or
@@ -219,7 +220,8 @@ enum nomad_driver_flags {
         1 << 5, /* `network` creates the namespace of a group's network */
     /* Tasks run on other machines and continue when this node or its connection fails.
      * While recover returns -EAGAIN, the host repeats the call without a limit. The host
-     * starts the task a second time only if recover fails with a different error. */
+     * starts the task a second time only if recover fails with a different error.
+     * Both rules also apply to drivers with NOMAD_FS_IMAGE. */
     NOMAD_RUNS_ELSEWHERE = 1 << 6
 };
 
@@ -274,9 +276,9 @@ struct nomad_driver {
     /* Frees resources that no task uses any more, for example images. The host calls it
      * every few minutes. */
     void (*collect)(struct nomad_instance *instance);
-    /* Frees the data behind task->user_data when the host process stops but the task
-     * keeps running. No other call about the task follows in this process. NULL: there is
-     * nothing to free. */
+    /* Frees the data behind task->user_data, and leaves the task running. The host calls
+     * it when its process stops, after -EAGAIN from recover, and after -EINPROGRESS from
+     * start. Only a new recover can follow. NULL: there is nothing to free. */
     void (*forget)(struct nomad_task *task);
     /* Creates a network namespace that all tasks of a group share, and writes its path to
      * ret_path. The host then connects the namespace. If the path stays "", the host
