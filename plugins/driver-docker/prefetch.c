@@ -233,10 +233,9 @@ static int open_files_check(struct nomad_task *task, const json_t *host)
             is_unlimited = json_int(limit, "Hard") < 0;
     if (!is_unlimited)
         return 0;
-    is_runc =
-        engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
-        json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME) &&
-        strstr(*runtime ? runtime : json_text(info.json, "DefaultRuntime"), "runc");
+    is_runc = engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
+              json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME) &&
+              strstr(*runtime ? runtime : json_text(info.json, "DefaultRuntime"), "runc");
     answer_done(&info);
     if (!is_runc)
         return 0;
