@@ -64,6 +64,17 @@ static void alloc_update_predecessors(struct fsm_tx *tx, const struct nm_alloc *
         alloc_keep_predecessors(tx, alloc, keeps);
 }
 
+static void alloc_copy_service_report(struct nm_alloc *to, const struct nm_alloc *from,
+                                      struct nm_arena *arena)
+{
+    nomad_map states = from->service_states;
+
+    to->service_fault = nm_arena_str(arena, nm_s(from->service_fault));
+    to->service_states = (nomad_map){ 0 };
+    for (uint32_t i = 0; i < states.n; i++)
+        nm_map_add(arena, &to->service_states, states.k[i], nm_s(states.v[i]));
+}
+
 static void alloc_copy_client_fields(struct nm_alloc *alloc, const struct nm_alloc *old)
 {
     struct nm_arena *arena = nm_arena_of(alloc);
@@ -73,7 +84,7 @@ static void alloc_copy_client_fields(struct nm_alloc *alloc, const struct nm_all
     alloc->unready = old->unready;
     alloc->is_prefetching = old->is_prefetching;
     alloc->awaits_successor = old->awaits_successor;
-    alloc->service_fault = nm_arena_str(arena, nm_s(old->service_fault));
+    alloc_copy_service_report(alloc, old, arena);
     /* The scheduler has copied the allocation before this entry. A report of its health,
      * a promotion or a request to stop it can have been applied since. */
     if (old->deployment_status && nm_streq(alloc->deployment_id, old->deployment_id))
@@ -331,7 +342,7 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
                             : NULL;
     alloc->unready = rep->unready;
     alloc->is_prefetching &= rep->is_prefetching;
-    alloc->service_fault = nm_arena_str(arena, nm_s(rep->service_fault));
+    alloc_copy_service_report(alloc, rep, arena);
     /* The leader adds this description if it accepts a stop that the client reports. */
     if (nm_state_is(rep->desired_status, NM_DESIRED_STOP) &&
         !nm_empty(rep->desired_description) && !fsm_alloc_is_server_terminal(old)) {

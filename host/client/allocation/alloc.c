@@ -163,6 +163,7 @@ struct nm_alloc *alloc_runner_view(struct alloc_runner *ar, struct nm_arena *are
         ar->alloc->is_prefetching &&
         (ar->prefetch || (ar->ending && ar->phase == ALLOC_AWAITS_PREVIOUS));
     alloc->service_fault = nm_arena_str(arena, nm_s(ar->service_fault));
+    alloc->service_states = alloc_get_service_states(ar, arena);
     if (ar->has_health) {
         alloc->deployment_status = NM_NEW(arena, nm_alloc_deployment_status);
         alloc->deployment_status->healthy = ar->healthy;

@@ -11,7 +11,7 @@
  * does not count. Apart from this decision, the servers learn whenever the allocation
  * stops or starts to work (sched_alloc_is_healthy_now). */
 #include "client/allocation/allocation.h"
-#include "client/services/catalog.h"
+#include "client/services/services.h"
 #include "client/task/task.h"
 #include "model/service_fault.h"
 
@@ -267,23 +267,33 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
     alloc_runner_changed(alloc);
 }
 
+static uint64_t alloc_hash_service_states(struct alloc_runner *alloc)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_map states = alloc_get_service_states(alloc, arena);
+    uint64_t hash = 0;
+
+    for (uint32_t i = 0; i < states.n; i++) {
+        hash = nm_hash64(states.k[i], strlen(states.k[i]), hash);
+        hash = nm_hash64(states.v[i], strlen(states.v[i]), hash);
+    }
+    return hash;
+}
+
 static void alloc_health_update_fault(struct alloc_runner *alloc)
 {
     _cleanup_free_ char *fault = alloc_find_service_fault(alloc);
-    _cleanup_(nm_buf_done) struct nm_buf report = { 0 };
+    uint64_t states_hash = alloc_hash_service_states(alloc);
     const char *type = alloc->alloc->job->type;
     bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
 
     if (!fault && (is_batch || alloc_health_ignores_checks(alloc)) &&
         alloc_has_due_check(alloc))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
-    if (fault)
-        nm_buf_printf(&report, "%.*s", (int)strcspn(fault, NM_SERVICE_SEPARATOR), fault);
-    alloc_report_services(alloc, &report);
-    free(fault);
-    fault = report.n ? nm_asprintf("%.*s", (int)report.n, (char *)report.p) : NULL;
-    if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)))
+    if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&
+        states_hash == alloc->service_states_hash)
         return;
+    alloc->service_states_hash = states_hash;
     free(alloc->service_fault);
     alloc->service_fault = nm_take(&fault);
     alloc_runner_changed(alloc);

@@ -74,8 +74,6 @@ nomad_map catalog_map(struct nm_arena *arena, const nomad_map *map); /* copies a
 /* Returns why the results of the service's checks do not describe its state in the
  * catalog, as the predicate of a sentence, or NULL. */
 const char *catalog_get_conflict(const struct services_registration *registration);
-/* Appends the records that model/service_fault.h describes. (checks.c) */
-void alloc_report_services(struct alloc_runner *alloc, struct nm_buf *report);
 
 struct service_catalog *catalog_get(struct client *client, struct plugin *plugin);
 void catalog_schedule_run(struct service_catalog *catalog);

@@ -811,7 +811,7 @@ static void check_find_ignored(struct services_check *check, void *arg)
         check->registration->outside && nm_streq(check->spec->on_update, "ignore");
 }
 
-static enum nm_service_state
+static const char *
 registration_get_state(const struct services_registration *registration)
 {
     for (size_t i = 0; i < registration->checks_n; i++)
@@ -825,25 +825,41 @@ registration_get_state(const struct services_registration *registration)
                : NM_SERVICE_WAITS;
 }
 
-void alloc_report_services(struct alloc_runner *alloc, struct nm_buf *report)
+/* Adds the external services that have this state. */
+static void services_add_states(const struct client_services *services, const char *state,
+                                nomad_map *states, struct nm_arena *arena)
 {
+    for (size_t i = 0; services && i < services->n; i++) {
+        const struct services_registration *registration = &services->list[i];
+
+        if (registration->outside &&
+            nm_streq(registration_get_state(registration), state))
+            nm_map_add(arena, states,
+                       nm_arena_printf(arena, "%s/%.256s",
+                                       nm_s(registration->service->provider),
+                                       registration->service->name),
+                       state);
+    }
+}
+
+nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *arena)
+{
+    /* For registrations with the same name, the last state counts. */
+    static const char *const order[] = { NM_SERVICE_FAILS, NM_SERVICE_WAITS,
+                                         NM_SERVICE_PASSES };
+    nomad_map states = { 0 };
     bool has_ignored = false;
 
     checks_for_each(alloc, check_find_ignored, &has_ignored);
-    for (size_t i = 0; has_ignored && i <= alloc->tasks_n; i++) {
-        const struct client_services *services =
-            i < alloc->tasks_n ? alloc->tasks[i]->services : alloc->services;
-
-        for (size_t k = 0; services && k < services->n; k++) {
-            const struct services_registration *registration = &services->list[k];
-
-            if (registration->outside)
-                nm_buf_printf(report, NM_SERVICE_SEPARATOR "%c%s/%.256s",
-                              (int)registration_get_state(registration),
-                              nm_s(registration->service->provider),
-                              registration->service->name);
-        }
+    if (!has_ignored)
+        return states;
+    for (size_t i = 0; i < NM_COUNT(order); i++) {
+        services_add_states(alloc->services, order[i], &states, arena);
+        for (size_t k = 0; k < alloc->tasks_n; k++)
+            services_add_states(alloc->tasks[k]->services, order[i], &states, arena);
     }
+    nm_map_normalize(&states, NOMAD_MAP);
+    return states;
 }
 
 struct pass_arg {

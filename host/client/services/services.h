@@ -247,6 +247,8 @@ void alloc_checks_view(struct alloc_runner *alloc, struct nm_arena *to, nm_dict 
 /* Returns a line about a failing check or a refused service, or NULL. The caller frees
  * it. */
 char *alloc_find_service_fault(struct alloc_runner *alloc);
+/* Returns the value of nm_alloc.service_states. */
+nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *arena);
 /* Returns true if a check that is not ignored does not pass although its task runs. */
 bool alloc_has_due_check(struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);

@@ -442,6 +442,9 @@ static void update_batch_add(struct update_batch *batch, const struct nm_alloc *
         return;
     copy = NM_COPY(batch->arena, nm_alloc, rep);
     copy->modify_time = now;
+    if (copy->service_states.n &&
+        !server_all_speak(batch->server, SERVER_SPEAKS_SERVICE_STATES))
+        copy->service_states = (nomad_map){ 0 };
     if (copy->deployment_status) /* the scheduler chooses the canaries */
         copy->deployment_status->canary = false;
     /* A lost allocation can run again, so one that has finished must not become lost. */
@@ -514,6 +517,8 @@ static void report_shorten(struct nm_alloc *report, const nm_list *tasks,
         &nm_alloc_network_status_schema, report->network_status, text_bytes, arena);
     report->service_fault =
         nm_arena_printf(arena, "%.*s", (int)text_bytes, nm_s(report->service_fault));
+    report->service_states.n =
+        NM_MIN(report->service_states.n, (uint32_t)text_bytes / REPORT_TEXT_BYTES_MIN);
 }
 
 /* Makes a copy of a report fit its limit, because a refusal would hide the status.

@@ -777,12 +777,6 @@ static bool task_is_helper(const struct nm_task_group *group, const struct nm_ta
            !group_services_name_task(group, task->name);
 }
 
-/* Returns the length of the text before the records of services. */
-static int alloc_get_fault_length(const struct nm_alloc *alloc)
-{
-    return (int)strcspn(nm_s(alloc->service_fault), NM_SERVICE_SEPARATOR);
-}
-
 /* Returns true if the allocation does its work now, with or without a fault: its checks
  * pass, a main task runs or is done, and only helpers and paused tasks are missing. */
 static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -809,7 +803,7 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     }
     /* If no task explains `unready`, a check has no result yet. */
     return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
-           !alloc_get_fault_length(alloc) && !alloc_awaits_check(tally, alloc) &&
+           nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
            !alloc_find_unregistered(tally->store, alloc);
 }
 
@@ -862,8 +856,8 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
 
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 {
-    return alloc_get_fault_length(alloc) &&
-           !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
+    return !nm_empty(alloc->service_fault) &&
+           !nm_streq(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
 }
 
 /* Judges an allocation that has not ended. */
@@ -887,9 +881,8 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                        tasks.state == HEALTHY && alloc_is_in_grace(tally, alloc)
                            ? PROGRESSING
                            : DOWN,
-                       "%.*s", NM_MIN(alloc_get_fault_length(alloc), REASON_BYTES_MAX),
-                       alloc->service_fault);
-    if (nm_has_prefix(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
+                       "%.*s", REASON_BYTES_MAX, alloc->service_fault);
+    if (nm_streq(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
         alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
     /* A pause, or the end of the first batch task, also makes an allocation unready. */
@@ -1129,26 +1122,14 @@ static bool alloc_has_paused_service(const struct nm_task_group *group,
     return false;
 }
 
-/* The state of an instance in an external catalog, as its node has reported it. */
-struct service_record {
-    char state, provider[128], name[257];
-};
-
-/* Reads the next record of nm_alloc.service_fault. Returns false at the end. */
-static bool service_record_next(const char **cursor, struct service_record *record)
+/* Counts an instance in an external catalog, with the state that its node has reported.
+ */
+static void service_add_state(struct service_tally *service, const char *reported,
+                              enum health_state failing)
 {
-    *cursor = strstr(nm_s(*cursor), NM_SERVICE_SEPARATOR);
-    return *cursor && sscanf(++*cursor, "%c%127[^/]/%256[^" NM_SERVICE_SEPARATOR "]",
-                             &record->state, record->provider, record->name) == 3;
-}
-
-static void service_add_record(struct service_tally *service,
-                               const struct service_record *record,
-                               enum health_state failing)
-{
-    enum health_state state = record->state == NM_SERVICE_PASSES  ? HEALTHY
-                              : record->state == NM_SERVICE_WAITS ? PROGRESSING
-                                                                  : failing;
+    enum health_state state = nm_streq(reported, NM_SERVICE_PASSES)  ? HEALTHY
+                              : nm_streq(reported, NM_SERVICE_WAITS) ? PROGRESSING
+                                                                     : failing;
 
     service->best = NM_MIN(service->best, state);
 }
@@ -1160,15 +1141,17 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
     enum health_state failing =
         state <= PROGRESSING && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
-    const char *cursor = alloc->service_fault;
-    struct service_record record;
+    const nomad_map *states = &alloc->service_states;
 
-    while (service_record_next(&cursor, &record)) {
+    for (uint32_t i = 0; i < states->n; i++) {
+        _cleanup_free_ char *key = nm_strdup(states->k[i]);
+        char *name = key;
+        const char *provider = strsep(&name, "/");
         struct service_tally *service =
-            group_get_service(tally, group, record.provider, record.name);
+            group_get_service(tally, group, provider, nm_s(name));
 
         if (service)
-            service_add_record(service, &record, failing);
+            service_add_state(service, states->v[i], failing);
     }
     while ((instance = alloc_next_instance(alloc, &instances)) != NULL) {
         struct service_tally *service =
@@ -1193,7 +1176,7 @@ static bool alloc_verdict_is_plain(const struct nm_alloc *alloc,
     if (!nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
         return verdict.state == HEALTHY && !verdict.reason;
     /* The verdict of a replacement also depends on its predecessor. */
-    return verdict.state == PROGRESSING && !alloc_get_fault_length(alloc) &&
+    return verdict.state == PROGRESSING && nm_empty(alloc->service_fault) &&
            nm_empty(alloc->previous_allocation);
 }
 
@@ -1830,19 +1813,21 @@ static bool group_offers_service(struct health_tally *tally,
 static void service_add_alloc(struct health_tally *tally, struct service_tally *service,
                               const struct nm_alloc *alloc)
 {
-    const char *cursor = alloc->service_fault;
+    const nomad_map *states = &alloc->service_states;
     const struct nm_task_group *group;
-    struct service_record record;
 
     if (!alloc->job || sched_alloc_terminal(alloc) ||
         !nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
         absences_get_presence(tally->absences, alloc->node_id) != NODE_PRESENT)
         return;
-    for (; service_record_next(&cursor, &record); tally->catalog_reads++)
-        if (nm_streq(record.name, service->name) &&
-            nm_streq(record.provider, service->provider))
-            service_add_record(service, &record, DOWN);
-    /* Without records, no check is ignored, or the client is Nomad's. */
+    if (states->n) {
+        _cleanup_free_ char *key = nm_asprintf("%s/%s", service->provider, service->name);
+
+        tally->catalog_reads += (int)states->n;
+        service_add_state(service, nm_s(nm_map_value(states, key)), DOWN);
+        return;
+    }
+    /* Without states, no check is ignored, or the client is Nomad's. */
     group = sched_group(alloc->job, alloc->task_group);
     if (group && nm_empty(alloc->service_fault) && !alloc->unready &&
         group_offers_service(tally, group, service,
