@@ -112,6 +112,21 @@ int engine_version(const void *ref, struct nomad_instance *in, json_t **ret)
     return 0;
 }
 
+/* Podman adds the node's logins to a pull, and trusts images more than Docker does. */
+const char *engine_get_refusal(struct nomad_instance *instance, const json_t *version)
+{
+    const struct settings *settings = instance->config;
+    const json_t *part;
+    size_t i;
+
+    json_array_foreach (json_object_get(version, "Components"), i, part)
+        if (settings->hardened && !strcmp(json_text(part, "Name"), "Podman Engine"))
+            return "the engine is Podman, which this driver cannot harden: use the "
+                   "driver podman, or set hardened = false in the agent's plugin "
+                   "\"docker\"";
+    return NULL;
+}
+
 /* Returns true if dockerd responds but containerd does not. Then requests for containers
  * fail with status 500, and the response to /version lacks the component containerd. */
 static bool containerd_is_missing(const void *ref, struct nomad_instance *in)

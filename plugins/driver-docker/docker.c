@@ -25,7 +25,7 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     const struct settings *settings = in->config;
     struct http_answer answer;
     char list[1024] = "";
-    const char *name;
+    const char *name, *refusal = engine_get_refusal(in, version);
     json_t *value;
 
     out->set(out->ref, "driver.docker", "1");
@@ -64,7 +64,9 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
         out->set(out->ref, "driver.docker.os_type", json_text(answer.json, "OSType"));
         out->set(out->ref, "driver.docker.runtimes", list);
     }
-    if (engine_lacks_search(in, answer.json))
+    if (refusal)
+        out->health(out->ref, NOMAD_UNHEALTHY, refusal);
+    else if (engine_lacks_search(in, answer.json))
         out->health(out->ref, NOMAD_UNHEALTHY, NO_SEARCH_ERROR);
     else
         out->health(out->ref, NOMAD_HEALTHY, "Healthy");

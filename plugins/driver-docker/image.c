@@ -585,6 +585,17 @@ static int pull_check_registry(struct nomad_task *task,
     return code;
 }
 
+/* An unhealthy driver still restarts the tasks that the node already has. */
+static int pull_check_engine(struct nomad_task *task)
+{
+    struct http_answer answer;
+    int code = engine_request(task, task->instance, "GET", NULL, &answer, "/version");
+    const char *refusal = engine_get_refusal(task->instance, answer.json);
+
+    answer_done(&answer);
+    return refusal ? nomad_fail(task, -EPERM, "%s", refusal) : code;
+}
+
 /* Pulls the image. *ret_away is set if the registry could not be reached. */
 static int image_pull(struct nomad_task *task, const struct config *config,
                       const struct docker_reference *reference, bool *ret_away)
@@ -604,6 +615,8 @@ static int image_pull(struct nomad_task *task, const struct config *config,
     int ret = pull_check_registry(task, reference);
 
     *ret_away = false;
+    if (ret == 0 && settings->hardened)
+        ret = pull_check_engine(task);
     if (ret == 0)
         ret = registry_auth(task, config, reference, &auth);
     if (auth && settings->hardened)

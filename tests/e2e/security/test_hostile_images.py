@@ -358,6 +358,14 @@ def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     check_contains(node.run(image), refusal)
 
 
+def test_docker_driver_refuses_podman():
+    """Podman would add the logins of the node to each pull."""
+    agent = Node('podman', config='plugin "docker" {\n config {\n endpoint = "unix:///run/podman/podman.sock"\n}\n}\n').agent
+    driver = agent.until(lambda: agent.get('/v1/nodes')[0]['Drivers'].get('docker'), 'the fingerprint')
+    check_contains(driver['HealthDescription'], 'the engine is Podman')
+    assert not driver['Healthy']
+
+
 def test_login_of_operator_allows_registry():
     registry, logins = Registry(), pathlib.Path('/srv/logins.json')
     logins.write_text(json.dumps({'auths': {registry.address: {'username': 'team', 'password': 'secret'}}}))
