@@ -592,6 +592,9 @@ static int pull_check_engine(struct nomad_task *task)
     int code = engine_request(task, task->instance, "GET", NULL, &answer, "/version");
     const char *refusal = engine_get_refusal(task->instance, answer.json);
 
+    if (code == 0 && answer.status >= 300)
+        code = nomad_fail(task, -EAGAIN, "cannot read the version of the engine: %s",
+                          answer.message);
     answer_done(&answer);
     return refusal ? nomad_fail(task, -EPERM, "%s", refusal) : code;
 }
