@@ -70,10 +70,10 @@ static int fluentd_init(struct nomad_instance *in)
         r = nomad_fail(in, -EINVAL, "address: the Fluentd plugin does not support UDP");
     /* The server chooses the salt of the password, whose digest could then be a PONG. */
     if (r == 0 && !strncmp(settings->address, "tcp:", 4) && *settings->shared_key &&
-        !strcmp(settings->password, settings->shared_key))
+        strstr(settings->password, settings->shared_key))
         r = nomad_fail(in, -EINVAL,
-                       "password: it equals shared_key, so a false server could pass the "
-                       "login; change one of them, or use tls://");
+                       "password: it contains shared_key, so a false server could pass "
+                       "the login; change one of them, or use tls://");
     if (r == 0 && (pthread_mutex_init(&sink->lock, NULL) ||
                    !msgpack_unpacker_init(&sink->in, ANSWER_MAX)))
         r = -ENOMEM;

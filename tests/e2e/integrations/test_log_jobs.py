@@ -185,7 +185,7 @@ def test_false_fluentd_gets_no_lines():
         stream.write(msgpack.packb(['PONG', True, '', host, digest]))
         assert next(messages, None) is None
         w.agent.until(lambda: 'has not proved that it knows shared_key' in w.agent.tail(1000), 'the refusal in the log')
-        sink_configure(w.agent, 'fluentd', 'it equals shared_key', shared_key='k3y', username='ann', password='k3y')
+        sink_configure(w.agent, 'fluentd', 'it contains shared_key', shared_key='k3y', username='ann', password='my-k3y')
 
 
 def test_long_metadata_shortens_batches():
