@@ -43,6 +43,8 @@ static struct session {
     sem_t checked; /* posted for each request about the state of the command */
     _Atomic int64_t now_ns; /* the driver's monotonic clock */
 } session;
+/* This thread has not seen the end of the output, although it can have arrived since. */
+static _Thread_local bool awaits_end;
 
 int __real_clock_gettime(clockid_t clock, struct timespec *ret);
 int __wrap_clock_gettime(clockid_t clock, struct timespec *ret);
@@ -62,11 +64,14 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *ret)
 /* Skips the pauses between the driver's checks. A remote engine sets the clock itself. */
 int __wrap_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
 {
-    if (count != 1 || timeout_ms <= 0)
-        return __real_poll(fds, count, timeout_ms);
-    if (!session.is_remote)
+    bool is_pause = count == 1 && timeout_ms > 0;
+    int ready;
+
+    if (is_pause && !session.is_remote)
         session.now_ns += timeout_ms * (SECOND / 1000);
-    return __real_poll(fds, count, 1);
+    ready = __real_poll(fds, count, is_pause ? 1 : timeout_ms);
+    awaits_end = count == 1 && fds->events == POLLRDHUP && ready <= 0;
+    return ready;
 }
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
@@ -84,7 +89,8 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
     } else if (session.is_locked && strstr(rq->url, "/exec/e1/")) {
         sem_post(&session.checked);
         return -ETIMEDOUT;
-    } else if (session.state_at_end && strstr(rq->url, "/json") && poll(&end, 1, 0)) {
+    } else if (session.state_at_end && strstr(rq->url, "/json") && !awaits_end &&
+               poll(&end, 1, 0)) {
         nomad_mock_body(rs, session.state_at_end);
         session.state_at_end = NULL;
     } else if (strstr(rq->url, "/exec/e1/json")) {
