@@ -204,7 +204,10 @@ static unsigned alloc_next_attempt(const struct reconciler *reconciler,
     if (mine || sched_last_reschedule_failed(alloc) ||
         *ret_at - reconciler->context->in->now_ns <= RESCHEDULE_WINDOW_NS)
         return RA_NOW;
-    return nm_empty(alloc->followup_eval_id) ? RA_LATER : 0;
+    /* Only the last log entry of a plan has its evaluations, and it can be lost. */
+    if (!store_eval(reconciler->context->st, nm_s(alloc->followup_eval_id)))
+        return RA_LATER;
+    return 0;
 }
 
 /* Returns true if another allocation has taken over the work of this terminated

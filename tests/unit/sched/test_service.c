@@ -287,6 +287,12 @@ static void failed_alloc_is_rescheduled_after_its_delay(void **state)
     world_evaluate_job(&world, "job-register");
     was = strdup(world_find_alloc(&world, 0)->id);
     world_report_alloc(&world, world_find_alloc(&world, 0), "failed");
+    /* The first leader writes the plan, but not its evaluations. */
+    later = world_new_eval(&world, "service", "alloc-failure");
+    world_process_eval(&world, later, true, NULL);
+    world.out.evals.n = 0;
+    world_apply_plan(&world, world.out.plan);
+    nm_unref(later);
     world_evaluate_job(&world, "alloc-failure");
     assert_int_equal(world_count_running(&world), 0);
     assert_int_equal(world_desired_updates(&world)->reschedule_later, 1);

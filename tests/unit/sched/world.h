@@ -342,11 +342,27 @@ static inline void world_apply_deployment(struct world *w, const struct nm_plan 
     }
 }
 
+/* Stores the evaluations that reschedule failed allocations later. */
+static inline void world_store_retries(struct world *w)
+{
+    for (uint32_t i = 0; i < w->out.evals.n; i++) {
+        _cleanup_unref_ struct nm_eval *eval = NM_COPY(NULL, nm_eval, w->out.evals.v[i]);
+
+        if (!nm_streq(eval->status_description, "created for delayed rescheduling"))
+            continue;
+        store_begin(w->st, w->index);
+        store_put(w->st, STORE_EVALS, eval);
+        store_end(w->st);
+    }
+}
+
 static inline void world_apply_plan(struct world *w, const struct nm_plan *plan)
 {
     if (!plan)
         return;
     w->index++;
+    if (plan == w->out.plan)
+        world_store_retries(w);
     world_apply_deployment(w, plan);
     for (uint32_t i = 0; i < plan->node_update.n; i++)
         for (uint32_t j = 0; j < plan->node_update.v[i].n; j++)
