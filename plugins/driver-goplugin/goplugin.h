@@ -9,6 +9,7 @@
  *   exec.c     commands inside tasks            network.c   networks that drivers create
  *   device.c   device plugins                   latest_message.c    streams of updates
  *   goplugin.c functions of the driver for the host
+ *   processes.c kills the processes of lost tasks
  *
  * Each worker process serves one program, so its data is global (peer). If the program
  * exits, the worker exits, too. The host then starts another worker, which recovers the
@@ -158,6 +159,18 @@ int output_start(struct nomad_task *task);
 char *output_path(const struct nomad_task *task, int fd);
 void output_drain(const struct nomad_task *task);
 void output_forget(const struct nomad_task *task);
+
+/* Processes (processes.c). These variables mark the processes of a task and its carrier.
+ * Their value is the ID of the task, which differs for each start. */
+#define RUN_VARIABLE "NOMAD_TASK_RUN_ID"
+#define CARRIER_VARIABLE "NOMAD_CARRIER_ID"
+struct goplugin_process {
+    int pid, parent;
+    unsigned long long started; /* in clock ticks; 0 if the process has ended */
+};
+struct goplugin_process process_read(int pid);
+/* Call this function before the host learns of the end: the worker can exit afterward. */
+void processes_kill(const struct nomad_task *task);
 
 /* Networks of groups that the driver creates (network.c). network_read() returns NULL if
  * the driver has created none for this allocation; the caller frees the result with

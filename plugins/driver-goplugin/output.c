@@ -15,6 +15,7 @@
  *
  * The carrier runs until the task is destroyed. */
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
@@ -44,9 +45,9 @@ static char *output_open_fifo(const struct nomad_task *task, int fd)
 int output_start(struct nomad_task *task)
 {
     char *out = output_open_fifo(task, 1), *err = output_open_fifo(task, 2),
-         user[24] = "";
+         user[24] = "", mark[PATH_MAX];
     /* The carrier has no isolation. With PATH or LD_PRELOAD, a job would control it. */
-    const char *environment[] = { "PATH=" PROGRAM_PATH, NULL };
+    const char *environment[] = { "PATH=" PROGRAM_PATH, mark, NULL };
     const char *sleep[] = { "infinity" };
     const char *copy[] = { "-c", "cat <>\"$0\" & exec cat <>\"$1\" >&2", out, err };
     struct nomad_exec_spec spec = {
@@ -60,6 +61,7 @@ int output_start(struct nomad_task *task)
     struct goplugin_state *st = task->state;
     int r = 0;
 
+    snprintf(mark, sizeof mark, CARRIER_VARIABLE "=%s", task->id);
     st->carrier.size = sizeof st->carrier;
     if (output_is_copied()) {
         snprintf(user, sizeof user, "%u:%u", geteuid(), getegid());

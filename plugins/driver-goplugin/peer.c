@@ -72,28 +72,6 @@ static uint64_t guest_identity(const struct nomad_guest *guest)
     return h;
 }
 
-/* Returns the start time of a process in clock ticks, or 0 if it does not exist or has
- * ended. */
-static unsigned long long process_start_time(int pid)
-{
-    unsigned long long started = 0;
-    char path[32], text[1024] = "", *p;
-    FILE *file;
-
-    snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    file = fopen(path, "re");
-    if (file && fgets(text, sizeof text, file) && (p = strrchr(text, ')')) && p[1] &&
-        p[2] != 'Z' &&
-        sscanf(p + 2,
-               "%*c %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s "
-               "%*s %*s %llu",
-               &started) != 1)
-        started = 0;
-    if (file)
-        fclose(file);
-    return started;
-}
-
 static void guest_save_process(const struct nomad_guest *guest)
 {
     char *path = state_path(), *fresh;
@@ -134,7 +112,7 @@ static bool guest_find_running(const struct nomad_guest *guest, bool *ret_known)
     *ret_known = exists;
     if (file)
         fclose(file);
-    if (exists && process_start_time(peer.pid) == peer.started)
+    if (exists && process_read(peer.pid).started == peer.started)
         peer.pidfd = (int)syscall(SYS_pidfd_open, peer.pid, 0);
     peer.log = peer.pidfd >= 0 ? open(log, O_RDWR | O_CLOEXEC) : -1;
     free(log);
@@ -204,7 +182,7 @@ static int guest_spawn(const struct nomad_guest *guest, int out)
     if (peer.pid < 0)
         return guest_fail(guest, -EAGAIN, "cannot start the plugin program: %m");
     peer.is_child = true;
-    peer.started = process_start_time(peer.pid);
+    peer.started = process_read(peer.pid).started;
     peer.pidfd = (int)syscall(SYS_pidfd_open, peer.pid, 0);
     return 0;
 }

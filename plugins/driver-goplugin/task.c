@@ -44,6 +44,8 @@ static void task_report_exit(struct goplugin_task *task, const Go__Waited *w,
         exit.signal = w->result->signal;
         exit.oom = w->result->oom;
     }
+    if (exit.error)
+        processes_kill(task->task);
     output_drain(task->task);
     task->task->host->driver->exited(task->task, &exit);
     pthread_mutex_lock(&task->lock);
@@ -235,10 +237,9 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
     grpc_free(m.task);
     if (r < 0)
         return r;
-    if (!s)
-        return nomad_fail(task, error_is_temporary(&st) ? -EAGAIN : -EIO, "%s",
-                          st.message);
-    if (s->result || !s->handle) {
+    if (!s) {
+        r = nomad_fail(task, error_is_temporary(&st) ? -EAGAIN : -EIO, "%s", st.message);
+    } else if (s->result || !s->handle) {
         r = nomad_fail(task, s->result == 1 ? -EAGAIN : -EIO, "%s",
                        *s->error ? s->error
                                  : "the driver did not return a description of the "
@@ -248,6 +249,9 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
         task_report_network(s->network, ret_network);
         r = watch_task(task);
     }
+    /* The next worker recovers a start that this one has canceled. */
+    if (r < 0 && (s || st.code != GRPC_CANCELLED))
+        processes_kill(task);
     grpc_free(s);
     return r;
 }
@@ -318,9 +322,12 @@ int task_recover(struct nomad_task *task)
     if (st->version >= 0)
         st->driver_state = goplugin_task->driver_state = strdup(st->driver_state);
     r = st->version < 0 ? task_check_started(task) : task_attach(task);
+    if (r < 0 && r != -EAGAIN)
+        processes_kill(task);
     if (r == -ESRCH || r == -EIDRM) /* The host calls task_destroy() next. */
-        task->host->driver->event(task, "The driver has lost the task, and its processes "
-                                        "may remain. Check the node, and stop them");
+        task->host->driver->event(task, "The driver has lost the task. If it uses an "
+                                        "engine or another user, processes may remain. "
+                                        "Stop them there");
     return r < 0 ? r : watch_task(task);
 }
 

@@ -75,13 +75,14 @@ static void task_set_environment(const struct nomad_task *task, Go__Task *m)
 
     while (task->env[n])
         n++;
-    m->env = memory_allocate(n * sizeof *m->env);
+    m->env = memory_allocate((n + 1) * sizeof *m->env);
     for (size_t i = 0; i < n; i++) {
         size_t name = strcspn(task->env[i], "=");
 
         m->env[m->n_env++] = text_entry_new(
             task->env[i], name, task->env[i][name] ? task->env[i] + name + 1 : "");
     }
+    m->env[m->n_env++] = text_entry_new(RUN_VARIABLE, strlen(RUN_VARIABLE), task->id);
     m->device_env = memory_allocate(task->device_env.n * sizeof *m->device_env);
     for (uint32_t i = 0; i < task->device_env.n; i++)
         m->device_env[m->n_device_env++] = text_entry_new(

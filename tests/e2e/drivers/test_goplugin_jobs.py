@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Task drivers and device plugins that use Nomad's plugin protocol. The test builds go_driver/ with go-plugin and gRPC, which needs Go from
 version 1.19 and a module proxy."""
+import contextlib
 import os
 import pathlib
 import select
@@ -455,7 +456,7 @@ def test_failed_stop_is_forced(kill_signal, timeout):
 @pytest.mark.parametrize('restarts_agent', [False, True])
 def test_refused_recovery_destroys_the_task(restarts_agent):
     agent = agent_configure().start()
-    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600')
+    job_submit(agent, 'j', 'echo $$ ready; exec env -i sleep 600 >/dev/null 2>&1')  # Only the driver finds this process.
     alloc = agent.wait_for_alloc('j')
     agent.wait_for_log(alloc['ID'], 'ready')
     pid = int(alloc_logs(agent, alloc).split()[0])
@@ -467,6 +468,38 @@ def test_refused_recovery_destroys_the_task(restarts_agent):
         agent.start()
     agent.until(lambda: not process_is_alive(pid), 'the end of the process')
     agent.until(lambda: 'processes may remain' in str(task_events(agent, alloc)), 'the warning')
+
+
+@pytest.mark.parametrize('as_root', [False, True])
+def test_lost_processes_are_killed(as_root):
+    """The driver loses tasks in WaitTask, RecoverTask and StartTask. Their processes have only the variables, the output or a parent."""
+    if as_root:
+        launcher_allow(root_plugins='nomad-driver-script')
+    agent = agent_configure().start()
+    script = """export P='echo $$ >> pids; exec sleep 600'
+        (setsid sh -c "$P" >/dev/null 2>&1 &)
+        (setsid env -i sh -c "$P" &)
+        setsid env -i sh -c "$P" >/dev/null 2>&1 &
+        eval "$P" """
+
+    def job_start(name, more=''):
+        job_submit(agent, name, script, more=more)
+        folder = agent.data / 'alloc' / agent.until(lambda: agent.allocs(name), 'the allocation')[0]['ID']
+        file = folder / 't/pids'
+        agent.until(lambda: file.exists() and file.read_text().count('\n') == 4, 'the processes')
+        agent.wait_for_alloc(name, 'pending' if more else 'running')
+        return folder, [int(pid) for pid in file.read_text().split()]
+
+    jobs = {name: job_start(name) for name in ('other', 'wait', 'recover')} | {'start': job_start('start', 'fail = "hang"')}
+    with contextlib.suppress(Failure):  # The task can end before the answer.
+        agent.cli('alloc', 'signal', '-s', 'SIGXCPU', jobs['wait'][0].name)
+    agent.wait_for_alloc('wait', 'failed')
+    (jobs['recover'][0] / 'lost').touch()
+    os.kill(driver_pid_read(agent), signal.SIGKILL)
+    agent.wait_for_alloc('recover', 'failed')
+    agent.wait_for_alloc('start', 'failed')
+    alive = {name: sum(map(process_is_alive, pids)) for name, (_, pids) in jobs.items()}
+    assert alive == {'other': 4, 'wait': 0, 'recover': 0, 'start': 0}
 
 
 def test_missing_driver_after_a_reboot():

@@ -157,6 +157,9 @@ func start(in object) (object, error) {
 	add(c["id"], t)
 	go func() {
 		_ = cmd.Wait()
+		if t.code < 0 {
+			return
+		}
 		ws := cmd.ProcessState.Sys().(syscall.WaitStatus)
 		t.code, t.sig = max(ws.ExitStatus(), 0), 0
 		if ws.Signaled() {
@@ -212,6 +215,9 @@ func recoverTask(in object) (object, error) {
 	if _, err := os.Stat(fmt.Sprint(h["config"].(object)["allocDir"], "/unavailable")); err == nil {
 		return nil, status.Error(codes.Unavailable, "the engine is down")
 	}
+	if _, err := os.Stat(fmt.Sprint(h["config"].(object)["allocDir"], "/lost")); err == nil {
+		return nil, errors.New("the executor has exited")
+	}
 	var raw []byte
 	t := &task{done: make(chan struct{})}
 	_ = json.Unmarshal([]byte(`"`+fmt.Sprint(h["driverState"])+`"`), &raw)
@@ -262,6 +268,9 @@ func wait(in object) (object, error) {
 		return nil, err
 	}
 	<-t.done
+	if t.code < 0 {
+		return object{"error": "the executor has exited"}, nil
+	}
 	return object{"result": object{"code": t.code, "signal": t.sig}}, nil
 }
 
@@ -297,6 +306,12 @@ func signal(in object) (object, error) {
 	t, err := find(in["taskId"])
 	if err != nil {
 		return nil, err
+	}
+	if in["signal"] == "SIGXCPU" { // The driver loses the task, as after a crash of its executor.
+		_, _ = destroy(in)
+		t.code = -1
+		close(t.done)
+		return object{}, nil
 	}
 	known := map[any]syscall.Signal{"SIGUSR1": syscall.SIGUSR1, "SIGCONT": syscall.SIGCONT}
 	if known[in["signal"]] == 0 {
