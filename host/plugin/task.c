@@ -34,6 +34,7 @@ struct plugin_driver_call {
     bool stops;                     /* this call stops the task */
     bool prefetches, signals;
     bool may_have_started; /* a worker has received a start request */
+    bool is_state_corrupt; /* the driver searches for the task by its ID */
     driver_cb *cb;
     driver_start_cb *start_cb;
     driver_stats_cb *stats_cb;
@@ -110,16 +111,16 @@ static int task_restore_state(struct driver_task *task, const void *state, size_
     int r =
         size ? nm_msgpack_decode(&kept_schema, saved_task, state, size, arena, error) : 0;
 
+    nm_buf_clear(&task->state);
     if (r == 0) {
-        nm_buf_clear(&task->state);
         nm_buf_put(&task->state, saved_task->driver.p, saved_task->driver.n);
         for (uint32_t i = 0; i < saved_task->procs.n; i++) {
             const struct kept_proc *kp = saved_task->procs.v[i];
             if (kp && !nm_empty(kp->id) && !strchr(kp->id, '/') && kp->id[0] != '.')
                 proc_new(task, kp->id, kp->pid, kp->started);
         }
-        procs_find_unrecorded(task);
     }
+    procs_find_unrecorded(task);
     nm_arena_unref(arena);
     return r;
 }
@@ -528,6 +529,10 @@ static void tcall_on_recovered(const struct nm_error *error,
     } else if (call->start_cb && error && error->code == -ENOTSUP) {
         /* the driver cannot determine whether the task was started */
         tcall_report_started(call, &call->e, NULL);
+    } else if (call->is_state_corrupt && error && error->code == -ENOENT) {
+        /* -ENOENT would mean that the task has never run. */
+        nm_fail(&call->e, -NM_ECORRUPT, "cannot read the saved state of the task");
+        tcall_report_started(call, &call->e, NULL);
     } else {
         tcall_report_started(call, error, started);
     }
@@ -601,21 +606,17 @@ void driver_task_recover(struct driver_task *task, const void *state, size_t siz
                          driver_cb *cb, void *arg)
 {
     struct plugin_driver_call *call = tcall_new(task, arg);
-    struct nm_error err = { 0 };
 
     call->cb = cb;
     task->starting = true;
     /* Without the launcher, a start of the previous agent may still be running. The state
      * is restored in any case: driver_task_destroy() kills the processes in it. */
-    if (task_restore_state(task, state, size, &err) < 0)
-        nm_fail(&call->e, -NM_ECORRUPT, "cannot read the saved state of the task: %s",
-                err.what);
-    else if (!launcher_is_ready(task->plugin->all->launcher))
-        nm_fail(&call->e, -EAGAIN, "the launcher is not running");
-    else {
+    call->is_state_corrupt = task_restore_state(task, state, size, NM_UNREAD) < 0;
+    if (launcher_is_ready(task->plugin->all->launcher)) {
         tcall_send_recover(call);
         return;
     }
+    nm_fail(&call->e, -EAGAIN, "the launcher is not running");
     env_timer(task->plugin->all->env, &call->retry, 0, tcall_report_error, call);
 }
 

@@ -583,6 +583,13 @@ static void process_is_recovered_by_its_id(void **state)
     wait_done(&record);
     if (record.e.code)
         fail_msg("recover: %s", record.e.what);
+    driver_task_free(task);
+    world_stop(&world);
+    world_start(&world, NULL, 0);
+    task = task_new(&record, &world, "hello", "t1", "{\"command\": \"/bin/sh\"}");
+    driver_task_recover(task, "corrupt", 7, on_done, &record);
+    wait_done(&record);
+    assert_int_equal(record.e.code, 0);
     driver_task_stats(task, on_stats, &record);
     wait_done(&record);
     assert_int_equal(record.e.code, 0);

@@ -187,6 +187,8 @@ static void restarted_agent_recovers_the_task(void **state)
     assert_int_equal(s2.e.code, 0);
     world_until(&world, &s2.exited);
     assert_int_equal(s2.exit.code, 7);
+    driver_task_free(task);
+    task = task_new(&s2, &world, "mock_driver", "t2", "{}");
     driver_task_recover(task, "garbage", 7, on_done, &s2);
     wait_done(&s2);
     assert_int_equal(s2.e.code, -NM_ECORRUPT);
