@@ -7,6 +7,7 @@
 #include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
 #include "common/task/reopen.h"
+#include "common/text/log_words.h"
 #include "docker.h"
 
 #include <fcntl.h>
@@ -727,7 +728,7 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
 
     for (const char *const *e = task->env; e && *e; e++)
         if (!gpus || strncmp(*e, GPU_VARIABLE "=", sizeof GPU_VARIABLE) != 0)
-            json_array_append_new(env, json_string(*e));
+            json_array_append_new(env, log_text(*e, strlen(*e)));
     if (gpus)
         json_array_append_new(env, json_sprintf(GPU_VARIABLE "=%s", gpus));
     json_object_set_new(body, "Env", env);

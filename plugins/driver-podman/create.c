@@ -7,6 +7,7 @@
 #include "common/engine/pids.h"
 #include "common/engine/rights.h"
 #include "common/task/unknown.h"
+#include "common/text/log_words.h"
 #include "podman.h"
 
 #define USER_NAMESPACE_IDS 65536
@@ -410,7 +411,7 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
         char *key = value ? strndup(*e, (size_t)(value - *e)) : NULL;
 
         if (key)
-            json_object_set_new(env, key, json_string(value + 1));
+            json_object_set_new(env, key, log_text(value + 1, strlen(value + 1)));
         free(key);
     }
     if (gpus)

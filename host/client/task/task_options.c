@@ -297,6 +297,55 @@ static int task_fill_network(struct task_runner *task, const struct task_env *en
                    network->mode);
 }
 
+static int text_check_utf8(const char *text, const char *place, struct nm_error *reterr)
+{
+    if (!text || nm_utf8_valid(text, strlen(text)))
+        return 0;
+    nm_fail(reterr, NM_EINVALID,
+            "the text is not valid UTF-8; correct it or the variables in it");
+    return place ? nm_error_prepend(reterr, place) : reterr->code;
+}
+
+static int value_check_utf8(const struct nm_value *value, struct nm_error *reterr)
+{
+    bool is_map = value->type == NM_MAP;
+
+    if (value->type == NM_STRING)
+        return text_check_utf8(value->s, NULL, reterr);
+    for (size_t i = 0; (is_map || value->type == NM_LIST) && i < value->n; i++) {
+        if (is_map && text_check_utf8(value->k[i], NULL, reterr) < 0)
+            return reterr->code;
+        if (value_check_utf8(value->v[i], reterr) < 0)
+            return is_map ? nm_error_prepend(reterr, value->k[i]) : reterr->code;
+    }
+    return 0;
+}
+
+/* Rejects texts that the JSON of a container engine cannot contain. */
+static int options_check_utf8(const struct driver_task_options *options,
+                              struct nm_error *reterr)
+{
+    const struct nomad_task_network *network = &options->network;
+    const nomad_strings dns[] = { network->dns_servers, network->dns_searches,
+                                  network->dns_options };
+
+    if (value_check_utf8(options->config, reterr) < 0)
+        return nm_error_prepend(reterr, "config");
+    for (uint32_t i = 0; i < options->mounts.n; i++) {
+        const struct nomad_mount *mount = options->mounts.v[i];
+
+        if (text_check_utf8(mount->task_path, "mount", reterr) < 0)
+            return reterr->code;
+    }
+    for (size_t i = 0; i < NM_COUNT(dns); i++)
+        for (uint32_t k = 0; k < dns[i].n; k++)
+            if (text_check_utf8(dns[i].v[k], "network.dns", reterr) < 0)
+                return reterr->code;
+    if (text_check_utf8(network->hostname, "network.hostname", reterr) < 0)
+        return reterr->code;
+    return text_check_utf8(options->user, "user", reterr);
+}
+
 static int task_fill_config(struct task_runner *task, const struct task_env *env,
                             struct nm_arena *arena, const struct nm_value *config,
                             const struct nm_value **ret, struct nm_error *reterr)
@@ -383,6 +432,9 @@ int task_driver_options(struct task_runner *task, struct nm_arena *arena,
     if (r < 0)
         return r;
     r = task_fill_config(task, env, arena, config, &options->config, reterr);
+    if (r == 0 && task->st != TASK_RECOVERING &&
+        plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE)
+        return options_check_utf8(options, reterr);
     if (r == 0 || r == -EAGAIN || task->st != TASK_RECOVERING)
         return r;
     /* A variable has another value than at the start, and the task needs its driver. */

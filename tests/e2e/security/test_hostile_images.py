@@ -87,6 +87,20 @@ def test_image_does_not_reach_the_node(driver):
         check_contains(events, 'the annotation "run.oci.seccomp.plugins"' if is_copied else SUCCESS)
 
 
+@pytest.mark.parametrize('driver', ENGINES)
+def test_text_that_is_not_utf8_is_not_dropped(driver):
+    node, image = Node(driver), 'localhost/web:1'
+    node.engine.create_image(image)
+    byte = 'template {\n destination = "local/env"\n env = true\n data = "B=a{{ `/w==` | base64Decode }}"\n}\n'
+    jobs = {place: node.submit(image, f'{config}\n' + shell('true'), task=byte + task) for place, config, task in [
+        ('hostname', 'hostname = "${B}"', ''), ('cap_drop', 'cap_drop = ["${B}"]', ''), ('volumes', 'volumes = ["local:/${B}"]', ''),
+        ('labels.a', 'labels = { a = "${B}" }', ''), ('user', '', 'user = "${B}"'),
+        ('mount', '', 'template {\n data = "x"\n destination = "/etc/${B}"\n}')]}
+    for place, job in jobs.items():
+        check_contains(job_events(node.agent, job), f'{place}: the text is not valid UTF-8')
+    check_contains(node.run(image, shell('test $B = a$(echo 77+9 | busybox base64 -d)'), task=byte), SUCCESS)  # U+FFFD
+
+
 def test_shared_network_starts_no_other_container():
     """The test creates the other container, as the driver does before it checks or searches an image."""
     node, image = Node('podman'), 'localhost/web:1'
@@ -352,7 +366,7 @@ def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     check_contains(node.run(image), refusal)
     check_contains(node.run(image, 'auth_soft_fail = true\n' + shell('true'), login='username = "team"\n'), refusal)
     not_utf8 = 'template {\n destination = "local/env"\n env = true\n data = "NAME={{ `/w==` | base64Decode }}"\n}'
-    check_contains(node.run(image, login='username = "${NAME}"\n', task=not_utf8), refusal)
+    check_contains(node.run(image, login='username = "${NAME}"\n', task=not_utf8), 'config.auth.username: the text is not valid UTF-8')
     assert image not in node.list_images()
     check_contains(node.run(image, namespace='trusted'), SUCCESS)
     check_contains(node.run(image), refusal)
