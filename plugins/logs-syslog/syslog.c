@@ -101,8 +101,9 @@ static void tag_format(const char *pattern, const struct nomad_log_source *from,
             text[n++] = *p++;
             continue;
         }
-        n += (size_t)snprintf(text + n, sizeof text - n, "%s", fact);
-        n = n < sizeof text ? n : sizeof text - 1;
+        /* These characters end the program name, which a job could then choose. */
+        for (; *fact && n + 1 < sizeof text; fact++)
+            text[n++] = strchr("[]:/", *fact) ? '_' : *fact;
         p = end + 1;
     }
     field_format(to, text, n, 48);

@@ -286,3 +286,7 @@ def test_syslog_receives_logs():
     with World('syslog', peer, address=f'"unix://{peer.socket}"', tag='"{namespace}-{job}"') as w:
         w.job_submit('sys', 'echo to socket')
         w.agent.until(lambda: ['default-sys', 'user', 'info', ' to socket'] in peer.lines, 'the line that came through the socket')
+        for name in 'a[1]:', 'b:', 'c/d':
+            w.job_submit(name, 'echo named')
+        w.agent.until(lambda: sum('named' in x[3] for x in peer.lines) >= 3, 'the lines of jobs with delimiters in their names')
+        assert {x[0] for x in peer.lines if 'named' in x[3]} == {'default-a_1__', 'default-b_', 'default-c_d'}
