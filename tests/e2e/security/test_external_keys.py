@@ -304,7 +304,8 @@ keyring "awskms" {{
     server.agent.until(lambda: 'rekeying' not in server.agent.cli('operator', 'root', 'keyring', 'list'),
                        'the end of the encryption with the new key')
     kms.alias_target = 'arn:2'  # A manual rotation in AWS moves the alias to a new key.
-    server.start(aws)
+    server.agent.env['AWS_DEFAULT_REGION'] = 'us-west-2'  # The region of the block has priority.
+    server.start(aws.replace('{', '{\n  region = "eu-central-1"', 1))
     server.check('first', 'second')
     server.agent.stop()
 
