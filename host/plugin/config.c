@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the settings of a plugin: the block in the agent's configuration, or else the
  * file <name>.cfg beside the plugin. */
+#include "plugin/config.h"
+
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -10,8 +12,8 @@
 
 #define CFG_MAX (1u << 20)
 
-static int plugin_read_cfg_file(int dir, const char *name, struct nm_arena *arena,
-                                struct nm_value **ret, struct nm_error *error)
+int plugin_read_cfg_file(int dir, const char *name, struct nm_arena *arena,
+                         struct nm_value **ret, struct nm_error *error)
 {
     char file[80];
     _cleanup_close_ int fd = -1;

@@ -6,9 +6,10 @@
  * setting such as `client_key_file` therefore needs no code here. */
 #include "agent/config/claimed_settings.h"
 #include "agent/modules.h"
+#include "plugin/config.h"
 #include "plugin/facts.h"
 
-#include <glob.h>
+#include <dirent.h>
 #include <strings.h>
 #include <unistd.h>
 
@@ -18,6 +19,7 @@ static const char *const private_names[] = {
     /* credentials */
     "key_file",
     "token_file",
+    "jwt_file",
     "secret_file",
     "password_file",
     "credentials_file",
@@ -123,6 +125,28 @@ static void search_visit_object(struct path_search *search, const char *block,
     }
 }
 
+/* Adds the files NAME.cfg in a folder of plugins, and visits their settings. */
+static void search_visit_cfg_files(struct path_search *search, const char *folder)
+{
+    DIR *entries = opendir(folder);
+
+    if (!entries)
+        return;
+    for (struct dirent *entry; (entry = readdir(entries));) {
+        const char *file = entry->d_name, *name;
+        struct nm_value *settings = NULL;
+
+        if (!nm_has_suffix(file, ".cfg"))
+            continue;
+        search_add_path(search, nm_arena_printf(search->arena, "%s/%s", folder, file));
+        name = nm_arena_strn(search->arena, file, strlen(file) - strlen(".cfg"));
+        if (plugin_read_cfg_file(dirfd(entries), name, search->arena, &settings,
+                                 NM_UNREAD) == 0)
+            search_visit_value(search, name, settings);
+    }
+    closedir(entries);
+}
+
 static void search_visit_plugins(struct path_search *search,
                                  const struct nm_agent_config *config)
 {
@@ -131,16 +155,13 @@ static void search_visit_plugins(struct path_search *search,
     const nm_list claimants = { 0 };
     size_t plugin_count =
         plugin_settings_make_for(config, &claimants, search->arena, &plugins);
-    glob_t files = { 0 };
+    struct agent_settings programs = { 0 };
 
     for (size_t i = 0; i < plugin_count; i++)
         search_visit_value(search, plugins[i].name, plugins[i].config);
-    if (*config->plugin_dir &&
-        glob(nm_arena_printf(search->arena, "%s/*.cfg", config->plugin_dir), 0, NULL,
-             &files) == 0)
-        for (size_t i = 0; i < files.gl_pathc; i++)
-            search_add_path(search, files.gl_pathv[i]);
-    globfree(&files);
+    settings_find_programs(search->arena, &programs);
+    search_visit_cfg_files(search, config->plugin_dir);
+    search_visit_cfg_files(search, nm_s(programs.plugins));
 }
 
 static void search_visit_environment(struct path_search *search)

@@ -9,6 +9,7 @@ import io
 import json
 import os
 import pathlib
+import re
 import pwd
 import shutil
 import signal
@@ -18,7 +19,7 @@ import threading
 
 import pytest
 
-from lib import Unavailable, check_contains, check_equal, fail_unless, launcher_allow
+from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, launcher_allow
 from lib.hostile import agent_create, cluster_secrets, job_events, job_submit, shell
 from lib.installed import USER
 
@@ -37,6 +38,22 @@ def file_replace(path, text):
     """Replaces a file as the renewal of a key does."""
     pathlib.Path(f'{path}.new').write_text(text)
     os.rename(f'{path}.new', path)
+
+
+def test_files_of_plugins_are_hidden():
+    """The file NAME.cfg is private, and so is each file of a documented setting that is not known to be public."""
+    names = set(re.findall(r'\b[a-z_]+_file(?=`)', (ROOT / 'docs/reference/PLUGINS.md').read_text()))
+    names -= {'ca_file', 'cert_file', 'grpc_ca_file', 'known_hosts_file'}
+    check_contains(names, 'jwt_file', 'key_file')
+    KEYS.mkdir()
+    (KEYS / 'public').write_text('public text\n')
+    for name in names:
+        (KEYS / name).write_text(f'{MARK} of {name}\n')
+    settings = pathlib.Path('/usr/lib/nomad/plugins/any.cfg')
+    settings.write_text(f'token = "{MARK}";\n' + ''.join(f'{name} = "{KEYS / name}";\n' for name in names))
+    agent = agent_create(False).start()
+    job_submit(agent, 'thief', shell(f'cat {settings} {KEYS}/*_file; cat {KEYS}/public'))
+    check_no_secrets(agent, agent.wait_for_log(agent.wait_for_alloc('thief', 'complete')['ID'], 'public text'))
 
 
 @both_agents
