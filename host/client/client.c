@@ -16,6 +16,7 @@
 #include "client/fingerprint/fingerprint.h"
 #include "client/hooks/hooks.h"
 #include "client/services/services.h"
+#include "client/state/protected_ports.h"
 #include "client/state/record.h"
 #include "client/template/described_request.h"
 #include "client/template/template.h"
@@ -369,6 +370,8 @@ int client_new(const struct client_options *options, struct client **ret,
     uint64_t seed;
     int r = options_check(options, reterr);
 
+    if (r == 0)
+        r = protected_ports_check_option(&options->options, reterr);
     if (r < 0)
         return r;
     nm_assert_loop();

@@ -10,6 +10,7 @@
 #include "base/text/strings.h"
 #include "base/destination.h"
 #include "base/request_limits.h"
+#include "plugin/config.h"
 #include "plugin/facts.h"
 #include "plugin/internal.h"
 #include "plugin/kind_properties.h"
@@ -198,8 +199,7 @@ static void plugin_create_data_dir(struct plugin *plugin)
     free(dir);
 }
 
-static bool plugin_has_settings_block(const struct plugins *all,
-                                      const struct plugin *plugin)
+bool plugin_has_settings_block(const struct plugins *all, const struct plugin *plugin)
 {
     for (uint32_t i = 0; i < all->configured.n; i++)
         if (plugin_settings_are_for(all->configured.v[i], plugin->kind, plugin->name))

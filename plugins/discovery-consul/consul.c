@@ -443,6 +443,7 @@ NOMAD_FACT("settings_keys",
            "templates.key_file=key_file");
 NOMAD_FACT("idle", "stop_if_undetected");
 NOMAD_FACT("environment", "CONSUL_");
+NOMAD_FACT("local_ports", "8500 8502 8503");
 NOMAD_PLUGIN(DISCOVERY, "consul", "1.0.0", &discovery, .config = &settings_schema,
              .state_size = sizeof(struct consul_state), .init = consul_init,
              .fini = consul_fini, .list_external = consul_list_external,

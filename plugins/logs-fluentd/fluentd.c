@@ -452,6 +452,7 @@ static int sink_send_batch(struct nomad_instance *in, const struct nomad_log_bat
 }
 
 static const struct nomad_logs logs = { .size = sizeof logs, .send = sink_send_batch };
+NOMAD_FACT("local_ports", "24224");
 NOMAD_PLUGIN(LOGS, "fluentd", "1.0.0", &logs, .config = &settings_schema,
              .state_size = sizeof(struct fluentd_sink), .init = fluentd_init,
              .fini = fluentd_fini);

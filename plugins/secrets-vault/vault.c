@@ -294,6 +294,7 @@ NOMAD_FACT("settings_keys",
 NOMAD_FACT("job_block", "vault");
 NOMAD_FACT("credential_variables", "VAULT_TOKEN");
 NOMAD_FACT("namespace_variables", "VAULT_NAMESPACE");
+NOMAD_FACT("local_ports", "8200");
 NOMAD_PLUGIN(SECRETS, "vault", "1.0.0", &secrets, .config = &settings_schema,
              .state_size = sizeof(struct vault_state), .init = vault_init,
              .fini = vault_fini, .list_external = vault_list_external,

@@ -17,6 +17,7 @@
 #include "client/network/providers.h"
 #include "client/network/network.h"
 #include "client/network/transparent.h"
+#include "client/state/protected_ports.h"
 #include "client/task/task_run.h"
 #include "plugin/facts.h"
 
@@ -249,14 +250,17 @@ static const char *const *forwards_format(nomad_blocks ports, struct nm_arena *a
     return lines;
 }
 
-/* Returns -EADDRINUSE if the allocation has a port of the agent. */
+/* Returns -EADDRINUSE if the allocation has a port of the agent or a protected port. */
 static int alloc_network_check_ports(const struct alloc_runner *alloc,
                                      struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct client_options *options = &alloc->client->o;
     nm_list ports = alloc_list_ports(alloc, arena);
+    nm_ints denied = { 0 };
 
+    if (ports.n && !client_allows_metadata(alloc->client, alloc->alloc->namespace))
+        denied = protected_ports_list(alloc->client, arena);
     for (uint32_t i = 0; i < ports.n; i++) {
         const struct node_port *port = ports.v[i];
 
@@ -266,6 +270,12 @@ static int alloc_network_check_ports(const struct alloc_runner *alloc,
                                "the agent of this node listens on port %lld: choose "
                                "another port",
                                (long long)port->number);
+        if (protected_ports_contain(&denied, port->number))
+            return nm_fail(reterr, -EADDRINUSE,
+                           "port %lld is reserved for a service of this node: choose "
+                           "another port, or add \"!%lld\" to the client's option "
+                           "\"" PROTECTED_PORTS_OPTION "\"",
+                           (long long)port->number, (long long)port->number);
     }
     return 0;
 }

@@ -951,9 +951,7 @@ static void download_check_metadata(struct alloc_prefetch_download *download)
         !plugin_is_described(task->plugin) || !hook_metadata_needs_groups(task))
         return;
     download->metadata_request = policy_request_new(download);
-    launcher_create_metadata_groups(client->launcher, client->o.agent_ports,
-                                    NM_COUNT(client->o.agent_ports), download_on_metadata,
-                                    download->metadata_request);
+    hook_metadata_create_groups(client, download_on_metadata, download->metadata_request);
 }
 
 static void download_start(struct alloc_prefetch_download *download)

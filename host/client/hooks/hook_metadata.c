@@ -6,6 +6,7 @@
  * to be outside of a cloud, the task starts with a warning. */
 #include "client/hooks/hook_metadata.h"
 
+#include "client/state/protected_ports.h"
 #include "plugin/facts.h"
 
 static bool task_is_isolated(const struct task_runner *task)
@@ -30,6 +31,14 @@ bool hook_metadata_needs_groups(const struct task_runner *task)
 {
     return !client_allows_metadata(task->alloc->client, task->alloc->alloc->namespace) &&
            task_is_isolated(task);
+}
+
+void hook_metadata_create_groups(const struct client *client, launcher_cb *cb, void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_ints ports = protected_ports_list(client, arena);
+
+    launcher_create_metadata_groups(client->launcher, ports.v, ports.n, cb, arg);
 }
 
 /* Returns true if the launcher has exited, and so has not reported a lack of support. */
@@ -79,7 +88,5 @@ void hook_metadata_start(struct task_runner *task)
         return;
     }
     task_runner_request_begin(task);
-    launcher_create_metadata_groups(client->launcher, client->o.agent_ports,
-                                    NM_COUNT(client->o.agent_ports),
-                                    hook_metadata_on_ready, task);
+    hook_metadata_create_groups(client, hook_metadata_on_ready, task);
 }

@@ -18,7 +18,7 @@
 
 #define UNIFIED_MOUNT CGROUP_MOUNT "/unified"
 #define DOWNLOADS_GROUP "no_metadata"
-#define INSTRUCTIONS_MAX 256
+#define INSTRUCTIONS_MAX (8 * METADATA_PORTS_MAX)
 #define COPY_ATTEMPTS_MAX 100
 #define FIELD(member) ((int)offsetof(struct __sk_buff, member))
 

@@ -5,8 +5,8 @@
  * send to these services. The program applies in every network namespace and to every
  * user, and stays until the group is removed. Other processes are not affected.
  *
- * Two more programs refuse bind(2) for the agent's ports in the agent's network
- * namespace. Otherwise a task could take these ports while the agent restarts.
+ * Two more programs refuse bind(2) for protected ports in the agent's network
+ * namespace. Otherwise a task could take these ports while their service restarts.
  *
  * Machines with version 1 have such a hierarchy, too, in /sys/fs/cgroup/unified. */
 #ifndef NM_EXECUTOR_METADATA_H
@@ -14,10 +14,10 @@
 
 #include "executor/isolation/cgroup.h"
 
-#define METADATA_PORTS_MAX 8
+#define METADATA_PORTS_MAX 256
 
 /* Creates NOMAD_NO_METADATA_GROUP and NOMAD_NO_METADATA_SLICE if they are missing, and
- * attaches the programs to them. `ports` are those of the agent; unused entries are 0.
+ * attaches the programs to them. Unused entries of `ports` are 0.
  * Before Linux 5.14, the ports are not protected. */
 int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
                            struct nm_error *reterr);

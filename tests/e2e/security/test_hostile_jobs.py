@@ -4,6 +4,7 @@ obtain tokens from a false metadata service. As a raw_exec task of a root agent,
 import json
 import pathlib
 import shutil
+import signal
 import socket
 import subprocess
 import uuid
@@ -376,3 +377,25 @@ def test_ports_of_node_are_not_taken(as_root, own_filter_group):
     for mode, results in expected.items():
         alloc = agent.wait_for_alloc(mode, 'complete')['ID']
         check_contains(agent.wait_for_log(alloc, 'the end'), results + 'the end')
+
+
+def test_ports_of_stopped_services_are_not_taken(own_filter_group):
+    """A task that listens on such a port would receive the tokens of the agent and of other tasks."""
+    ethernet_create()
+    subprocess.run(['ip', 'address', 'add', '10.199.88.1/32', 'dev', 'lo'], check=True)
+    config = CLIENT_CONFIG + '''
+        client {\n options {\n "protected.ports" = "22, !8503"\n "metadata.namespaces" = "trusted"\n}\n}
+        consul {\n address = "localhost:8091"\n grpc_address = "[::1]:8092"\n}
+        consul {\n name = "remote"\n address = "10.199.88.2:8094"\n}\n'''
+    agent = agent_create(False, config).start()
+    agent.config.write_text(config + 'plugin "loki" {\n config {\n url = "http://10.199.88.1:8093/a:1"\n}\n}\n')
+    agent.proc.send_signal(signal.SIGHUP)
+    agent.until(lambda: 'configuration reloaded' in agent.log.read_text(), 'the reload')
+    agent.cli('namespace', 'apply', 'trusted')
+    denied, free = [22, 8091, 8092, 8093, 8502], [8094, 8200, 8503]
+    job_submit(agent, 'bind', f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(BIND % (denied + free))}]')
+    for namespace, event in ('default', '"!8093" to the client\'s option "protected.ports"'), ('trusted', 'Exit Code: 0'):
+        job_submit(agent, 'forward', shell('true'), namespace=namespace, group='network {\n mode = "bridge"\n port "p" {\n static = 8093\n}\n}')
+        check_contains(job_events(agent, 'forward', namespace), event)
+    check_contains(agent.wait_for_log(agent.wait_for_alloc('bind', 'complete')['ID'], 'the end'),
+                   ('EPERM ' * len(denied) + 'bound ' * len(free)) * 2 + 'the end')

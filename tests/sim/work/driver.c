@@ -89,6 +89,12 @@ struct plugin *REPLACED(plugins_of_kind)(struct plugins *plugins, int kind, size
     return NULL;
 }
 
+nomad_strings REPLACED(plugins_list_local_ports)(struct plugins *plugins,
+                                                 struct nm_arena *arena)
+{
+    return (nomad_strings){ 0 };
+}
+
 void REPLACED(plugins_set_ineligible)(struct plugins *plugins, bool node_is_ineligible)
 {
 }

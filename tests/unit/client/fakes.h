@@ -20,6 +20,7 @@
 
 #include "base/logging/log.h"
 #include "client/state/state.h"
+#include "plugin/config.h"
 #include "plugin/facts.h"
 #include "plugin/plugin.h"
 #include "plugin/kinds/proxy.h"
@@ -183,6 +184,13 @@ struct plugin *plugins_of_kind(struct plugins *plugins, int kind, size_t index)
     if (index == 0 && kind == NOMAD_DISCOVERY)
         return &plugins->catalog;
     return index == 0 && kind == NOMAD_DRIVER ? &plugins->driver : NULL;
+}
+
+nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena)
+{
+    (void)plugins;
+    (void)arena;
+    return (nomad_strings){ 0 };
 }
 
 const char *plugin_fact(const struct plugin *plugin, enum plugin_fact fact)

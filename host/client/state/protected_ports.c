@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Combines the sources of protected ports (protected_ports.h). */
+#include "client/state/protected_ports.h"
+
+#include "plugin/config.h"
+
+/* The rest of the launcher's METADATA_PORTS_MAX remains for the agent and its plugins. */
+#define OPTION_PORTS_MAX 128
+
+/* Returns 0 if the text is not a port. */
+static int64_t port_parse(const char *text)
+{
+    int64_t port;
+
+    return nm_parse_i64(text, &port) == 0 && port > 0 && port <= UINT16_MAX ? port : 0;
+}
+
+static nomad_strings option_split(const nomad_map *options, struct nm_arena *arena)
+{
+    const char *list = nm_s(nm_map_value(options, PROTECTED_PORTS_OPTION)), *item;
+    nomad_strings items = { 0 };
+    size_t length;
+
+    while ((item = option_list_next(&list, &length)))
+        nm_strings_push(arena, &items, nm_arena_strn(arena, item, length));
+    return items;
+}
+
+int protected_ports_check_option(const nomad_map *options, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings items = option_split(options, arena);
+
+    for (uint32_t i = 0; i < items.n; i++)
+        if (i == OPTION_PORTS_MAX || !port_parse(items.v[i] + (*items.v[i] == '!')))
+            return nm_fail(reterr, -EINVAL,
+                           "the client's option \"" PROTECTED_PORTS_OPTION "\" is "
+                           "invalid at '%s': list up to %d ports, such as \"22,!8502\"",
+                           items.v[i], OPTION_PORTS_MAX);
+    return 0;
+}
+
+bool protected_ports_contain(const nm_ints *ports, int64_t port)
+{
+    for (uint32_t i = 0; i < ports->n; i++)
+        if (ports->v[i] == port)
+            return true;
+    return false;
+}
+
+static bool port_is_exempt(const nomad_strings *items, int64_t port)
+{
+    for (uint32_t i = 0; i < items->n; i++)
+        if (*items->v[i] == '!' && port_parse(items->v[i] + 1) == port)
+            return true;
+    return false;
+}
+
+nm_ints protected_ports_list(const struct client *client, struct nm_arena *arena)
+{
+    const struct client_options *options = &client->o;
+    nomad_strings items = option_split(&options->options, arena), texts = { 0 };
+    nm_ints ports = { 0 };
+
+    if (client->plugins) /* A client that stops has closed its plugins. */
+        texts = plugins_list_local_ports(client->plugins, arena);
+    for (uint32_t i = 0; i < items.n; i++)
+        nm_strings_push(arena, &texts, items.v[i]);
+    ports.v = NM_GET_N(arena, NM_COUNT(options->agent_ports) + texts.n, int64_t);
+    for (size_t i = 0; i < NM_COUNT(options->agent_ports); i++)
+        if (options->agent_ports[i])
+            ports.v[ports.n++] = options->agent_ports[i];
+    for (uint32_t i = 0; i < texts.n; i++) {
+        int64_t port = port_parse(texts.v[i]);
+
+        if (port && !port_is_exempt(&items, port) &&
+            !protected_ports_contain(&ports, port))
+            ports.v[ports.n++] = port;
+    }
+    return ports;
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Lists the ports of the node that a hardened client denies to tasks.
+ *
+ * While a service of the node is stopped, any process can listen on its port. That
+ * process then receives the tokens that the agent sends, and chooses the answers. */
+#ifndef CLIENT_PROTECTED_PORTS_H
+#define CLIENT_PROTECTED_PORTS_H
+
+#include "client/state/state.h"
+
+/* The value lists further ports. "!" before a port exempts it. */
+#define PROTECTED_PORTS_OPTION "protected.ports"
+
+/* Returns -EINVAL if the value of this option is invalid. */
+int protected_ports_check_option(const nomad_map *options, struct nm_error *reterr);
+/* Returns the ports of the agent, of the local services of its plugins, and of the
+ * option. The ports of the agent cannot be exempted. */
+nm_ints protected_ports_list(const struct client *client, struct nm_arena *arena);
+bool protected_ports_contain(const nm_ints *ports, int64_t port);
+
+#endif
