@@ -55,8 +55,47 @@ static void governance_check_drivers(struct nm_arena *arena,
     governance_add_error(arena, "task driver", &invalid, ns, errors);
 }
 
-/* Checks the network modes of the job against its namespace. Groups without a network
- * block are not checked. */
+/* Returns true if the task can get the node's network without a network block of the mode
+ * "host". Only the client knows the value of a variable. */
+static bool task_implies_host_mode(const struct nm_task_group *group,
+                                   const struct nm_task *task)
+{
+    static const char *const with_own_network[] = { "docker", "podman", "kubernetes" };
+    const struct nm_value *config = task->config;
+
+    if (config && config->type == NM_LIST)
+        return true;
+    for (size_t i = 0; config && config->type == NM_MAP && i < config->n; i++) {
+        const struct nm_value *mode = config->v[i];
+
+        if (nm_streq(config->k[i], "network_mode") && mode->type == NM_STRING &&
+            (nm_streq(mode->s, "host") || strstr(mode->s, "${")))
+            return true;
+    }
+    return !group->networks.n &&
+           !nm_is_one_of(task->driver, with_own_network, NM_COUNT(with_own_network));
+}
+
+static void governance_deny_host_mode(struct nm_arena *arena,
+                                      const struct nm_namespace *ns,
+                                      const struct nm_task_group *group,
+                                      nomad_strings *errors)
+{
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        if (task_implies_host_mode(group, task))
+            nm_strings_push(
+                arena, errors,
+                nm_arena_printf(arena,
+                                "task \"%s\" of group \"%s\" can use the network mode "
+                                "\"host\", which is not allowed in namespace \"%s\": "
+                                "set the mode only in a network block of the group, or "
+                                "change the capabilities of the namespace",
+                                task->name, group->name, ns->name));
+    }
+}
+
 static void governance_check_network_modes(struct nm_arena *arena,
                                            const struct nm_namespace *ns,
                                            const struct nm_job *job,
@@ -68,6 +107,9 @@ static void governance_check_network_modes(struct nm_arena *arena,
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *group = job->task_groups.v[i];
 
+        if (!name_is_allowed(&cap->enabled_network_modes, &cap->disabled_network_modes,
+                             "host"))
+            governance_deny_host_mode(arena, ns, group, errors);
         for (uint32_t n = 0; n < group->networks.n; n++) {
             const char *mode = NM_AT(nm_network_resource, group->networks, n)->mode;
 

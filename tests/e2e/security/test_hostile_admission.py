@@ -106,6 +106,20 @@ def count_sleeps(seconds):
     return count
 
 
+def test_denied_host_network_is_not_implied():
+    agent = Agent().start()
+    bridge, image = [{'Mode': 'bridge'}], {'image': 'any'}
+    cases = [('exec', [], {'command': 'true'}, False), ('exec', bridge, {'command': 'true'}, True),
+             ('docker', [], image, True), ('docker', [], image | {'network_mode': 'none'}, True),
+             ('docker', bridge, image | {'network_mode': 'host'}, False), ('podman', [], image | {'network_mode': 'ho${X}'}, False)]
+    for capabilities in {'DisabledNetworkModes': ['host']}, {'EnabledNetworkModes': ['bridge']}:
+        dev = Team(agent, Capabilities=capabilities)
+        for driver, networks, config, is_allowed in cases:
+            group = {'Name': 'g', 'Count': 0, 'Networks': networks, 'Tasks': [{'Name': 't', 'Driver': driver, 'Config': config}]}
+            answer = dev.put('/v1/jobs', Job={'ID': 'web', 'Namespace': 'dev', 'TaskGroups': [group]})
+            check_contains(answer, 'JobModifyIndex' if is_allowed else 'can use the network mode "host"')
+
+
 def test_policies_judge_the_stored_job():
     """Sidecars, regions, kept counts, tags, dispatches and the autoscaler do not get a job past a hard-mandatory policy."""
     with closing(Agent(config='plugin "autoscaler" {}').start()) as agent:
