@@ -335,8 +335,10 @@ static int screen_print(struct top_screen *screen)
 {
     int64_t end = nm_mono_ns() + PLAIN_NS, n = 0;
 
-    while (nm_mono_ns() < end && !top_is_complete(&screen->t) && !*screen->t.error) {
+    while (nm_mono_ns() < end && !*screen->t.error) {
         top_send_requests(&screen->t, nm_mono_ns(), 0);
+        if (top_is_complete(&screen->t, nm_mono_ns()))
+            break;
         cli_pool_wait(screen->t.pool, NULL, 0, TURN_MS);
     }
     if (*screen->t.error)

@@ -104,8 +104,9 @@ void top_stop(struct top *top);
 /* Sends the requests that are due: for lists, and for the resource usage of rows, visible
  * rows first. */
 void top_send_requests(struct top *top, int64_t now, size_t seen);
-/* Returns true if the usage of all rows of the view is known. */
-bool top_is_complete(const struct top *top);
+/* Returns true if the usage of all rows of the view is known, or if only silent nodes
+ * delay it. Call top_send_requests() first. */
+bool top_is_complete(const struct top *top, int64_t now);
 /* Filters and sorts the view. The same row stays selected. */
 void top_sort(struct top *top);
 /* returns the names of the sort orders, terminated with NULL */

@@ -18,6 +18,7 @@
 #define AGAIN (5 * NM_SECOND)
 #define HEALTH_PAUSE_NS NM_SECOND
 #define HEALTH_OVERDUE_NS (9 * NM_SECOND) /* after the pause; a query blocks for 5 s */
+#define USAGE_OVERDUE_NS (2 * NM_SECOND)
 #define AT_ONCE 8
 /* Of AT_ONCE connections, the events, a log and the health need one each. */
 #define USAGE_AT_ONCE (AT_ONCE - 3)
@@ -437,7 +438,7 @@ void top_send_requests(struct top *top, int64_t now, size_t seen)
             usage_request(top, view, iter.val, now);
 }
 
-bool top_is_complete(const struct top *top)
+bool top_is_complete(const struct top *top, int64_t now)
 {
     enum top_view view = top->view == TOP_NODES ? TOP_NODES : TOP_ALLOCS;
 
@@ -445,9 +446,8 @@ bool top_is_complete(const struct top *top)
         return false;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[view], &iter);) {
         const struct top_row *row = iter.val;
-        if (row->asking ||
-            (!row->requested_ns && !nm_state_is(row->status, NM_ALLOC_PENDING) &&
-             !nm_state_is(row->status, NM_NODE_DOWN)))
+
+        if (row->asking && now - row->requested_ns < USAGE_OVERDUE_NS)
             return false;
     }
     return true;

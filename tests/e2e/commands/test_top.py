@@ -278,6 +278,15 @@ class FaultyAgent(Large):
         return super().find_answer(path, query)
 
 
+def test_list_does_not_wait_for_silent_nodes():
+    agent = FaultyAgent()
+    try:
+        text = subprocess.check_output([PROGRAM, 'top', 'jobs'], env={'NOMAD_ADDR': agent.addr}, text=True, timeout=8)
+        assert re.search('job-1 .* healthy', text)
+    finally:
+        agent.ended.set()
+
+
 @pytest.mark.parametrize('fault, text', [('silence', 'health of the jobs is unknown: the agent does not answer'),
                                          ('error', 'health of the jobs is unknown: .*500'),
                                          ('pages', 'health incomplete'), ('nodes', '1 down')])
