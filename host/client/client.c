@@ -350,6 +350,14 @@ static bool client_awaits_plugins(const struct client *client)
     return storages_are_pending(client) || network_providers_are_pending(client);
 }
 
+/* Repeats the state that the client sends only when it changes. The older servers have
+ * dropped the members that they did not know. */
+static void client_on_servers_upgraded(struct client *client)
+{
+    report_repeat_all(client);
+    client_services_repeat(client);
+}
+
 static const struct node_callbacks node_callbacks = {
     .describe = fingerprint_node,
     .described = cores_share_unreserved,
@@ -358,6 +366,7 @@ static const struct node_callbacks node_callbacks = {
     .driver_started = cores_send_unreserved,
     .registered = client_on_registered,
     .returned = client_services_repeat,
+    .servers_upgraded = client_on_servers_upgraded,
     .keys_listed = client_on_keys_listed,
     .servers_restored = watch_restart,
 };

@@ -47,6 +47,7 @@ struct node_heartbeat {
     struct nm_timer dirty_timer, again_timer;
     struct change_wait storage_wait; /* while `holding` */
     unsigned failures;
+    int64_t servers_version; /* in the last answer; 0: mixed or unknown */
 };
 
 static void node_run_next(struct client *client);
@@ -264,6 +265,16 @@ static void node_on_timer(void *arg)
     node_run_next(arg);
 }
 
+static void node_update_servers_version(struct client *client,
+                                        const struct nm_node_server_info *server)
+{
+    struct client_state_node *node = &client->node;
+
+    if (node->has_contact && server->rpc_minor_version > node->heartbeat->servers_version)
+        node->callbacks->servers_upgraded(client);
+    node->heartbeat->servers_version = server->rpc_minor_version;
+}
+
 static void node_apply_answer(struct client *client,
                               const struct nm_node_update_response *response)
 {
@@ -282,6 +293,8 @@ static void node_apply_answer(struct client *client,
      * So does a change of the node, which cannot be down before its TTL has passed. */
     if (was_absent || (node->ready && response->eval_ids.n && silent_ns >= node->ttl_ns))
         client->node.callbacks->returned(client);
+    if (response->servers.n && response->servers.v[0])
+        node_update_servers_version(client, response->servers.v[0]);
     node->heartbeat->failures = 0;
     node->has_contact = true;
     node->contact_ns = env_mono(client->env);

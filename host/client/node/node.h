@@ -23,6 +23,8 @@ struct node_callbacks {
     void (*keys_listed)(struct client *client, const nomad_strings *key_ids);
     /* The servers have restored a snapshot. */
     void (*servers_restored)(struct client *client);
+    /* All servers have a new protocol version. */
+    void (*servers_upgraded)(struct client *client);
 };
 
 /* The probes. Each is defined by the layer that it describes. */

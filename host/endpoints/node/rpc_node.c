@@ -73,6 +73,9 @@ static void response_add_server(struct endpoint_call *call,
 
     info->rpc_advertise_addr = nm_arena_str(call->arena, address);
     info->datacenter = nm_arena_str(call->arena, dc);
+    /* Nomad does not use this member. It shows a node that an upgrade has ended. */
+    if (response->heartbeat_ttl && server_all_speak(call->server, SERVER_SPEAKS_OWN))
+        info->rpc_minor_version = SERVER_SPEAKS_OWN;
     nm_list_push(call->arena, &response->servers, info);
 }
 

@@ -372,8 +372,10 @@ static void health_finish_job(struct health_watcher *watcher)
     if (health_is_healthy(health))
         job->healthy_ns = watcher->current.start_ns;
     if (health->absent_node_ids.n &&
-        !server_all_speak(watcher->server, SERVER_SPEAKS_ABSENCES))
+        !server_all_speak(watcher->server, SERVER_SPEAKS_ABSENCES)) {
         health->absent_node_ids = (nomad_strings){ 0 };
+        valid_ns = valid_ns ? NM_MIN(valid_ns, UPGRADE_POLL_NS) : UPGRADE_POLL_NS;
+    }
     if (health->established.n &&
         !server_all_speak(watcher->server, SERVER_SPEAKS_ESTABLISHED)) {
         health->established = (nm_int_map){ 0 };

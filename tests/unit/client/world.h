@@ -22,6 +22,7 @@ struct world {
     struct nm_node *node;
     char status[32], token[128];
     bool refuse_heartbeat, refuses_registration, gone;
+    int64_t version; /* of the protocol; 0: answers list no server */
     uint64_t index;
     struct nm_map *allocs;     /* ID -> const struct nm_alloc (owns a reference) */
     struct nm_map *reports;    /* ID -> last reported allocation (owns a reference) */
@@ -82,6 +83,13 @@ static void on_node_status(struct rpc_call *call, void *arg)
         return;
     }
     snprintf(w->status, sizeof w->status, "%s", rq->status);
+    if (w->version) {
+        struct nm_arena *arena = nm_arena_of(response);
+        struct nm_node_server_info *server = NM_NEW(arena, nm_node_server_info);
+
+        server->rpc_minor_version = w->version;
+        nm_list_push(arena, &response->servers, server);
+    }
     response->heartbeat_ttl = 10 * NM_SECOND;
     rpc_reply(call);
 }

@@ -200,6 +200,29 @@ static void quiet_service_is_recorded_after_the_upgrade(void **state)
     assert_int_equal(store_job_health(store, "default", "web")->established.n, 1);
 }
 
+static int64_t heartbeat_get_version(struct world *world, const struct toy *toy)
+{
+    struct nm_node_update_status_request *req = REQ(world, nm_node_update_status_request);
+    const struct nm_node_update_response *response;
+
+    req->node_id = toy->id;
+    req->opt.auth_token = toy->secret;
+    req->status = "ready";
+    response = CALL(world, nm_node_update_response, RPC_node_update_status, req);
+    return NM_AT(nm_node_server_info, response->servers, 0)->rpc_minor_version;
+}
+
+static void heartbeat_shows_the_end_of_an_upgrade(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+
+    member_announce(world->server, "16");
+    assert_int_equal(heartbeat_get_version(world, toy), 0);
+    member_announce(world->server, "1000");
+    assert_int_equal(heartbeat_get_version(world, toy), SERVER_SPEAKS_OWN);
+}
+
 struct log_search {
     const char *text;
     int lines;
@@ -319,6 +342,7 @@ int main(void)
         WORLD_TEST(start_order_waits_for_servers_that_store_releases),
         ACL_TEST(sentinel_capabilities_wait_for_all_servers),
         WORLD_TEST(quiet_service_is_recorded_after_the_upgrade),
+        WORLD_TEST(heartbeat_shows_the_end_of_an_upgrade),
         WORLD_TEST(leader_refuses_an_older_server),
         WORLD_TEST(mixed_cluster_accepts_its_oldest_version),
         WORLD_TEST(new_server_reports_a_newer_cluster),

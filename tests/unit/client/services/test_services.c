@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 #include <sys/syscall.h>
 
+#include "client/node/node.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
 
@@ -68,6 +69,24 @@ static void service_is_registered_while_its_task_runs(void **state)
     world_set_desired_status(world, ALLOC_1, "stop");
     UNTIL(world, !nm_map_get(world->services, id) &&
                      alloc_has_status(world, ALLOC_1, "complete"));
+}
+
+static void state_is_repeated_after_an_upgrade_of_the_servers(void **state)
+{
+    struct world *world = *state;
+    const char *id = "_nomad-task-" ALLOC_1 "-group-g-web-http";
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new_with_service("", "", 24110));
+    UNTIL(world,
+          alloc_has_status(world, ALLOC_1, "running") && nm_map_get(world->services, id));
+    for (world->version = 17; world->version <= 18; world->version++) {
+        nm_unref(nm_map_del(world->reports, ALLOC_1));
+        nm_unref(nm_map_del(world->services, id));
+        (void)node_try_heartbeat(world->client);
+        UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                         nm_map_get(world->services, id));
+    }
 }
 
 /* The agent ends after it has saved the stop, and before the servers get the removal. */
@@ -895,6 +914,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
+        WORLD_TEST(state_is_repeated_after_an_upgrade_of_the_servers),
         WORLD_TEST(removal_is_repeated_after_a_restart),
         WORLD_TEST(instance_is_unhealthy_while_its_task_stops_for_a_restart),
         WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
