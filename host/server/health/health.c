@@ -55,7 +55,8 @@ struct health_watcher {
     bool has_verified_nodes; /* in this term [H3] */
     struct server_walk walk, node_walk;
     struct absences *absences;
-    struct nm_map *jobs; /* struct health_job by key */
+    struct passing_index *passing; /* NULL until a job needs it in this term */
+    struct nm_map *jobs;           /* struct health_job by key */
     struct nm_list due;
     struct nm_timer timer;
     struct {
@@ -281,6 +282,20 @@ static bool health_is_provisional(struct health_watcher *watcher)
     return !watcher->has_verified_nodes;
 }
 
+/* Creates the index if the job needs it. Returns false if the job must wait for it. */
+static bool health_prepare_passing(struct health_watcher *watcher,
+                                   const struct nm_job *job)
+{
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        if (!health_group_has_ignored_check(job->task_groups.v[i]))
+            continue;
+        if (!watcher->passing)
+            watcher->passing = passing_new(watcher->server, watcher->absences);
+        return passing_is_ready(watcher->passing);
+    }
+    return true;
+}
+
 static void health_begin_job(struct health_watcher *watcher)
 {
     struct health_job *job = NM_CONTAINER(watcher->due.next, struct health_job, link);
@@ -293,6 +308,12 @@ static void health_begin_job(struct health_watcher *watcher)
     }
     nm_list_del(&job->link);
     env_timer_cancel(watcher->server->env, &job->expiry);
+    if (!health_prepare_passing(watcher, stored)) {
+        job->phase = JOB_IDLE;
+        env_timer(watcher->server->env, &job->expiry, COALESCE_NS, health_job_set_due,
+                  job);
+        return;
+    }
     job->phase = JOB_JUDGED;
     job->has_changed = false;
     watcher->current.job = job;
@@ -304,6 +325,7 @@ static void health_begin_job(struct health_watcher *watcher)
         health_tally_new(watcher->current.arena, store, watcher->absences, stored,
                          watcher->current.start_ns);
     health_tally_begin_census(watcher->current.tally, &job->census);
+    health_tally_set_passing(watcher->current.tally, watcher->passing);
     health_tally_set_removal_time(watcher->current.tally, job->removal_ns);
     health_tally_set_healthy_time(watcher->current.tally, job->healthy_ns);
     health_tally_set_launch_failure(watcher->current.tally,
@@ -518,6 +540,7 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
 {
     struct health_watcher *watcher = ((struct server *)arg)->health_watcher;
     const struct store_alloc *row = old ? old : new_;
+    const struct nm_service_registration *service = old ? old : new_;
     const struct nm_job *deleted = old;
     const struct nm_job_order *order = new_;
     struct health_job *job;
@@ -526,9 +549,12 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
     if (!watcher || !watcher->is_enabled)
         return;
     if (table == STORE_ALLOCS) {
+        passing_touch_alloc(watcher->passing, row->id);
         job = health_find_job(watcher, row->namespace, row->job_id);
         if (job)
             census_on_change(&job->census, old, new_);
+    } else if (table == STORE_SERVICES) {
+        passing_touch_alloc(watcher->passing, service->alloc_id);
     } else if (table == STORE_JOBS && !new_) {
         job = health_find_job(watcher, deleted->namespace, deleted->id);
         if (job)
@@ -541,6 +567,7 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
 static void health_touch_alloc(struct health_watcher *watcher,
                                const struct store_alloc *row)
 {
+    passing_touch_alloc(watcher->passing, row->id);
     health_touch(watcher, row->namespace, row->job_id);
     census_on_change(&health_find_job(watcher, row->namespace, row->job_id)->census, row,
                      row);
@@ -618,6 +645,7 @@ static void health_revoke(struct server *server, void *arg)
         watcher->proposal->watcher = NULL;
     watcher->proposal = NULL;
     health_release_job(watcher);
+    passing_free(nm_take(&watcher->passing));
     health_clear_results(watcher);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(watcher->jobs, &iter);)
         health_job_free(iter.val);

@@ -35,7 +35,6 @@
 #define REGISTRATION_GRACE_NS (5 * NM_SECOND)
 /* Changes of other jobs cause no new verdict, so their instances are read again. */
 #define CATALOG_POLL_NS (5 * NM_SECOND)
-#define CATALOG_READS_MAX 32768 /* rows, tasks and services that one verdict searches */
 #define REASON_BYTES_MAX 400
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
@@ -45,7 +44,6 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
-#define SEARCH_TEXT "The namespace is too large to find an instance that passes checks"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
@@ -108,7 +106,7 @@ struct health_tally {
     int64_t now_ns, valid_ns, removal_ns, healthy_ns;
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
-    int catalog_reads;
+    const struct passing_index *passing;
     int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended, has_services;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
@@ -159,7 +157,7 @@ static bool services_have_ignored_check(const nm_list *services)
     return false;
 }
 
-static bool group_has_ignored_check(const struct nm_task_group *group)
+bool health_group_has_ignored_check(const struct nm_task_group *group)
 {
     for (uint32_t i = 0; i < group->tasks.n; i++)
         if (services_have_ignored_check(&NM_AT(nm_task, group->tasks, i)->services))
@@ -222,7 +220,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         tally->groups[i].group = job->task_groups.v[i];
         tally->groups[i].has_ignored_check =
-            group_has_ignored_check(job->task_groups.v[i]);
+            health_group_has_ignored_check(job->task_groups.v[i]);
     }
     qsort(tally->groups, job->task_groups.n, sizeof *tally->groups, group_compare);
     for (uint32_t i = 0; last && !job->stop && i < last->established.n; i++) {
@@ -1122,8 +1120,7 @@ static bool alloc_has_paused_service(const struct nm_task_group *group,
     return false;
 }
 
-/* Counts an instance in an external catalog, with the state that its node has reported.
- */
+/* Counts an instance with a state of model/service_fault.h. */
 static void service_add_state(struct service_tally *service, const char *reported,
                               enum health_state failing)
 {
@@ -1764,117 +1761,6 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
 }
 
-/* Returns true if an instance of the service passes its checks, in any group or job. */
-static bool service_has_passing_instance(struct health_tally *tally, const char *name)
-{
-    struct store_iter instances =
-        store_services_by_name(tally->store, tally->job->namespace, name);
-    const struct nm_service_registration *instance;
-
-    tally_limit_validity(tally, CATALOG_POLL_NS);
-    while ((instance = store_next(&instances)) != NULL) {
-        if (health_instance_is_passing(tally->store, instance) &&
-            absences_get_presence(tally->absences, instance->node_id) == NODE_PRESENT)
-            return true;
-        if (tally->catalog_reads++ >= CATALOG_READS_MAX)
-            break;
-    }
-    return false;
-}
-
-/* `is_loose` makes a name with variables match each name. */
-static bool services_include(struct health_tally *tally, const nm_list *services,
-                             const struct service_tally *wanted, bool is_loose)
-{
-    tally->catalog_reads += 1 + (int)services->n;
-    for (uint32_t i = 0; i < services->n; i++) {
-        const struct nm_service *service = services->v[i];
-
-        if (nm_streq(service->provider, wanted->provider) &&
-            (nm_streq(service->name, wanted->name) ||
-             (is_loose && strstr(service->name, "${"))))
-            return true;
-    }
-    return false;
-}
-
-static bool group_offers_service(struct health_tally *tally,
-                                 const struct nm_task_group *group,
-                                 const struct service_tally *service, bool is_loose)
-{
-    for (uint32_t i = 0; i < group->tasks.n; i++)
-        if (services_include(tally, &NM_AT(nm_task, group->tasks, i)->services, service,
-                             is_loose))
-            return true;
-    return services_include(tally, &group->services, service, is_loose);
-}
-
-/* Counts the allocation's instance of a service in an external catalog, if it has one. */
-static void service_add_alloc(struct health_tally *tally, struct service_tally *service,
-                              const struct nm_alloc *alloc)
-{
-    const nomad_map *states = &alloc->service_states;
-    const struct nm_task_group *group;
-
-    if (!alloc->job || sched_alloc_terminal(alloc) ||
-        !nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
-        absences_get_presence(tally->absences, alloc->node_id) != NODE_PRESENT)
-        return;
-    if (states->n) {
-        _cleanup_free_ char *key = nm_asprintf("%s/%s", service->provider, service->name);
-
-        tally->catalog_reads += (int)states->n;
-        service_add_state(service, nm_s(nm_map_value(states, key)), DOWN);
-        return;
-    }
-    /* Without states, no check is ignored, or the client is Nomad's. */
-    group = sched_group(alloc->job, alloc->task_group);
-    if (group && nm_empty(alloc->service_fault) && !alloc->unready &&
-        group_offers_service(tally, group, service,
-                             nm_streq(alloc->job_id, tally->job->id) &&
-                                 group_has_ignored_check(group)))
-        service->best = HEALTHY;
-}
-
-/* Returns the next row, or NULL if the search has succeeded or has reached its limit. */
-static const void *service_search_next(struct health_tally *tally,
-                                       const struct service_tally *service,
-                                       struct store_iter *rows)
-{
-    if (service->best == HEALTHY || tally->catalog_reads++ >= CATALOG_READS_MAX)
-        return NULL;
-    return store_next(rows);
-}
-
-static void service_add_job(struct health_tally *tally, struct service_tally *service,
-                            const struct nm_job *job)
-{
-    struct store_iter allocs = store_allocs_by_job(tally->store, job->namespace, job->id);
-    const struct nm_alloc *alloc;
-    bool can_offer = false;
-
-    if (tally->catalog_reads > CATALOG_READS_MAX || nm_state_is(job->status, NM_JOB_DEAD))
-        return;
-    for (uint32_t i = 0; !can_offer && i < job->task_groups.n; i++)
-        can_offer = group_offers_service(tally, job->task_groups.v[i], service, true);
-    while (can_offer && (alloc = service_search_next(tally, service, &allocs)) != NULL)
-        service_add_alloc(tally, service, alloc);
-}
-
-/* Counts the instances that other groups and jobs have in an external catalog. */
-static void service_add_namespace(struct health_tally *tally,
-                                  struct service_tally *service)
-{
-    struct store_iter jobs = store_jobs(tally->store, tally->job->namespace, NULL);
-    const struct nm_job *job;
-
-    tally_limit_validity(tally, CATALOG_POLL_NS);
-    service_add_job(tally, service, tally->job);
-    while ((job = service_search_next(tally, service, &jobs)) != NULL)
-        if (!nm_streq(job->id, tally->job->id))
-            service_add_job(tally, service, job);
-}
-
 /* Judges the checks with on_update = "ignore". Such a check can fail by design, as on a
  * standby. But it removes its instance from DNS, so one instance must pass. */
 static struct health_verdict group_judge_services(struct health_tally *tally,
@@ -1885,15 +1771,16 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
 
     for (uint32_t i = 0; i < group->services.n; i++) {
         struct service_tally *service = group->services.v[i];
-        bool is_external = !nm_streq(service->provider, "nomad");
 
-        if (is_external && service->best != HEALTHY)
-            service_add_namespace(tally, service);
-        if (service->best == HEALTHY ||
-            (!is_external && service_has_passing_instance(tally, service->name)))
+        if (service->best != HEALTHY) {
+            const char *best = passing_get_state(tally->passing, tally->job,
+                                                 service->provider, service->name);
+
+            service_add_state(service, best, DOWN);
+            tally_limit_validity(tally, CATALOG_POLL_NS);
+        }
+        if (service->best == HEALTHY)
             has_working = true;
-        else if (tally->catalog_reads > CATALOG_READS_MAX)
-            verdict_merge(&verdict, (struct health_verdict){ PROGRESSING, SEARCH_TEXT });
         else if (service->best > verdict.state)
             verdict =
                 VERDICT(tally, service->best,
@@ -2024,6 +1911,12 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
     if (health && nm_has_prefix(nm_s(health->reason), ENDED_RUN_PREFIX))
         return (struct health_verdict){ DEGRADED, health->reason };
     return verdict;
+}
+
+void health_tally_set_passing(struct health_tally *tally,
+                              const struct passing_index *passing)
+{
+    tally->passing = passing;
 }
 
 void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns)

@@ -7,6 +7,7 @@
 
 #include "server/census.h"
 #include "server/health/absence.h"
+#include "server/health/passing.h"
 
 struct health_tally;
 
@@ -27,6 +28,11 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc);
 /* Sets the result of periodic_get_failure(), and copies the text. */
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure);
+/* Returns true if the group has a check with on_update = "ignore". */
+bool health_group_has_ignored_check(const struct nm_task_group *group);
+/* Sets the index, which must be ready if the job has such a group. */
+void health_tally_set_passing(struct health_tally *tally,
+                              const struct passing_index *passing);
 /* Sets the Unix time at which the catalog last lost an instance of the job. */
 void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns);
 /* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their

@@ -263,7 +263,7 @@ def test_one_instance_must_pass_an_ignored_check_of_consul():
     agent.close()
 
 
-def test_long_search_for_a_passing_instance_is_no_fault():
+def test_other_jobs_hide_no_outage_behind_an_ignored_check():
     consul = Consul().start()
     agent = agent_start(consul)
 
@@ -279,9 +279,12 @@ def test_long_search_for_a_passing_instance_is_no_fault():
     other = agent.get('/v1/job/other')
     for i in range(80):
         agent.put('/v1/jobs', {'Job': other | {'ID': f'other{i}'}})
-    health_wait(agent, 'standby', "'progressing', 'Reason': 'The namespace is too large")
     agent.cli('job', 'stop', '-detach', 'primary')
     health_wait(agent, 'standby', "'down'")
+    run('primary', plain, 59)
+    health_wait(agent, 'standby', """'degraded', 'Reason': 'No instance of service "web59\"""")
+    run('primary', plain, 60)
+    health_wait(agent, 'standby', "'healthy'")
     agent.close()
 
 

@@ -209,11 +209,39 @@ static void large_outage_is_judged_by_its_first_allocations(void **state)
     has_other_servers = false;
 }
 
+/* The leader needs several loop iterations to count the passing instances. */
+static void ignored_check_is_judged_beside_many_allocations(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    struct nm_job *job = job_new_service(world, "many", 300, "a", "null");
+    const struct nm_task_group *group = job->task_groups.v[0];
+    struct nm_resources *resources = NM_AT(nm_task, group->tasks, 0)->resources;
+
+    for (int i = 0; i < 4; i++)
+        toy_new(world)->up = false;
+    resources->cpu = resources->memory_mb = 10;
+    job_submit(world, job);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(store_count(store, STORE_ALLOCS), 300);
+    job = job_from_json(
+        world, "{\"ID\":\"db\",\"TaskGroups\":[{\"Name\":\"g\",\"Networks\":[{"
+               "\"DynamicPorts\":[{\"Label\":\"p\"}]}],\"Services\":[{\"Name\":\"db\","
+               "\"Provider\":\"nomad\",\"PortLabel\":\"p\",\"OnUpdate\":\"ignore\","
+               "\"Checks\":[{\"Type\":\"tcp\",\"OnUpdate\":\"ignore\","
+               "\"Interval\":2000000000,\"Timeout\":1000000000}]}],"
+               "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}");
+    job_submit(world, job);
+    world_advance(world, 3 * NM_SECOND);
+    assert_non_null(store_job_health(store, "default", "db"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(node_has_time_for_the_retry_of_its_client),
         WORLD_TEST(pending_allocations_of_a_present_node_are_read_once),
+        WORLD_TEST(ignored_check_is_judged_beside_many_allocations),
         WORLD_TEST(large_outage_is_judged_by_its_first_allocations),
         WORLD_TEST(idle_leader_searches_at_a_fixed_rate),
         WORLD_TEST(searches_leave_streams_for_heartbeats),
