@@ -78,7 +78,9 @@ static uint32_t caps_select(const struct rooted_settings *settings,
             !caps_contain(&config->cap_drop, default_caps[i]))
             out[n++] = default_caps[i];
     }
-    if (root && !narrowed && !config->cap_drop.n) {
+    for (uint32_t i = 0; i < config->cap_drop.n; i++)
+        narrowed |= *config->cap_drop.v[i] != '\0';
+    if (root && !narrowed) {
         out[0] = "all";
         return 1;
     }

@@ -519,6 +519,18 @@ def test_added_capability_needs_permission():
     agent.wait_for_log(agent.wait_for_alloc('allowed', 'complete')['ID'], '0000000000002000')
 
 
+def test_empty_name_drops_no_capability():
+    launcher_allow(users='root', capabilities='any')
+    agent = Agent(config='client {\n options = { "user.denylist" = "games" }\n}\nplugin "exec" {\n config { allow_caps = ["all"] }\n}').start()
+    logs = []
+    for name, dropped in ('none', []), ('empty', ['']), ('other', ['sys_time']):
+        config = {'command': '/bin/grep', 'args': ['CapEff', '/proc/self/status'], 'cap_drop': dropped}
+        task = {'Name': 't', 'Driver': 'exec', 'User': 'root', 'Config': config}
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Type': 'batch', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+        logs.append(agent.wait_for_log(agent.wait_for_alloc(name, 'complete')['ID'], 'CapEff'))
+    assert logs[0] == logs[1] != logs[2]
+
+
 MOUNTING_PLUGIN = '''#!/bin/sh
 set -e
 path=$DHV_VOLUMES_DIR/$DHV_VOLUME_ID
