@@ -511,28 +511,28 @@ json_t *container_json(struct nomad_task *task, const char *image)
     return body;
 }
 
-/* Podman 4 reads ulimits as unsigned numbers of 64 bits, which Jansson cannot write. No
- * text of the job can match the patterns, because its quotes are escaped. */
+/* Writes the ulimits itself: Podman 4 reads them as unsigned numbers of 64 bits, which
+ * Jansson cannot write. Their names are those of ulimit_parse(), and need no escapes. */
 static char *body_format(const json_t *body)
 {
-    static const char soft[] = ",\"soft\":-1", hard[] = ",\"hard\":-1";
-    char *text = json_dumps(body, JSON_COMPACT), *result;
-    size_t size;
+    json_t *others = json_deep_copy(body), *limit;
+    char *result;
+    size_t size, i;
     FILE *out = open_memstream(&result, &size);
 
-    if (!text || !out)
+    if (!out)
         abort();
-    for (const char *at = text; *at;) {
-        if (strncmp(at, soft, strlen(soft)) && strncmp(at, hard, strlen(hard))) {
-            fputc(*at++, out);
-            continue;
-        }
-        fprintf(out, "%.*s%" PRIu64, (int)strcspn(at, "-"), at, UINT64_MAX);
-        at += strlen(soft);
-    }
-    if (fclose(out) != 0)
+    fputs("{\"r_limits\":[", out);
+    json_array_foreach (json_object_get(body, "r_limits"), i, limit)
+        fprintf(out, "%s{\"type\":\"%s\",\"soft\":%" PRIu64 ",\"hard\":%" PRIu64 "}",
+                i ? "," : "", json_text(limit, "type"), (uint64_t)json_int(limit, "soft"),
+                (uint64_t)json_int(limit, "hard"));
+    fputs("],", out);
+    json_object_del(others, "r_limits");
+    if (json_dumpf(others, out, JSON_COMPACT | JSON_EMBED) < 0 || fputc('}', out) < 0 ||
+        fclose(out) != 0)
         abort();
-    free(text);
+    json_decref(others);
     return result;
 }
 
