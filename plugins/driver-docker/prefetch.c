@@ -218,30 +218,23 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
                       name);
 }
 
-/* Fails if runc would ask Linux for any number of open files. Other runtimes and engines
- * can accept this limit. */
-static int open_files_check(struct nomad_task *task, const json_t *host)
+/* Fails if the ulimits exceed the maximum of the node. Without arguments, the keeper
+ * exits at once. */
+static int ulimits_check(struct nomad_task *task, const json_t *host)
 {
-    const char *runtime = json_text(host, "Runtime");
-    struct http_answer info = { 0 };
-    bool is_unlimited = false, is_runc;
-    const json_t *limit;
-    size_t i;
+    json_t *limits = json_object_get(host, "Ulimits"), *body;
+    char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
 
-    json_array_foreach (json_object_get(host, "Ulimits"), i, limit)
-        if (!strcmp(json_text(limit, "Name"), "nofile"))
-            is_unlimited = json_int(limit, "Hard") < 0;
-    if (!is_unlimited)
+    if (!json_array_size(limits) || keeper_get_image(task, image) < 0)
         return 0;
-    is_runc = engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
-              json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME) &&
-              strstr(*runtime ? runtime : json_text(info.json, "DefaultRuntime"), "runc");
-    answer_done(&info);
-    if (!is_runc)
+    body = json_pack("{s:s,s:[s],s:{s:s,s:[s],s:s,s:s,s:{s:s},s:O}}", "Image", image,
+                     "Cmd", "/keeper", "HostConfig", "NetworkMode", "none", "CapDrop",
+                     "ALL", "Runtime", json_text(host, "Runtime"), "UsernsMode",
+                     json_text(host, "UsernsMode"), "LogConfig", "Type", "none",
+                     "Ulimits", limits);
+    if (helper_create(task, body, "cannot check the ulimits", id) < 0)
         return 0;
-    return nomad_fail(task, -EINVAL,
-                      "ulimit: Linux requires a limit for nofile; write a number such as "
-                      "1048576");
+    return engine_probe_ulimits(task, id);
 }
 
 /* Fails if a seccomp profile of the node is invalid. A template or an artifact can still
@@ -288,7 +281,7 @@ int image_prefetch(struct nomad_task *task)
     char *id = NULL;
 
     if (code == 0)
-        code = open_files_check(task, json_object_get(request, "HostConfig"));
+        code = ulimits_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))
         code = volumes_populate(task, request);
     if (code == 0 && *config->load && !option_is_unknown(config->load))

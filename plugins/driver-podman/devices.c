@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Searches an image for device files. The searcher (searcher/searcher.c) runs in a
  * container of its own image, and has the job's image as a read-only volume. An export
- * must not replace this: the unchecked image must not be the root of any process. */
+ * must not replace this: the unchecked image must not be the root of any process.
+ *
+ * The searcher's image also serves to try the ulimits of a task. */
 #include "common/engine/image_devices.h"
 #include "common/engine/program_archive.h"
 #include "common/engine/standard_devices.h"
@@ -114,4 +116,27 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
         return nomad_fail(task, -EIO, SEARCH_ERROR "exit code %d", exit_code);
     snprintf(ret_verdict, VERDICT_SIZE, exit_code ? "a device file" : VERDICT_CLEAN);
     return 0;
+}
+
+int request_check_ulimits(struct nomad_task *task, const json_t *request)
+{
+    json_t *limits = json_object_get(request, "r_limits"), *body;
+    struct http_answer answer = { 0 };
+    char own_image[ID_SIZE], *name;
+    int code = 0;
+
+    if (!json_array_size(limits) || searcher_get_image(task, own_image) < 0)
+        return 0;
+    name = container_name(task, task->id);
+    /* Without arguments, the searcher exits at once. */
+    body = json_pack("{s:s,s:s,s:[s],s:[s],s:{s:s},s:{s:s},s:O}", "name", name, "image",
+                     own_image, "command", "/searcher", "cap_drop", "all", "netns",
+                     "nsmode", "none", "userns", "nsmode", "host", "r_limits", limits);
+    engine_remove(task, name);
+    if (container_post(task, body, &answer) == 0 && answer.status < 300)
+        code = engine_probe_ulimits(task, name);
+    answer_done(&answer);
+    json_decref(body);
+    free(name);
+    return code;
 }

@@ -264,11 +264,10 @@ int image_get(struct nomad_task *task, char **ret)
 static int capabilities_validate(struct nomad_task *task, const char *option,
                                  const nomad_strings *names)
 {
-    const struct settings *settings = task->instance->config;
+    const struct config *config = task->config;
 
-    /* Podman ignores the names for a privileged container, and a template can still set
-     * that option. */
-    if (settings->allow_privileged || capability_list_is_outdated())
+    /* Podman ignores the names for a privileged container. */
+    if (config->privileged || capability_list_is_outdated())
         return 0;
     for (uint32_t i = 0; i < names->n; i++)
         if (!option_is_unknown(names->v[i]) && !capability_exists(names->v[i]))
@@ -325,6 +324,8 @@ int image_prefetch(struct nomad_task *task)
         r = capabilities_validate(task, "cap_drop", &config->cap_drop);
     if (r == 0 && images_are_confined(task))
         r = request_check_confinement(task, request);
+    if (r == 0)
+        r = request_check_ulimits(task, request);
     json_decref(request);
     if (r < 0)
         return -EINVAL;

@@ -91,6 +91,8 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
 int image_get(struct nomad_task *task, char **ret);
 int image_prefetch(struct nomad_task *task);
 
+/* devices.c: fails if the ulimits exceed the maximum of the node. */
+int request_check_ulimits(struct nomad_task *task, const json_t *request);
 /* image.c: runs the checks of the image, for the start and the prefetch. */
 int request_check_image(struct nomad_task *task, json_t *request);
 /* confine.c: returns true if a start must call the next two functions. They return 0, or

@@ -248,6 +248,22 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
     return 0;
 }
 
+int engine_probe_ulimits(struct nomad_task *task, const char *container)
+{
+    struct http_answer answer = { 0 };
+    bool is_refused = engine_request(task, task->instance, "POST", NULL, &answer,
+                                     "/containers/%s/start", container) == 0 &&
+                      answer.status >= 400 && strstr(answer.message, "rlimit");
+    int code = 0;
+
+    engine_remove(task, container);
+    if (is_refused)
+        code = nomad_fail(task, -EINVAL, "%s%s", engine_explain_error(answer.message),
+                          engine_shorten_error(answer.message));
+    answer_done(&answer);
+    return code;
+}
+
 /* ---- size of the process ----------------------------------------------------------- */
 static size_t ulimits_get_argument_space(const nomad_map *limits)
 {

@@ -86,6 +86,10 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
                          const json_t *command, const nomad_map *limits);
 int engine_check_hostname(struct nomad_task *task, const char *name);
+/* Starts and removes a helper container that has the ulimits of the task. Fails only if
+ * the runtime cannot set them. The maximum depends on the rights and the limits of the
+ * engine's process, which the engine does not report. */
+int engine_probe_ulimits(struct nomad_task *task, const char *container);
 /* Fails if engine_set_ulimits() would reject a value that contains no variable. */
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits);
 /* Returns true if the text is a number from 0 to 65535. */

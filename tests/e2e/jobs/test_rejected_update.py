@@ -312,6 +312,8 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
                      ({'ulimit': [{'nofiles': '64'}]}, {}, 'no limit "nofiles"'),
                      ({'ulimit': [{'nofile': '64:32'}]}, {}, 'smaller number first'),
                      ({'ulimit': [{'core': '-1:32'}]}, {}, 'smaller number first'),
+                     ({'ulimit': [{'nofile': '-1'}]}, {}, 'not -1 for nofile'),
+                     ({'ulimit': [{'nofile': f'64:{1 << 32}'}]}, {}, 'such a high ulimit'),
                      ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
@@ -321,7 +323,6 @@ DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'),
-                                   ({'ulimit': [{'nofile': '-1'}]}, {}, 'requires a limit'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
@@ -387,7 +388,21 @@ def test_container_gets_each_accepted_form_of_a_ulimit(driver):
     config = {'image': 'localhost/web:1', 'network_mode': 'none', 'command': '/bin/sh',
               'args': ['-c', 'echo $(ulimit -s; ulimit -St; ulimit -Ht; ulimit -n) $0; sleep 600', text],
               'ulimit': [{'stack': '-1', 'cpu': '99:-12', 'RLIMIT_NOFILE': '77', 'nproc': '4096'}]}
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
     agent.wait_for_log(update_submit(agent, {'Driver': driver, 'Config': config}), f'unlimited 99 unlimited 77 {text}')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_unknown_capability_keeps_the_old_task_if_privileges_are_allowed(driver):
+    (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+    agent = Agent(config=f'plugin "{driver}" {{\n config {{\n allow_privileged = true\n allow_caps = ["all"]\n}}\n}}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    config = {'image': 'localhost/web:1', 'network_mode': 'none', 'command': 'true', 'cap_add': ['net_admn'],
+              'privileged': driver == 'docker'}  # Podman ignores the names for a privileged container.
+    new = update_submit(agent, {'Driver': driver, 'Config': config})
+    check_contains(wait_for_event(agent, new, 'Failed Validation').lower(), 'net_admn')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
 def test_template_that_cannot_render_keeps_the_old_task():
