@@ -13,6 +13,7 @@
 #include "common/task/dns.h"
 #include "common/task/ids.h"
 #include "common/task/unknown.h"
+#include "common/text/linux_options.h"
 
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
@@ -234,6 +235,12 @@ int rooted_prefetch(struct nomad_task *task, const nomad_strings *args)
     spec.flags = rooted_exec_flags(task); /* An unknown pid_mode counts as private. */
     spec.capabilities =
         (nomad_strings){ caps_select(settings, config, uid == 0, caps), caps };
+    for (uint32_t i = 0; i < spec.capabilities.n; i++)
+        if (!option_is_unknown(caps[i]) && !capability_exists(caps[i]))
+            return nomad_fail(task, -EINVAL,
+                              "cap_add: Linux has no capability \"%s\"; write a name "
+                              "from capabilities(7)",
+                              caps[i]);
     return task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });
 }
 

@@ -405,6 +405,16 @@ def test_unknown_capability_keeps_the_old_task_if_privileges_are_allowed(driver)
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
+def test_unknown_capability_of_exec_keeps_the_old_task():
+    launcher_allow(capabilities='any')
+    agent = Agent(config='plugin "exec" {\n config { allow_caps = ["all"] }\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    new = update_submit(agent, {'Driver': 'exec', 'Config': SLEEP | {'cap_add': ['net_admn']}})
+    check_contains(wait_for_event(agent, new, 'Failed Validation'), 'no capability "net_admn"')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+
 def test_template_that_cannot_render_keeps_the_old_task():
     os.mkdir('/tmp/secrets')
     pathlib.Path('/tmp/secrets/db').write_text('{"user": "app"}')
