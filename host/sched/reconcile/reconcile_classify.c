@@ -204,7 +204,7 @@ static unsigned alloc_next_attempt(const struct reconciler *reconciler,
     if (mine || sched_last_reschedule_failed(alloc) ||
         *ret_at - reconciler->context->in->now_ns <= RESCHEDULE_WINDOW_NS)
         return RA_NOW;
-    /* Only the last log entry of a plan has its evaluations, and it can be lost. */
+    /* The allocation has no follow-up yet, or an operator has deleted it. */
     if (!store_eval(reconciler->context->st, nm_s(alloc->followup_eval_id)))
         return RA_LATER;
     return 0;

@@ -17,15 +17,13 @@ struct plan_position {
 
 struct plan_writer {
     struct server *server;
-    struct nm_arena *arena; /* arena of the plan, which also contains this struct */
     const struct nm_plan *plan;
     const struct sched_output *out;
     const nm_list *evals;
     struct plan_position stopped, preempted, placed;
     nm_dict_list
-        in_order; /* one list with all placements, instead of one for each node */
-    nm_list preempted_jobs; /* evaluations for the jobs that lose allocations */
-    int64_t now, each_ns;   /* each_ns: duration of the decision, per allocation */
+        in_order;         /* one list with all placements, instead of one for each node */
+    int64_t now, each_ns; /* each_ns: duration of the decision, per allocation */
     size_t part;
     bool begun, ended;
     size_t busy;
@@ -81,24 +79,24 @@ static struct nm_alloc *alloc_copy_changes(const struct plan_writer *writer,
     return stored;
 }
 
-/* Adds one evaluation for each job that loses an allocation to a job with higher
- * priority. */
-static void plan_add_preemption_eval(struct plan_writer *writer,
+/* Adds an evaluation for the job of a preempted allocation, unless `evals` has one. */
+static void plan_add_preemption_eval(const struct plan_writer *writer,
+                                     struct nm_arena *arena, nm_list *evals,
                                      const struct nm_alloc *alloc)
 {
     const struct nm_alloc *old = store_alloc(writer->server->store, alloc->id);
     const struct nm_job *job = old ? old->job : NULL;
 
-    for (uint32_t i = 0; job && i < writer->preempted_jobs.n; i++) {
-        const struct nm_eval *eval = writer->preempted_jobs.v[i];
+    for (uint32_t i = 0; job && i < evals->n; i++) {
+        const struct nm_eval *eval = evals->v[i];
 
         if (nm_streq(eval->job_id, old->job_id) &&
             nm_streq(eval->namespace, old->namespace))
             return;
     }
     if (job)
-        nm_list_push(writer->arena, &writer->preempted_jobs,
-                     evals_make(writer->server, writer->arena, job->namespace, job->type,
+        nm_list_push(arena, evals,
+                     evals_make(writer->server, arena, job->namespace, job->type,
                                 job->priority, "preemption", job->id));
 }
 
@@ -153,7 +151,7 @@ static void plan_fill_entry(struct plan_writer *writer, struct nm_arena *arena,
     while (n < max && (alloc = position_next_alloc(&writer->preempted)) != NULL) {
         nm_list_push(arena, &req->allocs_preempted,
                      alloc_copy_changes(writer, arena, alloc));
-        plan_add_preemption_eval(writer, alloc);
+        plan_add_preemption_eval(writer, arena, &req->preemption_evals, alloc); /* [P5] */
         n++;
     }
     while (n < max && (alloc = position_next_alloc(&writer->placed)) != NULL) {
@@ -162,6 +160,22 @@ static void plan_fill_entry(struct plan_writer *writer, struct nm_arena *arena,
         n++;
     }
     writer->ended = n < max;
+}
+
+/* Adds the delayed follow-ups to the first entry, and all other evaluations to the last
+ * one [P5]. */
+static void plan_add_evals(const struct plan_writer *writer, struct nm_arena *arena,
+                           struct nm_apply_plan_results_request *req)
+{
+    if (writer->begun && !writer->ended)
+        return;
+    for (uint32_t i = 0; i < writer->evals->n; i++) {
+        struct nm_eval *eval = writer->evals->v[i];
+        bool is_followup = eval != writer->out->eval && nm_time_to_ns(eval->wait_until);
+
+        if (is_followup ? !writer->begun : writer->ended)
+            nm_list_push(arena, &req->evals, eval);
+    }
 }
 
 static void plan_on_applied(void *arg, const struct nm_error *error, uint64_t index,
@@ -181,11 +195,9 @@ static void plan_write_entry(struct plan_writer *writer, size_t max)
         req->deployment_updates = writer->plan->deployment_updates;
         req->claims = writer->out->claims;
     }
-    if (writer->ended) {
+    if (writer->ended)
         req->eval_id = writer->out->eval->id;
-        req->preemption_evals = writer->preempted_jobs;
-        req->evals = *writer->evals;
-    }
+    plan_add_evals(writer, arena, req);
     writer->begun = true;
     writer->busy++;
     server_propose(writer->server, FSM_apply_plan_results,
@@ -244,7 +256,7 @@ size_t plan_write(struct server *server, struct nm_arena *arena,
     size_t all = placed + plan_count_allocs(&plan->node_update) +
                  plan_count_allocs(&plan->node_preemptions);
 
-    *writer = (struct plan_writer){ .server = server, .arena = arena, .plan = plan };
+    *writer = (struct plan_writer){ .server = server, .plan = plan };
     writer->each_ns =
         took_ns / (int64_t)NM_MAX(placed + out->eval->failed_tg_allocs.n, 1);
     writer->out = NM_GET(arena, struct sched_output);

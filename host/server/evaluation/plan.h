@@ -15,7 +15,11 @@
  *
  * [P4] Entries of other plans can come between the parts. So the stops of a plan count
  * as begun for other plans only if all of them are in its first part (first_stops of
- * sched_input). */
+ * sched_input).
+ *
+ * [P5] The next leader does not decide again what is already written. So no entry may
+ * depend on an evaluation of a later one: the delayed follow-ups are in the first entry,
+ * and each entry has evaluations for the jobs that it preempts. */
 #ifndef SERVER_EVALUATION_PLAN_H
 #define SERVER_EVALUATION_PLAN_H
 

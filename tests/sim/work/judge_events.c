@@ -510,3 +510,33 @@ void judge_start(const struct process *process)
     judge_queue_limit(process);
     judge_data(process);
 }
+
+static bool job_has_new_eval(const struct store *store, const struct nm_job *job)
+{
+    struct store_iter rows = store_evals_by_job(store, job->namespace, job->id);
+    const struct nm_eval *eval;
+
+    while ((eval = store_next(&rows)) != NULL)
+        if (eval->create_index == store_latest_index(store))
+            return true;
+    return false;
+}
+
+/* Each log entry can be the last one of its leader. So the evaluation that an allocation
+ * waits for must not come in a later entry. */
+void judge_followups(const struct store *store, const struct nm_job *job)
+{
+    struct store_iter rows = store_allocs_by_job(store, job->namespace, job->id);
+    const struct nm_alloc *alloc;
+
+    while ((alloc = store_next(&rows)) != NULL) {
+        const struct nm_eval *eval = store_eval(store, nm_s(alloc->followup_eval_id));
+        bool is_just_evicted = nm_streq(alloc->desired_status, "evict") &&
+                               alloc->alloc_modify_index == store_latest_index(store);
+
+        if ((eval && eval->create_index > alloc->alloc_modify_index) ||
+            (is_just_evicted && !job_has_new_eval(store, job)))
+            violation("follow-up missing: %s %.8s is %s/%s", alloc->name, alloc->id,
+                      alloc->desired_status, alloc->client_status);
+    }
+}

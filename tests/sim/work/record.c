@@ -245,8 +245,10 @@ void record_observe(const struct store *store)
     world.observed_index = store_latest_index(store);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(world.histories, &iter);)
         record_observe_removal(store, iter.val);
-    while ((job = store_next(&jobs)) != NULL)
+    while ((job = store_next(&jobs)) != NULL) {
         record_observe_job(store, job);
+        judge_followups(store, job);
+    }
     for (EACH_MACHINE (machine)) {
         const struct nm_node *node = store_node(store, machine->node_id);
 

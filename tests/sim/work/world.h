@@ -281,6 +281,7 @@ void judge_signal(struct process *process);
 void judge_data_removal(const struct process *writer);
 void judge_collection(const struct cluster_history *history);
 void judge_time_limits(void);
+void judge_followups(const struct store *store, const struct nm_job *job);
 
 /* judge_health.c */
 /* Returns true if a contradiction exists, but has not reached its time limit yet. */

@@ -287,7 +287,7 @@ static void failed_alloc_is_rescheduled_after_its_delay(void **state)
     world_evaluate_job(&world, "job-register");
     was = strdup(world_find_alloc(&world, 0)->id);
     world_report_alloc(&world, world_find_alloc(&world, 0), "failed");
-    /* The first leader writes the plan, but not its evaluations. */
+    /* The first follow-up evaluation is missing from the state. */
     later = world_new_eval(&world, "service", "alloc-failure");
     world_process_eval(&world, later, true, NULL);
     world.out.evals.n = 0;
