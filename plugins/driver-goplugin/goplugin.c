@@ -18,6 +18,8 @@ static const struct nomad_field state_rows[] = {
     NOMAD_FIELD(struct goplugin_state, version, .dflt = "-1",
                 .doc = "Version of driver_state."),
     NOMAD_FIELD(struct goplugin_state, is_requested, .doc = "The start was requested."),
+    NOMAD_FIELD(struct goplugin_state, starter, .doc = "Receiver of the request."),
+    NOMAD_FIELD(struct goplugin_state, requested_s, .doc = "Time of the request."),
     NOMAD_EXEC_FIELDS(struct goplugin_state, carrier),
 };
 static const struct nomad_schema state_schema =

@@ -118,6 +118,8 @@ struct goplugin_state {
     /* version of driver_state; -1: the driver has not started the task */
     int64_t version;
     bool is_requested;         /* the driver may have received StartTask */
+    int64_t starter;           /* ID of the program that may be in StartTask, or 0 */
+    int64_t requested_s;       /* monotonic time of StartTask */
     struct nomad_exec carrier; /* process that forwards the output */
 };
 struct goplugin_whole {

@@ -3,6 +3,10 @@
  *
  * The output goes through a carrier process (output.c), which survives the end of the
  * agent, this worker and the driver. It runs until the task is destroyed. */
+#include <poll.h>
+#include <signal.h>
+#include <sys/syscall.h>
+
 #include "common/text/text.h"
 #include "common/engine/metadata.h"
 #include "goplugin.h"
@@ -12,12 +16,23 @@
 #define STOP_NS (20 * SECOND)
 #define END_S 10 /* seconds to wait for the exit event after a stop */
 #define SHORT_NS (30 * SECOND)
+#define PID_BITS 22
+#define WAIT_RETRY_MS 1000
+#define UNANSWERED_START_S 300 /* limit for a start whose worker has exited */
 #define RUNNING 1
 #define EXITED 2
 
 static pthread_mutex_t list_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct goplugin_task *list;
 static unsigned left_behind;
+
+static int64_t clock_now_s(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec;
+}
 
 static void *task_request(struct nomad_task *task, const struct grpc_call *call,
                           const void *request, const char *what)
@@ -60,11 +75,15 @@ static void *task_wait_exit(void *arg)
     struct grpc_call call = peer_call(DRIVER "WaitTask", &go__waited__descriptor, 0);
     Go__TaskRef m = GO__TASK_REF__INIT;
     struct grpc_status st;
+    struct pollfd canceled = { task->cancel.fd, POLLIN, 0 };
     Go__Waited *w;
 
     m.task_id = (char *)(uintptr_t)task->task->id;
     call.cancel = &task->cancel;
-    w = peer_ask(&call, &m, &st);
+    /* A lost connection says nothing about the task. */
+    while (!(w = peer_ask(&call, &m, &st)) && st.code == GRPC_UNAVAILABLE)
+        if (poll(&canceled, 1, WAIT_RETRY_MS) > 0)
+            return NULL;
     if (w || st.code != GRPC_CANCELLED)
         task_report_exit(task, w, w ? NULL : st.message);
     grpc_free(w);
@@ -128,6 +147,12 @@ unsigned tasks_count_left_behind(void)
 }
 
 /* ---- start and recover ------------------------------------------------------------- */
+/* Returns a number that differs for each start of the program. */
+static int64_t peer_get_id(void)
+{
+    return (int64_t)(peer.started << PID_BITS) | peer.pid;
+}
+
 /* Returns true if a later start can succeed, which a driver reports in the details of its
  * error. */
 static bool error_is_temporary(const struct grpc_status *st)
@@ -214,6 +239,7 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct grpc_call call =
         peer_call(DRIVER "StartTask", &go__started__descriptor, 0);
+    struct goplugin_state *state = task->state;
     Go__Start m = GO__START__INIT;
     struct grpc_status st;
     Go__Started *s;
@@ -230,7 +256,9 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
         return -EINVAL;
     r = task_protect_mounts(task, m.task);
     if (r == 0) {
-        ((struct goplugin_state *)task->state)->is_requested = true;
+        state->is_requested = true;
+        state->starter = peer_get_id();
+        state->requested_s = clock_now_s();
         r = task->host->driver->save(task);
     }
     s = r < 0 ? NULL : peer_ask(&call, &m, &st);
@@ -250,8 +278,11 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
         r = watch_task(task);
     }
     /* The next worker recovers a start that this one has canceled. */
-    if (r < 0 && (s || st.code != GRPC_CANCELLED))
+    if (r < 0 && (s || st.code != GRPC_CANCELLED)) {
         processes_kill(task);
+        state->starter = 0;
+        (void)task->host->driver->save(task); /* A failure only delays a recovery. */
+    }
     grpc_free(s);
     return r;
 }
@@ -289,6 +320,23 @@ static int task_check_started(struct nomad_task *task)
     return has_started ? 0 : nomad_fail(task, code, "the task is unknown to the driver");
 }
 
+/* Waits for a StartTask of an earlier worker. The protocol can neither cancel it nor
+ * report its failure, so only the end of the program proves that no task will appear. */
+static int task_wait_for_start(struct nomad_task *task)
+{
+    const struct goplugin_state *state = task->state;
+
+    if (clock_now_s() - state->requested_s > UNANSWERED_START_S) {
+        nomad_warn(task->instance, "restarting the driver to cancel the start of %s",
+                   task->id);
+        syscall(SYS_pidfd_send_signal, peer.pidfd, SIGKILL, NULL, 0);
+    }
+    return nomad_fail(task, -EAGAIN,
+                      "the driver may still be starting the task, and is restarted if "
+                      "this takes %d s",
+                      UNANSWERED_START_S);
+}
+
 static int task_attach(struct nomad_task *task)
 {
     const struct grpc_call call =
@@ -322,6 +370,10 @@ int task_recover(struct nomad_task *task)
     if (st->version >= 0)
         st->driver_state = goplugin_task->driver_state = strdup(st->driver_state);
     r = st->version < 0 ? task_check_started(task) : task_attach(task);
+    if (r == -EIDRM && st->starter == peer_get_id())
+        return task_wait_for_start(task);
+    if (r == 0)
+        st->starter = 0;
     if (r < 0 && r != -EAGAIN)
         processes_kill(task);
     if (r == -ESRCH || r == -EIDRM) /* The host calls task_destroy() next. */
@@ -364,12 +416,9 @@ static void task_send_destroy(struct nomad_task *task)
 /* Returns true if an earlier stop has failed, and its kill timeout has passed. */
 static bool task_check_overdue(struct goplugin_task *task, nomad_duration timeout)
 {
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
     if (!task->stop_deadline_s)
-        task->stop_deadline_s = now.tv_sec + timeout.ns / SECOND + 1;
-    return now.tv_sec > task->stop_deadline_s;
+        task->stop_deadline_s = clock_now_s() + timeout.ns / SECOND + 1;
+    return clock_now_s() > task->stop_deadline_s;
 }
 
 int task_stop(struct nomad_task *task, nomad_duration timeout, const char *signal)

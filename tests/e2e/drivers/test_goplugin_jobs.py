@@ -379,6 +379,22 @@ def test_batch_work_ends_during_an_interrupted_start():
     assert runs.read_text() == 'run\n'
 
 
+def test_start_outlives_the_agent():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ >> pids; exec sleep 600', 'batch', more='fail = "slow"')
+    gate, = agent.until(lambda: list(agent.data.glob('alloc/*/t/starting')), 'the start')
+    agent.kill()
+    agent.start()
+    log = agent.data / 'plugins/nomad-driver-script/log'
+    agent.until(lambda: log.read_text().count('inspected') > 1 or agent.allocs('j', 'failed'), 'the decision of the client')
+    gate.unlink()
+    pid = agent.until(lambda: sum(int(file.read_text() or 0) for file in gate.parent.glob('pids')), 'the process')
+    assert not agent.allocs('j', 'failed')
+    agent.wait_for_alloc('j')
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.until(lambda: not process_is_alive(pid), 'the end of the process')
+
+
 def test_recovered_config_has_a_number_from_a_template():
     agent = agent_configure().start()
     job_submit(agent, 'once', 'echo ready; until [ -e $NOMAD_ALLOC_DIR/end ]; do sleep 0.1; done', 'batch', more='level = "${LEVEL}"',
@@ -500,6 +516,19 @@ def test_lost_processes_are_killed(as_root):
     agent.wait_for_alloc('start', 'failed')
     alive = {name: sum(map(process_is_alive, pids)) for name, (_, pids) in jobs.items()}
     assert alive == {'other': 4, 'wait': 0, 'recover': 0, 'start': 0}
+
+
+def test_slow_exit_of_the_driver_keeps_its_tasks():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600')
+    alloc = agent.wait_for_alloc('j')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    pid, driver = int(alloc_logs(agent, alloc).split()[0]), driver_pid_read(agent)
+    with contextlib.suppress(Failure):  # The connection can end before the answer.
+        agent.cli('alloc', 'signal', '-s', 'SIGPROF', alloc['ID'])
+    agent.until(lambda: not process_is_alive(driver), 'the end of the driver')
+    assert process_is_alive(pid)
+    wait_for_task(agent, alloc)
 
 
 def test_missing_driver_after_a_reboot():

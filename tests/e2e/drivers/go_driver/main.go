@@ -57,6 +57,9 @@ var (
 	tasks  = map[string]*task{}
 	events = make(chan object, 10)
 	prefix = ""
+
+	server    *grpc.Server
+	exitDelay time.Duration
 )
 
 func find(id any) (*task, error) {
@@ -147,6 +150,12 @@ func start(in object) (object, error) {
 	}
 	for _, b := range config["set"].([]any) {
 		cmd.Env = append(cmd.Env, fmt.Sprint(b.(object)["name"], "=", b.(object)["value"]))
+	}
+	if config["fail"] == "slow" { // The start continues when the test removes the file.
+		gate := cmd.Dir + "/starting"
+		for err := os.WriteFile(gate, nil, 0o600); err == nil; _, err = os.Stat(gate) {
+			time.Sleep(50 * time.Millisecond)
+		}
 	}
 	if err := cmd.Start(); err != nil {
 		return nil, err
@@ -276,6 +285,7 @@ func wait(in object) (object, error) {
 
 func inspect(in object) (object, error) {
 	const running, exited = 1, 2
+	log.Debug("task inspected")
 	t, err := find(in["taskId"])
 	if err != nil {
 		return nil, err
@@ -311,6 +321,11 @@ func signal(in object) (object, error) {
 		_, _ = destroy(in)
 		t.code = -1
 		close(t.done)
+		return object{}, nil
+	}
+	if in["signal"] == "SIGPROF" { // The program closes its connections long before it exits.
+		exitDelay = 3 * time.Second
+		go server.Stop()
 		return object{}, nil
 	}
 	known := map[any]syscall.Signal{"SIGUSR1": syscall.SIGUSR1, "SIGCONT": syscall.SIGCONT}
@@ -618,6 +633,7 @@ func service(name string, calls map[string]unary, streams map[string]func(grpc.S
 type served struct{ plugin.NetRPCUnsupportedPlugin }
 
 func (served) GRPCServer(_ *plugin.GRPCBroker, s *grpc.Server) error {
+	server = s
 	if isDevice {
 		base["PluginInfo"] = unary{"Nothing", "Info", constant(object{"type": 3, "apiVersions": []string{"v0.1.0"},
 			"version": "3.2.1", "name": "toys"})}
@@ -652,4 +668,5 @@ func main() {
 		GRPCServer: plugin.DefaultGRPCServer,
 		Logger:     log,
 	})
+	time.Sleep(exitDelay)
 }
