@@ -169,3 +169,22 @@ void client_sweep_task(struct client *client, const char *driver_id,
     sweep->id = NULL; /* the string belongs to the task, which may be freed */
     client->env->defer(client->env, task_sweep_on_deferred, sweep);
 }
+
+static void task_claim_supervisor(struct client *client, const char *name, void *arg)
+{
+    struct task_runner *task = arg;
+    _cleanup_free_ char *prefix =
+        nm_asprintf("%s-%s-", task->alloc->id, task->task->name);
+    const char *dot = strrchr(name, '.');
+
+    (void)client;
+    /* The name of another task can begin with this task's name and "-". */
+    if (!task->run->driver_id && dot && nm_has_prefix(name, prefix) &&
+        !strchr(name + strlen(prefix), '-'))
+        task->run->driver_id = nm_asprintf("%.*s", (int)(dot - name), name);
+}
+
+void client_sweep_find_driver_id(struct task_runner *task)
+{
+    sweep_for_each_supervisor(task->alloc->client, task_claim_supervisor, task);
+}

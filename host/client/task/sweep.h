@@ -14,5 +14,7 @@ void client_sweep_stop(struct client *client);
  * calls fn(arg), never before this function has returned. */
 void client_sweep_task(struct client *client, const char *driver_id,
                        void (*fn)(void *arg), void *arg);
+/* Sets the driver ID of a task from the name of its supervisor, if it has one. */
+void client_sweep_find_driver_id(struct task_runner *task);
 
 #endif

@@ -2,6 +2,7 @@
 /* Saves a task, and restores it in the next run of the agent. */
 #include "client/state/record.h"
 #include "client/task/log_sinks.h"
+#include "client/task/sweep.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
 
@@ -179,14 +180,29 @@ static void task_load_hooks(struct task_runner *task, const struct nm_saved_task
     }
 }
 
+/* A record is synced before each start, so a supervisor proves that it was damaged. The
+ * task cannot continue without the results of its hooks: its driver destroys it. */
+static void task_restore_without_record(struct task_runner *task)
+{
+    client_sweep_find_driver_id(task);
+    if (!task->run->driver_id)
+        return;
+    task->alloc->ran = task->begun = task->run->ended = true;
+    task_resume(task);
+    nm_fail(&task->run->err, -NM_ECORRUPT, "cannot read the saved state of the task");
+    task_result_report_unknown(task);
+}
+
 void task_runner_restore(struct task_runner *task)
 {
     _cleanup_free_ char *name = nm_asprintf("%s.%zu.task", task->alloc->id, task->index);
     _cleanup_unref_ struct nm_saved_task *saved =
         record_read(task->alloc->client->db, name, RECORD_MSGPACK, &nm_saved_task_schema);
 
-    if (!saved || !task_load_state(task, saved->state))
+    if (!saved || !task_load_state(task, saved->state)) {
+        task_restore_without_record(task);
         return;
+    }
     PLAIN_MEMBERS(LOAD)
     task->has_unsigned_secrets = !saved->has_signed_secrets;
     /* Earlier versions have saved only the request. */

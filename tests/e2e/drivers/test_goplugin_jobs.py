@@ -531,6 +531,19 @@ def test_slow_exit_of_the_driver_keeps_its_tasks():
     wait_for_task(agent, alloc)
 
 
+def test_task_with_damaged_record_does_not_run_twice():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ >> pids; echo ready; exec sleep 600', 'batch')
+    agent.wait_for_log(agent.wait_for_alloc('j')['ID'], 'ready')
+    pids, = agent.data.glob('alloc/*/t/pids')
+    agent.stop()
+    journal, = agent.data.rglob('journal')
+    journal.write_bytes(journal.read_bytes().replace(b'.0.task', b'damaged'))
+    agent.start()
+    agent.until(lambda: 'the result is unknown' in str(agent.allocs('j', 'failed')) or pids.read_text().count('\n') > 1, 'the decision of the client')
+    assert [process_is_alive(int(pid)) for pid in pids.read_text().split()] == [False]
+
+
 def test_missing_driver_after_a_reboot():
     agent = agent_configure().start()
     job_submit(agent, 'j', 'exec sleep 600')
