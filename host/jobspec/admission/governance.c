@@ -72,7 +72,10 @@ static bool task_implies_host_mode(const struct nm_task_group *group,
             (nm_streq(mode->s, "host") || strstr(mode->s, "${")))
             return true;
     }
-    return !group->networks.n &&
+    if (group->networks.n)
+        return false;
+    /* A node can run a proxy as a program, although the job names a container. */
+    return jobspec_task_is_standard_proxy(task) ||
            !nm_is_one_of(task->driver, with_own_network, NM_COUNT(with_own_network));
 }
 

@@ -118,6 +118,11 @@ def test_denied_host_network_is_not_implied():
             group = {'Name': 'g', 'Count': 0, 'Networks': networks, 'Tasks': [{'Name': 't', 'Driver': driver, 'Config': config}]}
             answer = dev.put('/v1/jobs', Job={'ID': 'web', 'Namespace': 'dev', 'TaskGroups': [group]})
             check_contains(answer, 'JobModifyIndex' if is_allowed else 'can use the network mode "host"')
+        # A node without Docker would run this task with exec.
+        proxy = {'Name': 't', 'Kind': 'connect-any', 'Driver': 'docker', 'Config': {'image': '${meta.connect.sidecar_image}'}}
+        for networks, expected in ([], 'can use the network mode "host"'), (bridge, 'JobModifyIndex'):
+            group = {'Name': 'g', 'Count': 0, 'Networks': networks, 'Tasks': [proxy]}
+            check_contains(dev.put('/v1/jobs', Job={'ID': 'web', 'Namespace': 'dev', 'TaskGroups': [group]}), expected)
 
 
 def test_policies_judge_the_stored_job():
