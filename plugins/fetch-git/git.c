@@ -564,4 +564,6 @@ static const char *git_get_user(struct nomad_instance *in)
 static const char *const schemes[] = { "git", "ssh", NULL };
 static const struct nomad_fetch ops = { sizeof ops, schemes, git_fetch, git_get_user };
 NOMAD_FACT("idle", "stop");
+NOMAD_FACT("private_variables", "GIT_CONFIG_GLOBAL GIT_SSL_CERT GIT_SSL_KEY "
+                                "GIT_PROXY_SSL_CERT GIT_PROXY_SSL_KEY");
 NOMAD_PLUGIN(FETCH, "git", "1.0.0", &ops, .config = &settings_schema);

@@ -59,6 +59,9 @@ static void search_add_path(struct path_search *search, const char *path)
 {
     char folder[PATH_MAX];
 
+    /* This value turns a setting off, and downloads need the device. */
+    if (nm_streq(path, "/dev/null"))
+        return;
     if (*path == '/')
         nm_strings_push(search->arena, &search->found, path);
     else if (*path && access(path, F_OK) == 0 && getcwd(folder, sizeof folder))

@@ -51,9 +51,15 @@ def test_files_of_plugins_are_hidden():
         (KEYS / name).write_text(f'{MARK} of {name}\n')
     settings = pathlib.Path('/usr/lib/nomad/plugins/any.cfg')
     settings.write_text(f'token = "{MARK}";\n' + ''.join(f'{name} = "{KEYS / name}";\n' for name in names))
-    agent = agent_create(False).start()
-    job_submit(agent, 'thief', shell(f'cat {settings} {KEYS}/*_file; cat {KEYS}/public'))
+    agent = agent_create(False)
+    for name in 'GIT_CONFIG_GLOBAL', 'GIT_SSL_CERT', 'GIT_SSL_KEY', 'GIT_PROXY_SSL_KEY':
+        (KEYS / f'{name}_file').write_text(f'{MARK} of {name}\n')
+        agent.env[name] = str(KEYS / f'{name}_file')
+    agent.env['GIT_PROXY_SSL_CERT'] = '/dev/null'  # turns a setting off, and must stay visible
+    job_submit(agent.start(), 'thief', shell(f'cat {settings} {KEYS}/*_file; test -c /dev/null && cat {KEYS}/public'))
     check_no_secrets(agent, agent.wait_for_log(agent.wait_for_alloc('thief', 'complete')['ID'], 'public text'))
+    job_submit(agent, 'clone', shell('true'), task='artifact {\n source = "git::https://127.0.0.1:9/a.git"\n}')
+    check_contains(job_events(agent, 'clone'), 'Failed to connect')  # git starts only if it can read /dev/null
 
 
 @both_agents
