@@ -7,9 +7,8 @@
  * ignores the checks, or can also mean that a batch task has finished. */
 #define NM_SERVICE_FAULT_PENDING "A check has not passed yet"
 
-/* If a service in an external catalog has a check with on_update = "ignore", the states
- * map "PROVIDER/NAME" to one of these texts, for each external service of the allocation.
- */
+/* The states map "PROVIDER/NAME" to one of these texts, for each service that the
+ * allocation has in an external catalog. Any of them can be the primary of a standby. */
 #define NM_SERVICE_PASSES "passing"
 #define NM_SERVICE_WAITS "pending" /* for the first result of a check */
 #define NM_SERVICE_FAILS "failing"

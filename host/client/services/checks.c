@@ -803,14 +803,6 @@ bool alloc_has_due_check(struct alloc_runner *alloc)
     return is_due;
 }
 
-static void check_find_ignored(struct services_check *check, void *arg)
-{
-    bool *has_ignored = arg;
-
-    *has_ignored |=
-        check->registration->outside && nm_streq(check->spec->on_update, "ignore");
-}
-
 static const char *
 registration_get_state(const struct services_registration *registration)
 {
@@ -848,11 +840,7 @@ nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *
     static const char *const order[] = { NM_SERVICE_FAILS, NM_SERVICE_WAITS,
                                          NM_SERVICE_PASSES };
     nomad_map states = { 0 };
-    bool has_ignored = false;
 
-    checks_for_each(alloc, check_find_ignored, &has_ignored);
-    if (!has_ignored)
-        return states;
     for (size_t i = 0; i < NM_COUNT(order); i++) {
         services_add_states(alloc->services, order[i], &states, arena);
         for (size_t k = 0; k < alloc->tasks_n; k++)

@@ -103,12 +103,16 @@ static void passing_add_external(struct passing_index *index,
             passing_add(index, alloc, states->v[i], states->k[i]);
     if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
         return;
-    /* Without states, no check is ignored, or the client is Nomad's. */
+    /* Without states, nothing is registered, or the client is older or Nomad's. */
     has_ignored_check = health_group_has_ignored_check(group);
     passing_add_declared(index, alloc, &group->services, has_ignored_check);
-    for (uint32_t i = 0; i < group->tasks.n; i++)
-        passing_add_declared(index, alloc, &NM_AT(nm_task, group->tasks, i)->services,
-                             has_ignored_check);
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (state && nm_state_is(state->state, NM_TASK_RUNNING))
+            passing_add_declared(index, alloc, &task->services, has_ignored_check);
+    }
 }
 
 static void passing_read_alloc(void *arg, const void *row)

@@ -263,6 +263,24 @@ def test_one_instance_must_pass_an_ignored_check_of_consul():
     agent.close()
 
 
+def test_standby_sees_the_same_primary_as_consul():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    plain = 'service {\nname = "web"\n}\n'
+    job_submit(agent, 'idle', 'task "late" {\ndriver = "raw_exec"\nlifecycle { hook = "poststop" }\nconfig { command = "/bin/true" }\n' + plain + '}')
+    health_wait(agent, 'idle', "'healthy'")
+    job_submit(agent, 'standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'))
+    health_wait(agent, 'standby', 'No instance of service "web"')
+    assert not consul.call('GET', 'health/service/web?passing')
+
+    # Only the node knows the name of this primary, and that the fault is in another service.
+    job_submit(agent, 'web', plain.replace('web', '${NOMAD_JOB_ID}') + WEB.replace('"web"', '"metrics"').replace('"/"', '"/missing"'))
+    health_wait(agent, 'web', 'metrics')
+    consul.until(lambda: consul.call('GET', 'health/service/web?passing'), 'the primary')
+    health_wait(agent, 'standby', "'healthy'")
+    agent.close()
+
+
 def test_other_jobs_hide_no_outage_behind_an_ignored_check():
     consul = Consul().start()
     agent = agent_start(consul)
