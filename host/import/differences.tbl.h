@@ -215,7 +215,7 @@ FOUND(POD_IDENTITY, DATA, "These variables would not be set, so instances could 
 FOUND(POD_ADDRESS, CHANGED, "These variables contain the host name of the container instead of its address.")
 FOUND(CLAIM_MISSING, DATA, "These claims are not in the file. The containers would get an empty volume instead of the data that other workloads use. Import each claim in one file with all its workloads.")
 FOUND(VOLUME_OWNER, CHANGED, "These volumes belong to the runAsUser of their first container, or else to root. Other users need fsGroup. New files do not inherit this group. If you change these fields later, change the owner and mode of the files on the node.")
-FOUND(INTERNAL_BALANCER, ACCESS, "An annotation or address can restrict this load balancer or NodePort, but the port of the node would admit everyone.")
+FOUND(INTERNAL_BALANCER, ACCESS, "An annotation, label or address can restrict this load balancer or NodePort, but the port of the node would admit everyone.")
 FOUND(STORAGE, DATA, "The container would not get this storage. Use a persistentVolumeClaim of its own, a configMap, a secret, an emptyDir or a hostPath.")
 FOUND(HOST_SUBPATH, ACCESS, "A container that can write to the hostPath could replace the subPath with a link to any path of the node. Use a persistentVolumeClaim, or mount the whole hostPath.")
 FOUND(EMPTY_DIR_SHARED, ACCESS, "All containers of the pod could read and change these whole volumes through /alloc, even without a mount. Use a persistentVolumeClaim.")

@@ -66,6 +66,10 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
         output_number(group->block, "max_running", parallelism);
     if (deadline_s)
         output_duration(group->block, "max_run_duration", deadline_s * NM_SECOND);
+    else
+        input_reject(input_get(spec, "activeDeadlineSeconds"),
+                     "Kubernetes ends this Job at once, but here it would run without a "
+                     "limit. Write a number above 0.");
     input_report(input_get(spec, "activeDeadlineSeconds"), DIFFERENCE_JOB_DEADLINE);
     if (group->count > 1)
         input_report(spec, DIFFERENCE_JOB_LIMITS);

@@ -142,8 +142,14 @@ static bool pod_can_have_port(struct kubernetes_pod *pod, struct input *port)
 /* Reports the restrictions of a Service that a port of the node lacks. */
 static void service_check_public(struct input *service)
 {
+    static const char *const harmless[] = { "app.kubernetes.io/*", "helm.sh/*",
+                                            "argocd.argoproj.io/*", NULL };
     struct input *family = input_first(input_get(service, "spec.ipFamilies"));
 
+    /* A label with the prefix of a controller can choose an internal address or node. */
+    INPUT_EACH (label, input_get(service, "metadata.labels"))
+        if (strchr(label->key, '/') && !input_text_matches(label->key, harmless))
+            input_report(label, DIFFERENCE_INTERNAL_BALANCER);
     if (object_has_guard(service) || *input_peek(service, "spec.loadBalancerIP"))
         input_report(service, DIFFERENCE_INTERNAL_BALANCER);
     if (family && !family->next && input_accept(family, "", "IPv6"))

@@ -95,6 +95,17 @@ static void task_convert_security(struct kubernetes_pod *pod, struct import_task
         }
 }
 
+/* Sets the sysctls of the pod in each namespace that the container has to itself. */
+static void task_convert_sysctls(struct kubernetes_pod *pod, struct import_task *task)
+{
+    INPUT_EACH (item, input_get(pod->spec, "securityContext.sysctls")) {
+        const char *name = input_text(item, "name"), *value = input_text(item, "value");
+
+        if (task->network_owner == task || !nm_has_prefix(name, "net"))
+            output_text(output_map(task->config, "sysctl"), name, value);
+    }
+}
+
 /* Reads a number of a probe. Kubernetes treats 0 like a missing field. */
 static int64_t probe_read_number(struct input *probe, const char *field, int64_t fallback)
 {
@@ -258,10 +269,8 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
                              input_number(port, "hostPort", 0),
                              input_number(port, "containerPort", 0),
                              input_text(port, "protocol"));
+        task_convert_sysctls(pod, task);
         task_convert_probe(pod, task, "readinessProbe");
         task_convert_probe(pod, task, "livenessProbe");
     }
-    INPUT_EACH (item, input_get(pod->spec, "securityContext.sysctls"))
-        output_text(output_map(pod->owner->config, "sysctl"), input_text(item, "name"),
-                    input_text(item, "value"));
 }
