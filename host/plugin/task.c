@@ -351,6 +351,9 @@ static void task_set_started(struct driver_task *task,
     nm_buf_clear(&task->state);
     nm_buf_put(&task->state, started->state.p, started->state.n);
     task_save_state(task);
+    /* The engine has returned, and the job stays degraded until the next fingerprint. */
+    if (task->plugin->health != NOMAD_HEALTHY)
+        plugin_fingerprint_soon(task->plugin);
 }
 
 /* Returns the deadline of a call that may have to wait for a stop. */

@@ -246,7 +246,7 @@ static bool container_has_unrecorded_exit(struct engine_container *container)
 static void *container_wait_exit(void *arg)
 {
     struct engine_container *container = arg;
-    bool logged = false;
+    bool was_away = false;
 
     while (!box_is_closing(container)) {
         struct nomad_http_request rq = { .method = "POST",
@@ -256,6 +256,8 @@ static void *container_wait_exit(void *arg)
         enum outcome outcome = container_inspect(container);
         bool wait_failed = false;
 
+        if ((outcome == AWAY) != was_away && !box_is_closing(container))
+            container->task->host->changed(container->task->instance);
         if (outcome != RUNS && outcome != AWAY) {
             if (box_is_closing(container))
                 break;
@@ -273,11 +275,11 @@ static void *container_wait_exit(void *arg)
                                           : NULL);
             break;
         }
-        if (outcome == AWAY && !logged && !box_is_closing(container))
+        if (outcome == AWAY && !was_away && !box_is_closing(container))
             container->task->host->driver->event(
                 container->task, "Podman does not respond; the driver waits "
                                  "for it");
-        logged = outcome == AWAY;
+        was_away = outcome == AWAY;
         if (outcome == RUNS) {
             engine_request_raw(container->task, container->task->instance, &rq, &rs,
                                "/containers/%s/wait?condition=exited&condition=stopped",

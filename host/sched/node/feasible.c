@@ -257,6 +257,14 @@ static const char *node_get_driver(const struct nm_node *node, const struct nm_t
     return driver ? driver : task->driver;
 }
 
+const char *sched_find_faulty_driver(const struct nm_node *node,
+                                     const struct nm_task *task)
+{
+    const char *driver = nm_s(node_get_driver(node, task));
+
+    return node_has_healthy_driver(node, driver) ? NULL : driver;
+}
+
 static const char *request_check_drivers(struct group_request *request, uint32_t slot)
 {
     const struct nm_node *node = request->v->node[slot].node;
@@ -265,10 +273,10 @@ static const char *request_check_drivers(struct group_request *request, uint32_t
         (request->v->healthy_drivers[slot] & request->drivers) == request->drivers)
         return NULL;
     for (uint32_t i = 0; i < request->tg->tasks.n; i++) {
-        const char *driver = node_get_driver(node, NM_AT(nm_task, request->tg->tasks, i));
+        const char *driver = sched_find_faulty_driver(node, request->tg->tasks.v[i]);
 
         pace_count_check(request->context);
-        if (node_has_healthy_driver(node, driver))
+        if (!driver)
             continue;
         request->refusal_can_pass = node_has_driver(node, driver);
         return "missing drivers";

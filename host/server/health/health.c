@@ -672,7 +672,7 @@ static void health_on_fact(struct server *server, uint64_t index,
     struct health_watcher *watcher = arg;
     const struct nm_job *job = fact->obj;
     const struct nm_alloc *alloc = fact->obj;
-    const struct nm_node *node = fact->obj, *old_node = fact->old;
+    const struct nm_node *node = fact->obj;
     const struct nm_eval *eval = fact->obj;
     const struct nm_deployment *deployment = fact->obj;
     const struct nm_job_health *health = fact->obj;
@@ -691,9 +691,7 @@ static void health_on_fact(struct server *server, uint64_t index,
         break;
     case FACT_NODE:
         absences_visit_node(watcher->absences, node, false);
-        if (old_node && (!nm_streq(old_node->status, node->status) ||
-                         sched_node_ready(old_node) != sched_node_ready(node)))
-            health_touch_node(server, node->id);
+        health_touch_node(server, node->id); /* Ordinary heartbeats store no node. */
         break;
     case FACT_NODE_DELETED:
         health_touch_node(server, node->id);

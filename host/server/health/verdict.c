@@ -907,6 +907,29 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     return tasks;
 }
 
+/* Returns a reason if a task that should run now has no healthy driver, else NULL. The
+ * node then keeps the last known state of the task, which can have ended or still work.
+ */
+static const char *alloc_describe_driver_fault(const struct health_tally *tally,
+                                               const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    const struct nm_node *node = store_node(tally->store, alloc->node_id);
+
+    for (uint32_t i = 0; node && group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+        const char *driver = sched_find_faulty_driver(node, task);
+
+        if (driver && state &&
+            (nm_state_is(state->state, NM_TASK_RUNNING) || task_is_missing(alloc, task)))
+            return nm_arena_printf(tally->arena,
+                                   "Driver \"%.100s\" is not healthy on node \"%s\"",
+                                   driver, nm_s(alloc->node_name));
+    }
+    return NULL;
+}
+
 /* Returns true if a main task of an allocation with this verdict does its work. */
 static bool alloc_works(struct health_tally *tally, const struct nm_alloc *alloc,
                         struct health_verdict verdict)
@@ -1195,7 +1218,8 @@ static bool alloc_is_still_settled(const struct nm_alloc *alloc, void *arg)
 
     copy.now_ns = INT64_MAX; /* A clock that was set back opens nothing. */
     return !alloc_is_live(alloc) ||
-           ((presence == NODE_PRESENT || (presence == NODE_ABSENT && can_be_absent)) &&
+           (((presence == NODE_PRESENT && !alloc_describe_driver_fault(&copy, alloc)) ||
+             (presence == NODE_ABSENT && can_be_absent)) &&
             alloc_verdict_is_plain(alloc, alloc_judge(&copy, alloc)));
 }
 
@@ -1400,6 +1424,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN)) {
         bool is_canary = alloc_runs_as_canary(alloc);
         bool is_duplicate = !nm_empty(alloc->next_allocation);
+        const char *fault;
         bool can_settle;
 
         tally->has_live = true;
@@ -1424,6 +1449,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
                      !group->has_ignored_check && !is_canary && !is_surplus;
         if (presence == NODE_ABSENT)
             group_add_absence(tally, group, alloc, can_settle);
+        else if ((fault = alloc_describe_driver_fault(tally, alloc)) != NULL)
+            verdict_merge(&group->worst, (struct health_verdict){ DEGRADED, fault });
         else if (can_settle)
             census_settle(tally->census, alloc);
     } else if (!tally->is_batch || !sched_alloc_stays_done(alloc, tally->job)) {

@@ -23,7 +23,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
                                       const struct nm_job *job, int64_t now_ns);
 /* Starts a pass of the job's census, and adds its settled allocations. Call this function
  * first, and then add the allocations of the pass. Report an allocation to the census
- * also if its services or the presence of its node change. */
+ * also if its services, its node or the presence of this node change. */
 void health_tally_begin_census(struct health_tally *tally, struct census *census);
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc);
 /* Sets the result of periodic_get_failure(), and copies the text. */

@@ -129,3 +129,33 @@ def test_stop_during_a_start_without_result(driver):
     proxy.released.set()
     agent.wait_for_alloc('j', 'complete')
     assert not engine.run_client('ps', '-q').strip()
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_health_without_engine(driver):
+    """The last known state of a task does not prove that it runs. The periodic fingerprint would take 30 seconds."""
+    def health_wait(state, reason=''):
+        agent.until(lambda: [(h['State'], h['Reason']) for h in agent.get('/v1/jobs/health')] == [(state, reason)] * 2,
+                    f'the health {state}', timeout=20)
+
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    agent = Agent().start()
+    for kind in 'service', 'system':
+        agent.cli('job', 'run', '-detach', agent.job_file(
+            f'job "{kind}" {{\n type = "{kind}"\n update {{ max_parallel = 0 }}\n'
+            f'task "t" {{\n driver = "{driver}"\n config {{\n{IMAGE}{shell("sleep 600")}\n}}\n}}\n}}'))
+        agent.wait_for_alloc(kind)
+    fault = f'Driver "{driver}" is not healthy on node "{agent.get("/v1/nodes")[0]["Name"]}"'
+    health_wait('healthy')
+    containers = engine.run_client('ps', '-q')
+    for agent_restarts in False, True:
+        if agent_restarts:
+            agent.stop()
+        engine.stop()
+        if agent_restarts:
+            agent.start()
+        health_wait('degraded', fault)
+        engine.start()
+        health_wait('healthy')
+        assert engine.run_client('ps', '-q') == containers
