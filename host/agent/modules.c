@@ -9,6 +9,7 @@
 #include "agent/internal.h"
 #include "net/net.h"
 #include "jobspec/admission/options.h"
+#include "plugin/config.h"
 
 #include <fcntl.h>
 #include <libgen.h>
@@ -439,6 +440,25 @@ static int64_t kernel_read_limit(const char *path)
     return limit;
 }
 
+/* Returns the client's options, in which the local services of keyrings are protected. */
+static nomad_map client_get_options(const struct nm_agent_config *config,
+                                    struct nm_arena *arena)
+{
+    nomad_map options = NM_COPY(arena, nm_agent_client, config->client)->options;
+    _cleanup_(nm_buf_done) struct nm_buf list = { 0 };
+
+    nm_buf_puts(&list, nm_s(nm_map_value(&options, "protected.ports")));
+    for (uint32_t i = 0; i < config->keyring.n; i++) {
+        const struct nm_agent_keyring *block = config->keyring.v[i];
+        nomad_strings ports = plugin_settings_list_local_ports(&block->config, arena);
+
+        for (uint32_t k = 0; k < ports.n; k++)
+            nm_buf_printf(&list, "%s%s", list.n ? "," : "", ports.v[k]);
+    }
+    nm_map_set(arena, &options, "protected.ports", nm_buf_cstr(&list));
+    return options;
+}
+
 static void client_set_sizes(struct agent *ag, struct client_options *options)
 {
     const struct nm_agent_client *client = ag->cfg->client;
@@ -618,7 +638,7 @@ int agent_start_client(struct agent *ag, struct nm_error *error)
         .network_interface =
             *client->network_interface ? client->network_interface : NULL,
         .meta = client->meta,
-        .options = client->options,
+        .options = client_get_options(ag->cfg, ag->arena),
         .chroot_env = client->chroot_env,
         .host_networks = client_get_host_networks(client, ag->arena),
         .host_volumes = agent_host_volumes(client, ag->arena),

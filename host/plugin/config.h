@@ -14,5 +14,8 @@ bool plugin_has_settings_block(const struct plugins *all, const struct plugin *p
 /* Returns the ports of this machine to which the configured plugins connect, as decimal
  * texts. A port can occur several times. */
 nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena);
+/* Does the same for settings that a plugin gets with each request. */
+nomad_strings plugin_settings_list_local_ports(const nomad_map *settings,
+                                               struct nm_arena *arena);
 
 #endif

@@ -48,6 +48,7 @@ static void search_visit_address(struct port_search *search, const char *address
 {
     const char *rest = address, *scheme = "", *port;
     char *host, *colon;
+    int64_t number;
 
     if (strstr(address, "://"))
         scheme = nm_url_read_scheme(search->arena, address, &rest);
@@ -66,7 +67,8 @@ static void search_visit_address(struct port_search *search, const char *address
         return;
     }
     host[strcspn(host, "]")] = 0;
-    if (host_is_local(host + (*host == '['), search->arena))
+    if (nm_parse_i64(port, &number) == 0 && number > 0 && number <= UINT16_MAX &&
+        host_is_local(host + (*host == '['), search->arena))
         nm_strings_push(search->arena, &search->found, port);
 }
 
@@ -100,5 +102,16 @@ nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena 
                                                  arena, &settings, NULL, NM_UNREAD) == 0)
             search_visit_setting(&search, "", settings);
     }
+    return search.found;
+}
+
+nomad_strings plugin_settings_list_local_ports(const nomad_map *settings,
+                                               struct nm_arena *arena)
+{
+    struct port_search search = { .arena = arena };
+
+    for (uint32_t i = 0; i < settings->n; i++)
+        search_visit_setting(&search, settings->k[i],
+                             nm_value_str(arena, settings->v[i]));
     return search.found;
 }

@@ -386,13 +386,15 @@ def test_ports_of_stopped_services_are_not_taken(own_filter_group):
     config = CLIENT_CONFIG + '''
         client {\n options {\n "protected.ports" = "22, !8503"\n "metadata.namespaces" = "trusted"\n}\n}
         consul {\n address = "localhost:8091"\n grpc_address = "[::1]:8092"\n}
+        keyring "aead" {\n active = true\n}
+        keyring "transit" {\n address = "http://127.0.0.1:8095"\n key_name = "old"\n}
         consul {\n name = "remote"\n address = "10.199.88.2:8094"\n}\n'''
     agent = agent_create(False, config).start()
     agent.config.write_text(config + 'plugin "loki" {\n config {\n url = "http://10.199.88.1:8093/a:1"\n}\n}\n')
     agent.proc.send_signal(signal.SIGHUP)
     agent.until(lambda: 'configuration reloaded' in agent.log.read_text(), 'the reload')
     agent.cli('namespace', 'apply', 'trusted')
-    denied, free = [22, 8091, 8092, 8093, 8502], [8094, 8200, 8503]
+    denied, free = [22, 8091, 8092, 8093, 8095, 8502], [8094, 8200, 8503]
     job_submit(agent, 'bind', f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(BIND % (denied + free))}]')
     for namespace, event in ('default', '"!8093" to the client\'s option "protected.ports"'), ('trusted', 'Exit Code: 0'):
         job_submit(agent, 'forward', shell('true'), namespace=namespace, group='network {\n mode = "bridge"\n port "p" {\n static = 8093\n}\n}')
