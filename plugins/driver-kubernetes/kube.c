@@ -318,6 +318,9 @@ static const struct nomad_driver driver = {
 };
 
 NOMAD_FACT("environment", "KUBECONFIG KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT");
+/* The usual login programs of a kubeconfig read these variables. */
+NOMAD_FACT("private_variables", "AWS_CONFIG_FILE AZURE_CLIENT_CERTIFICATE_PATH "
+                                "AZURE_CONFIG_DIR CLOUDSDK_CONFIG");
 NOMAD_FACT("idle", "stop_if_undetected");
 NOMAD_PLUGIN(DRIVER, "kubernetes", "0.1.0", &driver, .config = &kube_settings_schema,
              .state_size = sizeof(struct plugin_state), .init = kubernetes_init,

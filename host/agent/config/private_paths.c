@@ -31,6 +31,10 @@ static const char *const private_names[] = {
     "credentials_directory",
     "secret_from",
     "license_path",
+    /* If no file of a key is set, libcurl reads the key from the certificate's file. */
+    ".cert_file",
+    "tls.cert",
+    "_client_cert",
     /* state */
     "data_dir",
     "state_dir",
@@ -41,13 +45,14 @@ static const char *const private_names[] = {
 };
 
 /* Folders of the packages. They can contain tokens and the key of the authority, even if
- * the agent reads no file there. The folder "tls" can be a link. */
+ * the agent reads no file there. The folder "tls" can be a link. Most nodes lack some of
+ * them: because of the final "/", tasks then need no copy of /etc (see hide.h). */
 static const char *const usual_folders[] = {
-    "/etc/nomad",
-    "/etc/nomad/tls",
-    "/etc/nomad.d",
-    "/etc/systemd/system/nomad.service.d",
-    "/var/lib/nomad-launcher",
+    "/etc/nomad/",
+    "/etc/nomad/tls/",
+    "/etc/nomad.d/",
+    "/etc/systemd/system/nomad.service.d/",
+    "/var/lib/nomad-launcher/",
 };
 
 struct path_search {
@@ -62,6 +67,8 @@ static void search_add_path(struct path_search *search, const char *path)
     /* This value turns a setting off, and downloads need the device. */
     if (nm_streq(path, "/dev/null"))
         return;
+    while (nm_has_suffix(path, "/"))
+        path = nm_arena_strn(search->arena, path, strlen(path) - 1);
     if (*path == '/')
         nm_strings_push(search->arena, &search->found, path);
     else if (*path && access(path, F_OK) == 0 && getcwd(folder, sizeof folder))
@@ -203,7 +210,7 @@ nomad_strings config_list_private_paths(const struct nm_agent_config *config,
 
     /* Folders come first: a file in a hidden folder needs no further mounts. */
     for (size_t i = 0; i < NM_COUNT(usual_folders); i++)
-        search_add_path(&search, usual_folders[i]);
+        nm_strings_push(arena, &search.found, usual_folders[i]);
     search_add_path(&search, data_dir);
     for (uint32_t i = 0; i < config->config_paths.n; i++)
         search_add_path(&search, config->config_paths.v[i]);

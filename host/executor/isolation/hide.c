@@ -3,7 +3,8 @@
  *
  * An empty file system covers a folder. The kernel removes a mount on a file when the
  * file is replaced, as happens with each renewal of a key. A file is therefore left out
- * of a copy of its folder, whose other entries are mounted one by one.
+ * of a copy of its folder, whose other entries are mounted one by one. The path
+ * "FOLDER/." requests such a copy with all present entries, which hides later ones.
  *
  * Paths are opened relative to the mount, without following links. The task can change
  * the folder on which the mount is attached, but that does not move a cover. */
@@ -17,18 +18,62 @@
 #include <unistd.h>
 
 #include "base/mounts.h"
+#include "base/text/strings.h"
 
 #define TREE_COPY (OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)
+#define LINKS_MAX 40 /* as in the kernel */
+
+static void paths_add(nomad_strings *paths, const char *folder, const char *name)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s%s", folder, name);
+
+    if (nm_is_one_of(path, paths->v, paths->n))
+        return;
+    paths->v = nm_realloc(paths->v, paths->n + 1, sizeof *paths->v);
+    paths->v[paths->n++] = nm_strdup(path);
+}
+
+/* Adds "FOLDER/." for each folder in which an absolute path meets a link or a missing
+ * entry. The next version of a key can appear there. */
+static void paths_add_changing(nomad_strings *paths, const char *path, int links)
+{
+    _cleanup_free_ char *part = nm_strdup(path), *next = NULL;
+    char folder[PATH_MAX] = "", target[PATH_MAX];
+    size_t start, end = 0;
+    ssize_t length;
+
+    do {
+        if (!path[end])
+            return;
+        start = end;
+        end += 1 + strcspn(path + end + 1, "/");
+        part[start] = '/';
+        part[end] = 0;
+        length = readlink(part, target, sizeof target - 1);
+    } while (length < 0 && errno == EINVAL);
+    part[start] = 0;
+    if ((length < 0 && errno != ENOENT) || (start && !realpath(part, folder)))
+        return;
+    paths_add(paths, nm_streq(folder, "/") ? "" : folder, "/.");
+    if (length < 0 || links == LINKS_MAX)
+        return;
+    target[length] = 0;
+    next = nm_asprintf("%s/%s%s", *target == '/' ? "" : folder, target, path + end);
+    paths_add_changing(paths, next, links + 1);
+}
 
 nomad_strings hide_resolve_paths(const struct exec_spec *spec)
 {
     const nomad_strings *given = &spec->private_paths;
-    nomad_strings paths = { 0, nm_alloc((given->n + 1) * sizeof *paths.v) };
+    nomad_strings paths = { 0 };
     char real[PATH_MAX];
 
-    for (uint32_t i = 0; i < given->n; i++)
+    for (uint32_t i = 0; i < given->n; i++) {
+        if (!nm_has_suffix(given->v[i], "/"))
+            paths_add_changing(&paths, given->v[i], 0);
         if (realpath(given->v[i], real))
-            paths.v[paths.n++] = nm_strdup(real);
+            paths_add(&paths, real, "");
+    }
     return paths;
 }
 
@@ -150,14 +195,17 @@ static int hide_path(int top, const char *path, bool rebuild)
     _cleanup_close_ int fd = hide_open(top, path, O_PATH), cover = -1;
     _cleanup_free_ char *parent = nm_strdup(path);
     char *slash = strrchr(parent, '/');
+    bool hides_later_entries = nm_streq(slash ? slash + 1 : path, ".");
     struct stat status;
 
+    if (hides_later_entries && !rebuild)
+        return 0;
     /* Another cover hides the path, or the task has replaced it in its overlay. */
     if (fd == -ENOENT || fd == -ENOTDIR || fd == -ELOOP)
         return 0;
     if (fd < 0 || fstat(fd, &status) < 0)
         return fd < 0 ? fd : -errno;
-    if (S_ISDIR(status.st_mode)) {
+    if (S_ISDIR(status.st_mode) && !hides_later_entries) {
         cover = hide_cover_folder(fd);
     } else if (!rebuild) {
         return hide_cover_file(fd);

@@ -5,8 +5,8 @@
 
 #include "executor/spec.h"
 
-/* Returns the real paths of those private paths of a specification that exist, as `paths`
- * for the other functions. The memory is never freed. */
+/* Returns the private paths of a specification as `paths` for the other functions. A path
+ * that ends with "/" is hidden only if it exists now. The memory is never freed. */
 nomad_strings hide_resolve_paths(const struct exec_spec *spec);
 /* Returns true if the real path of `path` is one of `paths`. */
 bool hide_is_needed(const nomad_strings *paths, const char *path);

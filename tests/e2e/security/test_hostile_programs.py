@@ -26,6 +26,12 @@ from lib.installed import USER
 both_agents = pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
 MARK = 'private-mark'
 KEYS = pathlib.Path('/etc/ssl/company')
+PLUGINS = pathlib.Path('/usr/lib/nomad/plugins')
+# Settings and variables that name no path, or a path without credentials. All others must be known to host/agent/config/private_paths.c.
+PUBLIC = set('''ca ca_file ca_path grpc_ca_file tls_ca_cert known_hosts_file device_dir image_paths socket_path
+    access_key address allow_devices allow_log_drivers auth_path context crypto_key endpoints mount_path namespaces paths secret_key server
+    CONSUL_CACERT GIT_SSL_CAPATH VAULT_CACERT SSL_CERT_DIR SSL_CERT_FILE OPENSSL_CONF PATH LD_LIBRARY_PATH PLUGIN_UNIX_SOCKET_DIR
+    API_KEY BOOTSTRAP_FILE AWS_SECRET_ACCESS_KEY AZURE_STORAGE_KEY'''.split())
 STEAL = f'cat /etc/nomad/env /etc/nomad/*.json /etc/nomad/tls/* {KEYS}/* /etc/top.key /node/etc/nomad/env /node/etc/top.key'
 
 
@@ -40,26 +46,75 @@ def file_replace(path, text):
     os.rename(f'{path}.new', path)
 
 
+def plugins_list_path_settings():
+    """Yields (plugin, block, ..., name) for each setting whose name or description suggests a path."""
+    for plugin in PLUGINS.glob('*.so'):
+        text = subprocess.check_output(['nomad', 'plugin', 'inspect', plugin], text=True).partition('\nTask:')[0]
+        names = [plugin.stem]
+        for indent, name, kind, description in re.findall(r'^( +)(\S+) +(?:list of )?(\S+) *(.*)', text, re.M):
+            names[len(indent) // 2:] = [name]
+            if kind.startswith('string') and re.search(r'file|folder|path|_dir|director', f'{name} {description}', re.I):
+                yield tuple(names)
+
+
+def plugins_search_sources(pattern):
+    """Returns the words that suggest a path, of all matches in the sources of plugins."""
+    sources = [*ROOT.glob('plugins/**/*.[ch]'), ROOT / 'host/plugin/environment.tbl.h']
+    words = re.findall(r'\w+', ' '.join(match for source in sources for match in re.findall(pattern, source.read_text())))
+    return {word for word in words if re.search(r'(file|path|_dir|cert|_key|conf|config|credentials)$', word, re.I)}
+
+
+def mark_create(name):
+    (KEYS / name).mkdir(parents=True)
+    (KEYS / name / 'file').write_text(f'{MARK} of {name}\n')
+    return str(KEYS / name / 'file')
+
+
 def test_files_of_plugins_are_hidden():
-    """The file NAME.cfg is private, and so is each file of a documented setting that is not known to be public."""
-    names = set(re.findall(r'\b[a-z_]+_file(?=`)', (ROOT / 'docs/reference/PLUGINS.md').read_text()))
-    names -= {'ca_file', 'cert_file', 'grpc_ca_file', 'known_hosts_file'}
-    check_contains(names, 'jwt_file', 'key_file')
-    KEYS.mkdir()
+    """The file NAME.cfg is private, and so is the path in each setting and variable of a plugin that is not in PUBLIC."""
+    settings = {*plugins_list_path_settings(), *(('keyring', name) for name in plugins_search_sources(r'"keyring_\w+",([^)]*)'))}
+    variables = plugins_search_sources(r'"([A-Z_ ]+)=?"') | {'GIT_CONFIG_GLOBAL', 'GIT_SSL_CERT', 'GIT_SSL_KEY', 'GIT_PROXY_SSL_KEY', 'AWS_CONFIG_FILE'}
+    assert settings > {('secrets-vault', 'cluster', 'jwt_file'), ('driver-docker', 'tls', 'key'), ('keyring', 'tls_client_key')}
+    check_contains(variables, 'KUBECONFIG', 'VAULT_CLIENT_KEY')
+    for number, (plugin, *blocks, name) in enumerate(row for row in settings if row[-1] not in PUBLIC):
+        text = f'{name} = "{mark_create(".".join([plugin, *blocks, name]))}";'
+        for block in reversed(blocks):
+            text = f'{block} = {{ {text} }};'
+        (PLUGINS / f'{number}-{plugin}.cfg').write_text(f'mark = "{MARK}";\n{text}\n')
     (KEYS / 'public').write_text('public text\n')
-    for name in names:
-        (KEYS / name).write_text(f'{MARK} of {name}\n')
-    settings = pathlib.Path('/usr/lib/nomad/plugins/any.cfg')
-    settings.write_text(f'token = "{MARK}";\n' + ''.join(f'{name} = "{KEYS / name}";\n' for name in names))
     agent = agent_create(False)
-    for name in 'GIT_CONFIG_GLOBAL', 'GIT_SSL_CERT', 'GIT_SSL_KEY', 'GIT_PROXY_SSL_KEY':
-        (KEYS / f'{name}_file').write_text(f'{MARK} of {name}\n')
-        agent.env[name] = str(KEYS / f'{name}_file')
+    agent.env |= {name: mark_create(name) for name in variables - PUBLIC - {'GIT_PROXY_SSL_CERT'}}
     agent.env['GIT_PROXY_SSL_CERT'] = '/dev/null'  # turns a setting off, and must stay visible
-    job_submit(agent.start(), 'thief', shell(f'cat {settings} {KEYS}/*_file; test -c /dev/null && cat {KEYS}/public'))
+    job_submit(agent.start(), 'thief', shell(f'cat {PLUGINS}/*.cfg {KEYS}/*/file; test -c /dev/null && cat {KEYS}/public'))
     check_no_secrets(agent, agent.wait_for_log(agent.wait_for_alloc('thief', 'complete')['ID'], 'public text'))
     job_submit(agent, 'clone', shell('true'), task='artifact {\n source = "git::https://127.0.0.1:9/a.git"\n}')
     check_contains(job_events(agent, 'clone'), 'Failed to connect')  # git starts only if it can read /dev/null
+
+
+@both_agents
+def test_later_credentials_are_hidden(as_root):
+    """While a task runs, missing tokens appear, and a link gets a new target, as in a secret volume of Kubernetes."""
+    paths = {'FILE': 'late/token', 'FOLDER': 'deep/new/file', 'LINK': 'links/token'}
+    for name in 'late', 'deep', 'links':
+        (KEYS / name).mkdir(parents=True)
+        (KEYS / name / 'public').write_text(f'{name} ')
+    mark_create('links/1')
+    (KEYS / 'links/current').symlink_to('1')
+    (KEYS / 'links/token').symlink_to('current/file')
+    agent = agent_create(as_root)
+    agent.env |= {f'{name}_TOKEN_FILE': str(KEYS / path) for name, path in paths.items()}
+    job_submit(agent.start(), 'thief', shell('echo ready; exec sleep 600'), kind='service')
+    alloc = agent.wait_for_alloc('thief')['ID']
+    agent.wait_for_log(alloc, 'ready')
+    (KEYS / 'late/token').write_text(MARK)
+    mark_create('deep/new')
+    mark_create('links/2')
+    (KEYS / 'links/current').unlink()
+    (KEYS / 'links/current').symlink_to('2')
+    pathlib.Path('/etc/later').write_text('later')  # The missing folder /etc/nomad.d must not cause a copy of /etc.
+    output = agent.cli('alloc', 'exec', '-i=false', '-t=false', alloc, '/bin/sh', '-c', f'grep -r {MARK} {KEYS}; cat {KEYS}/*/public /etc/later')
+    check_no_secrets(agent, output)
+    check_contains(output, 'deep late links later')
 
 
 @both_agents

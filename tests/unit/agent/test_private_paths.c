@@ -12,22 +12,11 @@
 
 /* Settings whose names look like paths, and which tasks may see or which are no paths. */
 static const char *const public_names[] = {
-    "alloc_mounts_dir",
-    "ca_file",
-    "ca_path",
-    "cert_file",
-    "cni_config_dir",
-    "cni_path",
-    "common_plugin_dir",
-    "filepath",
-    "grpc_ca_file",
-    "host_volume_plugin_dir",
-    "host_volumes_dir",
-    "issuer_file",
-    "jwt_auth_backend_path",
-    "log_file",
-    "path",
-    "plugin_dir",
+    "alloc_mounts_dir", "ca_file",      "ca_path",
+    "cni_config_dir",   "cni_path",     "common_plugin_dir",
+    "filepath",         "grpc_ca_file", "host_volume_plugin_dir",
+    "host_volumes_dir", "issuer_file",  "jwt_auth_backend_path",
+    "log_file",         "path",         "plugin_dir",
 };
 
 static bool name_looks_like_path(const char *name)
