@@ -110,7 +110,7 @@ static bool alloc_belongs_to_job(const struct store_alloc *row, const struct nm_
 
 bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim)
 {
-    return victim->job && !victim->has_plan_job &&
+    return victim->job && !victim->is_planned &&
            job->priority - victim->job->priority >= NM_PREEMPT_PRIORITY_GAP &&
            !alloc_belongs_to_job(victim, job);
 }

@@ -152,10 +152,10 @@ static bool trigger_is_known(const char *t)
     return false;
 }
 
-static bool eval_may_preempt(const struct sched_input *in, const char *type)
+bool sched_may_preempt(const struct nm_scheduler_configuration *cluster, const char *type)
 {
     const struct nm_preemption_config *config =
-        in->config ? in->config->preemption_config : NULL;
+        cluster ? cluster->preemption_config : NULL;
 
     if (nm_streq(type, "system"))
         return config ? config->system_scheduler_enabled : true;
@@ -217,7 +217,7 @@ static void ctx_init(struct sched_context *context, struct sched *sched,
         sched_pool_rules(context->st, context->job ? context->job->node_pool : NULL, cfg);
     context->oversubscribe = rules.oversubscribe;
     context->spread_algorithm = rules.spread;
-    context->preempt = eval_may_preempt(in, type);
+    context->preempt = sched_may_preempt(in->config, type);
     context->queued = nm_map_new();
     context->plan = NM_NEW(arena, nm_plan);
     context->plan->eval_id = in->eval->id;

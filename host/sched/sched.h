@@ -365,5 +365,8 @@ bool sched_deployment_requires_promotion(const struct nm_deployment *deployment)
 bool sched_deployment_has_auto_promote(const struct nm_deployment *deployment);
 const struct nm_task_group *sched_group(const struct nm_job *job, const char *name);
 bool sched_job_stopped(const struct nm_job *job); /* Returns true for NULL, too. */
+/* Returns true if jobs of this type can preempt. `cluster` can be NULL. */
+bool sched_may_preempt(const struct nm_scheduler_configuration *cluster,
+                       const char *type);
 
 #endif

@@ -408,10 +408,8 @@ const struct store_alloc *store_alloc_make_planned(const struct store *store,
     struct store_alloc *row = record_make(store->heap, alloc);
 
     row->is_planned = true;
-    if (!row->job && job) {
+    if (!row->job && job)
         row->job = nm_ref(job);
-        row->has_plan_job = true;
-    }
     return row;
 }
 

@@ -36,7 +36,6 @@ struct store_alloc {
     bool is_terminal, is_client_terminal;
     bool is_exclusive : 1; /* the allocation reserves ports, devices or cores */
     bool is_planned : 1;   /* the record was made for a plan and is not in the state */
-    bool has_plan_job : 1; /* `job` is that of the plan, not of the allocation */
     /* Placed while memory oversubscription was off: memory_max does not apply. */
     bool lacks_memory_max : 1;
     /* Number of device instances, at most 15; 0 if the record was loaded from the file of

@@ -43,13 +43,18 @@
  * [P8] Fair share compares what namespaces use in the state. While several of them
  * compete, the planner therefore takes an evaluation only when no plan is in flight. It
  * also waits until a sweep of the blocked evaluations has finished, so that all
- * competitors are known. */
+ * competitors are known.
+ *
+ * [P9] Only stored allocations can be preempted. An evaluation that can preempt therefore
+ * waits for the plans in flight that place possible victims, and no other one starts
+ * meanwhile. */
 #include "server/internal.h"
 #include "server/evaluation/fiber_queue.h"
 #include "server/evaluation/plan.h"
 
 #include "base/logging/log.h"
 #include "base/logging/metric.h"
+#include "jobspec/jobspec.h"
 
 #define SLICE_NS NM_MILLISECOND
 #define SLICE_MAX 64u /* evaluations in one loop iteration */
@@ -82,6 +87,7 @@ struct planner {
      * [P7] */
     size_t marking;
     struct planner_work *suspect; /* the only work that may run [P7], or NULL */
+    struct planner_work *waiting; /* the work that waits for its victims [P9], or NULL */
     struct nm_list works;
     struct planner_stats stats;
 };
@@ -171,7 +177,8 @@ static void work_close(struct planner_work *work)
 
     nm_list_del(&work->link);
     planner->inflight--;
-    if (!planner->inflight && broker_is_contended(planner->server->broker)) /* [P8] */
+    if (planner->waiting || /* [P9], [P8] */
+        (!planner->inflight && broker_is_contended(planner->server->broker)))
         planner_wake(planner);
     if (planner->suspect == work)
         planner->suspect = NULL;
@@ -447,11 +454,36 @@ static void work_on_decided(struct fiber_task *task)
     planner_wake(planner);
 }
 
+/* Returns true if a plan in flight has allocations that the evaluation could preempt. */
+static bool work_awaits_victims(const struct planner_work *work)
+{
+    const struct store *store = work->planner->server->store;
+    const struct nm_job *job =
+        store_job(store, work->d.eval->namespace, work->d.eval->job_id);
+
+    if (sched_job_stopped(job) ||
+        !sched_may_preempt(store_scheduler_config(store), job->type))
+        return false;
+    NM_LIST_EACH (it, &work->planner->works) {
+        const struct nm_plan *plan = NM_CONTAINER(it, struct planner_work, link)->plan;
+
+        if (plan && plan->job && plan->node_allocation.n &&
+            job->priority - plan->job->priority >= NM_PREEMPT_PRIORITY_GAP)
+            return true;
+    }
+    return false;
+}
+
 static void work_start_scheduler(struct planner_work *work)
 {
     struct server *server = work->planner->server;
 
-    assert(!work->planner->deciding);
+    assert(!work->planner->deciding && !work->planner->waiting);
+    if (work_awaits_victims(work)) { /* [P9] */
+        work->planner->waiting = work;
+        broker_pause(server->broker, work->eval_id, work->token);
+        return;
+    }
     nm_arena_unref(work->d.arena);
     work->d.arena = nm_arena_new();
     work->d.began = env_mono(server->env);
@@ -593,8 +625,10 @@ static bool planner_start_counted(struct planner *planner)
 
 /* Drops each struct planner_work that has not started. The next leader processes their
  * evaluations. */
-static void planner_drop_counted(struct planner *planner)
+static void planner_drop_unstarted(struct planner *planner)
 {
+    if (planner->waiting)
+        work_close(nm_take(&planner->waiting));
     while (!nm_list_empty(&planner->marked)) {
         struct planner_work *work =
             NM_CONTAINER(planner->marked.next, struct planner_work, next);
@@ -710,7 +744,9 @@ static void planner_run(void *arg)
     int64_t began = env_mono(planner->server->env);
     unsigned n = 0;
 
-    while (planner->enabled && !planner->deciding) {
+    if (planner->waiting)
+        work_start_scheduler(nm_take(&planner->waiting));
+    while (planner->enabled && !planner->deciding && !planner->waiting) {
         if (n++ >= SLICE_MAX ||
             env_mono(planner->server->env) - began >= SLICE_NS) { /* [P3] */
             planner_wake(planner);
@@ -749,7 +785,7 @@ static void planner_revoke(struct server *server, void *arg)
     planner->era++;
     if (planner->deciding)
         planner->deciding->task.unwanted = true;
-    planner_drop_counted(planner);
+    planner_drop_unstarted(planner);
     env_timer_cancel(server->env, &planner->kick);
 }
 

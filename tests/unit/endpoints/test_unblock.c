@@ -367,6 +367,25 @@ static void only_the_last_full_node_causes_retries(void **state)
     assert_int_equal(after.taken - before.taken, QUEUE_LENGTH);
 }
 
+/* No later event would unblock a job that has overlooked its victims. */
+static void job_preempts_a_plan_in_flight(void **state)
+{
+    struct world *world = *state;
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+    struct nm_job *high = job_from_json(
+        world, "{\"ID\":\"high\",\"Type\":\"system\",\"Priority\":90,\"TaskGroups\":[{"
+               "\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\","
+               "\"Resources\":{\"CPU\":3500,\"MemoryMB\":64}}]}]}");
+
+    toy_new(world);
+    options->plan_part = 1;
+    job_submit(world, job_new_service(world, "low", 40, "1", "null"));
+    job_submit(world, high);
+    world_advance(world, 5 * NM_SECOND);
+    assert_int_equal(job_count_running(world, "high", 0), 1);
+    assert_int_equal(job_count_running(world, "low", 0), 5);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -375,6 +394,7 @@ int main(void)
         WORLD_TEST(job_runs_when_a_node_becomes_eligible),
         WORLD_TEST(changing_resources_need_few_log_entries),
         WORLD_TEST(only_the_last_full_node_causes_retries),
+        WORLD_TEST(job_preempts_a_plan_in_flight),
     };
 
     nm_log_set_level(NM_LOG_ERROR);

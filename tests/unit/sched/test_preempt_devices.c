@@ -59,6 +59,7 @@ static void alloc_add_with_devices(struct world *world, const char *id, int64_t 
         NM_NEW(world->arena, nm_allocated_task_resources);
     struct nm_allocated_device_resource *device =
         NM_NEW(world->arena, nm_allocated_device_resource);
+    const struct store_alloc *row;
 
     al->job = job_new_with_priority(world, id, priority);
     al->id = al->job_id = id;
@@ -76,7 +77,9 @@ static void alloc_add_with_devices(struct world *world, const char *id, int64_t 
                         nm_arena_printf(world->arena, "%s%d", name, i));
     nm_list_push(world->arena, &resources->devices, device);
     nm_dict_put(world->arena, &al->allocated_resources->tasks, "t", resources);
-    view_set_alloc(&world->v, al);
+    row = store_alloc_make(world->v.st, al);
+    view_set_record(&world->v, row);
+    store_alloc_unref(row);
 }
 
 /* Returns the IDs of the allocations to preempt, or "-" if preemption cannot free enough

@@ -275,6 +275,7 @@ static void preempt_case_add_alloc(struct preempt_case *preempt_case,
     struct nm_task_group *tg = NM_NEW(preempt_case->arena, nm_task_group);
     struct nm_allocated_task_resources *resources =
         NM_NEW(preempt_case->arena, nm_allocated_task_resources);
+    const struct store_alloc *record;
 
     job->id = nm_arena_str(preempt_case->arena, row->c[2]);
     job->namespace = "default";
@@ -298,7 +299,9 @@ static void preempt_case_add_alloc(struct preempt_case *preempt_case,
     resources->memory->memory_mb = cell_int(row, 5);
     al->allocated_resources->shared->disk_mb = cell_int(row, 6);
     nm_dict_put(preempt_case->arena, &al->allocated_resources->tasks, "t", resources);
-    view_set_alloc(&preempt_case->v, al);
+    record = store_alloc_make(preempt_case->v.st, al);
+    view_set_record(&preempt_case->v, record);
+    store_alloc_unref(record);
 }
 
 static void preempt_case_add_preempted(struct preempt_case *preempt_case,
