@@ -44,4 +44,6 @@ E("the node does not have these cores; correct cpuset_cpus, or use cores in the 
 E("the file system of the engine has no size limits; remove storage_opt",
   "--storage-opt is")
 E("the node does not allow such a high ulimit; write a smaller number, and not -1 for nofile",
+  "rlimit type 7:", "RLIMIT_NOFILE")
+E("the node does not allow such a high ulimit; write a smaller number, or raise the limit of the engine",
   "error setting rlimit", "setrlimit")

@@ -73,7 +73,7 @@ def mark_create(name):
 def test_files_of_plugins_are_hidden():
     """The file NAME.cfg is private, and so is the path in each setting and variable of a plugin that is not in PUBLIC."""
     settings = {*plugins_list_path_settings(), *(('keyring', name) for name in plugins_search_sources(r'"keyring_\w+",([^)]*)'))}
-    variables = plugins_search_sources(r'"([A-Z_ ]+)=?"') | {'GIT_CONFIG_GLOBAL', 'GIT_SSL_CERT', 'GIT_SSL_KEY', 'GIT_PROXY_SSL_KEY', 'AWS_CONFIG_FILE'}
+    variables = plugins_search_sources(r'"(?!RLIMIT_)([A-Z_ ]+)=?"') | {'GIT_CONFIG_GLOBAL', 'GIT_SSL_CERT', 'GIT_SSL_KEY', 'GIT_PROXY_SSL_KEY', 'AWS_CONFIG_FILE'}
     assert settings > {('secrets-vault', 'cluster', 'jwt_file'), ('driver-docker', 'tls', 'key'), ('keyring', 'tls_client_key')}
     check_contains(variables, 'KUBECONFIG', 'VAULT_CLIENT_KEY')
     for number, (plugin, *blocks, name) in enumerate(row for row in settings if row[-1] not in PUBLIC):
