@@ -66,7 +66,7 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
         output_number(group->block, "max_running", parallelism);
     if (deadline_s)
         output_duration(group->block, "max_run_duration", deadline_s * NM_SECOND);
-    else
+    else if (input_number(spec, "activeDeadlineSeconds", 1) == 0)
         input_reject(input_get(spec, "activeDeadlineSeconds"),
                      "Kubernetes ends this Job at once, but here it would run without a "
                      "limit. Write a number above 0.");
