@@ -812,6 +812,8 @@ registration_get_state(const struct services_registration *registration)
             return NM_SERVICE_FAILS;
     if (catalog_fails_service(registration) || catalog_get_conflict(registration))
         return NM_SERVICE_FAILS;
+    if (catalog_is_missing(registration))
+        return registration->why ? NM_SERVICE_FAILS : NM_SERVICE_WAITS;
     return registration->checks && catalog_status(registration) != NOMAD_CRITICAL
                ? NM_SERVICE_PASSES
                : NM_SERVICE_WAITS;

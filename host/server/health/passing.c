@@ -13,9 +13,11 @@
 #include "server/walk.h"
 
 #define BATCH_NS (5 * NM_MILLISECOND) /* longest work in one loop iteration */
-/* The state of a passing instance whose name only its node knows. The ID of the job
- * replaces the name. */
-#define STATE_UNNAMED "unnamed"
+/* The states of a passing instance whose full name only its node knows. The start or the
+ * end of the name replaces the name. */
+#define STATE_PREFIX "prefix"
+#define STATE_SUFFIX "suffix"
+#define NAME_PART_BYTES_MAX ((size_t)63) /* a DNS label */
 
 struct passing_counter {
     size_t count;
@@ -73,21 +75,57 @@ static void passing_remove_alloc(struct passing_index *index, const char *alloc_
     }
 }
 
-/* Counts the external services in a list of the job as passing. */
-static void passing_add_declared(struct passing_index *index,
-                                 const struct nm_alloc *alloc, const nm_list *services,
-                                 bool has_ignored_check)
-{
-    for (uint32_t i = 0; i < services->n; i++) {
-        const struct nm_service *service = services->v[i];
-        bool is_unnamed = has_ignored_check && strstr(service->name, "${");
-        _cleanup_free_ char *name = nm_asprintf(
-            "%s/%s", nm_s(service->provider), is_unnamed ? alloc->job_id : service->name);
+struct service_owner {
+    const struct nm_alloc *alloc;
+    const char *task_name; /* NULL for a service of the group */
+};
 
-        if (!nm_streq(service->provider, "nomad"))
-            passing_add(index, alloc, is_unnamed ? STATE_UNNAMED : NM_SERVICE_PASSES,
-                        name);
+static const char *owner_get_variable(const void *arg, const char *name)
+{
+    const struct service_owner *owner = arg;
+    const char *value = nm_streq(name, "NOMAD_JOB_ID")       ? owner->alloc->job_id
+                        : nm_streq(name, "NOMAD_JOB_NAME")   ? owner->alloc->job->name
+                        : nm_streq(name, "NOMAD_GROUP_NAME") ? owner->alloc->task_group
+                        : nm_streq(name, "NOMAD_NAMESPACE")  ? owner->alloc->namespace
+                        : nm_streq(name, "NOMAD_TASK_NAME")  ? owner->task_name
+                                                             : NULL;
+
+    return value && strnlen(value, NAME_PART_BYTES_MAX + 1) <= NAME_PART_BYTES_MAX ? value
+                                                                                   : NULL;
+}
+
+/* Counts a service of the job as passing. With unknown variables, it counts for all names
+ * that share its fixed start or its fixed end, whichever is longer. */
+static void passing_add_assumed(struct passing_index *index, struct service_owner owner,
+                                const struct nm_service *service)
+{
+    _cleanup_free_ char *name = NULL, *key = NULL;
+    const char *state = NM_SERVICE_PASSES, *first, *last;
+    struct nm_buf expanded = { 0 };
+    size_t start = 0, length;
+
+    nm_buf_expand(&expanded, nm_s(service->name), owner_get_variable, &owner);
+    name = nm_buf_steal(&expanded);
+    length = strlen(name);
+    if ((first = strstr(name, "${")) && (last = strrchr(first, '}'))) {
+        size_t prefix_length = NM_MIN((size_t)(first - name), NAME_PART_BYTES_MAX);
+        size_t suffix_length = strnlen(last + 1, NAME_PART_BYTES_MAX);
+        bool uses_suffix = suffix_length > prefix_length;
+
+        state = uses_suffix ? STATE_SUFFIX : STATE_PREFIX;
+        start = uses_suffix ? length - suffix_length : 0;
+        length = NM_MAX(prefix_length, suffix_length);
     }
+    key = nm_asprintf("%s/%.*s", nm_s(service->provider), (int)length, name + start);
+    passing_add(index, owner.alloc, state, key);
+}
+
+static void passing_add_declared(struct passing_index *index, struct service_owner owner,
+                                 const nm_list *services)
+{
+    for (uint32_t i = 0; i < services->n; i++)
+        if (!nm_streq(NM_AT(nm_service, *services, i)->provider, "nomad"))
+            passing_add_assumed(index, owner, services->v[i]);
 }
 
 static void passing_add_external(struct passing_index *index,
@@ -95,7 +133,6 @@ static void passing_add_external(struct passing_index *index,
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     const nomad_map *states = &alloc->service_states;
-    bool has_ignored_check;
 
     for (uint32_t i = 0; i < states->n; i++)
         if (nm_streq(states->v[i], NM_SERVICE_PASSES) ||
@@ -104,14 +141,14 @@ static void passing_add_external(struct passing_index *index,
     if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
         return;
     /* Without states, nothing is registered, or the client is older or Nomad's. */
-    has_ignored_check = health_group_has_ignored_check(group);
-    passing_add_declared(index, alloc, &group->services, has_ignored_check);
+    passing_add_declared(index, (struct service_owner){ alloc, NULL }, &group->services);
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
 
         if (state && nm_state_is(state->state, NM_TASK_RUNNING))
-            passing_add_declared(index, alloc, &task->services, has_ignored_check);
+            passing_add_declared(index, (struct service_owner){ alloc, task->name },
+                                 &task->services);
     }
 }
 
@@ -211,12 +248,28 @@ static bool passing_has(const struct passing_index *index, const char *namespace
     return nm_map_get(index->counters, key) != NULL;
 }
 
+/* Returns true if an instance with an unknown name can have this name. */
+static bool passing_has_part(const struct passing_index *index, const char *namespace,
+                             const char *provider, const char *name)
+{
+    char prefix[NAME_PART_BYTES_MAX + 1] = "";
+    size_t length = strlen(name);
+
+    for (size_t i = 0; i <= NM_MIN(length, NAME_PART_BYTES_MAX); i++) {
+        if (passing_has(index, namespace, STATE_PREFIX, provider, prefix) ||
+            passing_has(index, namespace, STATE_SUFFIX, provider, name + length - i))
+            return true;
+        prefix[i] = name[i];
+    }
+    return false;
+}
+
 const char *passing_get_state(const struct passing_index *index, const struct nm_job *job,
                               const char *provider, const char *name)
 {
     assert(passing_is_ready(index));
     if (passing_has(index, job->namespace, NM_SERVICE_PASSES, provider, name) ||
-        passing_has(index, job->namespace, STATE_UNNAMED, provider, job->id))
+        passing_has_part(index, job->namespace, provider, name))
         return NM_SERVICE_PASSES;
     if (passing_has(index, job->namespace, NM_SERVICE_WAITS, provider, name))
         return NM_SERVICE_WAITS;

@@ -18,6 +18,7 @@ from lib.azure import Azure
 from lib.consul import Consul, program_of_mesh
 from lib.faulty import Faulty
 from lib.installed import USER
+from lib.real_nomad import VERSION, RealNomad
 
 JOB = '''
 job "%(name)s" {
@@ -278,6 +279,37 @@ def test_standby_sees_the_same_primary_as_consul():
     health_wait(agent, 'web', 'metrics')
     consul.until(lambda: consul.call('GET', 'health/service/web?passing'), 'the primary')
     health_wait(agent, 'standby', "'healthy'")
+    agent.close()
+
+
+def test_refused_service_is_no_primary():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    primary = 'service {\nname = "web"\nmeta { %s = "1" }\n}\n'
+    job_submit(agent, 'primary', primary % 'consul-reserved')
+    health_wait(agent, 'primary', 'is not registered')
+    job_submit(agent, 'standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'))
+    health_wait(agent, 'standby', 'No instance of service "web"')
+    assert not consul.call('GET', 'health/service/web?passing')
+    job_submit(agent, 'primary', primary % 'allowed')
+    health_wait(agent, 'standby', "'healthy'")
+    agent.close()
+
+
+def test_primary_on_a_client_of_nomad_has_a_variable_name():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    client = RealNomad(f'consul {{ address = "{consul.addr}" }}\n', join=agent).spawn()
+    client.until(lambda: [node['Status'] for node in agent.get('/v1/nodes')] == ['ready'] * 2, 'both nodes')
+    node = 'constraint {\nattribute = "${attr.nomad.version}"\noperator = "%s"\nvalue = "' + VERSION + '"\n}\n'
+    job_submit(agent, 'standby', node % '!=' + WEB.replace('"web"', '"a-dc1-web"').replace('"/"', '"/primary"\non_update = "ignore"'))
+    for name, passes in (('a-${NOMAD_DC}-web', True), ('${NOMAD_JOB_NAME}', False),
+                         ('a-${NOMAD_DC}-${NOMAD_META_role}', True), ('${NOMAD_DC}-db', False)):
+        job_submit(agent, 'web', node % '=' + 'meta { role = "web" }\nservice { name = "%s" }' % name)
+        consul.until(lambda p=passes: bool(consul.call('GET', 'health/service/a-dc1-web?passing')) == p, name)
+        health_wait(agent, 'standby', "'healthy'" if passes else 'No instance')
+    agent.cli('job', 'stop', '-detach', 'web')
+    agent.until(lambda: not agent.allocs('web', 'running'), 'the end of the primary')
     agent.close()
 
 
