@@ -14,11 +14,13 @@
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/mounts.h"
 #include "base/text/strings.h"
+#include "executor/isolation/layer.h"
 
 #define TREE_COPY (OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)
 #define LINKS_MAX 40 /* as in the kernel */
@@ -140,6 +142,20 @@ static int hide_cover_file(int file)
     return nm_mount_attach(null, file, NM_MOUNT_SAFE);
 }
 
+/* Programs such as useradd replace files, which is impossible for a mount point. Data
+ * files of a writable overlay are therefore copied, until the copy is a quarter full. */
+static bool hide_should_copy(int file, const struct stat *status, int copy)
+{
+    struct statvfs from, to;
+    uint64_t used;
+
+    if (!S_ISREG(status->st_mode) || status->st_mode & 0111 ||
+        fstatvfs(file, &from) < 0 || from.f_flag & ST_RDONLY || fstatvfs(copy, &to) < 0)
+        return false;
+    used = to.f_blocks - to.f_bfree;
+    return used + (uint64_t)status->st_size / to.f_frsize < to.f_blocks / 4;
+}
+
 /* Shows an entry of the covered folder `original` in the folder `copy`. */
 static int hide_keep_entry(int original, int copy, const char *name)
 {
@@ -156,6 +172,10 @@ static int hide_keep_entry(int original, int copy, const char *name)
     tree = open_tree(original, name, TREE_COPY | AT_RECURSIVE | AT_SYMLINK_NOFOLLOW);
     if (tree < 0 || fstat(tree, &status) < 0)
         return errno == ENOENT ? 0 : -errno;
+    if (hide_should_copy(tree, &status, copy)) {
+        snprintf(target, sizeof target, "/proc/self/fd/%d", tree);
+        return layer_copy_file(target, copy, name);
+    }
     if (S_ISDIR(status.st_mode))
         made = mkdirat(copy, name, 0755);
     else

@@ -12,7 +12,7 @@ nomad_strings hide_resolve_paths(const struct exec_spec *spec);
 bool hide_is_needed(const nomad_strings *paths, const char *path);
 /* Hides those of `paths` that are below the host folder `source`, in its attached mount
  * `tree`. With `rebuild`, a file stays hidden when the operator replaces it, but the task
- * sees no new files beside it, and its own new files there are temporary. Returns 0 or
+ * sees no new files beside it, and its own changes there are temporary. Returns 0 or
  * -errno. */
 int hide_below(const nomad_strings *paths, const char *source, int tree, bool rebuild);
 

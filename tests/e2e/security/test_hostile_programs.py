@@ -117,6 +117,19 @@ def test_later_credentials_are_hidden(as_root):
     check_contains(output, 'deep late links later')
 
 
+def test_task_replaces_files_beside_hidden_ones():
+    """A task that is not hardened can change its /etc, also if a missing credential or a key makes this folder a copy."""
+    pathlib.Path('/etc/top.key').write_text(MARK)
+    agent = agent_create(True, 'client {\n options {\n "driver.hardened" = "false"\n "user.denylist" = ""\n}\n}')
+    agent.env |= {'KUBECONFIG': '/etc/missing/config', 'TOP_KEY_FILE': '/etc/top.key'}
+    script = f'{STEAL}; stat -c %a:%G /etc/shadow; useradd guest; id -un guest; echo ready'
+    job_submit(agent.start(), 'setup', shell(script), task='user = "root"')
+    output = agent.wait_for_log(agent.wait_for_alloc('setup', 'complete')['ID'], 'ready')
+    check_no_secrets(agent, output)
+    check_contains(output, '640:shadow\nguest\n')
+    assert 'guest' not in pathlib.Path('/etc/passwd').read_text()
+
+
 @both_agents
 def test_files_of_agent_are_hidden(as_root):
     """The task of the root agent has dac_override. A key stays hidden when it is replaced, and a reload hides further keys."""
