@@ -9,6 +9,7 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/hooks.h"
 #include "client/ingress/ingress.h"
+#include "client/node/node.h"
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
@@ -73,7 +74,8 @@ static void alloc_create_tasks(struct alloc_runner *alloc)
                                           &all_task_hooks);
 }
 
-struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_alloc *alloc)
+struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_alloc *alloc,
+                                      bool is_saved)
 {
     const struct nm_task_group *tg = task_env_group(alloc);
     struct alloc_runner *a;
@@ -91,7 +93,8 @@ struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_all
     a->refs = 1;
     nm_list_init(&a->restarts);
     a->id = nm_strdup(alloc->id);
-    a->alloc = alloc_new_adapted(client, alloc, NULL);
+    /* Only the driver that has started a proxy can recover it. */
+    a->alloc = alloc_new_adapted(client, alloc, is_saved ? tg : NULL);
     a->tg = task_env_group(a->alloc);
     a->status = nm_state_text(NM_ALLOC_PENDING);
     a->reported_status = nm_streq(alloc->client_status, a->status) ? a->status : NULL;
@@ -211,9 +214,23 @@ void alloc_runner_release_ports(struct alloc_runner *alloc)
         alloc_wake_successors(alloc);
 }
 
+/* A node without its container engine can now choose another driver (fp_proxies). */
+static void alloc_release_proxy_driver(struct alloc_runner *alloc)
+{
+    const struct driver_seen *seen =
+        nm_map_get(alloc->client->node.drivers, jobspec_standard_proxy_driver);
+
+    if (seen && seen->health == NOMAD_HEALTHY)
+        return;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (jobspec_task_is_standard_proxy(alloc->tasks[i]->task))
+            node_schedule_register(alloc->client);
+}
+
 static void alloc_enter_dead(struct alloc_runner *alloc)
 {
     alloc->phase = ALLOC_DEAD;
+    alloc_release_proxy_driver(alloc);
     alloc->dead_ns = env_now(alloc->client->env);
     env_timer_cancel(alloc->client->env, &alloc->max_run);
     env_timer_cancel(alloc->client->env, &alloc->eviction_timer);

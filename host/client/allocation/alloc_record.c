@@ -83,7 +83,7 @@ static void alloc_restore_file(const char *name, void *arg)
     if (!saved)
         return;
     alloc = alloc_decode_saved(saved->alloc);
-    runner = alloc ? alloc_runner_new(client, alloc) : NULL;
+    runner = alloc ? alloc_runner_new(client, alloc, true) : NULL;
     nm_unref(alloc);
     if (!runner) {
         log_error(CLIENT_LOG, "a saved allocation cannot be read", "file", name, NULL);

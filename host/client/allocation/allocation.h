@@ -20,8 +20,8 @@ const char *alloc_status_of(const struct task_summary *t, size_t n,
 /* Processes all allocations again after the servers sent their first list: lost tasks may
  * now start again. */
 void client_contacted(struct client *client);
-struct alloc_runner *alloc_runner_new(struct client *client,
-                                      const struct nm_alloc *alloc);
+struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_alloc *alloc,
+                                      bool is_saved);
 void alloc_runner_start(struct alloc_runner *alloc);
 /* Continues an allocation of the last run of the agent. */
 void alloc_runner_restore(struct alloc_runner *alloc);

@@ -238,7 +238,7 @@ static void watch_apply_alloc(struct client *client, const struct nm_alloc *allo
                    (void *)(uintptr_t)alloc->alloc_modify_index);
         return;
     }
-    runner = alloc_runner_new(client, alloc);
+    runner = alloc_runner_new(client, alloc, false);
     if (!runner)
         return;
     alloc_runner_start(runner);

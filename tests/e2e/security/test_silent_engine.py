@@ -131,7 +131,7 @@ def test_stop_during_a_start_without_result(driver):
     assert not engine.run_client('ps', '-q').strip()
 
 
-@pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.parametrize('driver', ['docker', pytest.param('podman', marks=pytest.mark.full)])
 def test_health_without_engine(driver):
     """The last known state of a task does not prove that it runs. The periodic fingerprint would take 30 seconds."""
     def health_wait(state, reason=''):
@@ -140,11 +140,17 @@ def test_health_without_engine(driver):
 
     engine = (Engine() if driver == 'docker' else Podman()).start()
     engine.create_image(NAME)
-    agent = Agent().start()
+    # With Docker, the system job is a gateway of the mesh, which this node could also run as a program.
+    agent = Agent(config=f'client {{\n meta {{\n "connect.gateway_image" = "{NAME}"\n'
+                         '"connect.proxy_command" = "/usr/bin/true"\n}\n}').start()
     for kind in 'service', 'system':
+        is_gateway = (driver, kind) == ('docker', 'system')
+        role = 'kind = "connect-gateway"' if is_gateway else ''
+        image = IMAGE.replace(NAME, '${meta.connect.gateway_image}') if is_gateway else IMAGE
         agent.cli('job', 'run', '-detach', agent.job_file(
             f'job "{kind}" {{\n type = "{kind}"\n update {{ max_parallel = 0 }}\n'
-            f'task "t" {{\n driver = "{driver}"\n config {{\n{IMAGE}{shell("sleep 600")}\n}}\n}}\n}}'))
+            f'task "t" {{\n driver = "{driver}"\n {role}\n config {{\n{image}{shell("sleep 600")}\n}}\n}}\n}}'))
+    for kind in 'service', 'system':
         agent.wait_for_alloc(kind)
     fault = f'Driver "{driver}" is not healthy on node "{agent.get("/v1/nodes")[0]["Name"]}"'
     health_wait('healthy')
