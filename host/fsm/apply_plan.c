@@ -46,6 +46,16 @@ static void plan_put_diffs(struct fsm_tx *tx, const nm_list *diffs,
     }
 }
 
+/* Returns true if another job has preempted the allocation since the scheduler copied it.
+ * The evaluation of the preemption decides about it again. */
+static bool alloc_undoes_eviction(struct fsm_tx *tx, const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *old = store_alloc(tx->store, alloc->id);
+
+    return old && nm_state_is(old->desired_status, NM_DESIRED_EVICT) &&
+           !fsm_alloc_is_terminal(alloc);
+}
+
 /* Stores placed allocations. `job` is NULL if the job was purged in the meantime: then no
  * new allocation is created. New allocations are stored without a copy. They share parts
  * with each other, and keep the entry's memory until the store packs them. */
@@ -56,6 +66,8 @@ static void plan_put_allocs(struct fsm_tx *tx, const nm_list *allocs,
         struct nm_alloc *alloc = allocs->v[i];
 
         if (!alloc->job && !job && !store_alloc_record(tx->store, alloc->id))
+            continue;
+        if (alloc_undoes_eviction(tx, alloc))
             continue;
         alloc = alloc->create_index ? NM_COPY(NULL, nm_alloc, alloc) : nm_ref(alloc);
         if (!alloc->job && job && !fsm_alloc_is_terminal(alloc)) {

@@ -48,10 +48,26 @@ static void plan_keeps_health_and_transition(void **state)
     store_free(store);
 }
 
+static void plan_keeps_eviction(void **state)
+{
+    struct store *store = store_new();
+
+    (void)state;
+    fsm_init(store);
+    state_apply_json(store, FSM_apply_plan_results, PLAN("first"));
+    state_apply_json(
+        store, FSM_apply_plan_results,
+        "{\"AllocsPreempted\":[{\"ID\":\"a\",\"PreemptedByAllocation\":\"b\"}]}");
+    state_apply_json(store, FSM_apply_plan_results, PLAN("first"));
+    assert_string_equal(nm_s(store_alloc(store, "a")->desired_status), "evict");
+    store_free(store);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(plan_keeps_health_and_transition),
+        cmocka_unit_test(plan_keeps_eviction),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
