@@ -224,7 +224,8 @@ static void ctx_init(struct sched_context *context, struct sched *sched,
     context->plan->priority = in->eval->priority;
     context->plan->snapshot_index = store_latest_index(context->st);
     context->plan->job = (struct nm_job *)context->job;
-    context->plan->all_at_once = context->job && context->job->all_at_once;
+    context->plan->all_at_once =
+        context->job && (context->job->all_at_once || context->job->all_or_nothing);
     nm_arena_keep(arena, nm_arena_of(in->eval));
     if (cfg)
         nm_arena_keep(arena, nm_arena_of(cfg));

@@ -226,6 +226,14 @@ uint32_t plan_part(const struct server *server)
     return NM_MIN(server->o.plan_part ? server->o.plan_part : PLAN_PART, PLAN_PART);
 }
 
+bool plan_overstates_usage(const struct server *server, const struct nm_plan *plan)
+{
+    size_t stops = plan_count_allocs(&plan->node_update) +
+                   plan_count_allocs(&plan->node_preemptions);
+
+    return plan->node_allocation.n && !plan->all_at_once && stops > plan_part(server);
+}
+
 /* Returns true if the plan replaces an allocation by a version that prefetches. */
 static bool plan_has_prefetching_update(const struct store *store,
                                         const struct nm_plan *plan)

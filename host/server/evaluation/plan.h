@@ -30,6 +30,10 @@
 /* Returns the largest number of allocations in one log entry of a plan. */
 uint32_t plan_part(const struct server *server);
 
+/* Returns true if other plans see both the allocations that this one stops and those that
+ * take their capacity [P4]. */
+bool plan_overstates_usage(const struct server *server, const struct nm_plan *plan);
+
 /* Writes a plan, and returns the number of allocations that it places or updates. `done`
  * is called once, in a later loop iteration. Until then the objects in `out` and `evals`
  * (the evaluation's new version and the evaluations it created) must not be freed.

@@ -47,7 +47,8 @@
  *
  * [P9] Only stored allocations can be preempted. An evaluation that can preempt therefore
  * waits for the plans in flight that place possible victims, and no other one starts
- * meanwhile. */
+ * meanwhile. Likewise, an update waits for plans that make nodes look too full: it would
+ * replace allocations that can be updated in place. */
 #include "server/internal.h"
 #include "server/evaluation/fiber_queue.h"
 #include "server/evaluation/plan.h"
@@ -87,7 +88,7 @@ struct planner {
      * [P7] */
     size_t marking;
     struct planner_work *suspect; /* the only work that may run [P7], or NULL */
-    struct planner_work *waiting; /* the work that waits for its victims [P9], or NULL */
+    struct planner_work *waiting; /* the work that waits for other plans [P9], or NULL */
     struct nm_list works;
     struct planner_stats stats;
 };
@@ -454,24 +455,38 @@ static void work_on_decided(struct fiber_task *task)
     planner_wake(planner);
 }
 
-/* Returns true if a plan in flight has allocations that the evaluation could preempt. */
-static bool work_awaits_victims(const struct planner_work *work)
+static bool job_has_outdated_alloc(const struct store *store, const struct nm_job *job)
+{
+    struct store_iter rows = store_allocs_by_job(store, job->namespace, job->id);
+    const struct store_alloc *row;
+
+    while ((row = store_next_alloc(&rows)) != NULL)
+        if (!row->is_terminal && row->job && row->job->version != job->version)
+            return true;
+    return false;
+}
+
+/* Returns true if a plan in flight would mislead the evaluation [P9]. */
+static bool work_awaits_plans(const struct planner_work *work)
 {
     const struct store *store = work->planner->server->store;
     const struct nm_job *job =
         store_job(store, work->d.eval->namespace, work->d.eval->job_id);
+    bool may_preempt, is_overstated = false;
 
-    if (sched_job_stopped(job) ||
-        !sched_may_preempt(store_scheduler_config(store), job->type))
+    if (sched_job_stopped(job))
         return false;
+    may_preempt = sched_may_preempt(store_scheduler_config(store), job->type);
     NM_LIST_EACH (it, &work->planner->works) {
         const struct nm_plan *plan = NM_CONTAINER(it, struct planner_work, link)->plan;
 
-        if (plan && plan->job && plan->node_allocation.n &&
+        if (may_preempt && plan && plan->job && plan->node_allocation.n &&
             job->priority - plan->job->priority >= NM_PREEMPT_PRIORITY_GAP)
             return true;
+        if (job->version && plan && plan_overstates_usage(work->planner->server, plan))
+            is_overstated = true;
     }
-    return false;
+    return is_overstated && job_has_outdated_alloc(store, job);
 }
 
 static void work_start_scheduler(struct planner_work *work)
@@ -479,7 +494,7 @@ static void work_start_scheduler(struct planner_work *work)
     struct server *server = work->planner->server;
 
     assert(!work->planner->deciding && !work->planner->waiting);
-    if (work_awaits_victims(work)) { /* [P9] */
+    if (work_awaits_plans(work)) { /* [P9] */
         work->planner->waiting = work;
         broker_pause(server->broker, work->eval_id, work->token);
         return;

@@ -367,23 +367,71 @@ static void only_the_last_full_node_causes_retries(void **state)
     assert_int_equal(after.taken - before.taken, QUEUE_LENGTH);
 }
 
+static struct nm_job *job_new_preemptor(struct world *world)
+{
+    return job_from_json(
+        world, "{\"ID\":\"high\",\"Type\":\"system\",\"Priority\":90,\"TaskGroups\":[{"
+               "\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\","
+               "\"Resources\":{\"CPU\":3500,\"MemoryMB\":64}}]}]}");
+}
+
 /* No later event would unblock a job that has overlooked its victims. */
 static void job_preempts_a_plan_in_flight(void **state)
 {
     struct world *world = *state;
     struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
-    struct nm_job *high = job_from_json(
-        world, "{\"ID\":\"high\",\"Type\":\"system\",\"Priority\":90,\"TaskGroups\":[{"
-               "\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\","
-               "\"Resources\":{\"CPU\":3500,\"MemoryMB\":64}}]}]}");
 
     toy_new(world);
     options->plan_part = 1;
     job_submit(world, job_new_service(world, "low", 40, "1", "null"));
-    job_submit(world, high);
+    job_submit(world, job_new_preemptor(world));
     world_advance(world, 5 * NM_SECOND);
     assert_int_equal(job_count_running(world, "high", 0), 1);
     assert_int_equal(job_count_running(world, "low", 0), 5);
+}
+
+/* Submits `second` while the plan of `first` is written. */
+static void jobs_submit_together(struct world *world, const struct nm_job *first,
+                                 const struct nm_job *second)
+{
+    struct nm_job_register_request *req = REQ(world, nm_job_register_request);
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+
+    options->plan_part = 1;
+    req->job = NM_COPY(nm_arena_of(req), nm_job, first);
+    rpc_local(world->rpc, RPC_job_register, req, ignore_answer, NULL);
+    job_submit(world, second);
+    world_advance(world, 5 * NM_SECOND);
+}
+
+static void update_in_place_ignores_stops_in_flight(void **state)
+{
+    struct world *world = *state;
+    const char *at_once = "{\"MaxParallel\":0}";
+
+    toy_new(world);
+    jobs_submit_together(world, job_new_service(world, "large", 30, "1", at_once),
+                         job_new_service(world, "small", 2, "1", at_once));
+    toy_new(world);
+    jobs_submit_together(world, job_new_service(world, "large", 30, "2", at_once),
+                         job_new_service(world, "small", 3, "1", at_once));
+    assert_int_equal(job_count_running(world, "small", 1), 3);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 2 * 30 + 3);
+}
+
+/* Each log entry can be the last one of its leader. */
+static void all_or_nothing_job_is_never_stored_in_part(void **state)
+{
+    struct world *world = *state;
+    struct nm_job *job = job_new_service(world, "gang", 30, "1", "null");
+    int64_t end = sim_time(world->sim) + 5 * NM_SECOND;
+
+    toy_new(world);
+    job->all_or_nothing = true;
+    job_submit(world, job);
+    while (!store_count(world->server->store, STORE_ALLOCS))
+        assert_true(sim_step(world->sim, end));
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 30);
 }
 
 int main(void)
@@ -395,6 +443,8 @@ int main(void)
         WORLD_TEST(changing_resources_need_few_log_entries),
         WORLD_TEST(only_the_last_full_node_causes_retries),
         WORLD_TEST(job_preempts_a_plan_in_flight),
+        WORLD_TEST(update_in_place_ignores_stops_in_flight),
+        WORLD_TEST(all_or_nothing_job_is_never_stored_in_part),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
