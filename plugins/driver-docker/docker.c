@@ -8,6 +8,7 @@
 
 #define COLLECT_MIN_NS 1000000000
 #define COLLECT_MAX_NS 300000000000
+#define REPORT_REQUEST_NS 20000000000 /* the host ends the plugin after 30 s */
 
 /* ---- the plugin -------------------------------------------------------------------- */
 static bool strings_allow(const nomad_strings *strings, const char *text)
@@ -18,8 +19,9 @@ static bool strings_allow(const nomad_strings *strings, const char *text)
     return false;
 }
 
-/* Reports the attributes and the health of an engine that responds. */
-static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *out,
+/* Reports the attributes and the health of an engine that responds. Returns false,
+ * without a health, if a request times out. */
+static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *out,
                           const json_t *version)
 {
     const struct settings *settings = in->config;
@@ -27,6 +29,7 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     char list[1024] = "";
     const char *name, *refusal = engine_get_refusal(in, version);
     json_t *value;
+    int code;
 
     out->set(out->ref, "driver.docker", "1");
     out->set(out->ref, "driver.docker.version", json_text(version, "Version"));
@@ -39,8 +42,9 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     }
     if (settings->volumes && settings->volumes->enabled)
         out->set(out->ref, "driver.docker.volumes.enabled", "true");
-    if (engine_request(in, in, "GET", NULL, &answer, "/networks/bridge") == 0 &&
-        answer.status < 300) {
+    code = engine_request_limited(in, in, ENGINE_WITHIN("GET", REPORT_REQUEST_NS), NULL,
+                                  &answer, "/networks/bridge");
+    if (code == 0 && answer.status < 300) {
         const json_t *ipam =
             json_object_get(json_object_get(answer.json, "IPAM"), "Config");
         const char *gateway = json_text(json_array_get(ipam, 0), "Gateway");
@@ -49,8 +53,15 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
             out->set(out->ref, "driver.docker.bridge_ip", gateway);
     }
     answer_done(&answer);
-    if (engine_request(in, in, "GET", NULL, &answer, "/info") == 0 &&
-        answer.status < 300) {
+    if (code == -ETIMEDOUT)
+        return false;
+    code = engine_request_limited(in, in, ENGINE_WITHIN("GET", REPORT_REQUEST_NS), NULL,
+                                  &answer, "/info");
+    if (code == -ETIMEDOUT) {
+        answer_done(&answer);
+        return false;
+    }
+    if (code == 0 && answer.status < 300) {
         struct plugin_state *plugin = in->state;
 
         plugin->cgroup_manager = cgroup_manager_parse(answer.json);
@@ -71,6 +82,7 @@ static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     else
         out->health(out->ref, NOMAD_HEALTHY, "Healthy");
     answer_done(&answer);
+    return true;
 }
 
 static int docker_fingerprint(struct nomad_instance *in, struct nomad_fingerprint *out)
@@ -81,10 +93,13 @@ static int docker_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
     json_t *version;
     int r = engine_version(in, in, &version);
 
-    if (r == 0) {
+    if (r == 0)
         state->engine_responded = true;
-        engine_report(in, out, version);
-    } else if (r == -EACCES) {
+    if (r == 0 && engine_report(in, out, version)) {
+        json_decref(version);
+        return 0;
+    }
+    if (r == -EACCES) {
         snprintf(
             text, sizeof text,
             "the agent's user (uid %u) has no permission for the Docker Engine at %s; "

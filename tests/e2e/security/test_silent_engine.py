@@ -165,3 +165,13 @@ def test_health_without_engine(driver):
         engine.start()
         health_wait('healthy')
         assert engine.run_client('ps', '-q') == containers
+
+
+@pytest.mark.full
+@pytest.mark.parametrize('path', ['/networks/bridge', '/info'])
+def test_engine_hangs_during_a_fingerprint(path):
+    proxy, agent = Silent(Engine().start()), Agent().start()
+    agent.until(lambda: agent.get('/v1/nodes')[0]['Drivers']['docker']['Healthy'], 'the driver')
+    proxy.container = path
+    agent.until(lambda: not agent.get('/v1/nodes')[0]['Drivers']['docker']['Healthy'], 'the fault', timeout=90)
+    assert 'did not respond to' not in agent.tail(1000)
