@@ -14,10 +14,13 @@
 
 #define BATCH_NS (5 * NM_MILLISECOND) /* longest work in one loop iteration */
 /* The states of a passing instance whose full name only its node knows. The start or the
- * end of the name replaces the name. */
+ * end of the name replaces the name, or the ID of the job if both are unknown. */
+#define STATE_UNNAMED "unnamed"
 #define STATE_PREFIX "prefix"
 #define STATE_SUFFIX "suffix"
 #define NAME_PART_BYTES_MAX ((size_t)63) /* a DNS label */
+
+#define KEYS_MAX 256 /* larger maps of a job are not searched for a variable */
 
 struct passing_counter {
     size_t count;
@@ -77,25 +80,51 @@ static void passing_remove_alloc(struct passing_index *index, const char *alloc_
 
 struct service_owner {
     const struct nm_alloc *alloc;
-    const char *task_name; /* NULL for a service of the group */
+    const struct nm_node *node; /* can be NULL */
+    const struct nm_task_group *group;
+    const struct nm_task *task; /* NULL for a service of the group */
+    char alloc_index[24];
 };
+
+static const char *owner_get_meta(const struct service_owner *owner, const char *key)
+{
+    const nomad_map *maps[] = { owner->task ? &owner->task->meta : &owner->group->meta,
+                                &owner->group->meta, &owner->alloc->job->meta };
+    const char *value = NULL;
+
+    for (size_t i = 0; !value && i < NM_COUNT(maps) && maps[i]->n <= KEYS_MAX; i++)
+        value = nm_map_value(maps[i], key);
+    return value;
+}
 
 static const char *owner_get_variable(const void *arg, const char *name)
 {
     const struct service_owner *owner = arg;
-    const char *value = nm_streq(name, "NOMAD_JOB_ID")       ? owner->alloc->job_id
-                        : nm_streq(name, "NOMAD_JOB_NAME")   ? owner->alloc->job->name
-                        : nm_streq(name, "NOMAD_GROUP_NAME") ? owner->alloc->task_group
-                        : nm_streq(name, "NOMAD_NAMESPACE")  ? owner->alloc->namespace
-                        : nm_streq(name, "NOMAD_TASK_NAME")  ? owner->task_name
-                                                             : NULL;
+    const struct nm_task *task = owner->task;
+    _cleanup_free_ char *target =
+        nm_asprintf("${%s}", nm_streq(name, "NOMAD_DC") ? "node.datacenter" : name);
+    const char *value = nm_streq(name, "NOMAD_JOB_ID")        ? owner->alloc->job_id
+                        : nm_streq(name, "NOMAD_JOB_NAME")    ? owner->alloc->job->name
+                        : nm_streq(name, "NOMAD_GROUP_NAME")  ? owner->alloc->task_group
+                        : nm_streq(name, "NOMAD_NAMESPACE")   ? owner->alloc->namespace
+                        : nm_streq(name, "NOMAD_ALLOC_INDEX") ? owner->alloc_index
+                                                              : NULL;
 
+    if (nm_has_prefix(name, "NOMAD_META_"))
+        value = owner_get_meta(owner, name + strlen("NOMAD_META_"));
+    if (task && nm_streq(name, "NOMAD_TASK_NAME"))
+        value = task->name;
+    if (!value && task && task->env.n <= KEYS_MAX)
+        value = nm_map_value(&task->env, name);
+    if (!value && owner->node && !sched_resolve_target(target, owner->node, &value))
+        return NULL;
     return value && strnlen(value, NAME_PART_BYTES_MAX + 1) <= NAME_PART_BYTES_MAX ? value
                                                                                    : NULL;
 }
 
 /* Counts a service of the job as passing. With unknown variables, it counts for all names
- * that share its fixed start or its fixed end, whichever is longer. */
+ * that share its fixed start or its fixed end, whichever is longer. Without either, it
+ * counts only in its job, because it would hide the outages of the whole namespace. */
 static void passing_add_assumed(struct passing_index *index, struct service_owner owner,
                                 const struct nm_service *service)
 {
@@ -116,7 +145,12 @@ static void passing_add_assumed(struct passing_index *index, struct service_owne
         start = uses_suffix ? length - suffix_length : 0;
         length = NM_MAX(prefix_length, suffix_length);
     }
-    key = nm_asprintf("%s/%.*s", nm_s(service->provider), (int)length, name + start);
+    if (length) {
+        key = nm_asprintf("%s/%.*s", nm_s(service->provider), (int)length, name + start);
+    } else {
+        state = STATE_UNNAMED;
+        key = nm_asprintf("%s/%s", nm_s(service->provider), owner.alloc->job_id);
+    }
     passing_add(index, owner.alloc, state, key);
 }
 
@@ -133,6 +167,7 @@ static void passing_add_external(struct passing_index *index,
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     const nomad_map *states = &alloc->service_states;
+    struct service_owner owner = { .alloc = alloc, .group = group };
 
     for (uint32_t i = 0; i < states->n; i++)
         if (nm_streq(states->v[i], NM_SERVICE_PASSES) ||
@@ -141,14 +176,17 @@ static void passing_add_external(struct passing_index *index,
     if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
         return;
     /* Without states, nothing is registered, or the client is older or Nomad's. */
-    passing_add_declared(index, (struct service_owner){ alloc, NULL }, &group->services);
+    owner.node = store_node(index->server->store, alloc->node_id);
+    snprintf(owner.alloc_index, sizeof owner.alloc_index, "%lld",
+             (long long)sched_alloc_index(nm_s(alloc->name)));
+    passing_add_declared(index, owner, &group->services);
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
 
+        owner.task = task;
         if (state && nm_state_is(state->state, NM_TASK_RUNNING))
-            passing_add_declared(index, (struct service_owner){ alloc, task->name },
-                                 &task->services);
+            passing_add_declared(index, owner, &task->services);
     }
 }
 
@@ -269,6 +307,7 @@ const char *passing_get_state(const struct passing_index *index, const struct nm
 {
     assert(passing_is_ready(index));
     if (passing_has(index, job->namespace, NM_SERVICE_PASSES, provider, name) ||
+        passing_has(index, job->namespace, STATE_UNNAMED, provider, job->id) ||
         passing_has_part(index, job->namespace, provider, name))
         return NM_SERVICE_PASSES;
     if (passing_has(index, job->namespace, NM_SERVICE_WAITS, provider, name))

@@ -303,9 +303,12 @@ def test_primary_on_a_client_of_nomad_has_a_variable_name():
     client.until(lambda: [node['Status'] for node in agent.get('/v1/nodes')] == ['ready'] * 2, 'both nodes')
     node = 'constraint {\nattribute = "${attr.nomad.version}"\noperator = "%s"\nvalue = "' + VERSION + '"\n}\n'
     job_submit(agent, 'standby', node % '!=' + WEB.replace('"web"', '"a-dc1-web"').replace('"/"', '"/primary"\non_update = "ignore"'))
+    meta = 'meta {\nrole = "web"\nall = "a-dc1-web"\ndc = "${node.datacenter}"\n}\n'
     for name, passes in (('a-${NOMAD_DC}-web', True), ('${NOMAD_JOB_NAME}', False),
-                         ('a-${NOMAD_DC}-${NOMAD_META_role}', True), ('${NOMAD_DC}-db', False)):
-        job_submit(agent, 'web', node % '=' + 'meta { role = "web" }\nservice { name = "%s" }' % name)
+                         ('a-${NOMAD_DC}-${NOMAD_META_role}', True), ('${NOMAD_DC}-db', False),
+                         ('a-${NOMAD_META_dc}-web', True), ('a-${NOMAD_META_role}', False),
+                         ('${NOMAD_META_all}', True), ('${NOMAD_META_dc}', False)):
+        job_submit(agent, 'web', node % '=' + meta + 'service { name = "%s" }' % name)
         consul.until(lambda p=passes: bool(consul.call('GET', 'health/service/a-dc1-web?passing')) == p, name)
         health_wait(agent, 'standby', "'healthy'" if passes else 'No instance')
     agent.cli('job', 'stop', '-detach', 'web')
