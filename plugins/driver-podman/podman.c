@@ -17,6 +17,7 @@
 #define OWNER_POLLS_MAX 300
 #define INFO_TIMEOUT_NS 60000000000
 #define INFO_REFRESH_TIMEOUT_NS 15000000000 /* if INFO_FILE exists */
+#define PING_TIMEOUT_NS 10000000000         /* the host ends the plugin after 30 s */
 
 /* ---- the socket -------------------------------------------------------------------- */
 struct plugin_state {
@@ -67,7 +68,8 @@ static json_t *info_read_saved(struct nomad_instance *instance, const char *path
 {
     struct http_answer ping;
     bool responds =
-        engine_request(instance, instance, "GET", NULL, &ping, "/_ping") == 0 &&
+        engine_request_limited(instance, instance, ENGINE_WITHIN("GET", PING_TIMEOUT_NS),
+                               NULL, &ping, "/_ping") == 0 &&
         ping.status < 300;
 
     answer_done(&ping);
