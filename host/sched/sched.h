@@ -260,10 +260,12 @@ char *sched_state_class(const struct nm_node *node, struct nm_arena *arena);
 /* Returns true if the node has status ready, is eligible, and is not draining. */
 bool sched_node_ready(const struct nm_node *node);
 
-/* Returns the name of the driver that would run the task on the node, if this driver is
- * missing or unhealthy there. Otherwise returns NULL. */
+/* Returns the name of the driver that runs the task on the node, if this driver is
+ * missing or unhealthy there. Otherwise returns NULL. `state` is NULL for a new task; the
+ * events of a proxy name the driver that the node has chosen. */
 const char *sched_find_faulty_driver(const struct nm_node *node,
-                                     const struct nm_task *task);
+                                     const struct nm_task *task,
+                                     const struct nm_task_state *state);
 
 /* Returns true if the node has enough resources for all given allocations together.
  * Client-terminal allocations need no resources. On failure *ret_dimension names what is

@@ -9,7 +9,6 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/hooks.h"
 #include "client/ingress/ingress.h"
-#include "client/node/node.h"
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
@@ -214,23 +213,9 @@ void alloc_runner_release_ports(struct alloc_runner *alloc)
         alloc_wake_successors(alloc);
 }
 
-/* A node without its container engine can now choose another driver (fp_proxies). */
-static void alloc_release_proxy_driver(struct alloc_runner *alloc)
-{
-    const struct driver_seen *seen =
-        nm_map_get(alloc->client->node.drivers, jobspec_standard_proxy_driver);
-
-    if (seen && seen->health == NOMAD_HEALTHY)
-        return;
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (jobspec_task_is_standard_proxy(alloc->tasks[i]->task))
-            node_schedule_register(alloc->client);
-}
-
 static void alloc_enter_dead(struct alloc_runner *alloc)
 {
     alloc->phase = ALLOC_DEAD;
-    alloc_release_proxy_driver(alloc);
     alloc->dead_ns = env_now(alloc->client->env);
     env_timer_cancel(alloc->client->env, &alloc->max_run);
     env_timer_cancel(alloc->client->env, &alloc->eviction_timer);

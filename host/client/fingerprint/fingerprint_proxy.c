@@ -20,21 +20,6 @@ static bool node_has_driver(const struct client *client, const char *name)
     return seen && seen->health == NOMAD_HEALTHY;
 }
 
-/* The servers judge a proxy by the health of the driver that the node announces. So the
- * loss of the engine must not change this driver while a proxy depends on the engine. */
-static bool node_has_container_proxy(const struct client *client)
-{
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        const struct alloc_runner *alloc = iter.val;
-
-        for (size_t i = 0; i < alloc->tasks_n; i++)
-            if (!task_runner_is_dead(alloc->tasks[i]) &&
-                jobspec_task_is_standard_proxy(alloc->tasks[i]->task))
-                return true;
-    }
-    return false;
-}
-
 void fp_proxies(struct client *client, struct nm_node *node)
 {
     const char *driver = nm_map_value(&node->meta, "connect.proxy_driver");
@@ -42,8 +27,7 @@ void fp_proxies(struct client *client, struct nm_node *node)
     const struct plugin *plugin = proxy_plugin_find_xds(client);
 
     if (nm_empty(driver)) {
-        if (node_has_driver(client, jobspec_standard_proxy_driver) ||
-            node_has_container_proxy(client))
+        if (node_has_driver(client, jobspec_standard_proxy_driver))
             return;
         driver = node_has_driver(client, jobspec_isolated_driver)
                      ? jobspec_isolated_driver

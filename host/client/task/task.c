@@ -151,6 +151,9 @@ task_runner_resources(const struct task_runner *task)
 void task_runner_emit(struct task_runner *task, struct nm_task_event *event)
 {
     event->time = env_now(task->alloc->client->env);
+    /* The node chooses the driver of a proxy, and the servers need it for the health. */
+    if (!nm_empty(task->task->kind))
+        task_event_detail(event, "driver", task->task->driver);
     task_event_display(event);
     event = task_event_clean(event, &task->secrets);
     if (event->fails_task)

@@ -258,10 +258,16 @@ static const char *node_get_driver(const struct nm_node *node, const struct nm_t
 }
 
 const char *sched_find_faulty_driver(const struct nm_node *node,
-                                     const struct nm_task *task)
+                                     const struct nm_task *task,
+                                     const struct nm_task_state *state)
 {
-    const char *driver = nm_s(node_get_driver(node, task));
+    const struct nm_task_event *event =
+        state && state->events.n ? state->events.v[state->events.n - 1] : NULL;
+    const char *driver =
+        event && !nm_empty(task->kind) ? nm_map_value(&event->details, "driver") : NULL;
 
+    if (!driver)
+        driver = nm_s(node_get_driver(node, task));
     return node_has_healthy_driver(node, driver) ? NULL : driver;
 }
 
@@ -273,7 +279,8 @@ static const char *request_check_drivers(struct group_request *request, uint32_t
         (request->v->healthy_drivers[slot] & request->drivers) == request->drivers)
         return NULL;
     for (uint32_t i = 0; i < request->tg->tasks.n; i++) {
-        const char *driver = sched_find_faulty_driver(node, request->tg->tasks.v[i]);
+        const char *driver =
+            sched_find_faulty_driver(node, request->tg->tasks.v[i], NULL);
 
         pace_count_check(request->context);
         if (!driver)

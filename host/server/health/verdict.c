@@ -919,7 +919,7 @@ static const char *alloc_describe_driver_fault(const struct health_tally *tally,
     for (uint32_t i = 0; node && group && i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
-        const char *driver = sched_find_faulty_driver(node, task);
+        const char *driver = sched_find_faulty_driver(node, task, state);
 
         if (driver && state &&
             (nm_state_is(state->state, NM_TASK_RUNNING) || task_is_missing(alloc, task)))

@@ -167,6 +167,34 @@ def test_health_without_engine(driver):
         assert engine.run_client('ps', '-q') == containers
 
 
+def test_each_proxy_is_judged_by_its_own_driver():
+    """The first proxy starts while Docker is away, and so runs as a program."""
+    def gateway_run(name):
+        agent.cli('job', 'run', '-detach', agent.job_file(
+            f'job "{name}" {{\n update {{ max_parallel = 0 }}\n task "t" {{\n driver = "docker"\n kind = "connect-gateway"\n'
+            'config {\n image = "${meta.connect.gateway_image}"\n network_mode = "none"\n command = "sleep"\n args = ["600"]\n}\n}\n}'))
+        agent.wait_for_alloc(name)
+
+    def health_wait(*states):
+        agent.until(lambda: tuple(health['State'] for health in agent.get('/v1/jobs/health')) == states, f'the health {states}')
+
+    agent = Agent(config=f'client {{\n meta {{\n "connect.gateway_image" = "{NAME}"\n'
+                         '"connect.proxy_command" = "/usr/bin/sleep"\n}\n}').start()
+    gateway_run('program')
+    agent.stop()
+    engine = Engine().start()
+    engine.create_image(NAME)
+    agent.start()
+    agent.until(lambda: agent.get('/v1/nodes')[0]['Drivers']['docker']['Healthy'], 'the driver')
+    gateway_run('container')
+    assert len(engine.run_client('ps', '-q').split()) == 1
+    health_wait('healthy', 'healthy')
+    engine.stop()
+    health_wait('degraded', 'healthy')
+    engine.start()
+    health_wait('healthy', 'healthy')
+
+
 @pytest.mark.full
 @pytest.mark.parametrize('path', ['/networks/bridge', '/info'])
 def test_engine_hangs_during_a_fingerprint(path):
