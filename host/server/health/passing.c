@@ -13,11 +13,9 @@
 #include "server/walk.h"
 
 #define BATCH_NS (5 * NM_MILLISECOND) /* longest work in one loop iteration */
-/* The states of a passing instance whose full name only its node knows. The start or the
- * end of the name replaces the name, or the ID of the job if both are unknown. */
+/* The state of a passing instance whose name only its node knows. It counts without a
+ * name, and with the ID of its job as the name. */
 #define STATE_UNNAMED "unnamed"
-#define STATE_PREFIX "prefix"
-#define STATE_SUFFIX "suffix"
 #define NAME_PART_BYTES_MAX ((size_t)63) /* a DNS label */
 
 #define KEYS_MAX 256 /* larger maps of a job are not searched for a variable */
@@ -84,6 +82,7 @@ struct service_owner {
     const struct nm_task_group *group;
     const struct nm_task *task; /* NULL for a service of the group */
     char alloc_index[24];
+    bool has_ignored_check; /* Other instances of the job can be its standbys. */
 };
 
 static const char *owner_get_meta(const struct service_owner *owner, const char *key)
@@ -122,36 +121,31 @@ static const char *owner_get_variable(const void *arg, const char *name)
                                                                                    : NULL;
 }
 
-/* Counts a service of the job as passing. With unknown variables, it counts for all names
- * that share its fixed start or its fixed end, whichever is longer. Without either, it
- * counts only in its job, because it would hide the outages of the whole namespace. */
+static void passing_add_named(struct passing_index *index, const struct nm_alloc *alloc,
+                              const char *state, const char *provider, const char *name)
+{
+    _cleanup_free_ char *key = nm_asprintf("%s/%s", nm_s(provider), name);
+
+    passing_add(index, alloc, state, key);
+}
+
+/* Counts a service of the job as passing. */
 static void passing_add_assumed(struct passing_index *index, struct service_owner owner,
                                 const struct nm_service *service)
 {
-    _cleanup_free_ char *name = NULL, *key = NULL;
-    const char *state = NM_SERVICE_PASSES, *first, *last;
+    const struct nm_alloc *alloc = owner.alloc;
+    _cleanup_free_ char *name = NULL;
     struct nm_buf expanded = { 0 };
-    size_t start = 0, length;
 
     nm_buf_expand(&expanded, nm_s(service->name), owner_get_variable, &owner);
     name = nm_buf_steal(&expanded);
-    length = strlen(name);
-    if ((first = strstr(name, "${")) && (last = strrchr(first, '}'))) {
-        size_t prefix_length = NM_MIN((size_t)(first - name), NAME_PART_BYTES_MAX);
-        size_t suffix_length = strnlen(last + 1, NAME_PART_BYTES_MAX);
-        bool uses_suffix = suffix_length > prefix_length;
-
-        state = uses_suffix ? STATE_SUFFIX : STATE_PREFIX;
-        start = uses_suffix ? length - suffix_length : 0;
-        length = NM_MAX(prefix_length, suffix_length);
+    if (!strstr(name, "${")) {
+        passing_add_named(index, alloc, NM_SERVICE_PASSES, service->provider, name);
+        return;
     }
-    if (length) {
-        key = nm_asprintf("%s/%.*s", nm_s(service->provider), (int)length, name + start);
-    } else {
-        state = STATE_UNNAMED;
-        key = nm_asprintf("%s/%s", nm_s(service->provider), owner.alloc->job_id);
-    }
-    passing_add(index, owner.alloc, state, key);
+    passing_add_named(index, alloc, STATE_UNNAMED, service->provider, "");
+    if (owner.has_ignored_check)
+        passing_add_named(index, alloc, STATE_UNNAMED, service->provider, alloc->job_id);
 }
 
 static void passing_add_declared(struct passing_index *index, struct service_owner owner,
@@ -176,6 +170,7 @@ static void passing_add_external(struct passing_index *index,
     if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
         return;
     /* Without states, nothing is registered, or the client is older or Nomad's. */
+    owner.has_ignored_check = health_group_has_ignored_check(group);
     owner.node = store_node(index->server->store, alloc->node_id);
     snprintf(owner.alloc_index, sizeof owner.alloc_index, "%lld",
              (long long)sched_alloc_index(nm_s(alloc->name)));
@@ -286,20 +281,10 @@ static bool passing_has(const struct passing_index *index, const char *namespace
     return nm_map_get(index->counters, key) != NULL;
 }
 
-/* Returns true if an instance with an unknown name can have this name. */
-static bool passing_has_part(const struct passing_index *index, const char *namespace,
-                             const char *provider, const char *name)
+bool passing_has_unnamed(const struct passing_index *index, const char *namespace,
+                         const char *provider)
 {
-    char prefix[NAME_PART_BYTES_MAX + 1] = "";
-    size_t length = strlen(name);
-
-    for (size_t i = 0; i <= NM_MIN(length, NAME_PART_BYTES_MAX); i++) {
-        if (passing_has(index, namespace, STATE_PREFIX, provider, prefix) ||
-            passing_has(index, namespace, STATE_SUFFIX, provider, name + length - i))
-            return true;
-        prefix[i] = name[i];
-    }
-    return false;
+    return passing_has(index, namespace, STATE_UNNAMED, provider, "");
 }
 
 const char *passing_get_state(const struct passing_index *index, const struct nm_job *job,
@@ -307,8 +292,7 @@ const char *passing_get_state(const struct passing_index *index, const struct nm
 {
     assert(passing_is_ready(index));
     if (passing_has(index, job->namespace, NM_SERVICE_PASSES, provider, name) ||
-        passing_has(index, job->namespace, STATE_UNNAMED, provider, job->id) ||
-        passing_has_part(index, job->namespace, provider, name))
+        passing_has(index, job->namespace, STATE_UNNAMED, provider, job->id))
         return NM_SERVICE_PASSES;
     if (passing_has(index, job->namespace, NM_SERVICE_WAITS, provider, name))
         return NM_SERVICE_WAITS;

@@ -20,5 +20,8 @@ void passing_touch_alloc(struct passing_index *index, const char *alloc_id);
  * the namespace of the job. */
 const char *passing_get_state(const struct passing_index *index, const struct nm_job *job,
                               const char *provider, const char *name);
+/* Returns true if the namespace has an instance whose name only its node knows. */
+bool passing_has_unnamed(const struct passing_index *index, const char *namespace,
+                         const char *provider);
 
 #endif

@@ -44,6 +44,9 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
+#define UNVERIFIED_FORMAT                                                                \
+    "No known instance of service \"%s\" passes its checks. Some clients do not report " \
+    "the names of their services"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
@@ -1808,6 +1811,11 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
         }
         if (service->best == HEALTHY)
             has_working = true;
+        else if (service->best == DOWN &&
+                 passing_has_unnamed(tally->passing, tally->job->namespace,
+                                     service->provider))
+            verdict_merge(&verdict,
+                          VERDICT(tally, DEGRADED, UNVERIFIED_FORMAT, service->name));
         else if (service->best > verdict.state)
             verdict =
                 VERDICT(tally, service->best,
