@@ -122,7 +122,8 @@ void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits)
     }
     if (json_int(health, "JobModifyIndex") >= version &&
         (nm_streq(json_text(health, "State"), "down") ||
-         nm_streq(json_text(health, "State"), "degraded")))
+         nm_streq(json_text(health, "State"), "degraded") ||
+         nm_has_prefix(json_text(health, "Reason"), "Check "))) /* in its grace period */
         cli_hint_health(cli, health);
     json_decref(health);
     json_decref(list);

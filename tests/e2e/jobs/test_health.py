@@ -513,3 +513,30 @@ def test_job_is_down_while_the_siblings_of_its_failed_task_end():
     agent.cli('alloc', 'signal', '-s', 'SIGKILL', agent.wait_for_alloc('web')['ID'], 't')
     health_wait(agent, 'web', 'down', 'Task "t" fails: Terminated', timeout=60)
     agent.kill()
+
+
+def test_run_names_a_check_that_the_update_does_not_wait_for():
+    agent = Agent().start()
+    job = JOB % dict(name='web', node=agent.name, service=CHECK % 'ok', script='exec sleep 900')
+    path = agent.job_file(job.replace('min_healthy_time = "1s"', 'max_parallel = 0'))
+    agent.cli('job', 'run', '-detach', path)
+    health_wait(agent, 'web', 'progressing', 'Check "alive"')
+    check_contains(agent.cli('job', 'run', path, NOMAD_CLI_SHOW_HINTS=''), 'Check "alive"')
+
+
+def test_page_follows_jobs_without_their_events():
+    """The token can open the event stream, but only for another namespace. The page reads everything again after a minute."""
+    agent = Agent().start()
+    agent.cli('namespace', 'apply', 'other')
+    agent.cli('acl', 'policy', 'apply', 'lister', '-',
+              stdin='namespace "default" { capabilities = ["list-jobs"] }\nnamespace "other" { policy = "read" }\n')
+    token = json.loads(agent.cli('acl', 'token', 'create', '-json', '-policy', 'lister'))['SecretID']
+    agent.cli('job', 'run', '-', stdin=JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900'))
+    browser = Browser()
+    browser.open(f'{agent.addr}/v1/status/leader')
+    browser.js('sessionStorage.setItem("nomad-token", arguments[0])', token)
+    browser.open(f'{agent.addr}/ui/jobs')
+    browser.see('healthy')
+    agent.cli('node', 'drain', '-self', '-enable', '-force', '-yes')
+    health_wait(agent, 'web', 'down', 'No node')
+    browser.see('down', timeout=30)

@@ -5,7 +5,7 @@
 // A cluster with at most FIRST_JOBS jobs is filtered and sorted here. For a larger one, the servers
 // do this, so that the page never loads all jobs.
 import { h, redraw } from '../view.js';
-import { read } from '../api.js';
+import { poll, read } from '../api.js';
 import * as format from '../format.js';
 import {
   allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, formPath, isAllowed, jobLink, link, moreButton, namespaceSelect, pagerView, paginate,
@@ -17,6 +17,8 @@ const FIRST_JOBS = 200;
 const PAGE_SIZE = 50;
 const ATTENTION_STEP = 500; // Further jobs are read when the user scrolls to the end of these.
 const TOPICS = ['Job', 'JobHealth', 'Allocation', 'Evaluation'];
+const POLL_MS = 5000; // A token can list jobs whose events it cannot read.
+const readList = (path, slot) => (isAllowed('MANAGEMENT') ? read(path, TOPICS, slot) : poll(path, POLL_MS, TOPICS, slot));
 
 // A periodic job stands for its runs. Dispatched jobs count only after they have failed, because there can be a million.
 const ATTENTION_FILTER = `Stop == false and (ParentID == "" and ${format.healthFilter('down', 'degraded', 'progressing')} or `
@@ -46,11 +48,11 @@ function readServerPage(route, status) {
   const query = `per_page=${PAGE_SIZE}${tokens.length ? `&next_token=${encodeURIComponent(tokens.at(-1))}` : ''}`;
   const filters = [parentFilter(route), status && `Status == ${status}`];
   const isOrdered = isAllowed('READ_JOB', route.query.ns || '*');
-  const page = read(listUrl(isOrdered ? '/v1/jobs/statuses' : '/v1/jobs', route, filters, `${query}&include_children=true`), TOPICS, `job page ${isOrdered}`);
+  const page = readList(listUrl(isOrdered ? '/v1/jobs/statuses' : '/v1/jobs', route, filters, `${query}&include_children=true`), `job page ${isOrdered}`);
   const goTo = (list) => () => route.setQuery({ after: list.map(encodeURIComponent).join(' ') });
   const pager = pagerView(`Page ${tokens.length + 1}`, tokens.length && goTo(tokens.slice(0, -1)), page.more && goTo([...tokens, page.more]));
   if (!isOrdered || !page.data?.length) return { res: page, jobs: page.data, pager };
-  const res = read(listUrl('/v1/jobs', route, [format.idFilter(page.data.map((job) => job.ID))], 'meta=false'), TOPICS, 'job summaries');
+  const res = readList(listUrl('/v1/jobs', route, [format.idFilter(page.data.map((job) => job.ID))], 'meta=false'), 'job summaries');
   const listed = new Set(page.data.map(jobKey));
   return { res, jobs: res.data?.filter((job) => res.busy || listed.has(jobKey(job))).sort(newestFirst), pager };
 }
@@ -93,10 +95,10 @@ export function emptyList(route, hasJobs) {
 
 // Reads the first jobs, and the jobs that need attention. `first` and `candidates` are their responses.
 export function readJobs(route, state) {
-  const first = read(listUrl('/v1/jobs', route, [parentFilter(route)], `per_page=${FIRST_JOBS}`), TOPICS, 'first jobs');
+  const first = readList(listUrl('/v1/jobs', route, [parentFilter(route)], `per_page=${FIRST_JOBS}`), 'first jobs');
 
   state.attentionCount ||= ATTENTION_STEP;
-  const candidates = read(listUrl('/v1/jobs', route, [ATTENTION_FILTER], `per_page=${state.attentionCount}`), TOPICS, 'attention jobs');
+  const candidates = readList(listUrl('/v1/jobs', route, [ATTENTION_FILTER], `per_page=${state.attentionCount}`), 'attention jobs');
   const attention = format.attentionFirst(withStates(candidates.data).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
   return { first, firstJobs: withStates(first.data), candidates, attention };
 }
