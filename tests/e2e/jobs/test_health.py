@@ -374,8 +374,7 @@ def test_start_grace_ends_when_the_job_is_healthy():
     events = events_follow(agent, 'JobHealth')
     agent.until(lambda: all(events[name]['State'] == 'healthy' for name in jobs), 'the start')
     os.remove('/srv/site/ok')
-    # The node reports the failed instance and its check separately. Between both, the group counts as starting.
-    agent.until(lambda: all(events[name]['State'] != 'healthy' and 'is starting' not in events[name]['Reason'] for name in jobs), 'the first sign')
+    agent.until(lambda: all(events[name]['State'] != 'healthy' for name in jobs), 'the first sign')
     check_equal({name: events[name]['State'] for name in jobs}, dict.fromkeys(jobs, 'down'))
 
 

@@ -131,7 +131,7 @@ def test_stop_during_a_start_without_result(driver):
     assert not engine.run_client('ps', '-q').strip()
 
 
-@pytest.mark.parametrize('driver', ['docker', pytest.param('podman', marks=pytest.mark.full)])
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_health_without_engine(driver):
     """The last known state of a task does not prove that it runs. The periodic fingerprint would take 30 seconds."""
     def health_wait(state, reason=''):
