@@ -637,6 +637,10 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
     do
         instance = alloc_next_instance(alloc, &instances);
     while (instance && !instance->unhealthy);
+    /* The check has passed before. The next report of the allocation has its failure. */
+    if (instance && alloc->modify_time <= tally->healthy_ns &&
+        instance->modify_index > NM_MAX(instance->create_index, alloc->modify_index))
+        return false;
     for (uint32_t i = 0; instance && i < group->group->tasks.n; i++) {
         const struct nm_task *task = group->group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
