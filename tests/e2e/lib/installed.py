@@ -5,7 +5,9 @@ All machines of a test share its sandbox. The first one has the folders /etc/nom
 have numbered folders and other ports. Without the package, the agents are programs of the build folder and run as the calling user; they
 still have TLS and access control."""
 import contextlib
+import contextvars
 import functools
+import http.client
 import itertools
 import json
 import os
@@ -17,6 +19,7 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import urllib.error
 import urllib.request
 
 from lib.aging import AGED_INDEX, snapshot_set_index
@@ -35,6 +38,7 @@ NO_DISK_COLLECTION = 'client {\n  gc_disk_usage_threshold = 100\n  gc_inode_usag
 LOOPBACK_DOWNLOADS = 'client {\n  artifact {\n    allowed_networks = ["127.0.0.0/8"]\n  }\n}\n'
 ALL_NAMESPACES = 'client {\n  meta {\n    "nomad.namespaces" = "*"\n  }\n}\n'  # so that tests need no client beside the server
 _machine_numbers = itertools.count(1)
+_wait_connections = contextvars.ContextVar('connections', default=None)  # by address, while this thread is in Agent.until()
 
 
 @functools.cache
@@ -266,6 +270,30 @@ class Agent(PlainAgent):
         if self.first.is_aged:
             with contextlib.suppress(OSError):  # A test can have stopped the agent or the leader.
                 self.put_as_operator('/v1/system/gc', b'', 10)
+
+    def until(self, *args, **options):
+        """The reads of one wait share a connection, because a TLS handshake costs much more than a request."""
+        connections = {}
+        outer = _wait_connections.set(connections)
+        try:
+            return super().until(*args, **options)
+        finally:
+            _wait_connections.reset(outer)
+            for connection in connections.values():
+                connection.close()
+
+    def request_send(self, method, path, body):
+        connections = _wait_connections.get()
+        if connections is None or method != 'GET' or body is not None or not self.addr.startswith('https:'):
+            return super().request_send(method, path, body)
+        if self.addr not in connections:
+            connections[self.addr] = http.client.HTTPSConnection(self.addr.removeprefix('https://'), timeout=self.timeout, context=tls_context())
+        try:
+            connections[self.addr].request(method, path, headers=self.headers)
+            return connections[self.addr].getresponse()
+        except (OSError, http.client.HTTPException) as error:
+            connections.pop(self.addr).close()
+            raise urllib.error.URLError(error) from None
 
     def call(self, method, *args, **options):
         answer = super().call(method, *args, **options)

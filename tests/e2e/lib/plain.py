@@ -161,20 +161,25 @@ bind_addr = "{ip}"
         self.prefix = ['unshare', '--mount', '--propagation', 'unchanged', 'sh', '-c', 'mount --make-private /proc && '
                        f'mount --bind {boot_id} /proc/sys/kernel/random/boot_id && exec "$@"', 'sh']
 
+    def request_send(self, method, path, body):
+        """Returns the response to a request on a new connection."""
+        data = None if body is None else json.dumps(body).encode()
+        try:
+            return urllib.request.urlopen(urllib.request.Request(self.addr + path, data, self.headers, method=method), timeout=self.timeout)
+        except urllib.error.HTTPError as response:
+            return response
+
     def call(self, method, path, body=None):
         if DELAYS and random.random() < 0.1:
             time.sleep(random.uniform(0, 0.3))
-        data = None if body is None else json.dumps(body).encode()
-        req = urllib.request.Request(self.addr + path, data=data, method=method, headers=self.headers)
-        try:
-            with urllib.request.urlopen(req, timeout=self.timeout) as res:
-                try:
-                    text = res.read()
-                except http.client.HTTPException as e:
-                    raise Failure(f'{method} {path}: the answer is incomplete: {e}') from None
-                self.index = int(res.headers.get('X-Nomad-Index') or 0)
-        except urllib.error.HTTPError as e:
-            raise Failure(f'{method} {path}: {e.code} {e.read().decode(errors="replace")}') from None
+        with self.request_send(method, path, body) as res:
+            try:
+                text = res.read()
+            except http.client.HTTPException as e:
+                raise Failure(f'{method} {path}: the answer is incomplete: {e}') from None
+            if res.status >= 300:
+                raise Failure(f'{method} {path}: {res.status} {text.decode(errors="replace")}')
+            self.index = int(res.headers.get('X-Nomad-Index') or 0)
         with contextlib.suppress(ValueError):
             return json.loads(text)
         return text.decode(errors='replace')
