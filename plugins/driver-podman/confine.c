@@ -91,30 +91,6 @@ static bool kernel_protects_limits(void)
     return is_protected;
 }
 
-/* Returns Podman's seccomp profile, which the caller frees, or NULL after nomad_fail().
- */
-static json_t *profile_read(struct nomad_task *task)
-{
-    char info_path[PATH_MAX];
-    json_t *info, *profile;
-    const char *path;
-
-    snprintf(info_path, sizeof info_path, "%s/" INFO_FILE, task->instance->data_dir);
-    info = json_load_file(info_path, 0, NULL);
-    path = json_text(json_object_get(json_object_get(info, "host"), "security"),
-                     "seccompProfilePath");
-    if (!*path)
-        path = DEFAULT_PROFILE;
-    profile = json_load_file(path, 0, NULL);
-    if (!profile)
-        nomad_fail(task, -EIO,
-                   "cannot read Podman's seccomp profile '%s': install it, or mount "
-                   "control groups of version 2 with nsdelegate",
-                   path);
-    json_decref(info);
-    return profile;
-}
-
 static void profile_deny_call(json_t *profile, const char *call)
 {
     json_t *rules = json_object_get(profile, "syscalls"), *rule;
@@ -134,24 +110,28 @@ static void profile_deny_call(json_t *profile, const char *call)
         rules, json_pack("{s:[s],s:s}", "names", call, "action", "SCMP_ACT_ERRNO"));
 }
 
-/* Keeps a container from getting a writable mount of its control group. */
-static int request_protect_limits(struct nomad_task *task, json_t *request)
+/* Gives the container a stricter copy of the seccomp profile in the file `source`. */
+static int request_set_profile(struct nomad_task *task, json_t *request,
+                               const char *source, bool can_mount)
 {
-    const struct config *config = task->config;
+    /* These calls reach the keys and processes of the same user ID on the whole node. */
+    static const char *const denied[] = { "add_key",         "keyctl",      "pidfd_getfd",
+                                          "process_madvise", "request_key", "setns" };
     char path[PATH_MAX], temporary[PATH_MAX + 16];
-    json_t *profile;
+    json_t *profile = json_load_file(source, 0, NULL);
     int code = 0;
 
-    /* Podman itself creates such a mount for a command with a name such as "systemd". */
-    json_put_text(request, "systemd", "false");
-    if (*json_text(request, "seccomp_profile_path") ||
-        capabilities_contain(&config->cap_add, "sys_admin"))
-        return 0; /* The operator has allowed these options. */
-    profile = profile_read(task);
     if (!profile)
-        return -EIO;
-    profile_deny_call(profile, "mount");
-    profile_deny_call(profile, "fsopen");
+        return nomad_fail(task, -EIO,
+                          "cannot read Podman's seccomp profile '%s': install it, or set "
+                          "hardened = false in the agent's plugin \"podman\"",
+                          source);
+    for (size_t i = 0; i < sizeof denied / sizeof *denied; i++)
+        profile_deny_call(profile, denied[i]);
+    if (!can_mount) {
+        profile_deny_call(profile, "mount");
+        profile_deny_call(profile, "fsopen");
+    }
     snprintf(path, sizeof path, "%s/seccomp.json", task->instance->data_dir);
     snprintf(temporary, sizeof temporary, "%s.%d", path, (int)gettid());
     if (json_dump_file(profile, temporary, JSON_COMPACT) < 0 ||
@@ -161,6 +141,35 @@ static int request_protect_limits(struct nomad_task *task, json_t *request)
     }
     json_put_text(request, "seccomp_profile_path", path);
     json_decref(profile);
+    return code;
+}
+
+/* Keeps a container away from other processes of its user, and from a writable mount of
+ * its control group. */
+static int request_restrict_calls(struct nomad_task *task, json_t *request)
+{
+    const struct config *config = task->config;
+    bool can_mount = kernel_protects_limits();
+    char info_path[PATH_MAX];
+    json_t *info, *security;
+    const char *source;
+    int code = 0;
+
+    /* Podman itself creates such a mount for a command with a name such as "systemd". */
+    if (!can_mount)
+        json_put_text(request, "systemd", "false");
+    if (*json_text(request, "seccomp_profile_path") ||
+        capabilities_contain(&config->cap_add, "sys_admin"))
+        return 0; /* The operator has allowed these options. */
+    snprintf(info_path, sizeof info_path, "%s/" INFO_FILE, task->instance->data_dir);
+    info = json_load_file(info_path, 0, NULL);
+    security = json_object_get(json_object_get(info, "host"), "security");
+    source = json_text(security, "seccompProfilePath");
+    /* A rootless engine has its own user IDs, and may be unable to read the copy. */
+    if (!can_mount || !json_is_true(json_object_get(security, "rootless")))
+        code = request_set_profile(task, request, *source ? source : DEFAULT_PROFILE,
+                                   can_mount);
+    json_decref(info);
     return code;
 }
 
@@ -190,8 +199,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     json_object_set_new(request, "manage_password", json_false());
     if (code == 0)
         code = request_check_confinement(task, request);
-    if (code == 0 && !engine_is_dry_run(task) && !kernel_protects_limits())
-        code = request_protect_limits(task, request);
+    if (code == 0 && !engine_is_dry_run(task))
+        code = request_restrict_calls(task, request);
     answer_done(&image);
     return code;
 }

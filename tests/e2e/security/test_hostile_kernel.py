@@ -4,6 +4,7 @@ import os
 import pathlib
 import pwd
 import re
+import shutil
 import socket
 import struct
 import subprocess
@@ -29,6 +30,57 @@ int main(void) {
     dprintf(1, "end\\n");
     pause();
 }'''
+
+# With an argument, this program holds a secret and listens on an abstract socket. Without one, it attacks the peer of that socket.
+NEIGHBOR = b'''#define _GNU_SOURCE
+#include <fcntl.h>
+#include <linux/keyctl.h>
+#include <sched.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <unistd.h>
+enum { PEER_PIDFD = 77, SECRET = 9 };
+int main(int argc, char **argv) {
+    struct sockaddr_un address = { AF_UNIX, "\\0neighbor" };
+    int stream = socket(AF_UNIX, SOCK_STREAM, 0), peer = -1;
+    if (argc > 1) {
+        if (dup2(open("/secrets", O_RDONLY), SECRET) < 0 || bind(stream, &address, sizeof address) || listen(stream, 8))
+            return 1;
+    } else {
+        if (connect(stream, &address, sizeof address))
+            return 1;
+        getsockopt(stream, SOL_SOCKET, PEER_PIDFD, &peer, &(socklen_t){ sizeof peer });
+        if (openat(syscall(SYS_pidfd_getfd, peer, SECRET, 0), "mark", O_RDONLY) >= 0)
+            dprintf(1, "secret ");
+        if (syscall(SYS_keyctl, KEYCTL_GET_KEYRING_ID, KEY_SPEC_USER_KEYRING, 0) >= 0)
+            dprintf(1, "keyring ");
+        setns(-1, 0);
+        dprintf(1, "setns: %m ");
+    }
+    dprintf(1, "end\\n");
+    pause();
+}'''
+
+
+def test_same_user_opens_no_other_task():
+    engine_start('podman')
+    agent = agent_create(False).start()
+    subprocess.run(['cc', '-static', '-xc', '-', '-o', '/tmp/neighbor'], input=NEIGHBOR, check=True)
+    script = 'until test -e /local/go; do sleep 0.1; done; exec /local/neighbor'
+    tasks = {'victim': task_text('t', 'exec', f'echo >/secrets/mark; {script} listen', 'cap_drop = ["all"]'),
+             'exec': task_text('t', 'exec', script),
+             'podman': task_text('t', 'podman', script, 'image = "localhost/busybox:1"\n network_mode = "host"', 'user = "65534:65534"')}
+    outputs = []
+    for name, task in tasks.items():
+        job_submit(agent, name, task)
+        alloc = agent.wait_for_alloc(name)['ID']
+        local = agent.data / 'alloc' / alloc / 't/local'
+        shutil.copy('/tmp/neighbor', local)
+        (local / 'go').touch()
+        outputs.append(agent.wait_for_log(alloc, 'end'))
+    check_equal(outputs[1:], ['setns: Operation not permitted end\n'] * 2)
 
 
 @pytest.mark.alone  # The agents of all tests have the same user ID.
