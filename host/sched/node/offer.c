@@ -127,6 +127,64 @@ static const char *offer_add_task_network(struct offer_state *state,
     return NULL;
 }
 
+static void ports_select_of_networks(struct node_ports *ports, const nm_list *networks,
+                                     bool ignore_collision)
+{
+    for (uint32_t i = 0; i < networks->n; i++) {
+        const struct nm_network_resource *network = networks->v[i];
+        const nm_list *lists[] = { &network->reserved_ports, &network->dynamic_ports };
+
+        for (size_t list = 0; list < NM_COUNT(lists); list++)
+            for (uint32_t k = 0; k < lists[list]->n; k++) {
+                const struct nm_port *port = lists[list]->v[k];
+
+                if (port->ignore_collision == ignore_collision)
+                    ports_add_port(ports, network->ip, port->value);
+            }
+    }
+}
+
+/* Adds those ports of an allocation that have this value of ignore_collision. */
+static void ports_select(struct node_ports *ports,
+                         const struct nm_allocated_resources *resources,
+                         bool ignore_collision)
+{
+    for (uint32_t i = 0; resources->shared && i < resources->shared->ports.n; i++) {
+        const struct nm_allocated_port_mapping *port = resources->shared->ports.v[i];
+
+        if (port->ignore_collision == ignore_collision)
+            ports_add_port(ports, port->host_ip, port->value);
+    }
+    for (uint32_t i = 0; i < resources->tasks.n; i++) {
+        const struct nm_allocated_task_resources *task = resources->tasks.v[i];
+
+        ports_select_of_networks(ports, &task->networks, ignore_collision);
+    }
+}
+
+/* Refuses a port that another namespace holds without ignore_collision. The job would
+ * block the replacement of the holder, and then receive its connections. */
+static const char *offer_check_shared_ports(struct offer_state *state)
+{
+    const char *namespace = state->selector->request.job->namespace;
+    struct node_ports shared = { .arena = state->arena }, foreign = shared;
+
+    ports_select(&shared, state->out, true);
+    for (uint32_t i = 0; shared.n && i < state->vn->n; i++) {
+        const struct store_alloc *held = state->vn->allocs[i];
+
+        if (held->is_exclusive && !nm_streq(held->namespace, namespace))
+            ports_select(&foreign, store_alloc_open(held)->allocated_resources, false);
+    }
+    for (size_t i = 0; i < shared.n; i++)
+        if (ports_is_used(&foreign, shared.v[i].ip, shared.v[i].lo))
+            return nm_arena_printf(state->arena,
+                                   "network: a job of another namespace uses port %d "
+                                   "without ignore_collision",
+                                   shared.v[i].lo);
+    return NULL;
+}
+
 /* ---- devices and cores ------------------------------------------------------------- */
 
 /* Assigns the devices that the task requests. If `numa_node` is not -1, the devices that
@@ -368,7 +426,7 @@ static const char *offer_assign_exclusive(struct offer_state *state, uint32_t sl
         reason = offer_add_group_network(state);
     for (uint32_t i = 0; i < tg->tasks.n && !reason; i++)
         reason = offer_add_task(state, NM_AT(nm_task, tg->tasks, i));
-    return reason;
+    return reason ? reason : offer_check_shared_ports(state);
 }
 
 static const char *offer_find_exhausted(const struct node_selector *selector,

@@ -36,6 +36,7 @@ static uint32_t world_run_job(struct world *world, struct nm_job *job)
     _cleanup_unref_ struct nm_eval *eval =
         world_new_eval(world, job->type, "job-register");
 
+    eval->namespace = job->namespace;
     eval->job_id = job->id;
     world_put_job(world, job);
     world_run_eval(world, eval);
@@ -135,6 +136,42 @@ static void stopping_job_cannot_avoid_its_preemption(void **state)
     assert_int_equal(world->out.plan->node_preemptions.n, 0); /* "small" stays */
 }
 
+static struct nm_job *job_new_with_port(const char *namespace, const char *id,
+                                        int64_t number, bool in_task, bool is_shared)
+{
+    struct nm_job *job = job_new_sized(id, "service", 10);
+    struct nm_arena *arena = nm_arena_of(job);
+    struct nm_resources *resources = job_task(job)->resources;
+    struct nm_network_resource *network = NM_NEW(arena, nm_network_resource);
+    struct nm_port *port = NM_NEW(arena, nm_port);
+
+    job->namespace = namespace;
+    job->id = nm_arena_printf(arena, "%s%d", id, (int)number);
+    resources->cpu = 10;
+    port->label = "http";
+    port->value = number;
+    port->ignore_collision = is_shared;
+    nm_list_push(arena, &network->reserved_ports, port);
+    nm_list_push(arena, in_task ? &resources->networks : &job_group(job)->networks,
+                 network);
+    return job;
+}
+
+static void other_namespace_cannot_wait_for_a_port(void **state)
+{
+    for (int port = 80; port < 88; port++) {
+        bool is_shared = port & 1, owner_in_task = port & 2, in_task = port & 4;
+        struct nm_job *job =
+            job_new_with_port("default", "owner", port, owner_in_task, is_shared);
+
+        assert_int_equal(world_run_job(*state, job), 1);
+        job = job_new_with_port("default", "friend", port, in_task, true);
+        assert_int_equal(world_run_job(*state, job), 1);
+        job = job_new_with_port("other", "stranger", port, in_task, true);
+        assert_int_equal(world_run_job(*state, job), is_shared);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -143,6 +180,7 @@ int main(void)
         WORLD_TEST(overlap_does_not_move_other_allocs),
         WORLD_TEST(stopping_alloc_of_a_disconnected_node_is_lost),
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
+        WORLD_TEST(other_namespace_cannot_wait_for_a_port),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
