@@ -272,7 +272,7 @@ static void variable_check(const struct reference_scope *scope,
 }
 
 /* Returns true if the text after a "${" is a name and a closing brace. The grammar is in
- * client/task/taskenv_config.c. */
+ * jobspec/environment/taskenv_config.c. */
 static bool reference_is_valid(const char *text)
 {
 #define WORD "([A-Za-z_]|[^[:ascii:]])([\\w-]|[^[:ascii:]])*"

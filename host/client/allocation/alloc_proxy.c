@@ -5,7 +5,7 @@
 #include "client/allocation/allocation.h"
 #include "client/mesh/mesh.h"
 #include "client/network/transparent.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 #include "jobspec/jobspec.h"
 
 static const struct nm_task *group_find_task(const struct nm_task_group *tg,

@@ -5,7 +5,7 @@
 #define CLIENT_SERVICES_H
 
 #include "client/state/state.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 
 enum check_status { CHECK_PENDING, CHECK_SUCCESS, CHECK_FAILURE };
 

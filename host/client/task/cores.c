@@ -5,7 +5,7 @@
  * the unreserved cores to the drivers, and the cores that containers have reserved to the
  * launcher. */
 #include "client/task/task.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 
 enum { FREE, OF_PROCESS, OF_CONTAINER };
 

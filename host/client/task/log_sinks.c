@@ -21,7 +21,7 @@
 #include "base/backoff.h"
 #include "client/task/log_files.h"
 #include "client/task/log_sinks.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 #include "plugin/kinds/logs.h"
 
 /* Interval for reading new output of a task. It grows while the task writes nothing. A

@@ -5,7 +5,7 @@
 
 #include "base/logging/metric.h"
 #include "client/state/state.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 
 struct task_hook {
     const char *name;

@@ -5,7 +5,7 @@
 #define CLIENT_TEMPLATE_HOOK_H
 
 #include "client/state/state.h"
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 #include "client/template/template.h"
 
 #define TEMPLATE_MARK 8 /* bytes of a digest (template_versions.c) */

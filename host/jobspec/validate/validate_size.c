@@ -29,7 +29,7 @@ static const struct validate_size_limit {
 #include "jobspec/validate/bounds.tbl.h"
 };
 
-/* the number of variables that a task gets for one item (client/task/taskenv.c) */
+/* the number of variables that a task gets for one item (environment/taskenv.c) */
 enum { META_VARIABLES = 2, UPSTREAM_VARIABLES = 6, PORT_VARIABLES = 10 };
 
 struct validate_size {

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 
 #define CASE_WITH_NETWORK 4 /* the case whose environment the interpolations use */
 

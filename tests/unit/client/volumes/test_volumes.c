@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests volumes of storage plugins, which run as tasks: claims, mounts, and their
  * release. */
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
 #include "rpc/remote_error.h"

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds the environment of a task (NOMAD_* variables and the job's variables), and
- * replaces ${...} in jobs on this node (docs/reference/JOB.md). */
-#ifndef CLIENT_TASKENV_H
-#define CLIENT_TASKENV_H
+ * replaces ${...} in jobs for one node (docs/reference/JOB.md). */
+#ifndef JOBSPEC_ENVIRONMENT_TASKENV_H
+#define JOBSPEC_ENVIRONMENT_TASKENV_H
 
 #include "base/base.h"
 #include "base/memory/hash.h"

@@ -10,7 +10,7 @@
  */
 #include <ctype.h>
 
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 #include "jobspec/jobspec.h"
 
 struct taskenv_build {
@@ -830,7 +830,7 @@ static void task_env_replace_in_object(const struct task_env *env, struct nm_are
         uint32_t row;
     } fields[] = {
 #define I(type, member) { &type##_schema, type##_F_##member },
-#include "client/task/interpolated.tbl.h"
+#include "jobspec/environment/interpolated.tbl.h"
 #undef I
     };
 

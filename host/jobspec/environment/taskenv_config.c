@@ -7,7 +7,7 @@
  *     name     = word { "." word | "[" '"' text '"' "]" } */
 #include <ctype.h>
 
-#include "client/task/taskenv.h"
+#include "jobspec/environment/taskenv.h"
 
 struct taskenv_config_parse {
     const struct task_env *env;
