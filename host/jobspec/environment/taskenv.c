@@ -652,6 +652,8 @@ struct task_env *task_env_build(const struct task_env_input *in, struct nm_arena
     env->references_max_mib = NM_MAX(TASK_ENV_REFERENCES_MAX_MIB / task_count, 1u);
     env->references_left = NM_GET(arena, size_t);
     *env->references_left = (size_t)env->references_max_mib << 20;
+    if (in->references_max_bytes)
+        *env->references_left = in->references_max_bytes;
     env->secrets_known = in->secrets != NULL;
     env->attrs = task_env_node_attrs(in, arena);
     env->attrs_index = index_create(arena, &env->attrs);

@@ -34,6 +34,7 @@ struct task_env_input {
     const char *catalog_variables;      /* its names, separated by spaces */
     const char *store_token, *store_ns; /* NULL: not requested */
     const char *store_token_variables, *store_ns_variables;
+    size_t references_max_bytes; /* 0: a part of TASK_ENV_REFERENCES_MAX_MIB */
 };
 
 struct task_env {

@@ -6,6 +6,7 @@
 #include "server/health/passing.h"
 
 #include "base/text/strings.h"
+#include "jobspec/environment/taskenv.h"
 #include "model/service_fault.h"
 #include "sched/sched.h"
 #include "server/health/verdict.h"
@@ -16,9 +17,10 @@
 /* The state of a passing instance whose name only its node knows. It counts without a
  * name, and with the ID of its job as the name. */
 #define STATE_UNNAMED "unnamed"
-#define NAME_PART_BYTES_MAX ((size_t)63) /* a DNS label */
-
-#define KEYS_MAX 256 /* larger maps of a job are not searched for a variable */
+/* These limits bound the work for one allocation. Beyond them, names stay unknown. */
+#define ENVIRONMENTS_BYTES_MAX (2u << 20)
+#define REFERENCES_BYTES_MAX (128u << 10) /* in each environment */
+#define VARIABLE_BYTES 1024u /* estimated memory of a variable without its text */
 
 struct passing_counter {
     size_t count;
@@ -76,49 +78,23 @@ static void passing_remove_alloc(struct passing_index *index, const char *alloc_
     }
 }
 
-struct service_owner {
-    const struct nm_alloc *alloc;
-    const struct nm_node *node; /* can be NULL */
-    const struct nm_task_group *group;
-    const struct nm_task *task; /* NULL for a service of the group */
-    char alloc_index[24];
-    bool has_ignored_check; /* Other instances of the job can be its standbys. */
-};
-
-static const char *owner_get_meta(const struct service_owner *owner, const char *key)
+/* Returns the environment of a task or group as far as the servers know it, or NULL.
+ * `arena` has the earlier environments of the allocation. */
+static const struct task_env *owner_build_env(const struct task_env_input *owner,
+                                              struct nm_arena *arena)
 {
-    const nomad_map *maps[] = { owner->task ? &owner->task->meta : &owner->group->meta,
-                                &owner->group->meta, &owner->alloc->job->meta };
-    const char *value = NULL;
-
-    for (size_t i = 0; !value && i < NM_COUNT(maps) && maps[i]->n <= KEYS_MAX; i++)
-        value = nm_map_value(maps[i], key);
-    return value;
-}
-
-static const char *owner_get_variable(const void *arg, const char *name)
-{
-    const struct service_owner *owner = arg;
     const struct nm_task *task = owner->task;
-    _cleanup_free_ char *target =
-        nm_asprintf("${%s}", nm_streq(name, "NOMAD_DC") ? "node.datacenter" : name);
-    const char *value = nm_streq(name, "NOMAD_JOB_ID")        ? owner->alloc->job_id
-                        : nm_streq(name, "NOMAD_JOB_NAME")    ? owner->alloc->job->name
-                        : nm_streq(name, "NOMAD_GROUP_NAME")  ? owner->alloc->task_group
-                        : nm_streq(name, "NOMAD_NAMESPACE")   ? owner->alloc->namespace
-                        : nm_streq(name, "NOMAD_ALLOC_INDEX") ? owner->alloc_index
-                                                              : NULL;
+    const nomad_map *maps[] = { &owner->alloc->job->meta,
+                                &task_env_group(owner->alloc)->meta,
+                                task ? &task->meta : NULL, task ? &task->env : NULL };
+    size_t bytes = nm_arena_size(arena);
 
-    if (nm_has_prefix(name, "NOMAD_META_"))
-        value = owner_get_meta(owner, name + strlen("NOMAD_META_"));
-    if (task && nm_streq(name, "NOMAD_TASK_NAME"))
-        value = task->name;
-    if (!value && task && task->env.n <= KEYS_MAX)
-        value = nm_map_value(&task->env, name);
-    if (!value && owner->node && !sched_resolve_target(target, owner->node, &value))
+    for (size_t i = 0; i < NM_COUNT(maps) && maps[i]; i++)
+        for (uint32_t k = 0; k < maps[i]->n && bytes <= ENVIRONMENTS_BYTES_MAX; k++)
+            bytes += VARIABLE_BYTES + strlen(maps[i]->k[k]) + strlen(nm_s(maps[i]->v[k]));
+    if (!owner->node || bytes > ENVIRONMENTS_BYTES_MAX)
         return NULL;
-    return value && strnlen(value, NAME_PART_BYTES_MAX + 1) <= NAME_PART_BYTES_MAX ? value
-                                                                                   : NULL;
+    return task_env_build(owner, arena);
 }
 
 static void passing_add_named(struct passing_index *index, const struct nm_alloc *alloc,
@@ -129,39 +105,50 @@ static void passing_add_named(struct passing_index *index, const struct nm_alloc
     passing_add(index, alloc, state, key);
 }
 
-/* Counts a service of the job as passing. */
-static void passing_add_assumed(struct passing_index *index, struct service_owner owner,
-                                const struct nm_service *service)
+/* Counts the external services of a task or group as passing. */
+static void passing_add_declared(struct passing_index *index,
+                                 const struct task_env_input *owner,
+                                 const nm_list *services, bool has_standbys,
+                                 struct nm_arena *arena)
 {
-    const struct nm_alloc *alloc = owner.alloc;
-    _cleanup_free_ char *name = NULL;
-    struct nm_buf expanded = { 0 };
+    const struct nm_alloc *alloc = owner->alloc;
+    const struct task_env *env = NULL;
+    bool has_tried_env = false;
 
-    nm_buf_expand(&expanded, nm_s(service->name), owner_get_variable, &owner);
-    name = nm_buf_steal(&expanded);
-    if (!strstr(name, "${")) {
-        passing_add_named(index, alloc, NM_SERVICE_PASSES, service->provider, name);
-        return;
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+        const char *name = nm_s(service->name), *provider = service->provider;
+
+        if (nm_streq(provider, "nomad"))
+            continue;
+        if (!has_tried_env && strstr(name, "${")) {
+            env = owner_build_env(owner, arena);
+            has_tried_env = true;
+        }
+        if (env)
+            name = task_env_replace(env, arena, name);
+        if (!strstr(name, "${")) {
+            /* Clients shorten the names in their reports in the same way. */
+            passing_add_named(index, alloc, NM_SERVICE_PASSES, provider,
+                              nm_arena_printf(arena, "%.256s", name));
+            continue;
+        }
+        passing_add_named(index, alloc, STATE_UNNAMED, provider, "");
+        if (has_standbys)
+            passing_add_named(index, alloc, STATE_UNNAMED, provider, alloc->job_id);
     }
-    passing_add_named(index, alloc, STATE_UNNAMED, service->provider, "");
-    if (owner.has_ignored_check)
-        passing_add_named(index, alloc, STATE_UNNAMED, service->provider, alloc->job_id);
-}
-
-static void passing_add_declared(struct passing_index *index, struct service_owner owner,
-                                 const nm_list *services)
-{
-    for (uint32_t i = 0; i < services->n; i++)
-        if (!nm_streq(NM_AT(nm_service, *services, i)->provider, "nomad"))
-            passing_add_assumed(index, owner, services->v[i]);
 }
 
 static void passing_add_external(struct passing_index *index,
                                  const struct nm_alloc *alloc)
 {
-    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    const struct nm_task_group *group = task_env_group(alloc);
     const nomad_map *states = &alloc->service_states;
-    struct service_owner owner = { .alloc = alloc, .group = group };
+    struct task_env_input owner = { .alloc = alloc,
+                                    .region = server_region(index->server),
+                                    .references_max_bytes = REFERENCES_BYTES_MAX };
+    bool has_standbys;
 
     for (uint32_t i = 0; i < states->n; i++)
         if (nm_streq(states->v[i], NM_SERVICE_PASSES) ||
@@ -170,18 +157,17 @@ static void passing_add_external(struct passing_index *index,
     if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
         return;
     /* Without states, nothing is registered, or the client is older or Nomad's. */
-    owner.has_ignored_check = health_group_has_ignored_check(group);
+    arena = nm_arena_new();
+    has_standbys = health_group_has_ignored_check(group);
     owner.node = store_node(index->server->store, alloc->node_id);
-    snprintf(owner.alloc_index, sizeof owner.alloc_index, "%lld",
-             (long long)sched_alloc_index(nm_s(alloc->name)));
-    passing_add_declared(index, owner, &group->services);
+    passing_add_declared(index, &owner, &group->services, has_standbys, arena);
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
 
         owner.task = task;
         if (state && nm_state_is(state->state, NM_TASK_RUNNING))
-            passing_add_declared(index, owner, &task->services);
+            passing_add_declared(index, &owner, &task->services, has_standbys, arena);
     }
 }
 

@@ -310,8 +310,7 @@ def test_primary_on_a_client_of_nomad_has_a_variable_name():
                          ('${NOMAD_META_all}', True), ('${NOMAD_META_dc}', False)):
         job_submit(agent, 'web', node % '=' + meta + 'service { name = "%s" }' % name)
         consul.until(lambda p=passes: bool(consul.call('GET', 'health/service/a-dc1-web?passing')) == p, name)
-        is_unknown = 'NOMAD_META_dc' in name  # Only the client expands nested variables.
-        health_wait(agent, 'standby', "'degraded', 'Reason': 'No known instance" if is_unknown else "'healthy'" if passes else 'No instance')
+        health_wait(agent, 'standby', "'healthy'" if passes else 'No instance')
     agent.cli('job', 'stop', '-detach', 'web')
     agent.until(lambda: not agent.allocs('web', 'running'), 'the end of the primary')
     agent.close()
