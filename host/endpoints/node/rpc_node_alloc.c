@@ -20,6 +20,10 @@
 #define BATCH_BYTES_MAX (1u << 20)
 /* A report can have this size for each task of its group, and once for the rest. */
 #define REPORT_PART_BYTES (64u << 10)
+/* Each state of a service adds this size. None is dropped, because it can be a primary.
+ */
+#define REPORT_SERVICE_BYTES 384u
+#define REPORT_SERVICES_MAX 512u /* of a group (jobspec/validate/bounds.tbl.h) */
 #define REPORT_TEXT_BYTES 4096u /* the size of a task's result */
 #define REPORT_TEXT_BYTES_MIN 64u
 #define LISTED_JOBS_BYTES_MAX (64u << 20) /* in one answer of GetAllocs */
@@ -517,8 +521,6 @@ static void report_shorten(struct nm_alloc *report, const nm_list *tasks,
         &nm_alloc_network_status_schema, report->network_status, text_bytes, arena);
     report->service_fault =
         nm_arena_printf(arena, "%.*s", (int)text_bytes, nm_s(report->service_fault));
-    report->service_states.n =
-        NM_MIN(report->service_states.n, (uint32_t)text_bytes / REPORT_TEXT_BYTES_MIN);
 }
 
 /* Makes a copy of a report fit its limit, because a refusal would hide the status.
@@ -528,7 +530,10 @@ static size_t report_limit_size(struct nm_alloc *report, const struct nm_alloc *
     const struct nm_task_group *group =
         stored->job ? sched_group(stored->job, stored->task_group) : NULL;
     nm_list tasks = group ? group->tasks : (nm_list){ 0 };
-    size_t bytes, limit = (size_t)(tasks.n + 1) * REPORT_PART_BYTES;
+    size_t service_count = NM_MIN(report->service_states.n, REPORT_SERVICES_MAX);
+    size_t limit =
+        (size_t)(tasks.n + 1) * REPORT_PART_BYTES + service_count * REPORT_SERVICE_BYTES;
+    size_t bytes;
 
     /* Both are unused, and a deep free-form value in them would fail the whole batch. */
     report->job = NULL;

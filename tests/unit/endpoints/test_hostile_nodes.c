@@ -1194,6 +1194,27 @@ static void long_reports_are_shortened(void **state)
     assert_int_equal(NM_AT(nm_task_event, task->events, 0)->exit_code, 3);
 }
 
+static void long_report_keeps_all_services(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *id = job_place(world, "long", toy, "'Count':1");
+    struct nm_alloc_update_request *request =
+        request_from_json(world, RPC_node_update_alloc, toy->secret,
+                          "{'Alloc':[{'ID':'%s','ClientStatus':'running'}]}", id);
+    struct nm_arena *arena = nm_arena_of(request);
+    nomad_map *states = &NM_AT(nm_alloc, request->alloc, 0)->service_states;
+
+    for (int i = 0; i < 2048; i++)
+        nm_map_add(arena, states, nm_arena_printf(arena, "catalog/%0256d", i), "passing");
+    states->n = 512;
+    world_call(world, RPC_node_update_alloc, request);
+    assert_int_equal(store_alloc(world->server->store, id)->service_states.n, 512);
+    states->n = 2048; /* No group has so many. */
+    world_send(world, RPC_node_update_alloc, request);
+    assert_null(world_await(world));
+}
+
 static void repeated_failure_creates_one_evaluation(void **state)
 {
     static const char *const types[] = { "system", "service" };
@@ -1483,6 +1504,7 @@ int main(void)
         HOSTILE_TEST(identity_for_another_audience_is_no_token),
         HOSTILE_TEST(stored_policy_never_loses_its_denials),
         HOSTILE_TEST(long_reports_are_shortened),
+        HOSTILE_TEST(long_report_keeps_all_services),
         HOSTILE_TEST(repeated_failure_creates_one_evaluation),
         HOSTILE_TEST(dispatch_follows_the_highest_priority),
         HOSTILE_TEST(waiting_for_an_id_grants_no_right),
