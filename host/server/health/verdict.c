@@ -637,8 +637,9 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
     do
         instance = alloc_next_instance(alloc, &instances);
     while (instance && !instance->unhealthy);
-    /* The check has passed before. The next report of the allocation has its failure. */
-    if (instance && alloc->modify_time <= tally->healthy_ns &&
+    /* The instance has changed since the last report of the allocation. Only the next
+     * report shows whether the cause is a failure or a restart. */
+    if (instance &&
         instance->modify_index > NM_MAX(instance->create_index, alloc->modify_index))
         return false;
     for (uint32_t i = 0; instance && i < group->group->tasks.n; i++) {
