@@ -39,7 +39,8 @@
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
 #define RECENT_EVALS_MAX 256
-#define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
+#define GROUP_SERVICES_MAX                                                               \
+    64 /* with a fault; their names are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
@@ -86,7 +87,8 @@ struct group_tally {
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
     const struct nm_group_order *order;  /* can be NULL */
     bool has_ignored_check;              /* with on_update = "ignore" */
-    nm_list services; /* struct service_tally, if the group has such a check */
+    bool has_passing_service;            /* known only if the group has such a check */
+    nm_list services;                    /* struct service_tally of its other services */
     int64_t queued;   /* allocations without a node */
     const struct nm_alloc_metric *placement; /* of a failed placement, or NULL */
     int64_t absent_count;       /* live allocations of this pass on absent nodes */
@@ -1151,15 +1153,33 @@ static bool alloc_has_paused_service(const struct nm_task_group *group,
     return false;
 }
 
-/* Counts an instance with a state of model/service_fault.h. */
-static void service_add_state(struct service_tally *service, const char *reported,
-                              enum health_state failing)
+/* Converts a state of model/service_fault.h. */
+static enum health_state service_state_judge(const char *state, enum health_state failing)
 {
-    enum health_state state = nm_streq(reported, NM_SERVICE_PASSES)  ? HEALTHY
-                              : nm_streq(reported, NM_SERVICE_WAITS) ? PROGRESSING
-                                                                     : failing;
+    if (nm_streq(state, NM_SERVICE_PASSES))
+        return HEALTHY;
+    return nm_streq(state, NM_SERVICE_WAITS) ? PROGRESSING : failing;
+}
 
-    service->best = NM_MIN(service->best, state);
+/* Counts an instance. A service that passes anywhere needs no tally. */
+static void group_add_instance(struct health_tally *tally, struct group_tally *group,
+                               const char *provider, const char *name,
+                               enum health_state state)
+{
+    enum health_state best = service_state_judge(
+        passing_get_state(tally->passing, tally->job, provider, name), DOWN);
+    struct service_tally *service;
+
+    if (state != HEALTHY)
+        tally_limit_validity(tally, CATALOG_POLL_NS);
+    if (best == HEALTHY) {
+        group->has_passing_service = true;
+        return;
+    }
+    best = NM_MIN(best, state);
+    service = group_get_service(tally, group, provider, name);
+    if (service)
+        service->best = NM_MIN(service->best, best);
 }
 
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
@@ -1175,20 +1195,13 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
         _cleanup_free_ char *key = nm_strdup(states->k[i]);
         char *name = key;
         const char *provider = strsep(&name, "/");
-        struct service_tally *service =
-            group_get_service(tally, group, provider, nm_s(name));
 
-        if (service)
-            service_add_state(service, states->v[i], failing);
+        group_add_instance(tally, group, provider, nm_s(name),
+                           service_state_judge(states->v[i], failing));
     }
-    while ((instance = alloc_next_instance(alloc, &instances)) != NULL) {
-        struct service_tally *service =
-            group_get_service(tally, group, "nomad", instance->service_name);
-
-        if (service)
-            service->best =
-                instance->unhealthy ? NM_MIN(service->best, failing) : HEALTHY;
-    }
+    while ((instance = alloc_next_instance(alloc, &instances)) != NULL)
+        group_add_instance(tally, group, "nomad", instance->service_name,
+                           instance->unhealthy ? failing : HEALTHY);
 }
 
 static bool alloc_is_live(const struct nm_alloc *alloc)
@@ -1802,18 +1815,11 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
                                                   const struct group_tally *group)
 {
     struct health_verdict verdict = { HEALTHY, NULL };
-    bool has_working = false;
+    bool has_working = group->has_passing_service;
 
     for (uint32_t i = 0; i < group->services.n; i++) {
         struct service_tally *service = group->services.v[i];
 
-        if (service->best != HEALTHY) {
-            const char *best = passing_get_state(tally->passing, tally->job,
-                                                 service->provider, service->name);
-
-            service_add_state(service, best, DOWN);
-            tally_limit_validity(tally, CATALOG_POLL_NS);
-        }
         if (service->best == HEALTHY)
             has_working = true;
         else if (service->best == DOWN &&

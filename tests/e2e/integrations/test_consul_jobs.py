@@ -325,8 +325,8 @@ def test_other_jobs_hide_no_outage_behind_an_ignored_check():
         agent.cli('job', 'run', '-detach', '-', stdin=JOB % {'name': name, 'group': group, 'task': ''})
 
     plain = 'service {\nname = "web"\n}\n'
-    run('primary', plain, 60)
-    run('standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'), 60)
+    run('primary', plain, 70)
+    run('standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'), 70)
     health_wait(agent, 'standby', "'healthy'")
     run('other', plain, 10, 'constraint {\nattribute = "${node.class}"\nvalue = "none"\n}\n')
     other = agent.get('/v1/job/other')
@@ -334,9 +334,9 @@ def test_other_jobs_hide_no_outage_behind_an_ignored_check():
         agent.put('/v1/jobs', {'Job': other | {'ID': f'other{i}'}})
     agent.cli('job', 'stop', '-detach', 'primary')
     health_wait(agent, 'standby', "'down'")
-    run('primary', plain, 59)
-    health_wait(agent, 'standby', """'degraded', 'Reason': 'No instance of service "web59\"""")
-    run('primary', plain, 60)
+    run('primary', plain, 69)
+    health_wait(agent, 'standby', """'degraded', 'Reason': 'No instance of service "web69\"""")
+    run('primary', plain, 70)
     health_wait(agent, 'standby', "'healthy'")
     agent.close()
 
