@@ -2,9 +2,14 @@
 /* Prints the health of jobs, which the servers compute. Scripts parse the tables of
  * Nomad's commands, so the health is a hint on stderr. Agents of other versions have no
  * health; these functions then print nothing. */
+#include "base/clock.h"
 #include "cli/cli_internal.h"
 
 #define HINTED_JOBS_MAX 20
+/* The leader's verdict follows a change within this time. */
+#define VERDICT_WAIT_NS (2 * NM_SECOND)
+/* A check with the usual interval of ten seconds has a result within this time. */
+#define CHECKS_WAIT_NS (15 * NM_SECOND)
 
 /* Reports a failed query, because silence would mean that all jobs are healthy. */
 static void health_hint_failure(struct cli *cli)
@@ -104,28 +109,75 @@ bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
     return is_new;
 }
 
+/* Returns true if a job, or one of its parts, has a check. */
+static bool block_has_checks(const json_t *block)
+{
+    static const char *const lists[] = { "TaskGroups", "Tasks", "Services" };
+    json_t *part;
+    size_t k;
+
+    for (size_t i = 0; i < NM_COUNT(lists); i++)
+        json_array_foreach (json_member(block, lists[i]), k, part)
+            if (block_has_checks(part))
+                return true;
+    return json_array_size(json_member(block, "Checks")) > 0;
+}
+
+/* Returns true if the nodes can still report the checks of the previous version. */
+static bool job_has_new_checks(const json_t *job)
+{
+    return block_has_checks(job) &&
+           json_int(job, "SubmitTime") > nm_now_ns() - VERDICT_WAIT_NS;
+}
+
+/* Prints the health of the job's version until it is decided, for up to `wait_ns`. */
+static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
+{
+    const char *id = cli_esc(cli, json_text(job, "ID")), *printed = "";
+    int64_t start_ns = nm_mono_ns(), waited_ns;
+    unsigned long long index = 0;
+    bool is_decided = false;
+
+    do {
+        json_t *list = NULL, *health;
+        bool is_notable;
+
+        if (cli_get(cli, &list, "/v1/jobs/health?job=%s&index=%llu&wait=1s", id, index) <
+            0) {
+            health_hint_failure(cli);
+            return;
+        }
+        index = NM_MAX(cli->index, 1u);
+        waited_ns = nm_mono_ns() - start_ns;
+        health = json_array_get(list, 0);
+        if (json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex") &&
+            (waited_ns >= VERDICT_WAIT_NS || !job_has_new_checks(job))) {
+            is_decided = !nm_streq(json_text(health, "State"), "progressing") ||
+                         !block_has_checks(job);
+            is_notable = nm_streq(json_text(health, "State"), "down") ||
+                         nm_streq(json_text(health, "State"), "degraded") ||
+                         (!is_decided && waited_ns >= VERDICT_WAIT_NS);
+            if ((is_notable || *printed) &&
+                !nm_streq(printed, health_format(cli, health))) {
+                printed = health_format(cli, health);
+                cli_hint_health(cli, health);
+            }
+        }
+        json_decref(list);
+    } while (!is_decided && waited_ns < wait_ns);
+}
+
 void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits)
 {
-    json_t *job = NULL, *list = NULL, *health;
-    int64_t version;
+    json_t *job = NULL;
 
     if (!cli_hints_enabled(cli) ||
         cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, job_id)) < 0)
         return;
-    version = json_int(job, "JobModifyIndex");
-    health = cli_get_health(cli, job_id);
-    if (waits && json_int(health, "JobModifyIndex") < version &&
-        cli_get(cli, &list, "/v1/jobs/health?job=%s&index=%llu&wait=2s",
-                cli_esc(cli, job_id), (unsigned long long)cli->index) == 0) {
-        json_decref(health);
-        health = json_incref(json_array_get(list, 0));
-    }
-    if (json_int(health, "JobModifyIndex") >= version &&
-        (nm_streq(json_text(health, "State"), "down") ||
-         nm_streq(json_text(health, "State"), "degraded") ||
-         nm_has_prefix(json_text(health, "Reason"), "Check "))) /* in its grace period */
-        cli_hint_health(cli, health);
-    json_decref(health);
-    json_decref(list);
+    fflush(stdout);
+    if (waits)
+        health_follow(cli, job, VERDICT_WAIT_NS);
+    else /* An update can succeed before the checks have a result. */
+        health_follow(cli, job, block_has_checks(job) ? CHECKS_WAIT_NS : 0);
     json_decref(job);
 }

@@ -517,11 +517,14 @@ def test_job_is_down_while_the_siblings_of_its_failed_task_end():
 
 def test_run_names_a_check_that_the_update_does_not_wait_for():
     agent = Agent().start()
-    job = JOB % dict(name='web', node=agent.name, service=CHECK % 'ok', script='exec sleep 900')
+    os.mkdir('/srv/site')
+    job = JOB % dict(name='web', node=agent.name, service=CHECK % 'ok', script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http')
     path = agent.job_file(job.replace('min_healthy_time = "1s"', 'max_parallel = 0'))
-    agent.cli('job', 'run', '-detach', path)
-    health_wait(agent, 'web', 'progressing', 'Check "alive"')
-    check_contains(agent.cli('job', 'run', path, NOMAD_CLI_SHOW_HINTS=''), 'Check "alive"')
+    run = subprocess.Popen([agent.bin, 'job', 'run', path], env=os.environ | agent.cli_env, stderr=subprocess.PIPE, text=True)
+    assert any('is progressing: Check "alive"' in line for line in run.stderr)
+    os.mknod('/srv/site/ok', 0o644)
+    check_contains(run.stderr.read(), 'Job "web" is healthy')
+    check_equal(run.wait(), 0)
 
 
 def test_page_follows_jobs_without_their_events():
