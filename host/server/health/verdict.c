@@ -1752,6 +1752,20 @@ static bool group_continues_outage(const struct health_tally *tally,
     return state && state->desired_canaries && !state->promoted;
 }
 
+/* Returns true if the update of a system job has replaced none of the group's
+ * allocations. If no node can run it, the scheduler keeps them, and queues nothing. */
+static bool group_update_is_unplaced(const struct health_tally *tally,
+                                     const struct group_tally *group)
+{
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, tally->job->namespace, tally->job->id);
+    const struct nm_deployment_state *state =
+        deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
+
+    return group->has_outdated && state && !state->placed_allocs &&
+           deployment->job_version == tally->job->version;
+}
+
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
@@ -1792,6 +1806,8 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
         return VERDICT(tally, DOWN,
                        "Group \"%s\" has not run on a node that became unavailable",
                        group->group->name);
+    if (metric && tally->is_system && group_update_is_unplaced(tally, group))
+        is_short = true;
     if (metric ? group->queued || (is_short && tally->is_system)
                : is_short && !tally->has_pending_eval &&
                      (group->queued ||
