@@ -608,6 +608,7 @@ void alloc_runner_update(struct alloc_runner *a, const struct nm_alloc *alloc)
     struct nm_alloc *copy = alloc_new_adapted(a->client, alloc, a->tg);
     const struct nm_alloc *old = a->alloc;
     bool new_deployment = !nm_streq(old->deployment_id, copy->deployment_id);
+    uint64_t old_version = old->job->version;
 
     if (!copy->job || !alloc_has_same_tasks(a, task_env_group(copy))) {
         copy->job = (struct nm_job *)old->job; /* keep the job version that is running */
@@ -624,7 +625,8 @@ void alloc_runner_update(struct alloc_runner *a, const struct nm_alloc *alloc)
     nm_unref(old);
     alloc_runner_save(a);
     alloc_schedule_max_run(a);
-    if (new_deployment) {
+    /* Without deployments, a new version repeats the checks of a rejected update. */
+    if (new_deployment || (a->prefetch && copy->job->version != old_version)) {
         a->has_health = false;
         a->health_since_ns = 0;
         alloc_health_stop(a);
@@ -847,7 +849,8 @@ static void alloc_action_start(struct alloc_runner *alloc)
 {
     alloc->phase = ALLOC_PRERUN;
     for (size_t i = 0; i < alloc->tasks_n; i++)
-        task_runner_emit(alloc->tasks[i], task_event_new("Received"));
+        if (!alloc->tasks[i]->events_n)
+            task_runner_emit(alloc->tasks[i], task_event_new("Received"));
     alloc_runner_save(alloc);
     if (alloc_is_stopped_by_servers(alloc))
         alloc->ending = true;

@@ -102,7 +102,7 @@ static bool alloc_can_keep_predecessor(const struct alloc_runner *alloc)
 {
     const struct alloc_runner *old = alloc_find_replaced(alloc);
 
-    if (!jobspec_group_prefetches(alloc->tg) || alloc->tg->update->max_parallel <= 0)
+    if (!jobspec_group_prefetches(alloc->tg))
         return false;
     return alloc->alloc->is_prefetching ||
            (old && !old->ending && !alloc_must_migrate(old) &&
@@ -476,7 +476,8 @@ static void download_fail(struct alloc_prefetch_download *download,
     _cleanup_free_ char *text = NULL;
 
     if (!(is_known || task_downloads_lack_secret(task)) || task_follows_another(task) ||
-        !alloc_can_keep_predecessor(task->alloc)) {
+        !alloc_can_keep_predecessor(task->alloc) ||
+        task->alloc->tg->update->max_parallel <= 0) {
         prefetch_report_failure(task, error);
         return;
     }
@@ -1073,7 +1074,7 @@ static void prefetch_attempt(struct alloc_runner *alloc)
     if (prefetch->is_rejected)
         prefetch_set_unhealthy(alloc, "The driver rejects the new configuration");
     prefetch->is_rejected = false;
-    /* An unhealthy allocation waits until a new deployment resets its health. */
+    /* An unhealthy allocation waits until an update resets its health. */
     prefetch->must_repeat = alloc->has_health && !alloc->healthy;
     if (prefetch->must_repeat) {
         env_timer_cancel(alloc->client->env, &prefetch->deadline);

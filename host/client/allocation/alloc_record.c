@@ -6,6 +6,7 @@
 #include "client/services/services.h"
 #include "client/state/record.h"
 #include "client/task/log_sinks.h"
+#include "client/task/task.h"
 #include "client/volumes/volumes.h"
 
 /* Members that the record and the runner have in common. */
@@ -98,8 +99,13 @@ static void alloc_restore_file(const char *name, void *arg)
     alloc_network_add_address(runner, saved->address);
     alloc_network_add_address(runner, saved->address_ipv6);
     alloc_network_set_dns(runner, saved->dns);
-    if (saved->prepared)
+    if (saved->prepared) {
         alloc_runner_restore(runner);
+    } else if (runner->has_health && !runner->healthy) {
+        /* A failed update does not repeat the checks that have reported its cause. */
+        for (size_t i = 0; i < runner->tasks_n; i++)
+            task_runner_restore_events(runner->tasks[i]);
+    }
 }
 
 /* Deletes a task's state file if its allocation no longer exists. Such a file remains if

@@ -160,6 +160,8 @@ int task_override_find(const char *name);
 
 /* ---- task_record.c ----------------------------------------------------------------- */
 void task_runner_restore(struct task_runner *task);
+/* Loads only the events, for an allocation that repeats its setup. */
+void task_runner_restore_events(struct task_runner *task);
 void task_runner_save(struct task_runner *task);
 
 /* ---- task_recover.c ---------------------------------------------------------------- */

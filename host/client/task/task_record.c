@@ -114,6 +114,12 @@ static int64_t task_time_to_ns(struct nm_time time)
     return nm_time_is_zero(time) ? 0 : nm_time_to_ns(time);
 }
 
+static void task_load_events(struct task_runner *task, const struct nm_task_state *state)
+{
+    for (uint32_t i = 0; i < state->events.n && task->events_n < TASK_EVENTS_MAX; i++)
+        task->events[task->events_n++] = NM_COPY(NULL, nm_task_event, state->events.v[i]);
+}
+
 static bool task_load_state(struct task_runner *task, nm_bytes bytes)
 {
     _cleanup_unref_ struct nm_task_state *state = NM_MAKE(nm_task_state);
@@ -133,8 +139,7 @@ static bool task_load_state(struct task_runner *task, nm_bytes bytes)
     task->run->last_restart_ns = task_time_to_ns(state->last_restart);
     task->started_ns = task_time_to_ns(state->started_at);
     task->run->finished_ns = task_time_to_ns(state->finished_at);
-    for (uint32_t i = 0; i < state->events.n && task->events_n < TASK_EVENTS_MAX; i++)
-        task->events[task->events_n++] = NM_COPY(NULL, nm_task_event, state->events.v[i]);
+    task_load_events(task, state);
     return true;
 }
 
@@ -191,6 +196,19 @@ static void task_restore_without_record(struct task_runner *task)
     task_resume(task);
     nm_fail(&task->run->err, -NM_ECORRUPT, "cannot read the saved state of the task");
     task_result_report_unknown(task);
+}
+
+void task_runner_restore_events(struct task_runner *task)
+{
+    _cleanup_free_ char *name = nm_asprintf("%s.%zu.task", task->alloc->id, task->index);
+    _cleanup_unref_ struct nm_saved_task *saved =
+        record_read(task->alloc->client->db, name, RECORD_MSGPACK, &nm_saved_task_schema);
+    _cleanup_unref_ struct nm_task_state *state = NM_MAKE(nm_task_state);
+
+    if (saved && saved->state.n &&
+        nm_msgpack_decode(&nm_task_state_schema, state, saved->state.p, saved->state.n,
+                          nm_arena_of(state), NM_UNREAD) == 0)
+        task_load_events(task, state);
 }
 
 void task_runner_restore(struct task_runner *task)

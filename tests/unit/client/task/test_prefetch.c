@@ -55,6 +55,7 @@ static void world_fail_version(struct world *world, size_t version)
 static void old_task_runs_until_a_version_has_its_files(void **state)
 {
     struct world *world = *state;
+    const struct task_runner *task;
 
     world_run_first(world);
     world_fail_version(world, 1);
@@ -65,6 +66,8 @@ static void old_task_runs_until_a_version_has_its_files(void **state)
     world_start_client(world);
     UNTIL(world, fake_recovered && world->held);
     assert_false(client_alloc(world->client, ids[0])->ending);
+    task = client_alloc(world->client, ids[2])->tasks[0];
+    assert_string_equal(task->events[task->events_n - 1]->type, "Alloc Unhealthy");
     world_put_version(world, 3, "");
     UNTIL(world, fake_started == 2);
     assert_int_equal(fake_destroyed, 1);
