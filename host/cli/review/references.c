@@ -13,6 +13,7 @@ struct reference_scope {
     struct nm_arena *arena;
     /* Labels as they appear in variables, including ports that the servers create. */
     nomad_strings ports;
+    nomad_strings labels;        /* of the same ports, as they are written */
     nomad_strings port_warnings; /* of jobspec_create_ports() */
 };
 
@@ -26,11 +27,9 @@ static void scope_add_ports(struct reference_scope *scope, const nm_list *networ
         for (size_t k = 0; k < NM_COUNT(lists); k++)
             for (uint32_t m = 0; m < lists[k]->n; m++)
                 nm_strings_push(
-                    scope->arena, &scope->ports,
-                    cli_label_to_variable(
-                        scope->arena,
-                        nm_arena_printf(scope->arena, "%s%s", prefix,
-                                        nm_s(NM_AT(nm_port, *lists[k], m)->label))));
+                    scope->arena, &scope->labels,
+                    nm_arena_printf(scope->arena, "%s%s", prefix,
+                                    nm_s(NM_AT(nm_port, *lists[k], m)->label)));
     }
 }
 
@@ -53,6 +52,9 @@ static struct reference_scope scope_init(struct job_review *review,
         scope_add_ports(&scope, &task->resources->networks,
                         nm_arena_printf(scope.arena, "%s_", nm_s(task->name)));
     }
+    for (uint32_t i = 0; i < scope.labels.n; i++)
+        nm_strings_push(scope.arena, &scope.ports,
+                        cli_label_to_variable(scope.arena, scope.labels.v[i]));
     return scope;
 }
 
@@ -125,6 +127,36 @@ static bool setting_is_in_config(const struct job_setting *setting)
     return nm_has_prefix(setting->path, "group.task.config.");
 }
 
+/* Returns the labels as the variable `name` spells them in this setting. Like Nomad, a
+ * node replaces the dashes in only some names, and only after it has read the env block.
+ */
+static const nomad_strings *variable_list_labels(const struct reference_scope *scope,
+                                                 const struct job_setting *setting,
+                                                 const char *name)
+{
+    if (setting_is(setting->parent, "task.env") ||
+        !review_pattern_matches("^NOMAD_(PORT|ADDR|IP|HOST_PORT)_", name))
+        return &scope->labels;
+    return &scope->ports;
+}
+
+/* Reports a variable of an existing port if its dashes or underscores are wrong. */
+static void variable_check_dashes(const struct reference_scope *scope,
+                                  const struct job_setting *setting, const char *name,
+                                  const char *label, bool is_fatal)
+{
+    const nomad_strings *spelled = variable_list_labels(scope, setting, name);
+    const char *port = cli_label_to_variable(scope->arena, label);
+
+    if (!setting->task || strchr(label, '.') || nm_strings_has(spelled, label))
+        return;
+    for (uint32_t i = 0; i < spelled->n; i++)
+        if (nm_streq(scope->ports.v[i], port))
+            review_report(scope->review, is_fatal ? HCL_ERROR : HCL_WARNING, setting,
+                          "${%s} has no value in this setting. Write %.*s%s.", name,
+                          (int)(label - name), name, spelled->v[i]);
+}
+
 /* Returns false if `name` is not the variable of a port. `is_required` means that the
  * node rejects the setting if the variable is missing. */
 static bool variable_check_port(const struct reference_scope *scope,
@@ -137,19 +169,21 @@ static bool variable_check_port(const struct reference_scope *scope,
         "NOMAD_ALLOC_PORT_", "NOMAD_ALLOC_ADDR_", "NOMAD_ALLOC_IP_",
     };
     const char *label = name_skip_prefix(name, prefixes, NM_COUNT(prefixes)), *near;
-    bool is_fatal;
+    bool is_fatal = is_required && !task_has_env_template(setting->task);
+    const nomad_strings *spelled;
 
     if (!label)
         return false;
+    variable_check_dashes(scope, setting, name, label, is_fatal);
     label = cli_label_to_variable(scope->arena, label);
     if (nm_strings_has(&scope->ports, label) || nm_has_prefix(label, "connect_"))
         return true;
-    is_fatal = is_required && !task_has_env_template(setting->task) &&
-               port_find_failure(scope, label);
-    near = nm_did_you_mean(label, scope->ports.v, scope->ports.n);
+    is_fatal = is_fatal && port_find_failure(scope, label);
+    spelled = variable_list_labels(scope, setting, name);
+    near = nm_did_you_mean(label, spelled->v, spelled->n);
     for (uint32_t i = 0; i < scope->ports.n; i++)
         if (nm_strcaseeq(scope->ports.v[i], label))
-            near = scope->ports.v[i];
+            near = spelled->v[i];
     review_report(
         scope->review, is_fatal ? HCL_ERROR : HCL_WARNING, setting,
         "${%s} has no value: there is no port \"%s\"; %s", name, label,

@@ -98,6 +98,8 @@ R("Count cannot exceed 1", "group.count", "Remove count: a system job runs once 
 R("may not have an affinity", "affinity", "Use a constraint block to select the nodes.")
 R("may not have a spread", "spread", "Remove the block: a system job runs on all nodes.")
 R("should not have a reschedule", "reschedule", "Remove the block, and use a restart block.")
+R("does not allow migrate block", "migrate", "Remove the block, or write type = \"service\".")
+R("ttl for default identity", "identity.ttl", "Remove ttl, or give the identity a name.")
 R("does not allow update block", "update", "Remove the block, or write type = \"service\".")
 R("Periodic can only be used", "periodic", "Write type = \"batch\" in the job.")
 R("Parameterized job can only", "parameterized", "Write type = \"batch\" in the job.")

@@ -46,6 +46,12 @@ V(ERROR, "task.config.command", PROGRAM, "^$", ALWAYS,
   "The command is empty. Write the path of a program.")
 V(WARNING, "task.config.command", "^(docker|podman|exec|raw_exec)$", "^[^ $\\\\]+ ", "entrypoint", "^$",
   "The command is not split at spaces. Write only the program here, and the rest in args = [\"a\", \"b\"].")
+V(WARNING, "task.config.command", PROGRAM, "^(~|\\$PWD|\\$HOME)/", ALWAYS,
+  "No shell expands this path. Write an absolute path, or one that begins with local/.")
+V(WARNING, "task.config.jvm_options", "^java$", "^-X\\S+ -", ALWAYS,
+  "These options arrive as one argument. Write one item for each option.")
+V(WARNING, "*task.env", ANY, "^\\$PATH:|:\\$PATH$", ALWAYS,
+  "No shell expands $PATH here. Write the whole list of folders.")
 V(WARNING, "task.config.args", ANY, "^--?[A-Za-z][\\w.-]* [^ ]+$", ALWAYS,
   "An option and its value arrive as one argument. Write two items, such as \"--port\", \"80\".")
 V(WARNING, "task.config.args", ANY, "^(&&|\\|\\|?|>>?|2>&1)$", ALWAYS,
@@ -56,7 +62,7 @@ V(WARNING, "*task.env", ANY, "^\\$NOMAD_\\w+$", ALWAYS,
   "A variable without braces is not replaced. Write ${NAME}.")
 V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w/]*sh -\\w*c$", ALWAYS,
   "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
-V(ERROR, "template.destination", ANY, "^((\\./)?(local|secrets)|\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\})/*$", ALWAYS,
+V(ERROR, "template.destination", ANY, "^(\\.|(\\./)?(local|secrets)|\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\})/*$", ALWAYS,
   "The destination is a folder, so the task will fail. Add the name of the file, as in \"local/app.conf\".")
 V(WARNING, "task.config.load", "^docker$", "^/", ALWAYS,
   "The archive must be in local/ of the task. Download it with an artifact block, and write its name here.")
