@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the modules of an agent from the configuration, with one function for each
  * module. Their options are set only here. */
+#include "agent/agent.h"
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
@@ -339,6 +340,7 @@ int agent_start_server(struct agent *ag, struct nm_error *error)
     auth_register(ag);
     policy_register(ag);
     gateways_register(ag);
+    endpoints_set_config_check(ag->server, agent_check_task);
     gossip_link(ag);
     return agent_gossip_start(ag, error);
 }

@@ -52,6 +52,7 @@ struct endpoints_methods {
     /* admission policy (policy.c); its `decide` is NULL if there is none */
     struct endpoints_policy policy;
     bool has_autoscaler; /* see endpoints_set_has_autoscaler() */
+    endpoints_check_config_cb *check_config; /* can be NULL (job_drivers.c) */
     /* configuration of gateways (job_gateways.c); its `write` is NULL if there is none */
     struct endpoints_gateways gateways;
     bool stopping;

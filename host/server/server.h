@@ -463,6 +463,9 @@ int server_simulate(const struct nm_byte_source *archive,
 #include "server/walk.h"
 #include "server/watchers.h"
 
+/* If a plan replaces more allocations, the stops reach the nodes first (plan.c). */
+#define SERVER_REPLACEMENTS_MAX 96u
+
 /* ---- recommendations for the resources of tasks (scaling/task_size.c) -------------- */
 /* Returns the stored recommendation for the same task and resource as `like`, or NULL. */
 const struct nm_recommendation *

@@ -75,6 +75,10 @@ bool job_compare_start(struct endpoint_call *call, const struct nm_job *old,
  * returns false; then `done` is called, or the call fails. (job_gateways.c) */
 bool job_write_gateways(struct endpoint_call *call, const struct nm_job *job,
                         void (*done)(struct endpoint_call *call));
+/* Fails the call if `job` would stop running work for a config that a driver rejects.
+ * Otherwise calls `done`, possibly before it returns. (job_drivers.c) */
+void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
+                       void (*done)(struct endpoint_call *call));
 /* Checks that the stored job (NULL: none) can be updated to `job`. */
 int job_check_update(const struct nm_job *old, const struct nm_job *job,
                      struct nm_error *error);

@@ -7,7 +7,7 @@
 #define BUSY_MAX 4u /* most entries that are proposed and not applied yet */
 /* A client postpones the stop of an update only if it arrives with its replacement. Such
  * a plan is therefore one entry, up to the size of this many parts. */
-#define UPDATE_PARTS_MAX 8u
+#define UPDATE_PARTS_MAX (2 * SERVER_REPLACEMENTS_MAX / PLAN_PART)
 
 /* A position in one of the plan's lists. */
 struct plan_position {

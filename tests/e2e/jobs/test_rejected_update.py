@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from lib import Agent, check_contains, check_equal, cluster_start
+from lib import Agent, Failure, check_contains, check_equal, cluster_start
 from lib.engine import Engine
 from lib.installed import launcher_allow
 from lib.kube import Kube
@@ -29,18 +29,26 @@ UPDATES = {
     'spread': ({'Spreads': [{'Attribute': '${node.unique.id}', 'Weight': 100}]}, {'Config': SLEEP | {'args': '1'}}, 'expected a list'),
     'path': ({}, {'Config': SLEEP, 'Templates': [TEMPLATE | {'DestPath': 'private/env'}]}, 'belongs to the agent'),
     'system': ({'Type': 'system'}, {'Config': {}}, 'is required'),
+    'at-once': ({'Update': {'MaxParallel': 0}}, {'Config': SLEEP | {'work_dir': 'tmp'}}, 'work_dir must be absolute'),
 }
+# These updates stop allocations without a replacement. Each row has the name of the job, and members of the job and of the group.
+ELSEWHERE = {'Constraints': [{'LTarget': '${node.class}', 'Operand': '=', 'RTarget': 'other'}]}
+UNCHECKED = [('key', {}, {'Name': 'h'}), ('at-once', {}, {'Name': 'h'}), ('system', {}, {'Name': 'h'}), ('system', ELSEWHERE, {}),
+             ('system', {}, ELSEWHERE), ('system', {'Datacenters': ['other']}, {})]
 
 
 def test_old_processes_survive():
     (server,), _ = cluster_start(1, 2)
 
-    def submit(name, task):
+    def submit(name, task, job={}, group={}):
         task = {'Name': 't', 'Driver': 'raw_exec', 'Resources': {'CPU': 10, 'MemoryMB': 16}} | task
-        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}}
-        server.call('PUT', '/v1/jobs', {'Job': {'ID': name, 'TaskGroups': [group]} | UPDATES[name][0]})
+        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}} | group
+        server.call('PUT', '/v1/jobs', {'Job': {'ID': name, 'TaskGroups': [group]} | UPDATES[name][0] | job})
 
     def wait_for_success(name, version):
+        if name == 'at-once':  # This job has no deployments.
+            server.until(lambda: [a['JobVersion'] for a in server.allocs(name, 'running')] == [version], f'version {version} of {name}')
+            return
         server.until(lambda: any((d['JobVersion'], d['Status']) == (version, 'successful') for d in server.get(f'/v1/job/{name}/deployments')),
                      f'version {version} of {name}', 90)
 
@@ -55,6 +63,9 @@ def test_old_processes_survive():
         wait_for_success(name, 0)
         before[name] = find_processes(name)
         assert before[name]
+        for _, job, group in (row for row in UNCHECKED if row[0] == name):
+            with pytest.raises(Failure, match="would stop running allocations.*did you mean 'work_dir'"):
+                submit(name, UPDATES['key'][1], job, group)
         submit(name, task)
     for name, (_, _, reason) in UPDATES.items():
         new = server.until(lambda: next((a for a in server.allocs(name) if (a['DeploymentStatus'] or {}).get('Healthy') is False), None),
@@ -67,6 +78,8 @@ def test_old_processes_survive():
     for name in UPDATES:
         wait_for_success(name, 2)
         server.until(lambda: {a['JobVersion'] for a in server.allocs(name, 'running')} == {2}, f'the end of the old tasks of {name}')
+    submit('value', {'Config': SLEEP}, group={'Name': 'h'})
+    submit('key', UPDATES['key'][1], group={'Name': 'h', 'Update': {'Prefetch': False}})
 
 
 def test_launcher_checks_its_policy_before_the_stop():
