@@ -127,62 +127,87 @@ static const char *offer_add_task_network(struct offer_state *state,
     return NULL;
 }
 
-static void ports_select_of_networks(struct node_ports *ports, const nm_list *networks,
-                                     bool ignore_collision)
+/* The static ports of a group with and without ignore_collision, at the address "". */
+struct static_ports {
+    struct node_ports shared, exclusive;
+};
+
+static void static_ports_add(struct static_ports *ports, const nm_list *networks)
 {
     for (uint32_t i = 0; i < networks->n; i++) {
         const struct nm_network_resource *network = networks->v[i];
-        const nm_list *lists[] = { &network->reserved_ports, &network->dynamic_ports };
 
-        for (size_t list = 0; list < NM_COUNT(lists); list++)
-            for (uint32_t k = 0; k < lists[list]->n; k++) {
-                const struct nm_port *port = lists[list]->v[k];
+        for (uint32_t k = 0; k < network->reserved_ports.n; k++) {
+            const struct nm_port *port = network->reserved_ports.v[k];
 
-                if (port->ignore_collision == ignore_collision)
-                    ports_add_port(ports, network->ip, port->value);
-            }
+            ports_add_port(port->ignore_collision ? &ports->shared : &ports->exclusive,
+                           "", port->value);
+        }
     }
 }
 
-/* Adds those ports of an allocation that have this value of ignore_collision. */
-static void ports_select(struct node_ports *ports,
-                         const struct nm_allocated_resources *resources,
-                         bool ignore_collision)
+static struct static_ports group_list_static_ports(const struct nm_task_group *group,
+                                                   struct nm_arena *arena)
 {
-    for (uint32_t i = 0; resources->shared && i < resources->shared->ports.n; i++) {
-        const struct nm_allocated_port_mapping *port = resources->shared->ports.v[i];
+    struct static_ports ports = { .shared.arena = arena, .exclusive.arena = arena };
 
-        if (port->ignore_collision == ignore_collision)
-            ports_add_port(ports, port->host_ip, port->value);
-    }
-    for (uint32_t i = 0; i < resources->tasks.n; i++) {
-        const struct nm_allocated_task_resources *task = resources->tasks.v[i];
+    if (!group)
+        return ports;
+    static_ports_add(&ports, &group->networks);
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
 
-        ports_select_of_networks(ports, &task->networks, ignore_collision);
+        if (task->resources)
+            static_ports_add(&ports, &task->resources->networks);
     }
+    return ports;
+}
+
+/* Returns a wanted port that the allocation holds and does not share, or -1. Its job
+ * decides, because an update in place does not change the assigned ports. */
+static int alloc_find_exclusive_port(const struct store_alloc *held,
+                                     const struct node_ports *wanted)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct static_ports declared = group_list_static_ports(
+        held->job ? sched_group(held->job, held->task_group) : NULL, arena);
+    struct node_ports used = { .arena = arena };
+
+    ports_mark_used(&used, store_alloc_open(held)->allocated_resources);
+    for (size_t i = 0; i < wanted->n; i++) {
+        int port = wanted->v[i].lo;
+
+        if (ports_is_used(&used, wanted->v[i].ip, port) &&
+            (!ports_is_used(&declared.shared, "", port) ||
+             ports_is_used(&declared.exclusive, "", port)))
+            return port;
+    }
+    return -1;
 }
 
 /* Refuses a port that another namespace holds without ignore_collision. The job would
  * block the replacement of the holder, and then receive its connections. */
 static const char *offer_check_shared_ports(struct offer_state *state)
 {
-    const char *namespace = state->selector->request.job->namespace;
-    struct node_ports shared = { .arena = state->arena }, foreign = shared;
+    const struct group_request *request = &state->selector->request;
+    struct node_ports wanted = { .arena = state->arena };
+    int port = -1;
 
-    ports_select(&shared, state->out, true);
-    for (uint32_t i = 0; shared.n && i < state->vn->n; i++) {
+    if (!group_list_static_ports(request->tg, state->arena).shared.n)
+        return NULL;
+    ports_mark_used(&wanted, state->out);
+    for (uint32_t i = 0; port < 0 && i < state->vn->n; i++) {
         const struct store_alloc *held = state->vn->allocs[i];
 
-        if (held->is_exclusive && !nm_streq(held->namespace, namespace))
-            ports_select(&foreign, store_alloc_open(held)->allocated_resources, false);
+        if (held->is_exclusive && !nm_streq(held->namespace, request->job->namespace))
+            port = alloc_find_exclusive_port(held, &wanted);
     }
-    for (size_t i = 0; i < shared.n; i++)
-        if (ports_is_used(&foreign, shared.v[i].ip, shared.v[i].lo))
-            return nm_arena_printf(state->arena,
-                                   "network: a job of another namespace uses port %d "
-                                   "without ignore_collision",
-                                   shared.v[i].lo);
-    return NULL;
+    if (port < 0)
+        return NULL;
+    return nm_arena_printf(
+        state->arena,
+        "network: a job of another namespace uses port %d without ignore_collision",
+        port);
 }
 
 /* ---- devices and cores ------------------------------------------------------------- */

@@ -172,6 +172,24 @@ static void other_namespace_cannot_wait_for_a_port(void **state)
     }
 }
 
+static void update_in_place_changes_who_shares_a_port(void **state)
+{
+    struct world *world = *state;
+
+    for (int port = 80; port < 84; port++) {
+        bool is_shared = port & 1, in_task = port & 2;
+        struct nm_job *job =
+            job_new_with_port("default", "owner", port, in_task, !is_shared);
+
+        assert_int_equal(world_run_job(world, job), 1);
+        job = job_new_with_port("default", "owner", port, in_task, is_shared);
+        world_run_job(world, job);
+        assert_int_equal(world->out.plan->node_update.n, 0);
+        job = job_new_with_port("other", "stranger", port, false, true);
+        assert_int_equal(world_run_job(world, job), is_shared);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +199,7 @@ int main(void)
         WORLD_TEST(stopping_alloc_of_a_disconnected_node_is_lost),
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
+        WORLD_TEST(update_in_place_changes_who_shares_a_port),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
