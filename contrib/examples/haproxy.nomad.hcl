@@ -59,7 +59,7 @@ job "haproxy" {
         image        = "haproxy:3.2"
         network_mode = "host"
         command      = "haproxy"
-        args         = ["-W", "-db", "-f", "/local/haproxy.cfg"]
+        args         = ["-W", "-db", "-dR", "-f", "/local/haproxy.cfg"] # with -dR, other jobs cannot bind the same port
       }
 
       template {

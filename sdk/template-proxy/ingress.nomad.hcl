@@ -34,7 +34,7 @@ job "ingress" {
 
       config {
         command = "/usr/sbin/haproxy"
-        args    = ["-W", "-db", "-n", "400", "-f", "${NOMAD_SECRETS_DIR}/ingress"] # -n limits the connections
+        args    = ["-W", "-db", "-dR", "-n", "400", "-f", "${NOMAD_SECRETS_DIR}/ingress"] # -dR keeps other jobs off the ports; -n limits the connections
       }
     }
   }

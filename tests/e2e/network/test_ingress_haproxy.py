@@ -5,8 +5,9 @@ import shutil
 import signal
 import ssl
 import subprocess
+import sys
 
-from lib import Agent, Unavailable, check_equal
+from lib import Agent, Unavailable, check_contains, check_equal
 from lib.container import package_find
 from lib.traefik import request
 
@@ -79,6 +80,10 @@ def test_haproxy_serves_routes():
     until_equal(lambda: request(8080, 'shop.localhost', '/a'), (302, 'https://shop.localhost:8443/a'))
     until_equal(lambda: [(route['Host'], route['Status']) for route in agent.get('/v1/ingress/routes?job=web')],
                 [('*.shop.test', 'unsupported'), ('shop.localhost', 'ready'), ('shop.test', 'ready')])
+
+    for port in 8080, 8443:  # Tasks of other jobs have the same user as the proxy.
+        script = f'import socket; socket.create_server(("127.0.0.1", {port}), reuse_port=True)'
+        check_contains(subprocess.run([sys.executable, '-Ic', script], user='nobody', capture_output=True, text=True).stderr, 'already in use')
 
     agent.cli('job', 'stop', '-detach', '-yes', 'web')
     until_equal(lambda: request(8080, 'shop.test')[0], 404)
