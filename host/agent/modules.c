@@ -6,8 +6,10 @@
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
 #include "agent/cluster/gossip.h"
+#include "agent/config/claimed_settings.h"
 #include "agent/modules.h"
 #include "agent/internal.h"
+#include "endpoints/endpoints.h"
 #include "net/net.h"
 #include "jobspec/admission/options.h"
 #include "plugin/config.h"
@@ -341,6 +343,8 @@ int agent_start_server(struct agent *ag, struct nm_error *error)
     policy_register(ag);
     gateways_register(ag);
     endpoints_set_config_check(ag->server, agent_check_task);
+    endpoints_set_network_drivers(
+        ag->server, plugin_files_list_network_drivers(ag->cfg->plugin_dir, ag->arena));
     gossip_link(ag);
     return agent_gossip_start(ag, error);
 }

@@ -30,6 +30,9 @@ void leader_token_free(struct leader_token *token); /* ignores NULL */
 /* Makes the server warn about submitted scaling policies that it cannot parse. Without
  * a controller that applies them, they can be meant for another program. */
 void endpoints_set_has_autoscaler(struct server *server, bool has_autoscaler);
+/* Names the drivers that give each task its own network by default. All other drivers
+ * count as users of the node's network. The list must outlive the server. */
+void endpoints_set_network_drivers(struct server *server, nomad_strings drivers);
 
 /* Checks a task's config (JSON) on a worker thread. Returns 0 for unknown drivers. */
 typedef int endpoints_check_config_cb(const char *driver, const char *config,

@@ -51,8 +51,9 @@ struct endpoints_methods {
     uint64_t restored; /* index of the last restored snapshot; 0: none */
     /* admission policy (policy.c); its `decide` is NULL if there is none */
     struct endpoints_policy policy;
-    bool has_autoscaler; /* see endpoints_set_has_autoscaler() */
     endpoints_check_config_cb *check_config; /* can be NULL (job_drivers.c) */
+    bool has_autoscaler;           /* see endpoints_set_has_autoscaler() */
+    nomad_strings network_drivers; /* see endpoints_set_network_drivers() */
     /* configuration of gateways (job_gateways.c); its `write` is NULL if there is none */
     struct endpoints_gateways gateways;
     bool stopping;

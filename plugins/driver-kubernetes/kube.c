@@ -327,5 +327,6 @@ NOMAD_PLUGIN(DRIVER, "kubernetes", "0.1.0", &driver, .config = &kube_settings_sc
              .fini = kubernetes_fini, .list_external = kube_list_external,
              .remove_external = kube_remove_external);
 NOMAD_FACT("isolation", "elsewhere");
+NOMAD_FACT("network", "own");
 NOMAD_FACT("unknown_options",
            "image pod_spec manifest container namespace service_account");

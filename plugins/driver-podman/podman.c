@@ -705,4 +705,5 @@ NOMAD_PLUGIN(DRIVER, "podman", "1.0.0", &driver, .config = &settings_schema,
              .state_size = sizeof(struct plugin_state), .init = podman_init,
              .fini = podman_fini);
 NOMAD_FACT("hardening", "setting");
+NOMAD_FACT("network", "own");
 NOMAD_FACT("unknown_options", "image network_mode");

@@ -3,6 +3,7 @@
 #include "agent/config/claimed_settings.h"
 
 #include "agent/internal.h"
+#include "base/text/strings.h"
 #include "plugin/facts.h"
 
 #define BLOCK_FACT "settings_block"
@@ -38,6 +39,25 @@ nm_list plugin_files_list(const char *plugin_dir, struct nm_arena *arena)
     settings_find_programs(arena, &programs);
     return plugin_list_installed((const char *[]){ plugin_dir, programs.plugins, NULL },
                                  arena);
+}
+
+nomad_strings plugin_files_list_network_drivers(const char *plugin_dir,
+                                                struct nm_arena *arena)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *scratch = nm_arena_new();
+    nm_list files = plugin_files_list(plugin_dir, scratch);
+    nomad_strings seen = { 0 }, drivers = { 0 };
+
+    for (uint32_t i = 0; i < files.n; i++) {
+        const struct installed_plugin *plugin = files.v[i];
+
+        if (plugin->kind != NOMAD_DRIVER || nm_strings_has(&seen, plugin->name))
+            continue;
+        nm_strings_push(scratch, &seen, plugin->name);
+        if (nm_streq(nm_map_value(&plugin->facts, "network"), "own"))
+            nm_strings_push(arena, &drivers, plugin->name);
+    }
+    return drivers;
 }
 
 /* Returns the NAME of "NAME.KEY" or "driver.NAME.KEY". Returns NULL for other options,

@@ -12,6 +12,9 @@ struct nm_agent_config;
 /* Returns an installed_plugin for each file in `plugin_dir`, which can be "", and in the
  * folder of the installation. */
 nm_list plugin_files_list(const char *plugin_dir, struct nm_arena *arena);
+/* Returns the names of the drivers among these files whose fact "network" is "own". */
+nomad_strings plugin_files_list_network_drivers(const char *plugin_dir,
+                                                struct nm_arena *arena);
 /* Returns the plugins that claim settings (struct installed_plugin), each name once. A
  * file that claims nothing, such as one of ABI 1.0, thus gets the settings of the plugin
  * that it hides. `loaded` can be NULL; its plugins keep their claims if their files

@@ -90,7 +90,8 @@ static int admit_check_namespace(const struct admit_call *admit, struct nm_error
     nomad_strings errors = { 0 };
 
     if (namespace && admit->request.job)
-        job_check_governance(admit->arena, namespace, admit->request.job, &errors);
+        job_check_governance(admit->arena, namespace, admit->request.job,
+                             &endpoint_methods(admit->server)->network_drivers, &errors);
     if (errors.n)
         return nm_fail(reterr, NM_EVALIDATION, "%s",
                        nm_multierror(admit->arena, &errors));

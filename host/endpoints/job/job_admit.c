@@ -48,7 +48,8 @@ static void job_check_namespace_and_pool(struct endpoint_call *call,
                                         nm_quoted(call->arena, job->id),
                                         nm_quoted(call->arena, job->namespace)));
     } else {
-        job_check_governance(call->arena, ns, job, errors);
+        job_check_governance(call->arena, ns, job,
+                             &endpoint_methods(call->server)->network_drivers, errors);
     }
     if (!store_node_pool(endpoint_store(call), job->node_pool))
         nm_strings_push(call->arena, errors,
@@ -271,6 +272,11 @@ static void check_read_state(struct endpoint_call *call, struct job_admit_check 
 void endpoints_set_has_autoscaler(struct server *server, bool has_autoscaler)
 {
     endpoint_methods(server)->has_autoscaler = has_autoscaler;
+}
+
+void endpoints_set_network_drivers(struct server *server, nomad_strings drivers)
+{
+    endpoint_methods(server)->network_drivers = drivers;
 }
 
 /* Returns how many instances of one service the catalog can store. */

@@ -55,12 +55,11 @@ static void governance_check_drivers(struct nm_arena *arena,
     governance_add_error(arena, "task driver", &invalid, ns, errors);
 }
 
-/* Returns true if the task can get the node's network without a network block of the mode
- * "host". Only the client knows the value of a variable. */
+/* Returns true if the task can get the node's network, whatever the default of its driver
+ * is. Only the client knows the value of a variable. */
 static bool task_implies_host_mode(const struct nm_task_group *group,
                                    const struct nm_task *task)
 {
-    static const char *const with_own_network[] = { "docker", "podman", "kubernetes" };
     const struct nm_value *config = task->config;
 
     if (config && config->type == NM_LIST)
@@ -72,36 +71,42 @@ static bool task_implies_host_mode(const struct nm_task_group *group,
             (nm_streq(mode->s, "host") || strstr(mode->s, "${")))
             return true;
     }
-    if (group->networks.n)
-        return false;
     /* A node can run a proxy as a program, although the job names a container. */
-    return jobspec_task_is_standard_proxy(task) ||
-           !nm_is_one_of(task->driver, with_own_network, NM_COUNT(with_own_network));
+    return !group->networks.n && jobspec_task_is_standard_proxy(task);
 }
 
 static void governance_deny_host_mode(struct nm_arena *arena,
                                       const struct nm_namespace *ns,
                                       const struct nm_task_group *group,
+                                      const nomad_strings *network_drivers,
                                       nomad_strings *errors)
 {
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
+        const char *hint;
 
         if (task_implies_host_mode(group, task))
-            nm_strings_push(
-                arena, errors,
-                nm_arena_printf(arena,
-                                "task \"%s\" of group \"%s\" can use the network mode "
-                                "\"host\", which is not allowed in namespace \"%s\": "
-                                "set the mode only in a network block of the group, or "
-                                "change the capabilities of the namespace",
-                                task->name, group->name, ns->name));
+            hint = "";
+        else if (!group->networks.n && !nm_strings_has(network_drivers, task->driver))
+            hint = ". If the driver gives tasks their own network, install its current "
+                   "plugin on all servers, and restart them";
+        else
+            continue;
+        nm_strings_push(
+            arena, errors,
+            nm_arena_printf(arena,
+                            "task \"%s\" of group \"%s\" can use the network mode "
+                            "\"host\", which is not allowed in namespace \"%s\": "
+                            "set the mode only in a network block of the group, or "
+                            "change the capabilities of the namespace%s",
+                            task->name, group->name, ns->name, hint));
     }
 }
 
 static void governance_check_network_modes(struct nm_arena *arena,
                                            const struct nm_namespace *ns,
                                            const struct nm_job *job,
+                                           const nomad_strings *network_drivers,
                                            nomad_strings *errors)
 {
     const struct nm_namespace_capabilities *cap = ns->capabilities;
@@ -112,7 +117,7 @@ static void governance_check_network_modes(struct nm_arena *arena,
 
         if (!name_is_allowed(&cap->enabled_network_modes, &cap->disabled_network_modes,
                              "host"))
-            governance_deny_host_mode(arena, ns, group, errors);
+            governance_deny_host_mode(arena, ns, group, network_drivers, errors);
         for (uint32_t n = 0; n < group->networks.n; n++) {
             const char *mode = NM_AT(nm_network_resource, group->networks, n)->mode;
 
@@ -289,14 +294,15 @@ void job_set_template_cluster(struct nm_job *job, const char *cluster,
 /* ---- all checks -------------------------------------------------------------------- */
 
 void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
-                          const struct nm_job *job, nomad_strings *errors)
+                          const struct nm_job *job, const nomad_strings *network_drivers,
+                          nomad_strings *errors)
 {
     nomad_strings pool = { 0 };
 
     if (ns->capabilities) {
         governance_check_drivers(arena, ns, job, errors);
         if (errors->n == 0)
-            governance_check_network_modes(arena, ns, job, errors);
+            governance_check_network_modes(arena, ns, job, network_drivers, errors);
     }
     if (!namespace_allows_pool(ns, job->node_pool))
         nm_strings_push(arena, &pool, job->node_pool);

@@ -16,9 +16,10 @@ struct namespace_choice {
                                          (conf)->denied }                                \
             : (struct namespace_choice){ 0 })
 /* Adds an error message for everything that the job uses and its namespace does not
- * allow. */
+ * allow. `network_drivers` are known to give each task its own network by default. */
 void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
-                          const struct nm_job *job, nomad_strings *errors);
+                          const struct nm_job *job, const nomad_strings *network_drivers,
+                          nomad_strings *errors);
 /* Sets the default clusters of a namespace where the job names none. Clients send
  * "default" for a missing name, so this name is replaced, too. An empty `vault` or
  * `consul` argument changes nothing. */

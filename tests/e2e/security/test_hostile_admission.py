@@ -107,9 +107,11 @@ def count_sleeps(seconds):
 
 
 def test_denied_host_network_is_not_implied():
+    pathlib.Path('/usr/lib/nomad/plugins/driver-kubernetes.so').unlink()
     agent = Agent().start()
     bridge, image = [{'Mode': 'bridge'}], {'image': 'any'}
     cases = [('exec', [], {'command': 'true'}, False), ('exec', bridge, {'command': 'true'}, True),
+             ('podman', [], image, True), ('kubernetes', [], image, False),
              ('docker', [], image, True), ('docker', [], image | {'network_mode': 'none'}, True),
              ('docker', bridge, image | {'network_mode': 'host'}, False), ('podman', [], image | {'network_mode': 'ho${X}'}, False)]
     for capabilities in {'DisabledNetworkModes': ['host']}, {'EnabledNetworkModes': ['bridge']}:
