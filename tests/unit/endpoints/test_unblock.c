@@ -434,6 +434,46 @@ static void all_or_nothing_job_is_never_stored_in_part(void **state)
     assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 30);
 }
 
+static void backup_on_restored(void *arg, const struct nm_error *error, uint64_t index)
+{
+    (void)index;
+    assert_null(error);
+    *(bool *)arg = true;
+}
+
+static void restore_ends_a_plan_in_parts(void **state)
+{
+    struct world *world = *state;
+    struct server *server = world->server;
+    struct server_options *options = (void *)(uintptr_t)server_get_options(server);
+    struct store *backup = store_new();
+    int64_t end = sim_time(world->sim) + 5 * NM_SECOND;
+    bool is_restored = false;
+    struct store_iter nodes;
+
+    toy_new(world);
+    options->plan_part = 1;
+    job_submit(world, job_new_service(world, "large", 40, "1", "null"));
+    while (!store_count(server->store, STORE_ALLOCS))
+        assert_true(sim_step(world->sim, end));
+    nodes = store_nodes(server->store, "");
+    store_begin(backup, 1);
+    store_put(backup, STORE_NODES, store_next(&nodes));
+    store_put(backup, STORE_JOBS, store_job(server->store, "default", "large"));
+    store_put(backup, STORE_JOB_VERSIONS, store_job(server->store, "default", "large"));
+    store_end(backup);
+    assert_int_equal(server_restore_backup(server, backup, backup_on_restored,
+                                           &is_restored, NM_UNREAD),
+                     0);
+    while (!is_restored) {
+        assert_true(store_count(server->store, STORE_ALLOCS) < 40);
+        assert_true(sim_step(world->sim, end));
+    }
+    world_advance(world, NM_SECOND);
+    /* The restored job gets a new plan. The rest of the old one would add to it. */
+    assert_int_equal(store_count(server->store, STORE_ALLOCS), 40);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -445,6 +485,7 @@ int main(void)
         WORLD_TEST(job_preempts_a_plan_in_flight),
         WORLD_TEST(update_in_place_ignores_stops_in_flight),
         WORLD_TEST(all_or_nothing_job_is_never_stored_in_part),
+        WORLD_TEST(restore_ends_a_plan_in_parts),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
