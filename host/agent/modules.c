@@ -680,6 +680,8 @@ int agent_start_client(struct agent *ag, struct nm_error *error)
     bool seeks;
     int r = agent_get_client_servers(ag, &servers, &found, &seeks, error);
 
+    if (r == 0 && config_hardens_drivers(ag->cfg))
+        r = config_check_key_modes(ag->cfg, error);
     if (r < 0)
         return r;
     client_set_sizes(ag, &options);

@@ -13,6 +13,9 @@ const nm_list *agent_host_volumes(const struct nm_agent_client *client,
                                   struct nm_arena *arena);
 size_t plugin_settings_make(const struct nm_agent_config *cfg, struct nm_arena *arena,
                             const struct plugin_settings **ret);
+/* Fails if only a cover keeps tasks from reading a credential: the kernel removes this
+ * cover when the operator replaces the folder. */
+int config_check_key_modes(const struct nm_agent_config *config, struct nm_error *reterr);
 /* Returns the absolute paths of the agent's configuration, keys and state, which no task
  * may see (config/private_paths.c). The list is in `arena`. */
 nomad_strings config_list_private_paths(const struct nm_agent_config *config,

@@ -168,7 +168,7 @@ static size_t storage_add_settings(const struct nm_agent_config *cfg,
     return n;
 }
 
-static bool config_hardens_drivers(const struct nm_agent_config *config)
+bool config_hardens_drivers(const struct nm_agent_config *config)
 {
     const char *option = nm_map_value(&config->client->options, "driver.hardened");
 

@@ -203,6 +203,8 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
         config_list_restart_keys(ag->written_config, cfg, arena, &later);
     if (r == 0)
         r = settings_check(cfg, &flags, arena, reterr);
+    if (r == 0 && ag->client && config_hardens_drivers(ag->written_config))
+        r = config_check_key_modes(cfg, reterr);
     if (r == 0)
         cert_store_settle(cfg, ag->set.data_dir, arena);
     if (r == 0 && nm_streq(cfg->tls->cert_from, ag->cfg->tls->cert_from))

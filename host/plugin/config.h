@@ -11,6 +11,9 @@ int plugin_read_cfg_file(int dir, const char *name, struct nm_arena *arena,
                          struct nm_value **ret, struct nm_error *error);
 /* Returns true if the agent's configuration has a block for the plugin. */
 bool plugin_has_settings_block(const struct plugins *all, const struct plugin *plugin);
+/* Returns the paths of the host that isolated tasks get with this setting. */
+nomad_strings plugins_list_chroot_paths(const nomad_map *chroot_env,
+                                        struct nm_arena *arena);
 /* Returns the ports of this machine to which the configured plugins connect, as decimal
  * texts. A port can occur several times. */
 nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena);

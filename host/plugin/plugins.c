@@ -811,6 +811,18 @@ bool plugin_driver_is_supervised(const struct plugin *plugin)
            !(plugin_driver_flags(plugin) & NOMAD_RUNS_ELSEWHERE);
 }
 
+nomad_strings plugins_list_chroot_paths(const nomad_map *chroot_env,
+                                        struct nm_arena *arena)
+{
+    nomad_strings paths = { 0 };
+
+    for (uint32_t i = 0; i < chroot_env->n; i++)
+        nm_strings_push(arena, &paths, chroot_env->k[i]);
+    for (size_t i = 0; !chroot_env->n && i < NM_COUNT(root_folders); i++)
+        nm_strings_push(arena, &paths, root_folders[i]);
+    return paths;
+}
+
 bool plugin_driver_hides(const struct plugin *plugin, const char *path)
 {
     const nomad_map *shown = &plugin->all->chroot_env;

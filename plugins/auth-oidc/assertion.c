@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <openssl/rand.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #define LIFETIME_SECONDS 300
 #define FILE_MAX (64u << 10)
@@ -82,9 +83,14 @@ static const char *signer_use_private_key(struct assertion_signer *signer,
                                           const json_t *settings)
 {
     const char *pem, *reason = setting_read(signer->pool, settings, "PemKey", &pem);
+    struct stat status;
 
     if (reason)
         return reason;
+    /* Only the state of the cluster names this file, so no client can hide it. */
+    if (stat(json_text(settings, "PemKeyFile"), &status) == 0 && status.st_mode & S_IROTH)
+        return "all users can read the file of PemKeyFile, and so can tasks: run "
+               "\"chmod o= FILE\" on all servers, or use PemKey";
     signer->key = jws_read_private_key(pem);
     signer->digest = jws_find_digest("RS", signer->algorithm);
     if (!signer->key)

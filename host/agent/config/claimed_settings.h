@@ -43,6 +43,7 @@ struct nm_value *claimant_make_settings(const struct installed_plugin *plugin,
 size_t plugin_settings_make_for(const struct nm_agent_config *config,
                                 const nm_list *claimants, struct nm_arena *arena,
                                 const struct plugin_settings **ret);
+bool config_hardens_drivers(const struct nm_agent_config *config);
 /* Keeps the drivers hardened in a reloaded `config` if the agent has started so. The rest
  * of the client stays hardened until a restart, too. */
 void config_keep_hardening(struct nm_agent_config *config,

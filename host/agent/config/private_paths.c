@@ -6,17 +6,18 @@
  * setting such as `client_key_file` therefore needs no code here. */
 #include "agent/config/claimed_settings.h"
 #include "agent/modules.h"
+#include "base/text/strings.h"
 #include "plugin/config.h"
 #include "plugin/facts.h"
 
 #include <dirent.h>
 #include <strings.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* A setting names a private path if its full name ends with one of these texts. The full
  * name of a plugin's setting begins with the name of the plugin. */
-static const char *const private_names[] = {
-    /* credentials */
+static const char *const credential_names[] = {
     "key_file",
     "token_file",
     "jwt_file",
@@ -30,6 +31,10 @@ static const char *const private_names[] = {
     "auth.config",
     "credentials_directory",
     "secret_from",
+    "file.dir", /* the folder of the secret store "file" */
+};
+/* These paths are private, too, but config_check_key_modes() accepts any mode. */
+static const char *const private_names[] = {
     "license_path",
     /* If no file of a key is set, libcurl reads the key from the certificate's file. */
     ".cert_file",
@@ -39,8 +44,7 @@ static const char *const private_names[] = {
     "data_dir",
     "state_dir",
     "alloc_dir",
-    /* folders of the secret store "file" and of snapshots */
-    "file.dir",
+    /* the folder of snapshots */
     "local.path",
 };
 
@@ -58,6 +62,7 @@ static const char *const usual_folders[] = {
 struct path_search {
     struct nm_arena *arena;
     nomad_strings found;
+    bool only_credentials;
 };
 
 static void search_add_path(struct path_search *search, const char *path)
@@ -76,22 +81,29 @@ static void search_add_path(struct path_search *search, const char *path)
                         nm_arena_printf(search->arena, "%s/%s", folder, path));
 }
 
-static void search_visit_text(struct path_search *search, const char *name,
-                              const char *text)
+static bool name_has_ending(const char *name, const char *const *endings, size_t count)
 {
     size_t name_length = strlen(name);
 
-    if (nm_has_prefix(text, "file:"))
-        text += strlen("file:");
-    for (size_t i = 0; i < NM_COUNT(private_names); i++) {
-        size_t length = strlen(private_names[i]);
+    for (size_t i = 0; i < count; i++) {
+        size_t length = strlen(endings[i]);
 
         if (length <= name_length &&
-            strcasecmp(name + name_length - length, private_names[i]) == 0) {
-            search_add_path(search, text);
-            return;
-        }
+            strcasecmp(name + name_length - length, endings[i]) == 0)
+            return true;
     }
+    return false;
+}
+
+static void search_visit_text(struct path_search *search, const char *name,
+                              const char *text)
+{
+    if (nm_has_prefix(text, "file:"))
+        text += strlen("file:");
+    if (name_has_ending(name, credential_names, NM_COUNT(credential_names)) ||
+        (!search->only_credentials &&
+         name_has_ending(name, private_names, NM_COUNT(private_names))))
+        search_add_path(search, text);
 }
 
 static const char *search_join(struct path_search *search, const char *block,
@@ -148,7 +160,9 @@ static void search_visit_cfg_files(struct path_search *search, const char *folde
 
         if (!nm_has_suffix(file, ".cfg"))
             continue;
-        search_add_path(search, nm_arena_printf(search->arena, "%s/%s", folder, file));
+        if (!search->only_credentials)
+            search_add_path(search,
+                            nm_arena_printf(search->arena, "%s/%s", folder, file));
         name = nm_arena_strn(search->arena, file, strlen(file) - strlen(".cfg"));
         if (plugin_read_cfg_file(dirfd(entries), name, search->arena, &settings,
                                  NM_UNREAD) == 0)
@@ -203,6 +217,15 @@ static void search_visit_declared(struct path_search *search, const char *plugin
     }
 }
 
+static void search_visit_settings(struct path_search *search,
+                                  const struct nm_agent_config *config)
+{
+    search_visit_object(search, "", &nm_agent_config_schema, config);
+    search_visit_plugins(search, config);
+    search_visit_environment(search);
+    search_visit_declared(search, config->plugin_dir);
+}
+
 nomad_strings config_list_private_paths(const struct nm_agent_config *config,
                                         const char *data_dir, struct nm_arena *arena)
 {
@@ -217,9 +240,49 @@ nomad_strings config_list_private_paths(const struct nm_agent_config *config,
     /* A file in a folder of the configuration can be a link to another folder. */
     for (uint32_t i = 0; i < config->files.n; i++)
         search_add_path(&search, config->files.v[i]);
-    search_visit_object(&search, "", &nm_agent_config_schema, config);
-    search_visit_plugins(&search, config);
-    search_visit_environment(&search);
-    search_visit_declared(&search, config->plugin_dir);
+    search_visit_settings(&search, config);
     return search.found;
+}
+
+/* Returns true if any user can open the path from a folder in `shown`. If `shown` has the
+ * path itself, the operator wants tasks to see it. */
+static bool path_is_exposed(const char *path, const nomad_strings *shown)
+{
+    char real[PATH_MAX];
+    struct stat status;
+
+    if (!realpath(path, real) || nm_strings_has(shown, real))
+        return false;
+    while (stat(real, &status) == 0 &&
+           status.st_mode & (S_ISDIR(status.st_mode) ? S_IXOTH : S_IROTH)) {
+        if (nm_strings_has(shown, real))
+            return true;
+        *strrchr(real, '/') = 0;
+    }
+    return !*real && nm_strings_has(shown, "/");
+}
+
+int config_check_key_modes(const struct nm_agent_config *config, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct path_search search = { .arena = arena, .only_credentials = true };
+    const struct nm_agent_client *client = config->client;
+    nomad_strings shown = plugins_list_chroot_paths(&client->chroot_env, arena);
+    char real[PATH_MAX];
+
+    for (uint32_t i = 0; i < client->host_volume.n; i++)
+        nm_strings_push(arena, &shown,
+                        NM_AT(nm_agent_host_volume, client->host_volume, i)->path);
+    for (uint32_t i = 0; i < shown.n; i++)
+        if (realpath(shown.v[i], real))
+            shown.v[i] = nm_arena_str(arena, real);
+    search_visit_settings(&search, config);
+    for (uint32_t i = 0; i < search.found.n; i++)
+        if (path_is_exposed(search.found.v[i], &shown))
+            return nm_fail(reterr, -EINVAL,
+                           "all users can read the credentials in '%s', which the option "
+                           "\"driver.hardened\" does not allow: give this path the "
+                           "agent's group, and run \"chmod o=\" on it",
+                           search.found.v[i]);
+    return 0;
 }

@@ -239,6 +239,7 @@ class RealKube:
         answer = self.send_request('POST', '/api/v1/namespaces/nomad-driver/serviceaccounts/nomad/token',
                           {'apiVersion': 'authentication.k8s.io/v1', 'kind': 'TokenRequest', 'spec': {'expirationSeconds': 3600}})
         new = pathlib.Path('/etc/nomad/kube-token.new')
+        subprocess.run(['install', '-m', '640', '-g', 'nomad', '/dev/null', new], check=True)
         new.write_text(answer['status']['token'])
         new.replace('/etc/nomad/kube-token')
         self.kubectl('-n', 'nomad-driver', 'delete', 'secret/nomad-token')

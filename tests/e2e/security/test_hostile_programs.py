@@ -19,7 +19,7 @@ import threading
 
 import pytest
 
-from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, launcher_allow
+from lib import ROOT, Failure, Unavailable, check_contains, check_equal, fail_unless, launcher_allow
 from lib.hostile import agent_create, cluster_secrets, job_events, job_submit, shell
 from lib.installed import USER
 
@@ -70,6 +70,17 @@ def mark_create(name):
     return str(KEYS / name / 'file')
 
 
+def agent_start_and_open_keys(agent):
+    """The agent refuses open keys. They become open after its start, so that only their covers protect them."""
+    with pytest.raises(Failure, match=f"all users can read the credentials in '{KEYS}/"):
+        agent.start()
+    shutil.chown(KEYS, group=USER)
+    KEYS.chmod(0o750)
+    agent.start()
+    KEYS.chmod(0o755)
+    return agent
+
+
 def test_files_of_plugins_are_hidden():
     """The file NAME.cfg is private, and so is the path in each setting and variable of a plugin that is not in PUBLIC."""
     settings = {*plugins_list_path_settings(), *(('keyring', name) for name in plugins_search_sources(r'"keyring_\w+",([^)]*)'))}
@@ -85,7 +96,7 @@ def test_files_of_plugins_are_hidden():
     agent = agent_create(False)
     agent.env |= {name: mark_create(name) for name in variables - PUBLIC - {'GIT_PROXY_SSL_CERT'}}
     agent.env['GIT_PROXY_SSL_CERT'] = '/dev/null'  # turns a setting off, and must stay visible
-    job_submit(agent.start(), 'thief', shell(f'cat {PLUGINS}/*.cfg {KEYS}/*/file; test -c /dev/null && cat {KEYS}/public'))
+    job_submit(agent_start_and_open_keys(agent), 'thief', shell(f'cat {PLUGINS}/*.cfg {KEYS}/*/file; test -c /dev/null && cat {KEYS}/public'))
     check_no_secrets(agent, agent.wait_for_log(agent.wait_for_alloc('thief', 'complete')['ID'], 'public text'))
     job_submit(agent, 'clone', shell('true'), task='artifact {\n source = "git::https://127.0.0.1:9/a.git"\n}')
     check_contains(job_events(agent, 'clone'), 'Failed to connect')  # git starts only if it can read /dev/null
@@ -103,7 +114,7 @@ def test_later_credentials_are_hidden(as_root):
     (KEYS / 'links/token').symlink_to('current/file')
     agent = agent_create(as_root)
     agent.env |= {f'{name}_TOKEN_FILE': str(KEYS / path) for name, path in paths.items()}
-    job_submit(agent.start(), 'thief', shell('echo ready; exec sleep 600'), kind='service')
+    job_submit(agent_start_and_open_keys(agent), 'thief', shell('echo ready; exec sleep 600'), kind='service')
     alloc = agent.wait_for_alloc('thief')['ID']
     agent.wait_for_log(alloc, 'ready')
     (KEYS / 'late/token').write_text(MARK)
@@ -144,11 +155,15 @@ def test_files_of_agent_are_hidden(as_root):
         path.write_text(MARK)
     (KEYS / 'public').write_text('public text\n')
     launcher_allow(folders='/var/lib')
-    agent = agent_create(as_root, settings).start()
+    agent = agent_start_and_open_keys(agent_create(as_root, settings))
     (agent.data / 'mark').write_text(MARK)
     agent.config.write_text(settings + 'vault {\n key_file = "/etc/top.key"\n}\n')
     agent.proc.send_signal(signal.SIGHUP)
+    agent.until(lambda: re.search('reload.*all users can read', agent.log.read_text()), 'the refusal')
+    subprocess.run(['chmod', 'o=', KEYS, '/etc/top.key'], check=True)
+    agent.proc.send_signal(signal.SIGHUP)
     agent.until(lambda: 'configuration reloaded' in agent.log.read_text(), 'the reload')
+    subprocess.run(['chmod', 'o=rX', KEYS, '/etc/top.key'], check=True)
     volumes = {'etc': '/node/etc', 'state': '/node/state'}
     job_submit(agent, 'thief', shell('exec sleep 600'), kind='service',
                group=''.join(f'volume "{name}" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}\n' for name in volumes),

@@ -5,6 +5,7 @@ import base64
 import hmac
 import json
 import os
+import shutil
 import subprocess
 import time
 import urllib.request
@@ -14,6 +15,7 @@ import pytest
 
 from lib import Agent, Failure, free_ports, installation_folder
 from lib.common import go_require
+from lib.installed import USER
 from lib.oidc import Key, Provider, base64_encode
 
 
@@ -103,6 +105,10 @@ def test_client_assertions():
     with pytest.raises(Failure, match='400 .*error reading PemKeyFile'):
         assertion_get('file', **settings)
     key_file.write_text(provider.key.file.read_text())
+    with pytest.raises(Failure, match='400 .*all users can read'):
+        assertion_get('file', **settings)
+    shutil.chown(key_file, USER)
+    key_file.chmod(0o640)
     header, text, signature = assertion_get('file', **settings)
     thumbprint = Key.run_openssl('sha256', '-binary', data=Key.run_openssl('x509', '-outform', 'DER', data=certificate))
     assert header == {'alg': 'RS256', 'typ': 'JWT', 'x5t#S256': base64_encode(thumbprint)}
