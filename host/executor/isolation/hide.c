@@ -184,27 +184,38 @@ static int hide_keep_entry(int original, int copy, const char *name)
     return place < 0 ? place : nm_mount_attach(tree, place, NM_MOUNT_KEEP_SET_ID);
 }
 
+/* Copies the rights of a folder, which may be all that protects its files. The copy
+ * belongs to root, so that no task can change them. */
+static int hide_copy_rights(int original, int copy)
+{
+    char from[32], to[32];
+    struct stat status;
+
+    if (fstat(original, &status) < 0 ||
+        fchownat(copy, "", 0, status.st_gid, AT_EMPTY_PATH) < 0 ||
+        fchmodat(copy, ".", status.st_mode & 01777, 0) < 0)
+        return -errno;
+    snprintf(from, sizeof from, "/proc/self/fd/%d", original);
+    snprintf(to, sizeof to, "/proc/self/fd/%d", copy);
+    return layer_copy_acl(from, to);
+}
+
 /* Covers a folder with a copy that lacks the entry `omitted`, and returns the copy. */
 static int hide_rebuild_folder(int top, const char *path, const char *omitted)
 {
     int original = hide_open(top, path, O_RDONLY | O_DIRECTORY), copy, code = 0;
     DIR *entries = original < 0 ? NULL : fdopendir(original);
-    struct stat status;
 
-    if (!entries || fstat(original, &status) < 0)
+    if (!entries)
         return original < 0 ? original : -errno;
     copy = hide_cover_folder(original);
     for (struct dirent *entry; copy >= 0 && code == 0 && (entry = readdir(entries));)
         if (!nm_streq(entry->d_name, ".") && !nm_streq(entry->d_name, "..") &&
             !nm_streq(entry->d_name, omitted))
             code = hide_keep_entry(original, copy, entry->d_name);
+    if (copy >= 0 && code == 0)
+        code = hide_copy_rights(original, copy);
     closedir(entries);
-    /* The mode of the folder may be all that protects its files. The copy belongs to
-     * root, so that no task can change this mode. */
-    if (copy >= 0 && code == 0 &&
-        (fchownat(copy, "", 0, status.st_gid, AT_EMPTY_PATH) < 0 ||
-         fchmodat(copy, ".", status.st_mode & 01777, 0) < 0))
-        code = -errno;
     return code < 0 ? code : copy;
 }
 

@@ -3,9 +3,13 @@
  *
  *     <store>/upper   the changes, kept as long as the allocation
  *     <store>/work    for the file system */
+#include <endian.h>
 #include <fcntl.h>
+#include <linux/limits.h>
+#include <linux/posix_acl_xattr.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/mounts.h"
@@ -13,6 +17,7 @@
 #include "executor/isolation/root.h"
 
 #define COPY_BYTES_MAX (64 << 20)
+#define ACL_ATTRIBUTE "system.posix_acl_access"
 
 /* Returns true if something is mounted inside a folder. An overlay would not show it. */
 static bool layer_has_mounts(const char *folder)
@@ -46,6 +51,34 @@ static int layer_create_store(int home, const char *store, const char *name,
     return fd;
 }
 
+int layer_copy_acl(const char *from, const char *to)
+{
+    _cleanup_free_ char *list = nm_alloc(XATTR_SIZE_MAX);
+    ssize_t size = getxattr(from, ACL_ATTRIBUTE, list, XATTR_SIZE_MAX);
+
+    if (size < 0)
+        return errno == ENODATA || errno == ENOTSUP ? 0 : -errno;
+    return setxattr(to, ACL_ATTRIBUTE, list, (size_t)size, 0) < 0 ? -errno : 0;
+}
+
+bool layer_folder_is_open(int folder)
+{
+    _cleanup_free_ char *list = nm_alloc(XATTR_SIZE_MAX);
+    ssize_t size = fgetxattr(folder, ACL_ATTRIBUTE, list, XATTR_SIZE_MAX);
+    struct posix_acl_xattr_entry entry;
+    struct stat status;
+
+    if (size < 0 && errno != ENODATA && errno != ENOTSUP)
+        return false;
+    for (size_t at = sizeof(struct posix_acl_xattr_header); (ssize_t)at < size;
+         at += sizeof entry) {
+        memcpy(&entry, list + at, sizeof entry);
+        if (~le16toh(entry.e_perm) & (S_IROTH | S_IXOTH))
+            return false;
+    }
+    return fstat(folder, &status) == 0 && (status.st_mode & 055) == 055;
+}
+
 /* Gives the upper folder the owner and mode of the original, because the task sees the
  * upper folder in place of the original. */
 static int layer_copy_owner_and_mode(const char *from, const char *upper)
@@ -55,7 +88,7 @@ static int layer_copy_owner_and_mode(const char *from, const char *upper)
     return stat(from, &st) < 0 || chown(upper, st.st_uid, st.st_gid) < 0 ||
                    chmod(upper, st.st_mode & 07777) < 0
                ? -errno
-               : 0;
+               : layer_copy_acl(from, upper);
 }
 
 int layer_mount_folder(const char *from, int home, const char *store)
@@ -109,5 +142,5 @@ int layer_copy_file(const char *from, int root, const char *to)
     if (out < 0 || n < 0 || fchown(out, st.st_uid, st.st_gid) < 0 ||
         fchmod(out, st.st_mode & 07777) < 0)
         return -errno;
-    return 0;
+    return layer_copy_acl(from, self);
 }

@@ -15,5 +15,10 @@ int layer_mount_folder(const char *from, int home, const char *store);
 /* Copies a file to the path `to` below root. Keeps an existing file. Returns 0 or -errno.
  */
 int layer_copy_file(const char *from, int root, const char *to);
+/* Copies the access control list of a file or folder, if it has one. Its mode alone can
+ * allow more than the list. Returns 0 or -errno. */
+int layer_copy_acl(const char *from, const char *to);
+/* Returns true if the mode and this list let each user read and enter the folder. */
+bool layer_folder_is_open(int folder);
 
 #endif

@@ -327,11 +327,10 @@ static void chroot_split_folder(const struct executor_root *root, const char *fr
 {
     int here = chroot_create_own_folder(root, to);
     DIR *dir = opendir(from);
-    struct stat status;
 
     /* The mode of the copy would not protect the entries of a closed folder: an agent
      * without root can change that mode, and a task can replace the copy. */
-    if (dir && (fstat(dirfd(dir), &status) < 0 || ~status.st_mode & (S_IROTH | S_IXOTH)))
+    if (dir && !layer_folder_is_open(dirfd(dir)))
         child_fail(root->child, EACCES, "cannot mount into the closed folder '%s'", to);
     if (here < 0 || !dir || chroot_copy_owner_and_mode(here, from) < 0)
         child_fail(root->child, here < 0 ? here : errno,

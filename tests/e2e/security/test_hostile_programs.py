@@ -13,6 +13,7 @@ import re
 import pwd
 import shutil
 import signal
+import struct
 import subprocess
 import tarfile
 import threading
@@ -128,17 +129,30 @@ def test_later_credentials_are_hidden(as_root):
     check_contains(output, 'deep late links later')
 
 
+def acl_deny_nobody(path):
+    """Does the same as 'setfacl -m u:nobody:-'. The entries are for the owner, this user, the group, the mask and others."""
+    rights = path.stat().st_mode & 7
+    entries = (1, rights, -1), (2, 0, 65534), (4, rights, -1), (16, rights, -1), (32, rights, -1)
+    os.setxattr(path, 'system.posix_acl_access', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *entry) for entry in entries))
+
+
 def test_task_replaces_files_beside_hidden_ones():
     """A task that is not hardened can change its /etc, also if a missing credential or a key makes this folder a copy."""
     pathlib.Path('/etc/top.key').write_text(MARK)
     agent = agent_create(True, 'client {\n options {\n "driver.hardened" = "false"\n "user.denylist" = ""\n}\n}')
-    agent.env |= {'KUBECONFIG': '/etc/missing/config', 'TOP_KEY_FILE': '/etc/top.key'}
-    script = f'{STEAL}; stat -c %a:%G /etc/shadow; useradd guest; id -un guest; echo ready'
+    agent.env |= {'KUBECONFIG': '/etc/missing/config', 'TOP_KEY_FILE': '/etc/top.key', 'NEW_KEY_FILE': f'{KEYS}/missing'}
+    pathlib.Path('/etc/denied').write_text(MARK)
+    beside = mark_create('beside')
+    for path in pathlib.Path('/etc/denied'), KEYS:  # The copies keep their access control lists.
+        acl_deny_nobody(path)
+    script = f'{STEAL}; setpriv --reuid 65534 cat /etc/denied {beside} 2>&1; stat -c %a:%G /etc/shadow; useradd guest; id -un guest; echo ready'
     job_submit(agent.start(), 'setup', shell(script), task='user = "root"')
     output = agent.wait_for_log(agent.wait_for_alloc('setup', 'complete')['ID'], 'ready')
     check_no_secrets(agent, output)
-    check_contains(output, '640:shadow\nguest\n')
+    check_contains(output, '640:shadow\nguest\n', '/etc/denied: Permission denied', f'{beside}: Permission denied')
     assert 'guest' not in pathlib.Path('/etc/passwd').read_text()
+    job_submit(agent, 'split', shell(f'cat {beside}'), task=template('own text', f'{KEYS}/new'.lstrip('/')))
+    check_contains(job_events(agent, 'split'), f"cannot mount into the closed folder '{KEYS}'")
 
 
 @both_agents
