@@ -4,7 +4,10 @@
  * The protocol reports no process IDs, and one program starts all tasks, so a task has no
  * control group. A process belongs to a task if it has the task's RUN_VARIABLE, if its
  * stdout or stderr is a pipe of the task, or if its parent belongs to the task. The
- * search has only the rights of the driver, and a task can hide from it. */
+ * search has only the rights of the driver, and a task can hide from it.
+ *
+ * A daemon that runs several tasks can have inherited the marks of the first one. The
+ * search therefore spares the processes of other tasks, and their ancestors. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -18,12 +21,24 @@
 /* Processes that the search cannot suspend could add children forever. */
 #define PASSES_MAX 100
 
+enum process_mark { MARK_NONE, MARK_THIS_TASK, MARK_OTHER_TASK };
+
+struct process_list {
+    struct goplugin_process *items;
+    size_t count;
+};
+
+struct task_pipe {
+    struct statx file;
+    enum process_mark mark;
+};
+
 struct process_search {
-    const struct nomad_task *task;
-    struct statx pipes[2];
+    const char *task_id;
+    DIR *folder;
+    struct task_pipe *pipes;
     size_t pipe_count;
-    struct goplugin_process *found;
-    size_t found_count;
+    struct process_list found, spared;
 };
 
 struct goplugin_process process_read(int pid)
@@ -47,22 +62,23 @@ struct goplugin_process process_read(int pid)
 }
 
 /* `prefix` is the name of the variable with "=". */
-static bool process_has_variable(int pid, const char *prefix, const char *value)
+static enum process_mark process_read_mark(int pid, const char *prefix, const char *id)
 {
     char path[32], *entry = NULL;
     size_t size = 0, length = strlen(prefix);
-    bool is_found = false;
+    enum process_mark mark = MARK_NONE;
     FILE *file;
 
     snprintf(path, sizeof path, "/proc/%d/environ", pid);
     file = fopen(path, "re");
     if (!file)
-        return false;
-    while (!is_found && getdelim(&entry, &size, '\0', file) > 0)
-        is_found = !strncmp(entry, prefix, length) && !strcmp(entry + length, value);
+        return MARK_NONE;
+    while (mark == MARK_NONE && getdelim(&entry, &size, '\0', file) > 0)
+        if (!strncmp(entry, prefix, length))
+            mark = strcmp(entry + length, id) ? MARK_OTHER_TASK : MARK_THIS_TASK;
     free(entry);
     fclose(file);
-    return is_found;
+    return mark;
 }
 
 /* Sends a signal. Returns true if it was sent, and the process outlives `wait_ms`. */
@@ -81,16 +97,6 @@ static bool process_signal(const struct goplugin_process *process, int signum,
     return is_running;
 }
 
-/* Returns true for this worker and its ancestors. A task can have started the agent. */
-static bool process_is_agent(int pid)
-{
-    int ancestor = getpid();
-
-    while (ancestor && ancestor != pid)
-        ancestor = process_read(ancestor).parent;
-    return ancestor != 0;
-}
-
 /* Returns false if the file is not a pipe. Does not wait for a file server. */
 static bool pipe_identify(const char *path, struct statx *ret)
 {
@@ -98,94 +104,157 @@ static bool pipe_identify(const char *path, struct statx *ret)
            S_ISFIFO(ret->stx_mode);
 }
 
-static bool search_has_pipe(const struct process_search *search, int pid, int fd)
+static bool process_identify_pipe(int pid, int fd, struct statx *ret)
 {
-    struct statx file;
     char path[48];
 
     snprintf(path, sizeof path, "/proc/%d/fd/%d", pid, fd);
-    if (!pipe_identify(path, &file))
-        return false;
-    for (size_t i = 0; i < search->pipe_count; i++)
-        if (file.stx_ino == search->pipes[i].stx_ino &&
-            file.stx_dev_major == search->pipes[i].stx_dev_major &&
-            file.stx_dev_minor == search->pipes[i].stx_dev_minor)
-            return true;
+    return pipe_identify(path, ret);
+}
+
+static bool list_has_process(const struct process_list *list, int pid)
+{
+    for (size_t i = 0; i < list->count; i++)
+        if (list->items[i].pid == pid)
+            return process_read(pid).started == list->items[i].started;
     return false;
 }
 
-static bool search_has_process(const struct process_search *search, int pid)
+static void list_add_process(struct process_list *list, struct goplugin_process process)
 {
-    for (size_t i = 0; i < search->found_count; i++)
-        if (search->found[i].pid == pid)
-            return process_read(pid).started == search->found[i].started;
-    return false;
-}
-
-/* Adds a process if it belongs to the task, and suspends it, so that it starts no further
- * children and stays the parent of the others. Returns true if the process was added. */
-static bool search_add_process(struct process_search *search, int pid)
-{
-    struct goplugin_process process = process_read(pid);
-    const char *id = search->task->id;
-
-    if (!process.started || search_has_process(search, pid))
-        return false;
-    if (!search_has_process(search, process.parent) && !search_has_pipe(search, pid, 1) &&
-        !search_has_pipe(search, pid, 2) &&
-        !process_has_variable(pid, RUN_VARIABLE "=", id))
-        return false;
-    if (pid == peer.pid || process_is_agent(pid) ||
-        process_has_variable(pid, CARRIER_VARIABLE "=", id))
-        return false;
-    search->found = reallocarray(search->found, search->found_count + 1, sizeof process);
-    if (!search->found)
+    list->items = reallocarray(list->items, list->count + 1, sizeof process);
+    if (!list->items)
         abort();
-    search->found[search->found_count++] = process;
-    process_signal(&process, SIGSTOP, 0);
-    return true;
+    list->items[list->count++] = process;
 }
 
-static void search_add_pipes(struct process_search *search)
+static void search_add_pipe(struct process_search *search, struct task_pipe pipe)
 {
-    const struct goplugin_state *state = search->task->state;
+    search->pipes = reallocarray(search->pipes, search->pipe_count + 1, sizeof pipe);
+    if (!search->pipes)
+        abort();
+    search->pipes[search->pipe_count++] = pipe;
+}
+
+static void search_add_own_pipes(struct process_search *search,
+                                 const struct nomad_task *task)
+{
+    const struct goplugin_state *state = task->state;
+    struct task_pipe pipe = { .mark = MARK_THIS_TASK };
 
     for (int fd = 1; fd <= 2; fd++) {
-        char *path = output_path(search->task, fd);
+        char *path = output_path(task, fd);
 
-        search->pipe_count += pipe_identify(path, &search->pipes[search->pipe_count]);
+        if (pipe_identify(path, &pipe.file))
+            search_add_pipe(search, pipe);
         free(path);
     }
     /* The paths can contain the carrier's ID, which another process may have by now. */
-    if (!process_has_variable((int)state->carrier.pid, CARRIER_VARIABLE "=",
-                              search->task->id))
+    if (process_read_mark((int)state->carrier.pid, CARRIER_VARIABLE "=", task->id) !=
+        MARK_THIS_TASK)
         search->pipe_count = 0;
+}
+
+/* Adds the pipes of another task's carrier, which can also copy from stdin (output.c). */
+static void search_add_other_pipes(struct process_search *search, int pid)
+{
+    struct task_pipe pipe = { 0 };
+
+    pipe.mark = process_read_mark(pid, CARRIER_VARIABLE "=", search->task_id);
+    for (int fd = 0; pipe.mark == MARK_OTHER_TASK && fd <= 2; fd++)
+        if (process_identify_pipe(pid, fd, &pipe.file))
+            search_add_pipe(search, pipe);
+}
+
+/* Returns the first mark of a process: its variable, its stdout or its stderr. */
+static enum process_mark search_get_mark(const struct process_search *search, int pid)
+{
+    enum process_mark mark = process_read_mark(pid, RUN_VARIABLE "=", search->task_id);
+    struct statx file;
+
+    for (int fd = 1; mark == MARK_NONE && fd <= 2; fd++) {
+        if (!process_identify_pipe(pid, fd, &file))
+            continue;
+        for (size_t i = 0; mark == MARK_NONE && i < search->pipe_count; i++)
+            if (file.stx_ino == search->pipes[i].file.stx_ino &&
+                file.stx_dev_major == search->pipes[i].file.stx_dev_major &&
+                file.stx_dev_minor == search->pipes[i].file.stx_dev_minor)
+                mark = search->pipes[i].mark;
+    }
+    return mark;
+}
+
+static void search_spare_with_ancestors(struct process_search *search, int pid)
+{
+    while (pid && !list_has_process(&search->spared, pid)) {
+        struct goplugin_process process = process_read(pid);
+
+        list_add_process(&search->spared, process);
+        pid = process.parent;
+    }
+}
+
+static void search_spare_other_task(struct process_search *search, int pid)
+{
+    if (search_get_mark(search, pid) == MARK_OTHER_TASK)
+        search_spare_with_ancestors(search, pid);
+}
+
+/* Adds a process if it belongs to the task, and suspends it, so that it starts no further
+ * children and stays the parent of the others. */
+static void search_add_process(struct process_search *search, int pid)
+{
+    struct goplugin_process process = process_read(pid);
+
+    if (!process.started || list_has_process(&search->found, pid))
+        return;
+    if (!list_has_process(&search->found, process.parent) &&
+        search_get_mark(search, pid) != MARK_THIS_TASK)
+        return;
+    if (pid == peer.pid || list_has_process(&search->spared, pid) ||
+        process_read_mark(pid, CARRIER_VARIABLE "=", search->task_id) == MARK_THIS_TASK)
+        return;
+    list_add_process(&search->found, process);
+    process_signal(&process, SIGSTOP, 0);
+}
+
+/* Calls `visit` for each process of the machine. Returns true if `found` has grown. */
+static bool search_run_pass(struct process_search *search,
+                            void (*visit)(struct process_search *search, int pid))
+{
+    size_t count = search->found.count;
+
+    rewinddir(search->folder);
+    for (const struct dirent *entry; (entry = readdir(search->folder));)
+        visit(search, atoi(entry->d_name));
+    return search->found.count > count;
 }
 
 void processes_kill(const struct nomad_task *task)
 {
-    struct process_search search = { .task = task };
-    DIR *folder = opendir("/proc");
-    bool has_grown = true;
+    struct process_search search = { .task_id = task->id, .folder = opendir("/proc") };
 
-    if (!folder) {
+    if (!search.folder) {
         nomad_warn(task->instance, "cannot search for the processes of a task: %m");
         return;
     }
-    search_add_pipes(&search);
-    for (int pass = 0; has_grown && pass < PASSES_MAX; pass++) {
-        has_grown = false;
-        rewinddir(folder);
-        for (const struct dirent *entry; (entry = readdir(folder));)
-            has_grown |= search_add_process(&search, atoi(entry->d_name));
-    }
-    closedir(folder);
-    /* Children come first: the exit of a parent can resume its process group. */
-    for (size_t i = search.found_count; i > 0; i--)
-        process_signal(&search.found[i - 1], SIGKILL, 0);
-    /* A successor needs the ports. A process that hangs in the kernel does no work. */
-    for (size_t i = 0; i < search.found_count; i++)
-        if (process_signal(&search.found[i], 0, EXIT_WAIT_MS))
+    search_add_own_pipes(&search, task);
+    search_run_pass(&search, search_add_other_pipes);
+    search_run_pass(&search, search_spare_other_task);
+    /* A task can have started the agent. */
+    search_spare_with_ancestors(&search, getpid());
+    for (int pass = 0; pass < PASSES_MAX; pass++)
+        if (!search_run_pass(&search, search_add_process))
             break;
-    free(search.found);
+    closedir(search.folder);
+    /* Children come first: the exit of a parent can resume its process group. */
+    for (size_t i = search.found.count; i > 0; i--)
+        process_signal(&search.found.items[i - 1], SIGKILL, 0);
+    /* A successor needs the ports. A process that hangs in the kernel does no work. */
+    for (size_t i = 0; i < search.found.count; i++)
+        if (process_signal(&search.found.items[i], 0, EXIT_WAIT_MS))
+            break;
+    free(search.found.items);
+    free(search.spared.items);
+    free(search.pipes);
 }

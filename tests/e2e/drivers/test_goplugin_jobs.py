@@ -518,6 +518,33 @@ def test_lost_processes_are_killed(as_root):
     assert alive == {'other': 4, 'wait': 0, 'recover': 0, 'start': 0}
 
 
+@pytest.mark.parametrize('as_root', [False, True])
+def test_shared_daemon_survives_a_lost_task(as_root):
+    """Daemons have the output of a lost task. Their children have the variable or the output of another task."""
+    if as_root:
+        launcher_allow(root_plugins='nomad-driver-script')
+    agent = agent_configure().start()
+
+    def job_start(name, script=''):
+        job_submit(agent, name, f'{script}\necho $$ $NOMAD_TASK_RUN_ID ready; exec sleep 600')
+        alloc = agent.wait_for_alloc(name)['ID']
+        return alloc, *agent.wait_for_log(alloc, 'ready').split()[:2]
+
+    _, other_pid, other_id = job_start('other')
+    alloc, lost_pid, _ = job_start('lost', f"""P='echo $PPID $$ >> pids; exec sleep 600'
+        (setsid sh -c 'NOMAD_TASK_RUN_ID={other_id} sh -c "$0" & wait' "$P" &)
+        (setsid env -i sh -c 'sh -c "$0" >/proc/{other_pid}/fd/1 & wait' "$P" &)""")
+    file = agent.data / 'alloc' / alloc / 't/pids'
+    agent.until(lambda: file.exists() and file.read_text().count('\n') == 2, 'the daemons')
+    with contextlib.suppress(Failure):  # The task can end before the answer.
+        agent.cli('alloc', 'signal', '-s', 'SIGXCPU', alloc)
+    agent.wait_for_alloc('lost', 'failed')
+    pids = [int(pid) for pid in file.read_text().split()]
+    assert not process_is_alive(int(lost_pid)) and all(map(process_is_alive, pids))
+    for pid in pids:
+        os.kill(pid, signal.SIGKILL)
+
+
 def test_slow_exit_of_the_driver_keeps_its_tasks():
     agent = agent_configure().start()
     job_submit(agent, 'j', 'echo $$ ready; exec sleep 600')
