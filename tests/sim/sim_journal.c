@@ -141,6 +141,8 @@ static void machine_crash(struct machine *machine)
 static void machine_run_agent(struct machine *machine)
 {
     machine->db = statedb_new(&machine->node->env);
+    if (statedb_check_readable(machine->db, NM_UNREAD) < 0)
+        machine_fail(machine, machine->names, "is in a journal that counts as damaged");
     for (int i = 0; i < NAMES; i++) {
         machine_check_value(machine, &machine->names[i]);
         machine->names[i].saved = 0;

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 
 #define FILE_NAME "journal"
+#define SYNC_MARK ".synced"
 #define FILE_HEAD 8
 #define VERSION 1
 #define RECORD_HEAD 12
@@ -190,9 +191,19 @@ static bool bytes_are_zero(const uint8_t *data, size_t size)
 
 /* ---- reading ----------------------------------------------------------------------- */
 
-/* Calls fn for each record. Returns the offset at which the last record ends. */
+static uint64_t sync_mark_get_position(const uint8_t *record, uint32_t size)
+{
+    uint32_t head = RECORD_HEAD + 1u + record[RECORD_HEAD];
+    char text[24] = "";
+
+    memcpy(text, record + head, NM_MIN(size - head, sizeof text - 1));
+    return strtoull(text, NULL, 10);
+}
+
+/* Calls fn for each record, and updates *gap_end. Returns the offset at which the last
+ * record ends. */
 static uint64_t journal_scan(const uint8_t *data, size_t size, journal_record_fn *fn,
-                             void *arg, bool *ret_damaged)
+                             void *arg, uint64_t *gap_end, bool *ret_damaged)
 {
     size_t at = FILE_HEAD, end = FILE_HEAD;
 
@@ -209,13 +220,44 @@ static uint64_t journal_scan(const uint8_t *data, size_t size, journal_record_fn
             at = (size_t)(next - data);
             continue;
         }
-        *ret_damaged = *ret_damaged || at != end;
+        if (at != end)
+            *gap_end = at;
         snprintf(name, sizeof name, "%.*s", (int)body[0], (const char *)body + 1);
-        fn(name, (struct journal_place){ at, n }, n == RECORD_HEAD + 1u + body[0], arg);
+        if (!nm_streq(name, SYNC_MARK))
+            fn(name, (struct journal_place){ at, n }, n == RECORD_HEAD + 1u + body[0],
+               arg);
+        else if (sync_mark_get_position(data + at, n) < *gap_end)
+            *ret_damaged = true;
         at += n;
         end = at;
     }
     return end;
+}
+
+static void record_ignore(const char *name, struct journal_place at, bool is_deletion,
+                          void *arg)
+{
+    (void)name;
+    (void)at;
+    (void)is_deletion;
+    (void)arg;
+}
+
+/* Returns false if a crash before the first sync explains an invalid file header. */
+static bool header_is_damaged(const uint8_t *data, size_t size)
+{
+    uint64_t gap_end = FILE_HEAD;
+    bool is_damaged = false;
+
+    for (size_t i = 0; i < sizeof file_magic; i++)
+        is_damaged |= data[i] && data[i] != file_magic[i];
+    journal_scan(data, size, record_ignore, NULL, &gap_end, &is_damaged);
+    return is_damaged;
+}
+
+void journal_discard(struct nm_env *env)
+{
+    env->fs.rename(env, FILE_NAME, FILE_NAME ".bad");
 }
 
 int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn *fn,
@@ -244,9 +286,12 @@ int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn 
     if (r == 0 && read_u32(p + 4) != VERSION)
         r = read_u32(p + 4) > VERSION ? -EPROTO : -NM_ECORRUPT;
     if (r == 0) {
-        journal->size = journal_scan(p, (size_t)size, fn, arg, ret_damaged);
+        journal->size =
+            journal_scan(p, (size_t)size, fn, arg, &journal->gap_end, ret_damaged);
         journal->capacity = (uint64_t)size;
-        if (!bytes_are_zero(p + journal->size, (size_t)size - journal->size))
+        journal->spoiled = *ret_damaged;
+        if (!*ret_damaged &&
+            !bytes_are_zero(p + journal->size, (size_t)size - journal->size))
             journal_truncate(journal);
         return 0;
     }
@@ -254,7 +299,7 @@ int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn 
     /* A file shorter than its header is left over from an interrupted first write, and is
      * not corrupt. */
     if (size >= FILE_HEAD && r == -NM_ECORRUPT)
-        env->fs.rename(env, FILE_NAME, FILE_NAME ".bad");
+        *ret_damaged = header_is_damaged(p, (size_t)size);
     return size >= 0 && size < FILE_HEAD ? 0 : r;
 }
 
@@ -311,6 +356,16 @@ int journal_append(struct journal *journal, const void *data, size_t size)
     return r;
 }
 
+static void journal_append_sync_mark(struct journal *journal)
+{
+    _cleanup_(nm_buf_done) struct nm_buf record = { 0 };
+    _cleanup_free_ char *text = nm_asprintf("%llu", (unsigned long long)journal->gap_end);
+
+    journal_record_encode(&record, SYNC_MARK, text, strlen(text));
+    /* If this write fails, the next mark covers the same records. */
+    (void)journal_append(journal, record.p, record.n);
+}
+
 int journal_sync(struct journal *journal)
 {
     int r = journal->fd < 0 ? 0 : journal->env->fs.sync(journal->env, journal->fd);
@@ -321,6 +376,8 @@ int journal_sync(struct journal *journal)
         r = journal_sync_folder(journal->env);
         journal->name_is_durable = r == 0;
     }
+    if (r == 0 && journal->fd >= 0)
+        journal_append_sync_mark(journal);
     return r;
 }
 
@@ -338,8 +395,8 @@ static int journal_copy(const struct journal *from, struct journal *to,
         r = file_read_all(from->env, from->fd, buffer.p + buffer.n, place->n, place->at);
         if (r < 0 && r != -NM_ECORRUPT)
             return r;
-        if (r < 0 || record_check(buffer.p + buffer.n, place->n) != place->n)
-            place->n = 0;
+        if (r < 0)
+            memset(buffer.p + buffer.n, 0, place->n);
         r = 0;
         place->at = to->size + buffer.n;
         buffer.n += place->n;

@@ -15,6 +15,10 @@
  * "NMCR" and a possible length, "-" is inserted after each "NMC", and the name ends with
  * a null byte. Other values are not escaped, so that older releases can read them.
  *
+ * A crash can also leave gaps between records that were not synced. To distinguish them
+ * from damage, a record ".synced" follows each sync. Its value is a decimal position: all
+ * bytes from there to this record were valid and durable.
+ *
  * The zeros reserve space for the results of tasks that end while the disk is full.
  *
  * These functions block. They run on a worker thread, or while the client starts. */
@@ -28,6 +32,7 @@ struct journal {
     struct nm_env *env;
     int fd;        /* -1: there is no file yet */
     uint64_t size; /* position of the next record */
+    uint64_t gap_end;     /* end of the last bytes that are not valid, or 0 */
     uint64_t capacity;    /* bytes that are known to be allocated for the file */
     bool can_use_reserve; /* set by the caller of journal_append() */
     /* A failed write may have left extra records after the last valid record, or lost
@@ -52,10 +57,12 @@ uint32_t journal_record_encode(struct nm_buf *to, const char *name, const void *
 typedef void journal_record_fn(const char *name, struct journal_place at,
                                bool is_deletion, void *arg);
 /* Opens the file and calls fn for each record. Returns 0, also if there is no file. Sets
- * *ret_damaged if a record before the end was damaged. -NM_ECORRUPT: the file is not a
- * journal; it is renamed to journal.bad. -EPROTO: it has a newer format version. */
+ * *ret_damaged if the file has damage that a crash cannot explain; it then stays
+ * unchanged. -NM_ECORRUPT: its header is invalid. -EPROTO: it has a newer format. */
 int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn *fn,
                  void *arg, bool *ret_damaged);
+/* Renames a file with an invalid header to journal.bad. */
+void journal_discard(struct nm_env *env);
 void journal_close(struct journal *journal);
 /* Appends encoded records. They then survive a crash of the process, but survive a crash
  * of the machine only after journal_sync(). */
@@ -65,8 +72,8 @@ int journal_sync(struct journal *journal);
 int journal_read(const struct journal *journal, struct journal_place at,
                  struct nm_buf *ret);
 /* Replaces the file by a new one that has only these records, and updates their places.
- * The next journal_sync() makes the replacement durable. A damaged record gets the length
- * 0. */
+ * The next journal_sync() makes the replacement durable. A damaged record stays damaged,
+ * so that the next start detects it. */
 int journal_rewrite(struct journal *journal, struct journal_place *places, size_t n);
 /* Syncs the folder of the file, after files in it were deleted. */
 int journal_sync_folder(struct nm_env *env);

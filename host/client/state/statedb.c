@@ -26,7 +26,10 @@
  *
  * [I6] Earlier releases kept one file for each name. The values of these files are copied
  *      to the journal, and the files are deleted before the callback of the first sync.
- *      So if one of these files still exists, it holds the valid version. */
+ *      So if one of these files still exists, it holds the valid version.
+ *
+ * [I7] A lost record can repeat work, so a damaged journal needs the operator's consent:
+ *      ACCEPT_FILE. The first synced write replaces the journal and deletes this file. */
 #include <endian.h>
 #include <fcntl.h>
 
@@ -34,6 +37,7 @@
 #include "client/state/journal.h"
 
 #define VALUE_MAX (64u << 20)
+#define ACCEPT_FILE "journal.accept"
 #define OLD_HEAD 12
 #define RETRY (5 * NM_SECOND)
 #define SYNC_DELAY NM_SECOND
@@ -215,11 +219,6 @@ static void statedb_log_result(struct statedb *db, int error)
 static void statedb_use_places(struct statedb *db, struct statedb_write *write)
 {
     for (size_t i = 0; i < write->places_n; i++) {
-        if (!write->error && !write->places[i].n)
-            log_error(CLIENT_LOG,
-                      "the saved state of the client is damaged and was "
-                      "discarded",
-                      "name", write->names[i], NULL);
         if (!write->error)
             index_set(db, write->names[i], write->places[i]);
         free(write->names[i]);
@@ -540,6 +539,19 @@ static void old_file_import(const char *name, void *arg)
     }
 }
 
+/* Returns true if ACCEPT_FILE exists, and adds it to the files to delete [I7]. */
+static bool statedb_take_consent(struct statedb *db)
+{
+    int fd = db->env->fs.open(db->env, ACCEPT_FILE, O_PATH, 0);
+
+    if (fd < 0)
+        return false;
+    db->env->fs.close(db->env, fd);
+    db->old_files = nm_map_new();
+    nm_map_put(db->old_files, ACCEPT_FILE, db);
+    return true;
+}
+
 struct statedb *statedb_new(struct nm_env *env)
 {
     struct statedb *db = nm_alloc(sizeof *db);
@@ -554,6 +566,12 @@ struct statedb *statedb_new(struct nm_env *env)
         db->open_error = r;
         return db;
     }
+    if (!statedb_take_consent(db) && damaged) {
+        db->open_error = -NM_ECORRUPT;
+        return db;
+    }
+    if (r < 0)
+        journal_discard(env);
     if (r < 0 || damaged)
         log_error(CLIENT_LOG,
                   r < 0 ? "the saved state of the client cannot be read"
@@ -568,6 +586,12 @@ int statedb_check_readable(const struct statedb *db, struct nm_error *reterr)
 {
     if (!db->open_error)
         return 0;
+    if (db->open_error == -NM_ECORRUPT)
+        return nm_fail(reterr, NM_EINVALID,
+                       "the file 'journal' in the client's state_dir is damaged, so "
+                       "tasks could run again: check the disk, and stop the jobs that "
+                       "must not run twice. Then create the file '" ACCEPT_FILE
+                       "' beside it");
     if (db->open_error == -EPROTO)
         return nm_fail(reterr, NM_EINVALID,
                        "the client's journal has a newer format: use the newer release "

@@ -566,6 +566,9 @@ def test_task_with_damaged_record_does_not_run_twice():
     agent.stop()
     journal, = agent.data.rglob('journal')
     journal.write_bytes(journal.read_bytes().replace(b'.0.task', b'damaged'))
+    with pytest.raises(Failure, match='journal.accept'):
+        agent.start()
+    journal.with_suffix('.accept').touch()
     agent.start()
     agent.until(lambda: 'the result is unknown' in str(agent.allocs('j', 'failed')) or pids.read_text().count('\n') > 1, 'the decision of the client')
     assert [process_is_alive(int(pid)) for pid in pids.read_text().split()] == [False]

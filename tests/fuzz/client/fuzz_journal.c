@@ -27,16 +27,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct nm_buf file = { 0 };
     struct scan scan = { 0 };
     bool damaged = false;
-    uint64_t end;
+    uint64_t end, gap_end = 0;
     size_t at;
 
     nm_buf_put(&file, "NMCJ\1\0\0\0", FILE_HEAD);
     nm_buf_put(&file, data, size);
     scan.size = at = file.n;
-    journal_scan(file.p, file.n, on_record, &scan, &damaged);
+    journal_scan(file.p, file.n, on_record, &scan, &gap_end, &damaged);
     journal_record_encode(&file, "node", data, size);
     scan = (struct scan){ .size = file.n };
-    end = journal_scan(file.p, file.n, on_record, &scan, &damaged);
+    end = journal_scan(file.p, file.n, on_record, &scan, &gap_end, &damaged);
     if (!scan.records || scan.last != at || end != file.n)
         abort();
     nm_buf_done(&file);

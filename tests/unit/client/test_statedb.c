@@ -274,6 +274,41 @@ static bool state_file_exists(const struct world *world, const char *name)
     return access(path, F_OK) == 0;
 }
 
+static void damaged_journal_needs_consent(void **state)
+{
+    struct world *world = *state;
+    struct statedb *db = statedb_new(world->env);
+    char all[4096], damaged[4096];
+    size_t size, end;
+
+    statedb_put_text(db, "a", "first");
+    statedb_put_text(db, "b", "last");
+    statedb_sync_and_wait(world, db);
+    statedb_free(db);
+    size = journal_read_records(world, all, sizeof all);
+    end = (size_t)((char *)memmem(all, size, "last", 4) - all) + 4;
+    for (size_t at = 0; at < end; at++) {
+        memcpy(damaged, all, size);
+        damaged[at] = !all[at];
+        state_file_write(world, "journal", damaged, size);
+        for (int start = 0; start < 2; start++) {
+            db = statedb_new(world->env);
+            assert_true(state_check_version(db, NM_UNREAD) < 0);
+            statedb_free(db);
+        }
+    }
+    state_file_write(world, "journal.accept", "", 0);
+    for (int start = 0; start < 2; start++) {
+        db = statedb_new(world->env);
+        assert_int_equal(state_check_version(db, NM_UNREAD), 0);
+        check_value(db, "a", "first");
+        statedb_put_text(db, "c", "new");
+        statedb_sync_and_wait(world, db);
+        statedb_free(db);
+        assert_false(state_file_exists(world, "journal.accept"));
+    }
+}
+
 /* Earlier versions of the program had one file for each value. */
 static void state_files_of_earlier_versions_are_read(void **state)
 {
@@ -374,6 +409,7 @@ int main(void)
         WORLD_TEST(newest_values_are_read_back),
         WORLD_TEST(journal_survives_a_missing_end),
         WORLD_TEST(damaged_record_loses_one_value),
+        WORLD_TEST(damaged_journal_needs_consent),
         WORLD_TEST(value_cannot_forge_a_record),
         WORLD_TEST(unreadable_journal_is_refused),
         WORLD_TEST(journal_of_a_newer_version_is_kept),

@@ -111,6 +111,8 @@ static void damaged_journal_is_renamed(void **state)
     assert_true(fd >= 0);
     assert_int_equal(pwrite(fd, "x", 1, 0), 1);
     close(fd);
+    snprintf(path, sizeof path, "%s/state/journal.accept", world->dir);
+    assert_int_equal(close(creat(path, 0600)), 0);
     world_start_client(world);
     UNTIL(world, world->registers >= 2);
     assert_string_not_equal(world->node->id, id);
