@@ -115,6 +115,20 @@ static void machine_check_value(struct machine *machine,
         machine_fail(machine, history, "has a damaged value");
 }
 
+/* Reads a small value while a write can be in progress. This read uses up no fault. */
+static void machine_read_value(struct machine *machine)
+{
+    struct sim_node *node = machine->node;
+    int64_t crash_in = node->crash_in, eio_in = node->eio_in;
+
+    if (node->dead)
+        return;
+    node->crash_in = node->eio_in = -1;
+    machine_check_value(machine, &machine->names[NAMES - 1]);
+    node->crash_in = crash_in;
+    node->eio_in = eio_in;
+}
+
 static void machine_on_flushed(void *arg)
 {
     ((struct machine *)arg)->is_flushed = true;
@@ -155,15 +169,17 @@ static void machine_run_agent(struct machine *machine)
         int64_t until =
             sim_time(machine->sim) + sim_between(machine->sim, 0, 10 * NM_MILLISECOND);
 
-        /* A failed sync makes the client write a new journal. Crash at that time. */
-        if (machine->node->eio_struck)
+        /* A failed sync makes the client write a new journal. Disturb that, too. */
+        if (machine->node->eio_struck && sim_chance(machine->sim, 0.3))
+            machine->node->eio_in = sim_between(machine->sim, 0, 20);
+        else if (machine->node->eio_struck)
             machine->node->crash_in = sim_between(machine->sim, 0, 20);
         machine->node->eio_struck = false;
         machine_change_value(machine);
         if (!machine->is_syncing && sim_chance(machine->sim, 0.3))
             machine_request_sync(machine);
         while (sim_step(machine->sim, until))
-            ;
+            machine_read_value(machine);
     }
     machine_crash(machine);
 }

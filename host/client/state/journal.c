@@ -424,7 +424,6 @@ int journal_rewrite(struct journal *journal, struct journal_place *places, size_
         journal_close(&to);
         return r;
     }
-    journal_close(journal);
     *journal = to;
     return 0;
 }

@@ -73,7 +73,8 @@ int journal_read(const struct journal *journal, struct journal_place at,
                  struct nm_buf *ret);
 /* Replaces the file by a new one that has only these records, and updates their places.
  * The next journal_sync() makes the replacement durable. A damaged record stays damaged,
- * so that the next start detects it. */
+ * so that the next start detects it. The old file stays open: the caller closes its copy
+ * of the struct. */
 int journal_rewrite(struct journal *journal, struct journal_place *places, size_t n);
 /* Syncs the folder of the file, after files in it were deleted. */
 int journal_sync_folder(struct nm_env *env);

@@ -75,6 +75,8 @@ struct statedb_write {
     char **names;
     struct journal_place *places;
     size_t places_n;
+    struct journal indexed; /* the file that the index refers to during this write */
+    bool is_rewritten;      /* true also if a later step has failed */
     int error;
 };
 
@@ -160,6 +162,7 @@ static void statedb_run_write(void *arg)
 
     write->error =
         write->names ? journal_rewrite(&db->journal, write->places, write->places_n) : 0;
+    write->is_rewritten = write->names && write->error == 0;
     if (write->error == 0)
         write->error = statedb_append(db);
     if (write->error == 0 && write->must_sync)
@@ -219,10 +222,12 @@ static void statedb_log_result(struct statedb *db, int error)
 static void statedb_use_places(struct statedb *db, struct statedb_write *write)
 {
     for (size_t i = 0; i < write->places_n; i++) {
-        if (!write->error)
+        if (write->is_rewritten)
             index_set(db, write->names[i], write->places[i]);
         free(write->names[i]);
     }
+    if (write->is_rewritten)
+        journal_close(&write->indexed);
     free(write->names);
     free(write->places);
 }
@@ -346,7 +351,8 @@ static void statedb_start_write(void *arg)
     }
     db->write = (struct statedb_write){ .puts = statedb_take_waiting(db),
                                         .syncs = nm_take(&db->syncs),
-                                        .must_sync = is_wanted };
+                                        .must_sync = is_wanted,
+                                        .indexed = db->journal };
     db->journal.can_use_reserve = db->allows_reserve;
     db->allows_reserve = false;
     statedb_prepare_rewrite(db);
@@ -436,7 +442,7 @@ int statedb_get(struct statedb *db, const char *name, struct nm_buf *ret)
         nm_buf_put(ret, put->p, put->n);
     if (put || !at)
         return put && put->n ? 0 : -ENOENT;
-    r = journal_read(&db->journal, *at, ret);
+    r = journal_read(db->busy ? &db->write.indexed : &db->journal, *at, ret);
     if (r < 0)
         log_error(CLIENT_LOG,
                   "the saved state of the client cannot be "
