@@ -77,6 +77,7 @@ struct cli {
     const char *web_what, *web_path; /* set by cli_web_set_link() */
     int hints;                       /* 1: enabled, -1: disabled, 0: not determined yet */
     FILE *hint_stream;               /* stream for hints; NULL: stderr */
+    const char *last_health;         /* last text of cli_hint_health(), or NULL */
     bool writes;                     /* the last call was a write */
     bool unsure; /* a write had no response and may have been applied */
 };
@@ -427,6 +428,8 @@ bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
 /* Prints the health of the job's current version, if it has a fault. With `waits`, gives
  * the leader a moment to judge a new version. */
 void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits);
+/* Returns a failing check of an allocation with its last output, or NULL. */
+const char *cli_read_failing_check(struct cli *cli, const char *alloc_id);
 /* Returns the failing check of an unhealthy allocation with its last output, or NULL. */
 const char *cli_find_failing_check(struct cli *cli, const json_t *alloc,
                                    const json_t *event);

@@ -25,15 +25,12 @@ const char *cli_exit_advice(const json_t *event)
     return NULL;
 }
 
-const char *cli_find_failing_check(struct cli *cli, const json_t *alloc,
-                                   const json_t *event)
+const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
 {
     json_t *all = NULL, *check;
     const char *id, *text = NULL;
 
-    if (strcmp(json_text(event, "Type"), NM_EVENT_UNHEALTHY) ||
-        !nm_state_is(json_text(alloc, "ClientStatus"), NM_ALLOC_RUNNING) ||
-        cli_get(cli, &all, "/v1/client/allocation/%s/checks", json_text(alloc, "ID")) < 0)
+    if (cli_get(cli, &all, "/v1/client/allocation/%s/checks", cli_esc(cli, alloc_id)) < 0)
         return NULL;
     json_object_foreach (all, id, check)
         if (!text && !strcmp(json_text(check, "Status"), "failure"))
@@ -42,6 +39,15 @@ const char *cli_find_failing_check(struct cli *cli, const json_t *alloc,
                 json_int(check, "StatusCode"), json_text(check, "Output"));
     json_decref(all);
     return text;
+}
+
+const char *cli_find_failing_check(struct cli *cli, const json_t *alloc,
+                                   const json_t *event)
+{
+    if (strcmp(json_text(event, "Type"), NM_EVENT_UNHEALTHY) ||
+        !nm_state_is(json_text(alloc, "ClientStatus"), NM_ALLOC_RUNNING))
+        return NULL;
+    return cli_read_failing_check(cli, json_text(alloc, "ID"));
 }
 
 /* Prints why a task failed. If `known` is true, omits the details, because they were

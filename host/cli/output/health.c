@@ -4,6 +4,7 @@
  * health; these functions then print nothing. */
 #include "base/clock.h"
 #include "cli/cli_internal.h"
+#include "model/model.h"
 
 #define HINTED_JOBS_MAX 20
 /* The leader's verdict follows a change within this time. */
@@ -53,10 +54,12 @@ static const char *health_format(struct cli *cli, const json_t *health)
 void cli_hint_health(struct cli *cli, const json_t *health)
 {
     if (!health || nm_streq(json_text(health, "State"), "stopped") ||
-        !cli_hints_enabled(cli))
+        !cli_hints_enabled(cli) ||
+        nm_streq(nm_s(cli->last_health), health_format(cli, health)))
         return;
+    cli->last_health = health_format(cli, health);
     fflush(stdout);
-    fprintf(stderr, "\n==> %s\n", health_format(cli, health));
+    fprintf(stderr, "\n==> %s\n", cli->last_health);
 }
 
 void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
@@ -109,38 +112,82 @@ bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
     return is_new;
 }
 
-/* Returns true if a job, or one of its parts, has a check. */
-static bool block_has_checks(const json_t *block)
+/* Returns true if a group, task or service has a check that can fail after a successful
+ * update. With `ignores_all`, this applies to each check. */
+static bool block_has_ignored_check(const json_t *block, bool ignores_all)
 {
-    static const char *const lists[] = { "TaskGroups", "Tasks", "Services" };
+    static const char *const lists[] = { "Tasks", "Services" };
     json_t *part;
     size_t k;
 
     for (size_t i = 0; i < NM_COUNT(lists); i++)
         json_array_foreach (json_member(block, lists[i]), k, part)
-            if (block_has_checks(part))
+            if (block_has_ignored_check(part, ignores_all))
                 return true;
-    return json_array_size(json_member(block, "Checks")) > 0;
+    json_array_foreach (json_member(block, "Checks"), k, part)
+        if (ignores_all || nm_streq(json_text(part, "OnUpdate"), "ignore"))
+            return true;
+    return false;
 }
 
-/* Returns true if the nodes can still report the checks of the previous version. */
-static bool job_has_new_checks(const json_t *job)
+/* Returns true if the job has allocations, and checks for which no deployment waits. */
+static bool job_runs_ignored_check(const json_t *job)
 {
-    return block_has_checks(job) &&
-           json_int(job, "SubmitTime") > nm_now_ns() - VERDICT_WAIT_NS;
+    json_t *group;
+    size_t i;
+
+    if (!nm_state_is(json_text(job, "Status"), NM_JOB_RUNNING))
+        return false;
+    json_array_foreach (json_member(job, "TaskGroups"), i, group) {
+        const json_t *update = json_member(group, "Update");
+        bool ignores_all = !json_int(update, "MaxParallel") ||
+                           !nm_streq(json_text(update, "HealthCheck"), "checks");
+
+        if (json_int(group, "Count") && block_has_ignored_check(group, ignores_all))
+            return true;
+    }
+    return false;
+}
+
+/* Prints a failing check of one running allocation, because the servers lack the answers
+ * of checks with on_update = "ignore". Returns true if it has printed. */
+static bool health_hint_check(struct cli *cli, const json_t *health)
+{
+    json_t *instances = NULL, *instance;
+    const char *check = NULL;
+    size_t i;
+
+    if (!nm_has_prefix(json_text(health, "Reason"), "No instance of service ") ||
+        cli_get(cli, &instances, "/v1/job/%s/services",
+                cli_esc(cli, json_text(health, "JobID"))) < 0)
+        return false;
+    json_array_foreach (instances, i, instance) {
+        _cleanup_free_ char *name =
+            nm_asprintf("\"%s\"", json_text(instance, "ServiceName"));
+
+        if (!strstr(json_text(health, "Reason"), name))
+            continue;
+        check = cli_read_failing_check(cli, json_text(instance, "AllocID"));
+        break;
+    }
+    if (check)
+        fprintf(stderr, "    %s\n", check);
+    json_decref(instances);
+    return check != NULL;
 }
 
 /* Prints the health of the job's version until it is decided, for up to `wait_ns`. */
 static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
 {
-    const char *id = cli_esc(cli, json_text(job, "ID")), *printed = "";
+    const char *id = cli_esc(cli, json_text(job, "ID"));
     int64_t start_ns = nm_mono_ns(), waited_ns;
     unsigned long long index = 0;
-    bool is_decided = false;
+    bool awaits_checks = job_runs_ignored_check(job);
+    bool is_decided = false, is_notable = false, has_named_check = false;
 
     do {
         json_t *list = NULL, *health;
-        bool is_notable;
+        bool is_early; /* The nodes can still report the checks of the last version. */
 
         if (cli_get(cli, &list, "/v1/jobs/health?job=%s&index=%llu&wait=1s", id, index) <
             0) {
@@ -150,18 +197,20 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
         index = NM_MAX(cli->index, 1u);
         waited_ns = nm_mono_ns() - start_ns;
         health = json_array_get(list, 0);
-        if (json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex") &&
-            (waited_ns >= VERDICT_WAIT_NS || !job_has_new_checks(job))) {
-            is_decided = !nm_streq(json_text(health, "State"), "progressing") ||
-                         !block_has_checks(job);
-            is_notable = nm_streq(json_text(health, "State"), "down") ||
-                         nm_streq(json_text(health, "State"), "degraded") ||
-                         (!is_decided && waited_ns >= VERDICT_WAIT_NS);
-            if ((is_notable || *printed) &&
-                !nm_streq(printed, health_format(cli, health))) {
-                printed = health_format(cli, health);
+        is_early = awaits_checks && waited_ns < VERDICT_WAIT_NS &&
+                   json_int(job, "SubmitTime") > nm_now_ns() - VERDICT_WAIT_NS;
+        if (!is_early &&
+            json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex")) {
+            is_decided =
+                !awaits_checks || !nm_streq(json_text(health, "State"), "progressing");
+            is_notable |= nm_streq(json_text(health, "State"), "down") ||
+                          nm_streq(json_text(health, "State"), "degraded") ||
+                          nm_has_prefix(json_text(health, "Reason"), "Check ") ||
+                          (!is_decided && waited_ns >= VERDICT_WAIT_NS);
+            if (is_notable)
                 cli_hint_health(cli, health);
-            }
+            if (is_notable && !has_named_check)
+                has_named_check = health_hint_check(cli, health);
         }
         json_decref(list);
     } while (!is_decided && waited_ns < wait_ns);
@@ -178,6 +227,6 @@ void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits)
     if (waits)
         health_follow(cli, job, VERDICT_WAIT_NS);
     else /* An update can succeed before the checks have a result. */
-        health_follow(cli, job, block_has_checks(job) ? CHECKS_WAIT_NS : 0);
+        health_follow(cli, job, job_runs_ignored_check(job) ? CHECKS_WAIT_NS : 0);
     json_decref(job);
 }

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Each way in which a service can be down appears in each view, with the same reason."""
+import itertools
 import json
 import os
 import re
@@ -525,6 +526,18 @@ def test_run_names_a_check_that_the_update_does_not_wait_for():
     os.mknod('/srv/site/ok', 0o644)
     check_contains(run.stderr.read(), 'Job "web" is healthy')
     check_equal(run.wait(), 0)
+
+    os.unlink('/srv/site/ok')
+    job = job.replace('"web"', '"standby"').replace('check {', 'on_update = "ignore"\ncheck {')
+    run = subprocess.Popen([agent.bin, 'job', 'run', agent.job_file(job)], env=os.environ | agent.cli_env, stderr=subprocess.PIPE, text=True)
+    hints = ''.join(itertools.takewhile(lambda line: 'Check "alive" of service "standby" fails' not in line, run.stderr))
+    check_equal(hints.count('is progressing: No instance of service'), 1)
+    os.mknod('/srv/site/ok', 0o644)
+    check_contains(run.stderr.read(), 'Job "standby" is healthy')
+
+    # The checks of a job that waits for another one cannot have a result.
+    job = job.replace('"standby"', '"later"').replace('update {', 'depends_on { job = "absent" }\nupdate {').replace('min_healthy_time = "1s"', 'max_parallel = 0')
+    check_equal(agent.cli('job', 'run', agent.job_file(job), NOMAD_CLI_SHOW_HINTS='').count('is progressing'), 0)
 
 
 def test_page_follows_jobs_without_their_events():
