@@ -21,6 +21,9 @@
 #define ENVIRONMENTS_BYTES_MAX (2u << 20)
 #define REFERENCES_BYTES_MAX (128u << 10) /* in each environment */
 #define VARIABLE_BYTES 1024u /* estimated memory of a variable without its text */
+#define TEXT_COPIES 16u      /* estimated copies of its name and value */
+#define PORT_VARIABLES 7u
+#define NAME_BYTES_MAX 1024u /* of a service, with its references */
 
 struct passing_counter {
     size_t count;
@@ -78,23 +81,74 @@ static void passing_remove_alloc(struct passing_index *index, const char *alloc_
     }
 }
 
-/* Returns the environment of a task or group as far as the servers know it, or NULL.
- * `arena` has the earlier environments of the allocation. */
-static const struct task_env *owner_build_env(const struct task_env_input *owner,
-                                              struct nm_arena *arena)
+/* Estimates the memory of an environment. Stops counting beyond the limit. */
+static size_t owner_estimate_bytes(const struct task_env_input *owner)
 {
+    const struct nm_allocated_resources *resources = owner->alloc->allocated_resources;
+    const nm_list *ports = resources->shared ? &resources->shared->ports : NULL;
     const struct nm_task *task = owner->task;
-    const nomad_map *maps[] = { &owner->alloc->job->meta,
-                                &task_env_group(owner->alloc)->meta,
+    const struct nm_job *job = owner->alloc->job;
+    const nomad_map *maps[] = { &job->meta, &task_env_group(owner->alloc)->meta,
                                 task ? &task->meta : NULL, task ? &task->env : NULL };
-    size_t bytes = nm_arena_size(arena);
+    size_t bytes = 0;
 
     for (size_t i = 0; i < NM_COUNT(maps) && maps[i]; i++)
         for (uint32_t k = 0; k < maps[i]->n && bytes <= ENVIRONMENTS_BYTES_MAX; k++)
-            bytes += VARIABLE_BYTES + strlen(maps[i]->k[k]) + strlen(nm_s(maps[i]->v[k]));
-    if (!owner->node || bytes > ENVIRONMENTS_BYTES_MAX)
+            bytes += VARIABLE_BYTES +
+                     TEXT_COPIES * (strlen(maps[i]->k[k]) + strlen(nm_s(maps[i]->v[k])));
+    for (uint32_t i = 0; ports && i < ports->n && bytes <= ENVIRONMENTS_BYTES_MAX; i++) {
+        const struct nm_allocated_port_mapping *port = ports->v[i];
+
+        bytes += PORT_VARIABLES * (VARIABLE_BYTES + TEXT_COPIES * strlen(port->label));
+    }
+    return bytes + TEXT_COPIES * (strlen(nm_s(job->name)) + strlen(nm_s(job->parent_id)));
+}
+
+static bool task_has_env_template(const struct nm_task *task)
+{
+    for (uint32_t i = 0; i < task->templates.n; i++)
+        if (NM_AT(nm_template, task->templates, i)->envvars)
+            return true;
+    return false;
+}
+
+/* Returns the environment of a task or group as far as the servers know it, or NULL.
+ * `arena` has the earlier environments of the allocation. The builder gets only the
+ * members that are short or measured, so that no other one can stall the leader. */
+static const struct task_env *owner_build_env(const struct task_env_input *owner,
+                                              struct nm_arena *arena)
+{
+    const struct nm_alloc *stored = owner->alloc;
+    struct nm_task_group group = { .name = stored->task_group,
+                                   .meta = task_env_group(stored)->meta };
+    struct nm_job job = { .name = stored->job->name,
+                          .parent_id = stored->job->parent_id,
+                          .meta = stored->job->meta };
+    struct nm_allocated_resources resources = { 0 };
+    struct nm_alloc alloc = { .id = stored->id,
+                              .name = stored->name,
+                              .namespace = stored->namespace,
+                              .job_id = stored->job_id,
+                              .task_group = stored->task_group,
+                              .job = &job,
+                              .allocated_resources = &resources };
+    struct task_env_input input = *owner;
+    struct nm_task task;
+
+    input.alloc = &alloc;
+    nm_list_push(arena, &job.task_groups, &group);
+    if (stored->allocated_resources)
+        resources.shared = stored->allocated_resources->shared;
+    if (owner->task) {
+        task = (struct nm_task){ .name = owner->task->name, .meta = owner->task->meta };
+        if (!task_has_env_template(owner->task)) /* A template can replace each value. */
+            task.env = owner->task->env;
+        input.task = &task;
+    }
+    if (!owner->node ||
+        nm_arena_size(arena) + owner_estimate_bytes(&input) > ENVIRONMENTS_BYTES_MAX)
         return NULL;
-    return task_env_build(owner, arena);
+    return task_env_build(&input, arena);
 }
 
 static void passing_add_named(struct passing_index *index, const struct nm_alloc *alloc,
@@ -125,7 +179,7 @@ static void passing_add_declared(struct passing_index *index,
             env = owner_build_env(owner, arena);
             has_tried_env = true;
         }
-        if (env)
+        if (env && strnlen(name, NAME_BYTES_MAX) < NAME_BYTES_MAX)
             name = task_env_replace(env, arena, name);
         if (!strstr(name, "${")) {
             /* Clients shorten the names in their reports in the same way. */

@@ -45,6 +45,7 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
+#define FAILING_FORMAT "No instance of service \"%s\" passes its checks"
 #define UNVERIFIED_FORMAT                                                                \
     "No known instance of service \"%s\" passes its checks. Some clients do not report " \
     "the names of their services"
@@ -89,7 +90,7 @@ struct group_tally {
     bool has_ignored_check;              /* with on_update = "ignore" */
     bool has_passing_service;            /* known only if the group has such a check */
     nm_list services;                    /* struct service_tally of its other services */
-    int64_t queued;   /* allocations without a node */
+    int64_t queued;                      /* allocations without a node */
     const struct nm_alloc_metric *placement; /* of a failed placement, or NULL */
     int64_t absent_count;       /* live allocations of this pass on absent nodes */
     const char *unwitnessed_id; /* the mark until a witness is found, or NULL [V1] */
@@ -1825,6 +1826,22 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
 }
 
+/* Judges a service without a passing instance. */
+static struct health_verdict service_judge_fault(struct health_tally *tally,
+                                                 const struct service_tally *service)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    struct health_verdict fault = VERDICT(tally, DOWN, FAILING_FORMAT, service->name);
+
+    if (passing_has_unnamed(tally->passing, tally->job->namespace, service->provider))
+        fault = VERDICT(tally, DEGRADED, UNVERIFIED_FORMAT, service->name);
+    /* An instance that starts must not interrupt a known fault. */
+    if (service->best == PROGRESSING &&
+        !(health_has_fault(last) && nm_streq(last->reason, fault.reason)))
+        fault.state = PROGRESSING;
+    return fault;
+}
+
 /* Judges the checks with on_update = "ignore". Such a check can fail by design, as on a
  * standby. But it removes its instance from DNS, so one instance must pass. */
 static struct health_verdict group_judge_services(struct health_tally *tally,
@@ -1834,19 +1851,12 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     bool has_working = group->has_passing_service;
 
     for (uint32_t i = 0; i < group->services.n; i++) {
-        struct service_tally *service = group->services.v[i];
+        const struct service_tally *service = group->services.v[i];
 
         if (service->best == HEALTHY)
             has_working = true;
-        else if (service->best == DOWN &&
-                 passing_has_unnamed(tally->passing, tally->job->namespace,
-                                     service->provider))
-            verdict_merge(&verdict,
-                          VERDICT(tally, DEGRADED, UNVERIFIED_FORMAT, service->name));
-        else if (service->best > verdict.state)
-            verdict =
-                VERDICT(tally, service->best,
-                        "No instance of service \"%s\" passes its checks", service->name);
+        else
+            verdict_merge(&verdict, service_judge_fault(tally, service));
     }
     if (verdict.state == DOWN && has_working)
         verdict.state = DEGRADED;
