@@ -113,6 +113,7 @@ static int worker_spawn(const char *worker, const char *path,
     posix_spawn_file_actions_init(&fa);
     posix_spawn_file_actions_adddup2(&fa, s, 3);
     posix_spawn_file_actions_adddup2(&fa, m, 4);
+    posix_spawn_file_actions_addclosefrom_np(&fa, 5); /* It would write errors to 5. */
     r = posix_spawn(ret, worker, &fa, NULL, argv, environment);
     posix_spawn_file_actions_destroy(&fa);
     close(s);
