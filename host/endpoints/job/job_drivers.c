@@ -14,7 +14,8 @@ struct driver_check {
     struct endpoint_call *call;
     struct nm_arena *arena; /* of the call; contains this struct, and keeps the jobs */
     endpoints_check_config_cb *check_config;
-    const struct nm_job *job, *earlier;
+    const struct nm_job *job;
+    nm_list running;                /* nm_task_group, of any version */
     const struct nm_task *rejected; /* the result, or NULL */
     struct nm_error error;
     void (*done)(struct endpoint_call *call);
@@ -91,27 +92,51 @@ static bool update_stops_unchecked(const struct store *store, const struct nm_jo
     return replaced_at_once > SERVER_REPLACEMENTS_MAX;
 }
 
-static const struct nm_task *job_find_rejected_task(const struct driver_check *check,
-                                                    const struct nm_job *job,
-                                                    struct nm_error *reterr)
+/* Returns each version of a group that has a running allocation. The call keeps them. */
+static nm_list job_list_running_groups(struct endpoint_call *call,
+                                       const struct nm_job *job)
 {
-    for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = job->task_groups.v[i];
+    struct store_iter allocs =
+        store_allocs_by_job(endpoint_store(call), job->namespace, job->id);
+    struct nm_map *seen = nm_map_new();
+    const struct store_alloc *row;
+    nm_list groups = { 0 };
 
-        if (!group->count || (group->update && !jobspec_group_prefetches(group)))
+    while ((row = store_next_alloc(&allocs)) != NULL) {
+        _cleanup_free_ char *key = NULL;
+        const struct nm_task_group *group;
+
+        if (row->is_client_terminal || !row->job)
             continue;
-        for (uint32_t k = 0; k < group->tasks.n; k++) {
-            const struct nm_task *task = group->tasks.v[k];
-            _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+        key = nm_asprintf("%llu/%s", (unsigned long long)row->job->job_modify_index,
+                          row->task_group);
+        if (nm_map_get(seen, key) ||
+            !nm_state_is(store_alloc_open(row)->client_status, NM_ALLOC_RUNNING))
+            continue;
+        nm_map_put(seen, nm_arena_str(call->arena, key), call);
+        group = sched_group(endpoint_keep(call, row->job), row->task_group);
+        if (group)
+            nm_list_push(call->arena, &groups, (void *)(uintptr_t)group);
+    }
+    nm_map_free(seen);
+    return groups;
+}
 
-            if (!nm_empty(task->kind))
-                continue; /* The node chooses the driver of a proxy. */
-            if (task->config)
-                nm_value_to_json(task->config, &json);
-            if (check->check_config(nm_s(task->driver),
-                                    json.n ? nm_buf_cstr(&json) : "{}", reterr) < 0)
-                return task;
-        }
+static const struct nm_task *group_find_rejected_task(const struct driver_check *check,
+                                                      const struct nm_task_group *group,
+                                                      struct nm_error *reterr)
+{
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+
+        if (!nm_empty(task->kind))
+            continue; /* The node chooses the driver of a proxy. */
+        if (task->config)
+            nm_value_to_json(task->config, &json);
+        if (check->check_config(nm_s(task->driver), json.n ? nm_buf_cstr(&json) : "{}",
+                                reterr) < 0)
+            return task;
     }
     return NULL;
 }
@@ -120,10 +145,16 @@ static void driver_check_run(void *arg)
 {
     struct driver_check *check = arg;
 
-    check->rejected = job_find_rejected_task(check, check->job, &check->error);
-    /* If a version that has run fails this check, too, the nodes have other drivers. */
-    if (check->rejected && job_find_rejected_task(check, check->earlier, NM_UNREAD))
-        check->rejected = NULL;
+    for (uint32_t i = 0; !check->rejected && i < check->job->task_groups.n; i++) {
+        const struct nm_task_group *group = check->job->task_groups.v[i];
+
+        if (group->count && (!group->update || jobspec_group_prefetches(group)))
+            check->rejected = group_find_rejected_task(check, group, &check->error);
+    }
+    /* If a running group fails this check, too, the nodes have other drivers. */
+    for (uint32_t i = 0; check->rejected && i < check->running.n; i++)
+        if (group_find_rejected_task(check, check->running.v[i], NM_UNREAD))
+            check->rejected = NULL;
 }
 
 static void driver_check_on_done(void *arg)
@@ -152,7 +183,6 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call))
 {
     const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
-    const struct nm_job *stable;
     struct driver_check *check;
 
     if (!endpoint_methods(call->server)->check_config || !old || old->stop || job->stop ||
@@ -160,7 +190,6 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
         done(call);
         return;
     }
-    stable = job_find_rollback_version(call, job, NULL);
     check = NM_GET(call->arena, struct driver_check);
     *check = (struct driver_check){
         .work = { .run = driver_check_run, .done = driver_check_on_done, .arg = check },
@@ -168,7 +197,7 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
         .arena = nm_arena_ref(call->arena),
         .check_config = endpoint_methods(call->server)->check_config,
         .job = job,
-        .earlier = stable ? stable : endpoint_keep(call, old),
+        .running = job_list_running_groups(call, job),
         .done = done,
     };
     server_env(call->server)->work(server_env(call->server), &check->work);

@@ -30,6 +30,7 @@ UPDATES = {
     'path': ({}, {'Config': SLEEP, 'Templates': [TEMPLATE | {'DestPath': 'private/env'}]}, 'belongs to the agent'),
     'system': ({'Type': 'system'}, {'Config': {}}, 'is required'),
     'at-once': ({'Update': {'MaxParallel': 0}}, {'Config': SLEEP | {'work_dir': 'tmp'}}, 'work_dir must be absolute'),
+    'unstable': ({'Update': {'MaxParallel': 0}}, {'Config': {}}, 'is required'),
 }
 # These updates stop allocations without a replacement. Each row has the name of the job, and members of the job and of the group.
 ELSEWHERE = {'Constraints': [{'LTarget': '${node.class}', 'Operand': '=', 'RTarget': 'other'}]}
@@ -46,7 +47,7 @@ def test_old_processes_survive():
         server.call('PUT', '/v1/jobs', {'Job': {'ID': name, 'TaskGroups': [group]} | UPDATES[name][0] | job})
 
     def wait_for_success(name, version):
-        if name == 'at-once':  # This job has no deployments.
+        if name in ('at-once', 'unstable'):  # These jobs have no deployments.
             server.until(lambda: [a['JobVersion'] for a in server.allocs(name, 'running')] == [version], f'version {version} of {name}')
             return
         server.until(lambda: any((d['JobVersion'], d['Status']) == (version, 'successful') for d in server.get(f'/v1/job/{name}/deployments')),
@@ -73,6 +74,9 @@ def test_old_processes_survive():
         check_contains(' '.join(e['DisplayMessage'] for e in new['TaskStates']['t']['Events']), reason)
         check_equal(find_processes(name), before[name])
         server.until(lambda: check_equal(server.get(f'/v1/jobs/health?job={name}')[0]['State'], 'degraded') or True, f'the health of {name}')
+        if name == 'unstable':  # A rejected version does not prove that the nodes have other drivers.
+            with pytest.raises(Failure, match='would stop running allocations'):
+                submit(name, UPDATES[name][1], group={'Name': 'h'})
         # A value from a template is unknown before the start, and must not block the update.
         submit(name, {'Config': SLEEP | {'args': ['-c', 'cd ${folder} && exec sleep 600']}, 'Templates': [TEMPLATE]})
     for name in UPDATES:
