@@ -11,6 +11,7 @@
  * A new node gets its allocation at once, except while canaries run. */
 #include "sched/system.h"
 
+#include "jobspec/jobspec.h"
 #include "sched/reconcile/order.h"
 
 /* ---- before anything is placed ----------------------------------------------------- */
@@ -176,6 +177,14 @@ static void group_start_deployment(struct system_eval *eval, struct system_group
                 group->tg->name, group->ds);
 }
 
+/* Returns true if the group is updated without a deployment, but still keeps the
+ * allocations whose replacements cannot run. */
+static bool group_checks_immediate_update(const struct system_group *group)
+{
+    return group->update.n && !task_group_uses_deployments(group->tg) &&
+           jobspec_group_prefetches(group->tg);
+}
+
 void system_deploy_begin(struct system_eval *eval)
 {
     struct reconciler *reconciler = &eval->rec;
@@ -183,13 +192,16 @@ void system_deploy_begin(struct system_eval *eval)
 
     for (size_t i = 0; i < eval->n_groups; i++) {
         struct system_group *group = &eval->group[i];
+        bool uses_deployments = task_group_uses_deployments(group->tg);
 
         if (reconciler->batch || group->tg->count < 1 ||
-            !task_group_uses_deployments(group->tg))
+            !(uses_deployments || group_checks_immediate_update(group)))
             continue;
         group->unequipped = group_find_unequipped(eval, group);
         if (group->unequipped)
             settled_give_up(eval->context); /* a settled node can be feasible */
+        if (!uses_deployments)
+            continue;
         if (running)
             group->ds =
                 nm_dict_get(&reconciler->deployment->task_groups, group->tg->name);
@@ -331,6 +343,8 @@ static bool alloc_node_is_impaired(struct system_eval *eval,
 static void group_update_next_nodes(struct system_eval *eval, struct system_group *group)
 {
     int64_t canaries = 0, remaining = group->update.n;
+    bool checks_nodes = group->ds ? !eval->rec.paused && !eval->rec.failed
+                                  : group_checks_immediate_update(group);
 
     assert(!group->unpromoted || group->ds);
     if (group->ds)
@@ -347,9 +361,8 @@ static void group_update_next_nodes(struct system_eval *eval, struct system_grou
         const struct nm_alloc *alloc = group->update.v[i];
 
         ctx_count_work(eval->context, WORK_DECODE);
-        if (group->ds && !eval->rec.paused && !eval->rec.failed &&
-            !system_node_is_feasible(eval, group,
-                                     system_get_node(eval, alloc->node_id))) {
+        if (checks_nodes && !system_node_is_feasible(
+                                eval, group, system_get_node(eval, alloc->node_id))) {
             if (alloc_node_is_impaired(eval, group, alloc)) {
                 group_wait_for_node(eval, group, alloc);
                 continue;
@@ -404,7 +417,7 @@ void system_deploy_update(struct system_eval *eval)
         }
         group_add_inplace_updates(eval, group);
         group_sort_updates(eval, group);
-        if (group->ds && group->unequipped)
+        if (group->unequipped && (group->ds || group_checks_immediate_update(group)))
             group_refuse_update(eval, group);
         else
             group_update_next_nodes(eval, group);

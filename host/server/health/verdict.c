@@ -1763,6 +1763,8 @@ static bool group_update_is_unplaced(const struct health_tally *tally,
     const struct nm_deployment_state *state =
         deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
 
+    if (group->group->update && !group->group->update->max_parallel)
+        return group->has_outdated;
     return group->has_outdated && state && !state->placed_allocs &&
            deployment->job_version == tally->job->version;
 }
