@@ -12,6 +12,9 @@
 
 #include "base/clock.h"
 
+/* Nodes check a new configuration within this time, unless they wait for a download. */
+#define REPLACEMENT_WAIT_NS (10 * NM_SECOND)
+
 struct seen_allocs {
     struct nm_map *allocs; /* maps allocation ID to client status; in the arena */
     const char *status;
@@ -140,12 +143,131 @@ static int monitor_fail_lost(struct cli *cli, const char *what, const char *kind
     return r;
 }
 
+static bool group_updates_at_once(const json_t *group)
+{
+    const json_t *update = json_member(group, "Update");
+
+    return json_is_object(update) && !json_int(update, "MaxParallel") &&
+           !json_is_false(json_member(update, "Prefetch"));
+}
+
+static bool alloc_is_unhealthy(const json_t *alloc)
+{
+    return json_is_false(json_member(json_member(alloc, "DeploymentStatus"), "Healthy"));
+}
+
+/* Returns a pending allocation of the group if a replaced one still runs, or NULL.
+ * Prefers an allocation that its node has rejected. */
+static const json_t *group_find_waiting_alloc(const json_t *group, const json_t *allocs)
+{
+    const json_t *alloc, *waiting = NULL;
+    bool has_predecessor = false;
+    size_t i;
+
+    json_array_foreach (allocs, i, alloc) {
+        const char *status = json_text(alloc, "ClientStatus");
+
+        if (!nm_streq(json_text(alloc, "TaskGroup"), json_text(group, "Name")))
+            continue;
+        if (!nm_state_is(json_text(alloc, "DesiredStatus"), NM_DESIRED_RUN))
+            has_predecessor |= nm_state_is(status, NM_ALLOC_RUNNING);
+        else if (nm_state_is(status, NM_ALLOC_PENDING) && !alloc_is_unhealthy(waiting))
+            waiting = alloc;
+    }
+    return has_predecessor ? waiting : NULL;
+}
+
+static const json_t *job_find_waiting_alloc(const json_t *job, const json_t *allocs)
+{
+    const json_t *group, *waiting = NULL;
+    size_t i;
+
+    json_array_foreach (json_member(job, "TaskGroups"), i, group) {
+        const json_t *alloc =
+            group_updates_at_once(group) ? group_find_waiting_alloc(group, allocs) : NULL;
+
+        if (alloc && !alloc_is_unhealthy(waiting))
+            waiting = alloc;
+    }
+    return waiting;
+}
+
+/* Prints why a replacement has not started. Returns the exit code. */
+static int replacement_report(struct cli *cli, const json_t *alloc)
+{
+    const char *task;
+    json_t *state;
+
+    cli_print_event(cli, "==> ", "Allocation \"%s\" %s; the previous one still runs",
+                    cli_id(cli, json_text(alloc, "ID")),
+                    alloc_is_unhealthy(alloc) ? "was rejected by its node"
+                                              : "has not started yet");
+    json_object_foreach (json_member(alloc, "TaskStates"), task, state) {
+        const json_t *event = cli_find_task_reason(alloc, task);
+
+        if (event)
+            cli_print_event(cli, "    ", "Task \"%s\": %s", task,
+                            json_text(event, "DisplayMessage"));
+    }
+    return alloc_is_unhealthy(alloc);
+}
+
+static int replacements_follow(struct cli *cli, const json_t *job)
+{
+    const char *id = cli_esc(cli, json_text(job, "ID"));
+    int64_t deadline_ns = nm_mono_ns() + REPLACEMENT_WAIT_NS;
+    unsigned long long index = 0;
+    int code = -1;
+
+    while (code < 0) {
+        const json_t *alloc;
+        json_t *allocs = NULL;
+        bool is_new; /* An older allocation can repeat its checks for this version. */
+
+        if (cli_get(cli, &allocs, "/v1/job/%s/allocations?index=%llu&wait=1s", id,
+                    index) < 0)
+            return cli_fail("Error reading allocations: %s", cli->err.what);
+        index = NM_MAX(cli->index, 1u);
+        alloc = job_find_waiting_alloc(job, allocs);
+        is_new = json_int(alloc, "CreateIndex") > json_int(job, "JobModifyIndex");
+        if (!alloc)
+            code = 0;
+        else if ((is_new && alloc_is_unhealthy(alloc)) || nm_mono_ns() > deadline_ns)
+            code = replacement_report(cli, alloc);
+        json_decref(allocs);
+    }
+    return code;
+}
+
+/* Returns the exit code for the groups with max_parallel = 0, which have no deployment
+ * that could fail. */
+static int eval_monitor_replacements(struct cli *cli, const json_t *eval)
+{
+    json_t *job = NULL, *group;
+    size_t at_once = 0, i;
+    int code = 0;
+
+    if (!nm_streq(json_text(eval, "TriggeredBy"), "job-register") ||
+        cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, json_text(eval, "JobID"))) < 0)
+        return 0;
+    json_array_foreach (json_member(job, "TaskGroups"), i, group)
+        at_once += group_updates_at_once(group);
+    if (at_once && json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex"))
+        code = replacements_follow(cli, job);
+    /* The evaluation of a system job can name the deployment of an earlier version. */
+    if (!code && at_once == json_array_size(json_member(job, "TaskGroups")) &&
+        json_object_size(json_member(eval, "FailedTGAllocs")))
+        code = 2;
+    json_decref(job);
+    return code;
+}
+
 static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployment)
 {
     struct seen_allocs allocs = { .allocs = nm_map_new(), .status = "pending" };
     const char *next = NULL, *deployment = "";
     uint64_t index = 0;
-    int code = 0;
+    int code = 0, update_code = 0;
 
     cli_print_event(cli, "==> ", "Monitoring evaluation \"%s\"", cli_id(cli, eval_id));
     for (;;) { /* a blocking query that returns when the evaluation changes */
@@ -165,6 +287,8 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
         }
         if (eval_is_ended(allocs.status)) {
             code = eval_print_result(cli, eval);
+            if (with_deployment && code != 1)
+                update_code = eval_monitor_replacements(cli, eval);
             deployment = nm_arena_str(cli->arena, json_text(eval, "DeploymentID"));
             if (*json_text(eval, "NextEval"))
                 next = nm_arena_str(cli->arena, json_text(eval, "NextEval"));
@@ -174,6 +298,8 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
         json_decref(eval);
     }
     nm_map_free(allocs.allocs);
+    if (update_code)
+        return update_code;
     if (next) {
         cli_print_event(cli, "    ", "Monitoring next evaluation \"%s\"",
                         cli_id(cli, next));

@@ -82,6 +82,8 @@ def test_old_processes_survive():
     for name in UPDATES:
         wait_for_success(name, 2)
         server.until(lambda: {a['JobVersion'] for a in server.allocs(name, 'running')} == {2}, f'the end of the old tasks of {name}')
+    check_contains(server.cli('job', 'revert', 'at-once', '1', code=1), 'rejected by its node', 'work_dir must be absolute')
+    server.cli('job', 'revert', 'at-once', '0', code=0)
     submit('value', {'Config': SLEEP}, group={'Name': 'h'})
     submit('key', UPDATES['key'][1], group={'Name': 'h', 'Update': {'Prefetch': False}})
 
