@@ -12,6 +12,7 @@
 #include <seccomp.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -124,13 +125,19 @@ int filter_compile(bool set_id, const void **ret, size_t *ret_n, struct nm_error
         return nm_fail(reterr, -ENOMEM, "cannot create a system call filter");
         /* 32-bit programs use other numbers for the same calls. */
 #if defined(__x86_64__)
-    (void)seccomp_arch_add(f, SCMP_ARCH_X86);
     (void)seccomp_arch_add(f, SCMP_ARCH_X32);
 #elif defined(__aarch64__)
     (void)seccomp_arch_add(f, SCMP_ARCH_ARM);
 #endif
+    /* These sockets reach the hypervisor from every network namespace. The rule omits
+     * 32-bit x86, where it would deny all sockets: socketcall(2) hides the family. */
+    code = seccomp_rule_add(f, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(socket), 1,
+                            SCMP_A0(SCMP_CMP_MASKED_EQ, 0xffffffffu, AF_VSOCK));
+#if defined(__x86_64__)
+    (void)seccomp_arch_add(f, SCMP_ARCH_X86);
+#endif
     (void)seccomp_attr_set(f, SCMP_FLTATR_CTL_OPTIMIZE, 2);
-    code = filter_add_rules(f) || (!set_id && filter_forbid_set_id(f))
+    code = code || filter_add_rules(f) || (!set_id && filter_forbid_set_id(f))
                ? -EINVAL
                : filter_export(f, ret, ret_n);
     seccomp_release(f);

@@ -3,6 +3,7 @@
  * and Podman applies some of these settings as root, outside of the container. */
 #include <fnmatch.h>
 #include <mntent.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "common/engine/private_images.h"
@@ -91,23 +92,71 @@ static bool kernel_protects_limits(void)
     return is_protected;
 }
 
+/* Returns true if the rule had the call. */
+static bool rule_remove_call(json_t *rule, const char *call)
+{
+    json_t *names = json_object_get(rule, "names");
+    size_t count = json_array_size(names);
+
+    for (size_t i = count; i-- > 0;) {
+        const char *name = json_string_value(json_array_get(names, i));
+
+        if (name && !strcmp(name, call))
+            json_array_remove(names, i);
+    }
+    return json_array_size(names) < count;
+}
+
 static void profile_deny_call(json_t *profile, const char *call)
 {
     json_t *rules = json_object_get(profile, "syscalls"), *rule;
     size_t i;
 
-    json_array_foreach (rules, i, rule) {
-        json_t *names = json_object_get(rule, "names");
-
-        for (size_t k = json_array_size(names); k-- > 0;) {
-            const char *name = json_string_value(json_array_get(names, k));
-
-            if (name && !strcmp(name, call))
-                json_array_remove(names, k);
-        }
-    }
+    json_array_foreach (rules, i, rule)
+        rule_remove_call(rule, call);
     json_array_append_new(
         rules, json_pack("{s:[s],s:s}", "names", call, "action", "SCMP_ACT_ERRNO"));
+}
+
+/* Limits a rule for socket(2) to the families below AF_VSOCK, unless it selects families.
+ * A rule has one comparison for each argument. "Not equal" is useless here: it compares
+ * 64 bits, of which the kernel ignores the upper half. */
+static void rule_limit_family(json_t *rule)
+{
+    json_t *conditions = json_object_get(rule, "args"), *condition;
+    size_t i;
+
+    json_array_foreach (conditions, i, condition) {
+        if (json_integer_value(json_object_get(condition, "index")) != 0)
+            continue;
+        if (!strcmp(json_text(condition, "op"), "SCMP_CMP_NE"))
+            json_put_text(condition, "op", "SCMP_CMP_LT");
+        return;
+    }
+    if (!json_is_array(conditions))
+        json_object_set_new(rule, "args", json_array());
+    json_array_append_new(
+        json_object_get(rule, "args"),
+        json_pack("{s:i,s:s,s:i}", "index", 0, "op", "SCMP_CMP_LT", "value", AF_VSOCK));
+}
+
+/* Denies the sockets that reach the hypervisor from every network namespace. A further
+ * rule would not override those that allow the call. */
+static void profile_deny_vsock(json_t *profile)
+{
+    json_t *rules = json_object_get(profile, "syscalls");
+
+    for (size_t i = json_array_size(rules); i-- > 0;) {
+        json_t *rule = json_array_get(rules, i), *copy;
+
+        if (strcmp(json_text(rule, "action"), "SCMP_ACT_ALLOW") != 0 ||
+            !rule_remove_call(rule, "socket"))
+            continue;
+        copy = json_deep_copy(rule);
+        json_object_set_new(copy, "names", json_pack("[s]", "socket"));
+        rule_limit_family(copy);
+        json_array_append_new(rules, copy);
+    }
 }
 
 /* Gives the container a stricter copy of the seccomp profile in the file `source`. */
@@ -117,6 +166,7 @@ static int request_set_profile(struct nomad_task *task, json_t *request,
     /* These calls reach the keys and processes of the same user ID on the whole node. */
     static const char *const denied[] = { "add_key",         "keyctl",      "pidfd_getfd",
                                           "process_madvise", "request_key", "setns" };
+    const struct config *config = task->config;
     char path[PATH_MAX], temporary[PATH_MAX + 16];
     json_t *profile = json_load_file(source, 0, NULL);
     int code = 0;
@@ -128,6 +178,9 @@ static int request_set_profile(struct nomad_task *task, json_t *request,
                           source);
     for (size_t i = 0; i < sizeof denied / sizeof *denied; i++)
         profile_deny_call(profile, denied[i]);
+    if (!capabilities_contain(&config->cap_add, "syslog"))
+        profile_deny_call(profile, "syslog");
+    profile_deny_vsock(profile);
     if (!can_mount) {
         profile_deny_call(profile, "mount");
         profile_deny_call(profile, "fsopen");

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A container misuses what it shares with others in the kernel: user IDs and the bridge."""
+import json
 import os
 import pathlib
 import pwd
@@ -41,7 +42,7 @@ NEIGHBOR = b'''#define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
-enum { PEER_PIDFD = 77, SECRET = 9 };
+enum { PEER_PIDFD = 77, SECRET = 9, LOG_SIZE = 10 };
 int main(int argc, char **argv) {
     struct sockaddr_un address = { AF_UNIX, "\\0neighbor" };
     int stream = socket(AF_UNIX, SOCK_STREAM, 0), peer = -1;
@@ -56,6 +57,12 @@ int main(int argc, char **argv) {
             dprintf(1, "secret ");
         if (syscall(SYS_keyctl, KEYCTL_GET_KEYRING_ID, KEY_SPEC_USER_KEYRING, 0) >= 0)
             dprintf(1, "keyring ");
+        if (socket(AF_VSOCK, SOCK_STREAM, 0) >= 0 || syscall(SYS_socket, 1L << 32 | AF_VSOCK, SOCK_STREAM, 0) >= 0)
+            dprintf(1, "vsock ");
+        if (socket(AF_INET, SOCK_STREAM, 0) < 0 || socket(AF_NETLINK, SOCK_RAW, 0) < 0)
+            dprintf(1, "socket: %m ");
+        if (syscall(SYS_syslog, LOG_SIZE, NULL, 0) >= 0)
+            dprintf(1, "syslog ");
         setns(-1, 0);
         dprintf(1, "setns: %m ");
     }
@@ -81,6 +88,9 @@ def test_same_user_opens_no_other_task():
         (local / 'go').touch()
         outputs.append(agent.wait_for_log(alloc, 'end'))
     check_equal(outputs[1:], ['setns: Operation not permitted end\n'] * 2)
+    # With kernel.dmesg_restrict, the task cannot tell who refuses syslog(2).
+    rules = json.loads(next(agent.data.glob('plugin*/**/seccomp.json')).read_text())['syscalls']
+    check_equal([rule['action'] for rule in rules if 'syslog' in rule['names']], ['SCMP_ACT_ERRNO'])
 
 
 @pytest.mark.alone  # The agents of all tests have the same user ID.
