@@ -234,25 +234,34 @@ static uint64_t journal_scan(const uint8_t *data, size_t size, journal_record_fn
     return end;
 }
 
-static void record_ignore(const char *name, struct journal_place at, bool is_deletion,
-                          void *arg)
+/* Returns false if a crash before the first sync can have left this file header. */
+static bool header_is_damaged(const uint8_t *data)
 {
-    (void)name;
-    (void)at;
-    (void)is_deletion;
-    (void)arg;
+    for (size_t i = 0; i < sizeof file_magic; i++)
+        if (data[i] && data[i] != file_magic[i])
+            return true;
+    return false;
 }
 
-/* Returns false if a crash before the first sync explains an invalid file header. */
-static bool header_is_damaged(const uint8_t *data, size_t size)
+/* Reads the contents of a file, which has at least FILE_HEAD bytes. */
+static int journal_load(struct journal *journal, const uint8_t *data, size_t size,
+                        journal_record_fn *fn, void *arg, bool *ret_damaged)
 {
-    uint64_t gap_end = FILE_HEAD;
-    bool is_damaged = false;
+    bool has_magic = memcmp(data, file_magic, sizeof file_magic) == 0;
+    bool has_header = has_magic && read_u32(data + 4) == VERSION;
 
-    for (size_t i = 0; i < sizeof file_magic; i++)
-        is_damaged |= data[i] && data[i] != file_magic[i];
-    journal_scan(data, size, record_ignore, NULL, &gap_end, &is_damaged);
-    return is_damaged;
+    if (has_magic && read_u32(data + 4) > VERSION)
+        return -EPROTO;
+    *ret_damaged = header_is_damaged(data);
+    journal->gap_end = has_header ? 0 : FILE_HEAD;
+    journal->size = journal_scan(data, size, fn, arg, &journal->gap_end, ret_damaged);
+    if (!has_header && journal->size == FILE_HEAD)
+        return -NM_ECORRUPT;
+    journal->capacity = size;
+    journal->spoiled = *ret_damaged || !has_header;
+    if (!journal->spoiled && !bytes_are_zero(data + journal->size, size - journal->size))
+        journal_truncate(journal);
+    return 0;
 }
 
 void journal_discard(struct nm_env *env)
@@ -281,25 +290,15 @@ int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn 
         p = nm_alloc((size_t)size + 1);
         r = file_read_all(env, journal->fd, p, (size_t)size, 0);
     }
-    if (r == 0 && (size < FILE_HEAD || memcmp(p, file_magic, sizeof file_magic) != 0))
+    if (r == 0 && size < FILE_HEAD)
         r = -NM_ECORRUPT;
-    if (r == 0 && read_u32(p + 4) != VERSION)
-        r = read_u32(p + 4) > VERSION ? -EPROTO : -NM_ECORRUPT;
-    if (r == 0) {
-        journal->size =
-            journal_scan(p, (size_t)size, fn, arg, &journal->gap_end, ret_damaged);
-        journal->capacity = (uint64_t)size;
-        journal->spoiled = *ret_damaged;
-        if (!*ret_damaged &&
-            !bytes_are_zero(p + journal->size, (size_t)size - journal->size))
-            journal_truncate(journal);
+    if (r == 0)
+        r = journal_load(journal, p, (size_t)size, fn, arg, ret_damaged);
+    if (r == 0)
         return 0;
-    }
     journal_close(journal);
     /* A file shorter than its header is left over from an interrupted first write, and is
      * not corrupt. */
-    if (size >= FILE_HEAD && r == -NM_ECORRUPT)
-        *ret_damaged = header_is_damaged(p, (size_t)size);
     return size >= 0 && size < FILE_HEAD ? 0 : r;
 }
 
@@ -338,6 +337,7 @@ int journal_append(struct journal *journal, const void *data, size_t size)
     if (journal->fd < 0) {
         journal->fd = journal_create(journal->env, FILE_NAME);
         journal->size = FILE_HEAD;
+        journal->gap_end = 0;
         journal->name_is_durable = false;
         if (journal->fd < 0) {
             r = journal->fd;
@@ -422,6 +422,7 @@ int journal_rewrite(struct journal *journal, struct journal_place *places, size_
         r = env->fs.rename(env, FILE_NAME ".new", FILE_NAME);
     if (r < 0) {
         journal_close(&to);
+        (void)env->fs.unlink(env, FILE_NAME ".new"); /* The disk may be full. */
         return r;
     }
     *journal = to;

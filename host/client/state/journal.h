@@ -58,10 +58,10 @@ typedef void journal_record_fn(const char *name, struct journal_place at,
                                bool is_deletion, void *arg);
 /* Opens the file and calls fn for each record. Returns 0, also if there is no file. Sets
  * *ret_damaged if the file has damage that a crash cannot explain; it then stays
- * unchanged. -NM_ECORRUPT: its header is invalid. -EPROTO: it has a newer format. */
+ * unchanged. -NM_ECORRUPT: no header and no record is valid. -EPROTO: newer format. */
 int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn *fn,
                  void *arg, bool *ret_damaged);
-/* Renames a file with an invalid header to journal.bad. */
+/* Renames the file to journal.bad, after -NM_ECORRUPT. */
 void journal_discard(struct nm_env *env);
 void journal_close(struct journal *journal);
 /* Appends encoded records. They then survive a crash of the process, but survive a crash

@@ -309,6 +309,40 @@ static void damaged_journal_needs_consent(void **state)
     }
 }
 
+static void records_survive_a_damaged_header(void **state)
+{
+    struct world *world = *state;
+    struct statedb *db = statedb_new(world->env);
+    char all[4096];
+    size_t size;
+
+    statedb_put_text(db, "a", "first");
+    statedb_sync_and_wait(world, db);
+    statedb_free(db);
+    size = journal_read_records(world, all, sizeof all);
+    memset(all, 0xff, 8);
+    state_file_write(world, "journal", all, size);
+    state_file_write(world, "journal.accept", "", 0);
+    for (int start = 0; start < 2; start++) {
+        db = statedb_new(world->env);
+        assert_int_equal(state_check_version(db, NM_UNREAD), 0);
+        check_value(db, "a", "first");
+        statedb_put_text(db, "b", "new");
+        statedb_sync_and_wait(world, db);
+        statedb_free(db);
+    }
+}
+
+static void failed_rewrite_frees_its_space(void **state)
+{
+    struct world *world = *state;
+    struct journal unreadable = { .env = world->env, .fd = -1 };
+    struct journal_place place = { 8, 20 };
+
+    assert_int_equal(journal_rewrite(&unreadable, &place, 1), -EBADF);
+    assert_false(state_file_exists(world, "journal.new"));
+}
+
 /* Earlier versions of the program had one file for each value. */
 static void state_files_of_earlier_versions_are_read(void **state)
 {
@@ -410,6 +444,8 @@ int main(void)
         WORLD_TEST(journal_survives_a_missing_end),
         WORLD_TEST(damaged_record_loses_one_value),
         WORLD_TEST(damaged_journal_needs_consent),
+        WORLD_TEST(records_survive_a_damaged_header),
+        WORLD_TEST(failed_rewrite_frees_its_space),
         WORLD_TEST(value_cannot_forge_a_record),
         WORLD_TEST(unreadable_journal_is_refused),
         WORLD_TEST(journal_of_a_newer_version_is_kept),

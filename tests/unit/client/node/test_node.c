@@ -110,6 +110,7 @@ static void damaged_journal_is_renamed(void **state)
     fd = open(path, O_WRONLY);
     assert_true(fd >= 0);
     assert_int_equal(pwrite(fd, "x", 1, 0), 1);
+    assert_int_equal(ftruncate(fd, 16), 0); /* no record remains */
     close(fd);
     snprintf(path, sizeof path, "%s/state/journal.accept", world->dir);
     assert_int_equal(close(creat(path, 0600)), 0);
