@@ -205,6 +205,8 @@ static void search_visit_environment(struct path_search *search)
 /* Visits the variables that any installed plugin declares, even one that is not used. */
 static void search_visit_declared(struct path_search *search, const char *plugin_dir)
 {
+    /* Certificates and configuration files can have any mode, like the agent's own. */
+    static const char *const open_names[] = { "_cert", "_config_file", "_config_global" };
     nm_list files = plugin_files_list(plugin_dir, search->arena);
 
     for (uint32_t i = 0; i < files.n; i++) {
@@ -213,7 +215,9 @@ static void search_visit_declared(struct path_search *search, const char *plugin
             search->arena, nm_s(nm_map_value(&plugin->facts, "private_variables")));
 
         for (const char *name; (name = strtok_r(rest, " ", &rest));)
-            search_add_path(search, nm_s(getenv(name)));
+            if (!search->only_credentials ||
+                !name_has_ending(name, open_names, NM_COUNT(open_names)))
+                search_add_path(search, nm_s(getenv(name)));
     }
 }
 

@@ -249,6 +249,8 @@ static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
         doubts_add(&strings, arena,
                    agent_get_client_servers(&ag, &servers, &found, &seeks, &error),
                    &error);
+        if (config_hardens_drivers(cfg))
+            doubts_add(&strings, arena, config_check_key_modes(cfg, &error), &error);
         networks_warn_unusable(cfg->client);
     }
     return strings;

@@ -6,7 +6,9 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
+#include <unistd.h>
 
+#include "agent/agent.h"
 #include "agent/modules.h"
 #include "base/text/strings.h"
 
@@ -114,6 +116,49 @@ static void paths_of_plugins_and_variables_are_private(void **state)
     hcl_diags_done(&diags);
 }
 
+static void only_keys_need_a_closed_mode(void **state)
+{
+    static const struct {
+        const char *variable;
+        int code;
+    } rows[] = {
+        { "GIT_CONFIG_GLOBAL", 0 }, { "AWS_CONFIG_FILE", 0 },
+        { "GIT_SSL_CERT", 0 },      { "GIT_SSL_KEY", -EINVAL },
+        { "KUBECONFIG", -EINVAL },  { "DOCKER_CONFIG", -EINVAL },
+    };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct hcl_diags diags;
+    const struct nm_agent_config *config = config_merge(arena, "", "", &diags);
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        nomad_strings hidden;
+
+        assert_int_equal(setenv(rows[i].variable, "/etc/passwd", 1), 0);
+        hidden = config_list_private_paths(config, "/data", arena);
+        assert_true(nm_strings_has(&hidden, "/etc/passwd"));
+        assert_int_equal(config_check_key_modes(config, NM_UNREAD), rows[i].code);
+        assert_int_equal(unsetenv(rows[i].variable), 0);
+    }
+    hcl_diags_done(&diags);
+}
+
+static void validation_reports_an_open_key(void **state)
+{
+    char path[] = "/tmp/open-key-XXXXXX.hcl", *paths[] = { path };
+    _cleanup_close_ int fd = mkstemps(path, strlen(".hcl"));
+
+    (void)state;
+    dprintf(fd, "data_dir = \"/data\"\nadvertise { http = \"127.0.0.1\" }\n"
+                "client { enabled = true\n servers = [\"127.0.0.1\"]\n"
+                "         options { \"driver.hardened\" = \"true\" } }\n");
+    assert_int_equal(agent_validate(1, paths, true), 0);
+    dprintf(fd, "vault { key_file = \"/etc/passwd\" }\n");
+    assert_int_equal(agent_validate(1, paths, false), 0);
+    assert_int_equal(agent_validate(1, paths, true), 1);
+    assert_int_equal(unlink(path), 0);
+}
+
 static void plugin_block_does_not_remove_hardening(void **state)
 {
     static const char *const expected[][2] = {
@@ -215,6 +260,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_path_of_the_schema_is_classified),
         cmocka_unit_test(paths_of_plugins_and_variables_are_private),
+        cmocka_unit_test(only_keys_need_a_closed_mode),
+        cmocka_unit_test(validation_reports_an_open_key),
         cmocka_unit_test(plugin_block_does_not_remove_hardening),
         cmocka_unit_test(plugin_block_keeps_clusters),
         cmocka_unit_test(later_false_is_reported),
