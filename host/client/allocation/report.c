@@ -7,6 +7,10 @@
  * URGENT_BURST urgent reports in a short time, the node sends one report every
  * URGENT_INTERVAL. If a call fails, its allocations are reported again.
  *
+ * After a restart of the agent, an allocation lacks its readiness and some of its checks
+ * until its tasks are recovered. The servers keep the last report for this time, but at
+ * most for RECOVERY_WAIT.
+ *
  * A huge allocation is reported alone, and the oldest report is renewed first. So an
  * allocation whose report the servers refuse does not suppress the others. */
 #include "client/allocation/allocation.h"
@@ -16,6 +20,7 @@
 #define URGENT_BURST 32
 #define EVENTS_INTERVAL NM_SECOND
 #define RETRY (5 * NM_SECOND)
+#define RECOVERY_WAIT (5 * NM_SECOND)
 #define BATCH_MAX 1000             /* allocations in one report */
 #define BATCH_BYTES_MAX (8u << 20) /* memory of a report with several allocations */
 
@@ -26,6 +31,8 @@ struct alloc_reporter {
     /* monotonic; each urgent report advances this time, to limit their rate */
     int64_t rate_until_ns;
     int64_t at_ns; /* monotonic time of the next report */
+    /* monotonic end of RECOVERY_WAIT, which begins with the first allocation */
+    int64_t recovery_end_ns;
     bool scheduled;
     bool is_urgent; /* the next report is urgent, and counted for the rate limit */
 };
@@ -94,12 +101,24 @@ static bool report_is_urgent(const struct alloc_runner *alloc)
            alloc->has_health != alloc->health_reported || alloc->client->leaving;
 }
 
+static bool report_awaits_recovery(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
+            return true;
+    return false;
+}
+
 /* Returns the monotonic time at which the allocation must be reported, or INT64_MAX. */
 static int64_t report_due_time(const struct alloc_runner *alloc)
 {
     int64_t earliest_ns = alloc->dirty ? alloc_order_get_report_time(alloc) : INT64_MAX;
 
-    if (earliest_ns == INT64_MAX || report_is_urgent(alloc))
+    if (earliest_ns == INT64_MAX)
+        return earliest_ns;
+    if (report_awaits_recovery(alloc))
+        earliest_ns = NM_MAX(earliest_ns, alloc->client->reporter->recovery_end_ns);
+    if (report_is_urgent(alloc))
         return earliest_ns;
     return NM_MAX(earliest_ns, alloc->reported_ns + EVENTS_INTERVAL);
 }
@@ -192,8 +211,11 @@ void report_schedule_alloc(struct alloc_runner *alloc)
 {
     struct client *client = alloc->client;
     struct alloc_reporter *report = client->reporter;
-    int64_t now = env_mono(client->env), at = report_due_time(alloc);
+    int64_t now = env_mono(client->env), at;
 
+    if (!report->recovery_end_ns)
+        report->recovery_end_ns = now + RECOVERY_WAIT;
+    at = report_due_time(alloc);
     if (report->call || !client->node.registered || at == INT64_MAX ||
         (report->scheduled && (report->is_urgent || report->at_ns <= NM_MAX(at, now))))
         return;

@@ -103,6 +103,35 @@ def health_wait(server, job, state, reason='', timeout=90):
     server.until(has_health, f'the health of {job}', timeout=timeout)
 
 
+def test_restart_of_the_agent_changes_no_state():
+    (server,), (client,) = cluster_start(1, 1)
+    os.mkdir('/srv/site')
+    os.mknod('/srv/site/ok', 0o644)
+    states = {'plain': 'healthy', 'template': 'healthy', 'ignored': 'down', 'task': 'down'}
+    services = {'template': 'tags = ["${TAG}"]', 'ignored': 'on_update = "ignore"\n' + CHECK % 'ok', 'task': CHECK % 'ok'}
+    for name in states:
+        text = JOB % dict(name=name, node=client.name, service=services.get(name, ''), script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http')
+        if name in ('template', 'task'):
+            text = re.sub(r'(service {.*)(task "t" {\n)', r'\2\1', text, flags=re.S)
+        if name == 'template':
+            text = text.replace('driver =', 'template {\n data = "TAG=a{{ range nomadVarList }}{{ end }}"\n destination = "local/env"\n env = true\n }\n driver =')
+        server.cli('job', 'run', '-detach', '-', stdin=text)
+    for name in states:
+        health_wait(server, name, 'healthy')
+    os.remove('/srv/site/ok')
+    for name, state in states.items():
+        health_wait(server, name, state)
+    index = max(health['ModifyIndex'] for health in server.get('/v1/jobs/health'))
+    stream = server.open(f'/v1/event/stream?topic=JobHealth&index={index}', timeout=60)
+    client.kill()
+    client.start()
+    server.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='later', node=client.name, service='', script='exec sleep 900'))
+    events = (event['Payload']['JobHealth'] for line in stream for event in json.loads(line).get('Events', []))
+    changes = [(health['JobID'], health['State'], health['Reason'])
+               for health in itertools.takewhile(lambda health: (health['JobID'], health['State']) != ('later', 'healthy'), events)]
+    check_equal([(name, state, reason) for name, state, reason in changes if state != states.get(name, state) and 'is not connected' not in reason], [])
+
+
 def test_silent_node_degrades_while_it_is_ready():
     """A stopped process closes no connection, like a machine without power. The last two nodes are also servers."""
     servers, (client,) = cluster_start(3, 1, jobs=True, server_config='server {\n heartbeat_grace = "1h"\n}')
