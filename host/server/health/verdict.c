@@ -45,6 +45,8 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
+#define PAUSED_FORMAT SHORT_FORMAT ", and its deployment is paused"
+#define UNPLACED_FORMAT "No node can run group \"%s\""
 #define FAILING_FORMAT "No instance of service \"%s\" passes its checks"
 #define UNVERIFIED_FORMAT                                                                \
     "No known instance of service \"%s\" passes its checks. Some clients do not report " \
@@ -1601,8 +1603,8 @@ static const char *group_describe_placement(struct health_tally *tally,
     } else if (metric && !metric->nodes_evaluated) {
         kind = ": its node pool and datacenters have no eligible node";
     }
-    return nm_arena_printf(tally->arena, "No node can run group \"%s\"%s%.*s",
-                           group->group->name, kind, REASON_BYTES_MAX, detail);
+    return nm_arena_printf(tally->arena, UNPLACED_FORMAT "%s%.*s", group->group->name,
+                           kind, REASON_BYTES_MAX, detail);
 }
 
 static bool group_is_held(const struct group_tally *group)
@@ -1769,6 +1771,24 @@ static bool group_update_is_unplaced(const struct health_tally *tally,
            deployment->job_version == tally->job->version;
 }
 
+/* Returns true if the deployment was paused while the group found no node. The scheduler
+ * then tries no placement, so only the last verdict shows this fault. */
+static bool group_is_paused_unplaced(const struct health_tally *tally,
+                                     const struct group_tally *group)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, job->namespace, job->id);
+    const char *name = group->group->name, *reason;
+
+    if (!deployment || !nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED) ||
+        !job_had_fault(tally))
+        return false;
+    reason = nm_s(store_job_health(tally->store, job->namespace, job->id)->reason);
+    return strstr(reason, nm_arena_printf(tally->arena, UNPLACED_FORMAT, name)) ||
+           nm_streq(reason, nm_arena_printf(tally->arena, PAUSED_FORMAT, name));
+}
+
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
@@ -1821,6 +1841,8 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     if (tally->has_ended)
         return VERDICT(tally, DOWN, "The allocations of group \"%s\" have ended",
                        group->group->name);
+    if (group_is_paused_unplaced(tally, group))
+        return VERDICT(tally, DOWN, PAUSED_FORMAT, group->group->name);
     if (!tally->has_pending_eval && (rollout = group_find_rollout(tally, group)))
         return VERDICT(tally, PROGRESSING, "%s", nm_s(rollout->status_description));
     if (has_outage || (!tally->has_pending_eval && job_had_fault(tally)))
