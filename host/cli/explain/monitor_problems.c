@@ -25,22 +25,6 @@ const char *cli_exit_advice(const json_t *event)
     return NULL;
 }
 
-const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
-{
-    json_t *all = NULL, *check;
-    const char *id, *text = NULL;
-
-    if (cli_get(cli, &all, "/v1/client/allocation/%s/checks", cli_esc(cli, alloc_id)) < 0)
-        return NULL;
-    json_object_foreach (all, id, check)
-        if (!text && !strcmp(json_text(check, "Status"), "failure"))
-            text = jobspec_check_failure_text(
-                cli->arena, json_text(check, "Check"), json_text(check, "Service"),
-                json_int(check, "StatusCode"), json_text(check, "Output"));
-    json_decref(all);
-    return text;
-}
-
 const char *cli_find_failing_check(struct cli *cli, const json_t *alloc,
                                    const json_t *event)
 {

@@ -4,6 +4,7 @@
  * health; these functions then print nothing. */
 #include "base/clock.h"
 #include "cli/cli_internal.h"
+#include "jobspec/jobspec.h"
 #include "model/model.h"
 
 #define HINTED_JOBS_MAX 20
@@ -147,6 +148,22 @@ static bool job_runs_ignored_check(const json_t *job)
             return true;
     }
     return false;
+}
+
+const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
+{
+    json_t *all = NULL, *check;
+    const char *id, *text = NULL;
+
+    if (cli_get(cli, &all, "/v1/client/allocation/%s/checks", cli_esc(cli, alloc_id)) < 0)
+        return NULL;
+    json_object_foreach (all, id, check)
+        if (!text && !strcmp(json_text(check, "Status"), "failure"))
+            text = jobspec_check_failure_text(
+                cli->arena, json_text(check, "Check"), json_text(check, "Service"),
+                json_int(check, "StatusCode"), json_text(check, "Output"));
+    json_decref(all);
+    return text;
 }
 
 /* Prints a failing check of one running allocation, because the servers lack the answers
