@@ -46,13 +46,16 @@ add_executable(sim_work ${work_sources})
 target_compile_options(sim_work PRIVATE -Wno-unused-parameter)
 target_link_options(sim_work PRIVATE ${replaced})
 target_link_libraries(sim_work PRIVATE sim_env module_endpoints module_client)
-add_test(NAME sim.work COMMAND sim_work)
+foreach(part RANGE 3)
+  set(seeds SIM_PARTS=4 SIM_PART=${part})
+  if(NOT NM_SANITIZE) # The build with sanitizers has run the first 300 seeds.
+    list(APPEND seeds SIM_FROM=301)
+  endif()
+  add_test(NAME sim.work.${part} COMMAND sim_work)
+  set_tests_properties(sim.work.${part} PROPERTIES LABELS "fast;sim" COST 20 ENVIRONMENT "${seeds}")
+endforeach()
 add_test(NAME sim.work.twice COMMAND sim_work twice)
-set_tests_properties(sim.work sim.work.twice PROPERTIES LABELS "fast;sim" COST 50)
-set_tests_properties(sim.work PROPERTIES PROCESSORS 2) # Fewer tests run beside it.
-if(NOT NM_SANITIZE) # The build with sanitizers has run the first 300 seeds.
-  set_tests_properties(sim.work PROPERTIES ENVIRONMENT SIM_FROM=301)
-endif()
+set_tests_properties(sim.work.twice PROPERTIES LABELS "fast;sim" COST 50)
 
 # The creation of a cluster.
 add_executable(sim_form sim_form.c)

@@ -33,16 +33,22 @@ void sim_seeds(const char *what, uint64_t usual, void (*run)(uint64_t seed, void
              from = only ? only : number_from_environment("SIM_FROM", 1);
     uint64_t scaled = (usual + SANITIZER_FACTOR - 1) / SANITIZER_FACTOR;
     uint64_t n = only ? 1 : number_from_environment("SIM_SEEDS", scaled);
+    uint64_t parts = only ? 1 : number_from_environment("SIM_PARTS", 1);
+    uint64_t part = number_from_environment("SIM_PART", 0), count = 0;
     clock_t began = clock();
     double took;
 
     printf("%s: seeds %llu..%llu\n", what, (unsigned long long)from,
            (unsigned long long)(from + n - 1));
     fflush(stdout);
-    for (uint64_t seed = from; seed < from + n; seed++)
+    for (uint64_t seed = from; seed < from + n; seed++) {
+        if (parts > 1 && seed % parts != part)
+            continue;
         run(seed, arg);
+        count++;
+    }
     took = (double)(clock() - began) / CLOCKS_PER_SEC;
     printf(
         "ok: %llu seeds without a violation, %.1f seeds per second of processor time\n",
-        (unsigned long long)n, (double)n / NM_MAX(took, 0.001));
+        (unsigned long long)count, (double)count / NM_MAX(took, 0.001));
 }

@@ -71,7 +71,8 @@ void sim_node_stop(struct sim_node *node);
 
 /* Runs the seeds that the environment selects, and prints their speed. SIM_SEEDS is the
  * number of seeds (default: `usual`), SIM_FROM the first one (default: 1), and SIM_SEED a
- * single one. */
+ * single one.
+ * With SIM_PARTS, only seeds with the remainder SIM_PART run. */
 void sim_seeds(const char *what, uint64_t usual, void (*run)(uint64_t seed, void *arg),
                void *arg);
 bool sim_verbose(void); /* Returns whether SIM_VERBOSE is set. */
