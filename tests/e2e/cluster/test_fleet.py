@@ -23,7 +23,6 @@ def run_benchmark(program, *arguments):
     return result.stdout
 
 
-@pytest.mark.full
 @pytest.mark.timeout(600)
 def test_rows_of_one_server():
     """An election on a busy machine ends a benchmark, so the rows with three servers are not run."""
@@ -47,7 +46,6 @@ def test_rows_of_small_changes():
     check_equal(output.count('n =      80:'), 5)
 
 
-@pytest.mark.full
 @pytest.mark.timeout(600)
 def test_day_writes_its_page(tmp_path):
     page = tmp_path / 'page.md'

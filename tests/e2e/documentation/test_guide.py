@@ -161,8 +161,8 @@ def test_page(page):
 
 
 @pytest.mark.timeout(480)
-@pytest.mark.parametrize('page', ['install', *(pytest.param(page, marks=pytest.mark.full)
-                                               for page in ('shop', 'web-application', 'from-compose', 'from-kubernetes'))])
+@pytest.mark.parametrize('page', ['install', 'shop', *(pytest.param(page, marks=pytest.mark.full)
+                                                       for page in ('web-application', 'from-compose', 'from-kubernetes'))])
 def test_page_with_dev_agent(page):
     """These pages also show how to start an agent with -dev."""
     option = re.search(r'^nomad agent (-dev\S*)$', PAGES[page].read_text(), re.M)[1]

@@ -42,7 +42,6 @@ def site_build(site):
     return {path.relative_to(site): path.read_text() for path in site.rglob('*.html')}
 
 
-@pytest.mark.full
 @pytest.mark.timeout(600)
 def test_strict_build(tmp_path):
     pages = site_build(tmp_path)

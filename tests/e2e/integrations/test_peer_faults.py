@@ -284,7 +284,6 @@ def faults_endure(faults):
     world.agent.close()
 
 
-@pytest.mark.full
 @pytest.mark.timeout(600)
 def test_short_faults():
     faults_endure(SHORT)

@@ -475,7 +475,6 @@ def alloc_traces(a, ids):
             [f'folder {p}' for p in a.data.glob('*/*') if p.name[:36] in ids])
 
 
-@pytest.mark.full
 @pytest.mark.timeout(600)
 def test_many_allocations():
     """After 200 allocations were started and stopped, none of their namespaces, firewall rules, mounts, control groups, addresses,

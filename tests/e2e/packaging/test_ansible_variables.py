@@ -42,7 +42,6 @@ def value_choose(number, default):
     return f'{number}s' if default[:1].isdigit() else f'name{number}'
 
 
-@pytest.mark.full
 def test_each_variable_is_used():
     values = {name: value_choose(number, default) for number, (name, default) in enumerate(TABLES['nomad_integration_defaults'].items(), 301)}
     values |= CHOICES | {'metrics_interval': '7s'}

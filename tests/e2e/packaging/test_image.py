@@ -88,7 +88,6 @@ plugin "raw_exec" {
             raise Failure(f'nomad {" ".join(args)}: {e.stdout}{e.stderr}') from None
 
 
-@pytest.mark.full
 @pytest.mark.timeout(900)
 def test_agent_container_restarts():
     """Tasks in containers continue when the container of the agent restarts. Tasks in this container restart."""

@@ -56,7 +56,6 @@ def package_like_hashicorps(to):
         run_command('dpkg-deb', '--root-owner-group', '-Zgzip', '-z1', '-b', f'{d}/x', to)
 
 
-@pytest.mark.full
 @pytest.mark.exclusive('systemd')
 @pytest.mark.timeout(600)
 def test_over_nomads_package():

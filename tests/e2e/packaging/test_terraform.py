@@ -103,8 +103,7 @@ def test_modules_are_valid():
     assert 'Warning' not in terraform.run('validate')
 
 
-@pytest.mark.parametrize('environment', [pytest.param(path.stem, marks=() if path.stem == 'production' else pytest.mark.full)
-                                         for path in sorted(SOURCE.glob('environments/*.tfvars'))])
+@pytest.mark.parametrize('environment', sorted(path.stem for path in SOURCE.glob('environments/*.tfvars')))
 def test_environment_is_planned(environment):
     resources = Terraform().plan(f'-var-file=environments/{environment}.tfvars')
     assert {group['name'].split('-')[-1] for group in resources.all('resource_group')} == {'network', 'compute', 'storage', 'security', 'monitoring'}
