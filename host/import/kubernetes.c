@@ -262,6 +262,13 @@ static void kubernetes_name_project(struct import *import, const char *namespace
     import->name = project_make_name(import, name + strcspn(name, LETTERS DIGITS));
 }
 
+/* Reports an object whose namespace was chosen outside of the manifests. */
+static void object_check_namespace(struct input *object, const char *assumed)
+{
+    if (!*input_peek(object, "metadata.namespace"))
+        import_report(object->import, object, DIFFERENCE_NO_NAMESPACE, assumed);
+}
+
 void kubernetes_convert(struct input *documents)
 {
     static const char *const identity[] = { "apiVersion", "kind", "metadata.name",
@@ -278,8 +285,13 @@ void kubernetes_convert(struct input *documents)
             if (nm_streq(object->scope, workloads[i].kind))
                 kubernetes_add_pod(&kubernetes, object, &workloads[i]);
     kubernetes_convert_network(&kubernetes);
-    IMPORT_EACH (struct kubernetes_pod, pod, kubernetes.pods)
+    IMPORT_EACH (struct kubernetes_pod, pod, kubernetes.pods) {
         group_finish(pod->group);
+        object_check_namespace(pod->workload, kubernetes.namespace);
+    }
+    IMPORT_EACH (struct input, object, kubernetes.objects)
+        if (nm_streq(object->scope, "Service"))
+            object_check_namespace(object, kubernetes.namespace);
     /* An object of which nothing was read is reported as a whole. */
     IMPORT_EACH (struct input, object, kubernetes.objects)
         for (size_t i = 0; i < NM_COUNT(identity) && input_is_partly_read(object); i++)

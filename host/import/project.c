@@ -259,6 +259,17 @@ static void volume_write(struct import *import, const struct import_volume *volu
 }
 
 /* ---- the conversion ---------------------------------------------------------------- */
+/* Reports the jobs for whose deployment the command of another job waits. */
+static void project_check_order(struct import *import)
+{
+    for (uint32_t i = 0; i + 1 < import->jobs.n; i++) {
+        const struct import_job *job = import->jobs.v[i];
+
+        if (!nm_streq(job->type, "batch"))
+            import_report(import, NULL, DIFFERENCE_JOB_ORDER, job->name);
+    }
+}
+
 static void project_write(struct import *import)
 {
     import_report(import, NULL, DIFFERENCE_CONTAINERS, NULL);
@@ -266,6 +277,7 @@ static void project_write(struct import *import)
     import_report(import, NULL, DIFFERENCE_HARDENED_NODE, NULL);
     import_report(import, NULL, DIFFERENCE_IMAGE_REMOVAL, NULL);
     import_report(import, NULL, DIFFERENCE_NODE_RETURN, NULL);
+    project_check_order(import);
     if (import->needs_one_node)
         import_report(import, NULL, DIFFERENCE_ONE_NODE, import->host);
     IMPORT_EACH (struct import_volume, volume, import->volumes)
