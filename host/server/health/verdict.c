@@ -6,6 +6,8 @@
  * A group with a fault is down if none of its allocations works, and else degraded. A job
  * has the worst state of its groups, its routes and its deployment.
  *
+ * A fault that a start excuses never makes the state worse, but keeps it from improving.
+ *
  * Each new reason is a log entry and an event, so reasons contain no counters or times.
  *
  * [V1] Of the allocations of a group on absent nodes, the one with the lowest ID gives
@@ -45,8 +47,7 @@
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
-#define PAUSED_FORMAT SHORT_FORMAT ", and its deployment is paused"
-#define UNPLACED_FORMAT "No node can run group \"%s\""
+#define PAUSED_SUFFIX ", and its deployment is paused"
 #define FAILING_FORMAT "No instance of service \"%s\" passes its checks"
 #define UNVERIFIED_FORMAT                                                                \
     "No known instance of service \"%s\" passes its checks. Some clients do not report " \
@@ -77,6 +78,7 @@ struct group_tally {
     int64_t surplus;  /* present batch allocations that do no further wanted item */
     int64_t working;  /* allocations that serve or are done */
     struct health_verdict worst; /* of the present allocations */
+    struct health_verdict excused; /* their worst fault that a start excuses */
     const char *failure, *loss;  /* why allocations have ended without a successor */
     const char *canary_loss;     /* counts only while the deployment lacks a canary */
     const char *older_loss;      /* in an older version; see group_find_older_loss() */
@@ -125,6 +127,7 @@ struct health_tally {
     const char *launch_failure; /* of a periodic job, or NULL */
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
+    struct health_verdict excused; /* the worst fault that a start excuses */
 };
 
 #define VERDICT(tally, state, ...)                                                       \
@@ -851,16 +854,15 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
                                                       const struct nm_alloc *alloc,
                                                       struct health_verdict fault)
 {
-    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
 
     /* Nomad's client reports a restart only after this time without the services. */
     if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)
         age_ns = NM_MAX(age_ns, 0) - NM_MAX(group->shutdown_delay.ns, 0);
-    /* Later reports of the node must not interrupt a known fault. */
-    if (age_ns >= REGISTRATION_GRACE_NS || (last && nm_streq(last->reason, fault.reason)))
+    if (age_ns >= REGISTRATION_GRACE_NS)
         return fault;
+    verdict_merge(&tally_find_group(tally, alloc->task_group)->excused, fault);
     tally_limit_validity(tally, REGISTRATION_GRACE_NS - NM_MAX(age_ns, 0));
     return alloc_judge_start(tally, alloc);
 }
@@ -1603,8 +1605,8 @@ static const char *group_describe_placement(struct health_tally *tally,
     } else if (metric && !metric->nodes_evaluated) {
         kind = ": its node pool and datacenters have no eligible node";
     }
-    return nm_arena_printf(tally->arena, UNPLACED_FORMAT "%s%.*s", group->group->name,
-                           kind, REASON_BYTES_MAX, detail);
+    return nm_arena_printf(tally->arena, "No node can run group \"%s\"%s%.*s",
+                           group->group->name, kind, REASON_BYTES_MAX, detail);
 }
 
 static bool group_is_held(const struct group_tally *group)
@@ -1771,22 +1773,34 @@ static bool group_update_is_unplaced(const struct health_tally *tally,
            deployment->job_version == tally->job->version;
 }
 
-/* Returns true if the deployment was paused while the group found no node. The scheduler
- * then tries no placement, so only the last verdict shows this fault. */
-static bool group_is_paused_unplaced(const struct health_tally *tally,
-                                     const struct group_tally *group)
+/* Returns a reason if the group lacks an allocation that was due before its deployment
+ * was paused, else NULL. The scheduler then reports no failed placement. */
+static const char *group_describe_paused_gap(const struct health_tally *tally,
+                                             const struct group_tally *group,
+                                             bool is_short)
 {
     const struct nm_job *job = tally->job;
     const struct nm_deployment *deployment =
         store_latest_deployment(tally->store, job->namespace, job->id);
-    const char *name = group->group->name, *reason;
+    const char *name = group->group->name;
+    const struct nm_deployment_state *state;
 
-    if (!deployment || !nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED) ||
+    if (!deployment || deployment->job_version != job->version ||
+        !nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED))
+        return NULL;
+    /* In these cases, the scheduler may not have tried the placement yet. */
+    if ((tally->has_pending_eval || group->order || job->multiregion) &&
         !job_had_fault(tally))
-        return false;
-    reason = nm_s(store_job_health(tally->store, job->namespace, job->id)->reason);
-    return strstr(reason, nm_arena_printf(tally->arena, UNPLACED_FORMAT, name)) ||
-           nm_streq(reason, nm_arena_printf(tally->arena, PAUSED_FORMAT, name));
+        return NULL;
+    state = nm_dict_get(&deployment->task_groups, name);
+    if (tally->is_system || !state || !state->desired_canaries || state->promoted)
+        return is_short ? nm_arena_printf(tally->arena, SHORT_FORMAT PAUSED_SUFFIX, name)
+                        : NULL;
+    if (state->placed_allocs >= state->desired_canaries ||
+        group->canaries >= state->desired_canaries)
+        return NULL;
+    return nm_arena_printf(tally->arena, "Group \"%s\" lacks a canary" PAUSED_SUFFIX,
+                           name);
 }
 
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
@@ -1836,34 +1850,18 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                      (group->queued ||
                       (tally->is_system && !(tally->is_batch && group->has_completed))))
         return (struct health_verdict){ DOWN, group_describe_placement(tally, group) };
+    if ((cause = group_describe_paused_gap(tally, group, is_short)) != NULL)
+        return (struct health_verdict){ DOWN, cause };
     if (!is_short || (tally->is_batch && group_can_lack_items(tally, group)))
         return (struct health_verdict){ HEALTHY, NULL };
     if (tally->has_ended)
         return VERDICT(tally, DOWN, "The allocations of group \"%s\" have ended",
                        group->group->name);
-    if (group_is_paused_unplaced(tally, group))
-        return VERDICT(tally, DOWN, PAUSED_FORMAT, group->group->name);
     if (!tally->has_pending_eval && (rollout = group_find_rollout(tally, group)))
         return VERDICT(tally, PROGRESSING, "%s", nm_s(rollout->status_description));
     if (has_outage || (!tally->has_pending_eval && job_had_fault(tally)))
         return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
-}
-
-/* Judges a service without a passing instance. */
-static struct health_verdict service_judge_fault(struct health_tally *tally,
-                                                 const struct service_tally *service)
-{
-    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
-    struct health_verdict fault = VERDICT(tally, DOWN, FAILING_FORMAT, service->name);
-
-    if (passing_has_unnamed(tally->passing, tally->job->namespace, service->provider))
-        fault = VERDICT(tally, DEGRADED, UNVERIFIED_FORMAT, service->name);
-    /* An instance that starts must not interrupt a known fault. */
-    if (service->best == PROGRESSING &&
-        !(health_has_fault(last) && nm_streq(last->reason, fault.reason)))
-        fault.state = PROGRESSING;
-    return fault;
 }
 
 /* Judges the checks with on_update = "ignore". Such a check can fail by design, as on a
@@ -1874,16 +1872,25 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     struct health_verdict verdict = { HEALTHY, NULL };
     bool has_working = group->has_passing_service;
 
+    for (uint32_t i = 0; i < group->services.n; i++)
+        has_working |= NM_AT(service_tally, group->services, i)->best == HEALTHY;
     for (uint32_t i = 0; i < group->services.n; i++) {
         const struct service_tally *service = group->services.v[i];
+        struct health_verdict fault;
 
         if (service->best == HEALTHY)
-            has_working = true;
+            continue;
+        if (passing_has_unnamed(tally->passing, tally->job->namespace, service->provider))
+            fault = VERDICT(tally, DEGRADED, UNVERIFIED_FORMAT, service->name);
         else
-            verdict_merge(&verdict, service_judge_fault(tally, service));
+            fault = VERDICT(tally, has_working ? DEGRADED : DOWN, FAILING_FORMAT,
+                            service->name);
+        if (service->best == PROGRESSING) {
+            verdict_merge(&tally->excused, fault);
+            fault.state = PROGRESSING;
+        }
+        verdict_merge(&verdict, fault);
     }
-    if (verdict.state == DOWN && has_working)
-        verdict.state = DEGRADED;
     return verdict;
 }
 
@@ -1903,8 +1910,11 @@ static bool group_is_unused(const struct health_tally *tally,
 static struct health_verdict group_judge(struct health_tally *tally,
                                          const struct group_tally *group)
 {
-    struct health_verdict verdict = group->worst;
+    struct health_verdict verdict = group->worst, excused = group->excused;
 
+    if (excused.state == DOWN && group->working)
+        excused.state = DEGRADED;
+    verdict_merge(&tally->excused, excused);
     verdict_merge(&verdict, group_judge_missing(tally, group));
     if (verdict.state == DOWN && (group->working || group_is_unused(tally, group)))
         verdict.state = DEGRADED;
@@ -2133,6 +2143,19 @@ static void tally_write_established(struct health_tally *tally, nm_int_map *coun
         *counts = (nm_int_map){ 0 };
 }
 
+/* Returns the excused fault, with at most the state of the last verdict. */
+static struct health_verdict job_judge_excused(const struct health_tally *tally)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    struct health_verdict fault = tally->excused;
+
+    if (!health_has_fault(last))
+        return (struct health_verdict){ HEALTHY, NULL };
+    if (fault.state == DOWN && !nm_streq(last->state, state_names[DOWN]))
+        fault.state = DEGRADED;
+    return fault;
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
@@ -2159,6 +2182,7 @@ static struct health_verdict job_judge(struct health_tally *tally,
                       (struct health_verdict){ routes->has_working ? DEGRADED : DOWN,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
+    verdict_merge(&verdict, job_judge_excused(tally));
     /* A failing check says more than any start or wait. */
     if (verdict.state == PROGRESSING && tally->early_fault)
         verdict.reason = tally->early_fault;
