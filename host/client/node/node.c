@@ -226,6 +226,9 @@ void node_update_driver(struct client *client, struct plugin *plugin,
 
     if (!node_allows_driver(client, plugin_name(plugin)))
         return;
+    /* A short outage of an engine must not change the result of constraints. */
+    if (old && health == NOMAD_UNHEALTHY && !attrs->n)
+        attrs = &old->attrs;
     if (old && old->health == health && nm_streq(old->description, description) &&
         attributes_are_equal(&old->attrs, attrs))
         return;
