@@ -87,11 +87,14 @@ static void version_agree(struct nomad_instance *in, const json_t *engine)
     pthread_mutex_unlock(&state->lock);
 }
 
-int engine_version(const void *ref, struct nomad_instance *in, json_t **ret)
+int engine_version(const void *ref, struct nomad_instance *in,
+                   int (*poll)(void *instance), json_t **ret)
 {
     struct nomad_http_request rq = { .size = sizeof rq,
                                      .method = "GET",
-                                     .timeout = { 10000000000LL } };
+                                     .timeout = { 10000000000LL },
+                                     .poll = poll,
+                                     .ref = in };
     struct nomad_http_response rs = { .size = sizeof rs, .fd = -1 };
     char url[600], base[512];
     int r;
@@ -136,7 +139,7 @@ static bool containerd_is_missing(const void *ref, struct nomad_instance *in)
     json_t *object;
     size_t i;
 
-    if (engine_version(ref, in, &object) < 0)
+    if (engine_version(ref, in, NULL, &object) < 0)
         return true;
     json_array_foreach (json_object_get(object, "Components"), i, part) {
         engine = engine || !strcmp(json_text(part, "Name"), "Engine");
@@ -173,7 +176,7 @@ static bool version_refused(const void *ref, struct nomad_instance *in,
     if (rs->status != 400)
         return false;
     memcpy(before, version, sizeof before);
-    (void)engine_version(ref, in, &object);
+    (void)engine_version(ref, in, NULL, &object);
     json_decref(object);
     version_copy(in, version);
     return strcmp(before, version) != 0;
@@ -209,7 +212,7 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
 
     version_copy(in, version);
     if (!*version) {
-        r = engine_version(ref, in, &object);
+        r = engine_version(ref, in, NULL, &object);
         json_decref(object);
         version_copy(in, version);
     }

@@ -25,6 +25,10 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
                           const json_t *version)
 {
     const struct settings *settings = in->config;
+    const struct nomad_http_request request = { .method = "GET",
+                                                .timeout = { REPORT_REQUEST_NS },
+                                                .poll = engine_poll_frozen,
+                                                .ref = in };
     struct http_answer answer;
     char list[1024] = "";
     const char *name, *refusal = engine_get_refusal(in, version);
@@ -42,8 +46,7 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     }
     if (settings->volumes && settings->volumes->enabled)
         out->set(out->ref, "driver.docker.volumes.enabled", "true");
-    code = engine_request_limited(in, in, ENGINE_WITHIN("GET", REPORT_REQUEST_NS), NULL,
-                                  &answer, "/networks/bridge");
+    code = engine_request_limited(in, in, request, NULL, &answer, "/networks/bridge");
     if (code == 0 && answer.status < 300) {
         const json_t *ipam =
             json_object_get(json_object_get(answer.json, "IPAM"), "Config");
@@ -53,11 +56,10 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
             out->set(out->ref, "driver.docker.bridge_ip", gateway);
     }
     answer_done(&answer);
-    if (code == -ETIMEDOUT)
+    if (code == -ETIMEDOUT || code == -ECANCELED)
         return false;
-    code = engine_request_limited(in, in, ENGINE_WITHIN("GET", REPORT_REQUEST_NS), NULL,
-                                  &answer, "/info");
-    if (code == -ETIMEDOUT) {
+    code = engine_request_limited(in, in, request, NULL, &answer, "/info");
+    if (code == -ETIMEDOUT || code == -ECANCELED) {
         answer_done(&answer);
         return false;
     }
@@ -91,7 +93,7 @@ static int docker_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
     const struct settings *settings = in->config;
     char text[1200];
     json_t *version;
-    int r = engine_version(in, in, &version);
+    int r = engine_version(in, in, engine_poll_frozen, &version);
 
     if (r == 0)
         state->engine_responded = true;

@@ -138,8 +138,9 @@ bool engine_is_available(struct nomad_task *task);
 /* Returns true if an export does not look up the users of the container. */
 bool engine_has_plain_export(struct nomad_instance *instance);
 /* Requests the engine's version and selects the version of the API. *ret is the response,
- * which the caller frees, or NULL. Returns 0 or a negative code. */
-int engine_version(const void *ref, struct nomad_instance *in, json_t **ret);
+ * which the caller frees, or NULL. `poll` can be NULL. Returns 0 or a negative code. */
+int engine_version(const void *ref, struct nomad_instance *in,
+                   int (*poll)(void *instance), json_t **ret);
 /* Returns why the driver must not use the engine with this version, or NULL. */
 const char *engine_get_refusal(struct nomad_instance *instance, const json_t *version);
 /* Returns true if a read-only mount also protects the mounts below its source. */

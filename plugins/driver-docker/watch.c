@@ -94,11 +94,6 @@ static enum outcome container_inspect(struct docker_container *container)
     return outcome;
 }
 
-static int container_is_closing(void *ref)
-{
-    return box_is_closing(&((struct docker_container *)ref)->box);
-}
-
 /* Connects to the supervisor as soon as the watch begins. An engine reads the exit status
  * from the supervisor, removes the supervisor and then records the status: if the engine
  * is killed in between, the status is lost. */
@@ -113,13 +108,9 @@ static void watch_connect_supervisor(struct docker_container *container)
  * engine stops first. */
 static bool container_wait_end(struct docker_container *container)
 {
-    struct nomad_http_request rq = { .method = "POST",
-                                     .ref = container,
-                                     .poll = container_is_closing };
     struct nomad_http_response rs = { 0 };
-    int r = engine_request_raw(container->box.task, container->box.task->instance, &rq,
-                               &rs, "/containers/%s/wait?condition=not-running",
-                               container->box.id);
+    int r =
+        box_request_exit(&container->box, "condition=not-running", container->shim, &rs);
     json_t *end =
         r == 0 && rs.status == 200 ? json_loadb(rs.body, rs.body_n, 0, NULL) : NULL;
     bool logged = json_is_integer(json_object_get(end, "StatusCode")) &&

@@ -90,7 +90,9 @@ static json_t *info_read(struct nomad_instance *instance, int *ret_code)
 {
     const struct plugin_state *plugin = instance->state;
     struct nomad_http_request request = { .method = "GET",
-                                          .timeout = { INFO_TIMEOUT_NS } };
+                                          .timeout = { INFO_TIMEOUT_NS },
+                                          .poll = engine_poll_frozen,
+                                          .ref = instance };
     struct nomad_http_response response = { 0 };
     char path[PATH_MAX];
     json_t *info = NULL;
@@ -220,11 +222,6 @@ static void container_report_displaced(struct engine_container *container)
                               : "the container was stopped: the result is unknown");
 }
 
-static int container_is_closing(void *ref)
-{
-    return box_is_closing(ref);
-}
-
 /* Returns true if the container has exited although Podman reports it as running. Only
  * conmon records exits; without it, Podman asks the runtime only to send a signal.
  * Processes ignore SIGURG by default. */
@@ -251,9 +248,6 @@ static void *container_wait_exit(void *arg)
     bool was_away = false;
 
     while (!box_is_closing(container)) {
-        struct nomad_http_request rq = { .method = "POST",
-                                         .ref = container,
-                                         .poll = container_is_closing };
         struct nomad_http_response rs = { 0 };
         enum outcome outcome = container_inspect(container);
         bool wait_failed = false;
@@ -283,9 +277,7 @@ static void *container_wait_exit(void *arg)
                                  "for it");
         was_away = outcome == AWAY;
         if (outcome == RUNS) {
-            engine_request_raw(container->task, container->task->instance, &rq, &rs,
-                               "/containers/%s/wait?condition=exited&condition=stopped",
-                               container->id);
+            box_request_exit(container, "condition=exited&condition=stopped", -1, &rs);
             wait_failed = rs.status >= 500; /* 20 seconds after the death of conmon */
             container->task->host->http_free(&rs);
         }

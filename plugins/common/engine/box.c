@@ -7,6 +7,7 @@
  * seconds, the task's state stores this time stamp and the size of the task's log files.
  * When the driver recovers the task, bytes beyond that size were forwarded already and
  * are skipped. */
+#include <poll.h>
 #include <signal.h>
 #include <time.h>
 
@@ -25,6 +26,9 @@
 #define ENGINE_KILL_NS 3000000000 /* time for the engine before the launcher kills */
 /* An engine that restarts gets this many further stops to deliver the task's signal. */
 #define REFUSED_STOPS_MAX 3
+/* The sum of these times lets the health of a job show a frozen engine within 10 s. */
+#define EXIT_OVERDUE_NS 1500000000
+#define PING_TIMEOUT_NS 3000000000
 #define FRAME_MAX (1 << 20)
 #define RESERVE_MAX (1 << 18)
 
@@ -97,9 +101,12 @@ int box_inspect(struct engine_container *container, struct http_answer *ret)
     struct nomad_http_request request = { .method = "GET",
                                           .poll = box_poll_closing,
                                           .ref = container };
+    int code = engine_request_limited(container->task, container->task->instance, request,
+                                      NULL, ret, "/containers/%s/json", container->id);
 
-    return engine_request_limited(container->task, container->task->instance, request,
-                                  NULL, ret, "/containers/%s/json", container->id);
+    if (code == 0 && ret->status < 300)
+        container->pid = (pid_t)json_int(json_object_get(ret->json, "State"), "Pid");
+    return code;
 }
 
 pid_t box_find_process(struct engine_container *container)
@@ -117,6 +124,81 @@ pid_t box_find_process(struct engine_container *container)
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
+/* Number of containers whose process has ended, but whose engine does not report this. */
+static _Atomic unsigned overdue_exit_count;
+
+struct exit_request {
+    struct engine_container *container;
+    pid_t pid;        /* 0 if the process is not visible, as with a remote engine */
+    int64_t ended_ns; /* monotonic time at which the process was first missing, or 0 */
+    int exit_fd;
+    bool is_overdue;
+};
+
+static bool exit_request_is_due(const struct exit_request *request)
+{
+    if (request->exit_fd >= 0)
+        return poll(&(struct pollfd){ request->exit_fd, POLLIN, 0 }, 1, 0) > 0;
+    return request->pid && !process_exists(request->pid);
+}
+
+/* Requests a fingerprint if the exit is overdue. Only the engine's answer ends the task,
+ * so a slow engine loses neither the exit status nor output. */
+static int exit_request_poll(void *ref)
+{
+    struct exit_request *request = ref;
+    struct nomad_task *task = request->container->task;
+
+    if (!request->ended_ns && exit_request_is_due(request))
+        request->ended_ns = box_now_ns();
+    if (request->ended_ns && !request->is_overdue &&
+        box_now_ns() - request->ended_ns > EXIT_OVERDUE_NS) {
+        request->is_overdue = true;
+        overdue_exit_count++;
+        task->host->changed(task->instance);
+    }
+    return box_is_closing(request->container);
+}
+
+int box_request_exit(struct engine_container *container, const char *query, int exit_fd,
+                     struct nomad_http_response *ret)
+{
+    struct nomad_task *task = container->task;
+    struct exit_request request = { .container = container,
+                                    .pid = container->pid,
+                                    .exit_fd = exit_fd };
+    struct nomad_http_request http = { .method = "POST",
+                                       .ref = &request,
+                                       .poll = exit_request_poll };
+    int code;
+
+    if (request.pid <= 0 || !process_exists(request.pid))
+        request.pid = 0;
+    code = engine_request_raw(task, task->instance, &http, ret, "/containers/%s/wait?%-s",
+                              container->id, query);
+    if (request.is_overdue) {
+        overdue_exit_count--;
+        task->host->changed(task->instance);
+    }
+    return code;
+}
+
+int engine_poll_frozen(void *instance)
+{
+    static _Thread_local int64_t next_ping_ns;
+    struct http_answer answer;
+    int code;
+
+    if (!overdue_exit_count || box_now_ns() < next_ping_ns)
+        return false;
+    code =
+        engine_request_limited(instance, instance, ENGINE_WITHIN("GET", PING_TIMEOUT_NS),
+                               NULL, &answer, "/_ping");
+    answer_done(&answer);
+    next_ping_ns = box_now_ns() + RETRY_NS; /* The polled request needs time, too. */
+    return code == -ETIMEDOUT;
+}
+
 void box_report(struct engine_container *container, const char *error)
 {
     if (!container->machine_restarted && !container->exit.oom)

@@ -203,6 +203,7 @@ struct engine_container {
     pthread_cond_t changed;
     bool exited, closing; /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
+    _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
     int refused_stops;      /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;
@@ -234,6 +235,14 @@ bool box_wait(struct engine_container *container, int64_t timeout_ns);
 int box_kill(struct engine_container *container, const char *signal);
 /* Requests the description of the container. box_close() cancels the request. */
 int box_inspect(struct engine_container *container, struct http_answer *ret);
+/* Sends a request that the engine answers at the exit. `query` is not escaped. Call
+ * box_inspect() first. box_close() cancels the request. `exit_fd` becomes readable at the
+ * exit, or is -1. */
+int box_request_exit(struct engine_container *container, const char *query, int exit_fd,
+                     struct nomad_http_response *ret);
+/* Cancels a request of a fingerprint, as its `poll` function, if the engine neither
+ * reports the exit of a container nor answers a ping. */
+int engine_poll_frozen(void *instance);
 /* Kills the container without its engine. Returns true if no process remains. */
 bool box_kill_processes(struct engine_container *container);
 /* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has no

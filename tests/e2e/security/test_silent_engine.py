@@ -134,9 +134,9 @@ def test_stop_during_a_start_without_result(driver):
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_health_without_engine(driver):
     """The last known state of a task does not prove that it runs. The periodic fingerprint would take 30 seconds."""
-    def health_wait(state, reason=''):
+    def health_wait(state, reason='', timeout=20):
         agent.until(lambda: [(h['State'], h['Reason']) for h in agent.get('/v1/jobs/health')] == [(state, reason)] * 2,
-                    f'the health {state}', timeout=20)
+                    f'the health {state}', timeout=timeout)
 
     engine = (Engine() if driver == 'docker' else Podman()).start()
     engine.create_image(NAME)
@@ -165,6 +165,26 @@ def test_health_without_engine(driver):
         engine.start()
         health_wait('healthy')
         assert engine.run_client('ps', '-q') == containers
+
+    def kill(name, pid):
+        command = ['kill', name, str(pid).strip()]
+        subprocess.run(engine.namespace_command(*command) if driver == 'docker' else command, check=True)
+
+    service, = agent.allocs('service')
+    killed = engine.run_client('ps', '-q', '-f', f'name={service["ID"]}').strip()
+    task_pid = engine.run_client('inspect', '-f', '{{.State.Pid}}', killed)
+    engine_pid = (engine.dir / 'pid').read_text() if driver == 'docker' else engine.proc.pid
+    kill('-STOP', engine_pid)
+    try:
+        kill('-KILL', task_pid)
+        health_wait('degraded', fault, timeout=10)
+        assert f'driver.{driver}.version' in agent.get(f'/v1/node/{service["NodeID"]}')['Attributes']  # for constraints
+    finally:
+        kill('-CONT', engine_pid)
+        engine.proc.send_signal(signal.SIGCONT)  # nsenter stops with its child.
+    agent.until(lambda: 'Exit Code: 137' in str(agent.get('/v1/jobs/health')), 'the real exit code')
+    agent.until(lambda: any(h['State'] == 'healthy' for h in agent.get('/v1/jobs/health')), 'the other job', timeout=20)
+    assert set(containers.split()) - set(engine.run_client('ps', '-q').split()) == {killed}
 
 
 def test_each_proxy_is_judged_by_its_own_driver():
