@@ -50,8 +50,9 @@
 #define PAUSED_SUFFIX ", and its deployment is paused"
 #define FAILING_FORMAT "No instance of service \"%s\" passes its checks"
 #define UNVERIFIED_FORMAT                                                                \
-    "No known instance of service \"%s\" passes its checks. Some clients do not report " \
-    "the names of their services"
+    "No known instance of service \"%s\" passes its checks, but the service may work. "  \
+    "A service name with variables is known only to its client. Write the name "         \
+    "without variables, or upgrade that client"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
