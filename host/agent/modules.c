@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the modules of an agent from the configuration, with one function for each
  * module. Their options are set only here. */
-#include "agent/agent.h"
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
@@ -342,7 +341,6 @@ int agent_start_server(struct agent *ag, struct nm_error *error)
     auth_register(ag);
     policy_register(ag);
     gateways_register(ag);
-    endpoints_set_config_check(ag->server, agent_check_task);
     endpoints_set_network_drivers(
         ag->server, plugin_files_list_network_drivers(ag->cfg->plugin_dir, ag->arena));
     gossip_link(ag);

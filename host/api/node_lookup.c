@@ -64,6 +64,11 @@ static int request_find_node(const struct rpc_method *method, const void *req,
     if (id)
         return alloc_find_node(arg, id, ret, error);
     id = request_get_text(method->req, req, "NodeID");
+    if (method->id == RPC_allocations_validate) {
+        const nm_list *allocs = &((const struct nm_alloc_update_request *)req)->alloc;
+
+        id = allocs->n ? NM_AT(nm_alloc, *allocs, 0)->node_id : NULL;
+    }
     return nm_empty(id) ? 0 : node_check_exists(arg, method, id, ret, error);
 }
 

@@ -34,11 +34,6 @@ void endpoints_set_has_autoscaler(struct server *server, bool has_autoscaler);
  * count as users of the node's network. The list must outlive the server. */
 void endpoints_set_network_drivers(struct server *server, nomad_strings drivers);
 
-/* Checks a task's config (JSON) on a worker thread. Returns 0 for unknown drivers. */
-typedef int endpoints_check_config_cb(const char *driver, const char *config,
-                                      struct nm_error *reterr);
-void endpoints_set_config_check(struct server *server, endpoints_check_config_cb *check);
-
 /* ---- admission policy (policy.c) --------------------------------------------------- */
 /* The request that a policy accepts or refuses. The members are the same as in struct
  * nomad_policy_request. */

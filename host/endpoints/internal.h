@@ -51,7 +51,6 @@ struct endpoints_methods {
     uint64_t restored; /* index of the last restored snapshot; 0: none */
     /* admission policy (policy.c); its `decide` is NULL if there is none */
     struct endpoints_policy policy;
-    endpoints_check_config_cb *check_config; /* can be NULL (job_drivers.c) */
     bool has_autoscaler;           /* see endpoints_set_has_autoscaler() */
     nomad_strings network_drivers; /* see endpoints_set_network_drivers() */
     /* configuration of gateways (job_gateways.c); its `write` is NULL if there is none */
@@ -134,6 +133,8 @@ struct endpoint_call {
     struct rpc_local *inner; /* another method that this one has called, or NULL */
     /* set while the configuration of gateways is written (job_gateways.c) */
     struct gateways_written *gateways;
+    /* struct rpc_pending: requests to nodes that end with the call; NULL if answered */
+    nm_list node_requests;
     /* If set, the pointer at this address becomes NULL when the call ends. */
     struct endpoint_call **weak_reference;
     nomad_strings warnings; /* warnings of the policy, for the answer */
@@ -483,6 +484,7 @@ void claims_warn(struct endpoint_call *call, const struct nm_job *job,
 /* Forwards the call to another region and frees it. The caller gets that region's answer.
  */
 void endpoint_forward_to_region(struct endpoint_call *call, const char *region);
+void endpoint_cancel_node_requests(struct endpoint_call *call);
 /* If the authoritative region must answer the method, forwards the call there and returns
  * true (replicate.c). */
 bool replicate_forward_call(struct endpoint_call *call);

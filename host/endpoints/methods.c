@@ -36,6 +36,7 @@ static void call_free(struct endpoint_call *call)
         forward_cancel(call);
     regions_cancel(call->regions);
     policy_cancel(&call->policy);
+    endpoint_cancel_node_requests(call);
     if (call->inner)
         rpc_local_cancel(call->inner);
     gateways_cancel(call);
@@ -111,6 +112,14 @@ void endpoint_fail(struct endpoint_call *call, const struct nm_error *error)
     if (call->rpc)
         rpc_fail(call->rpc, error);
     call_free(call);
+}
+
+void endpoint_cancel_node_requests(struct endpoint_call *call)
+{
+    for (uint32_t i = 0; i < call->node_requests.n; i++)
+        if (call->node_requests.v[i])
+            rpc_call_cancel(call->node_requests.v[i]);
+    call->node_requests = (nm_list){ 0 };
 }
 
 void endpoint_forward_to_region(struct endpoint_call *call, const char *region)

@@ -3,8 +3,7 @@
  * its first message, and terminates the worker. No code of the plugin runs in this
  * process.
  *
- * Used by the command line (plugin list, inspect), by config validate, and by worker
- * threads of servers, which load no drivers. */
+ * Used by the command line (plugin list, inspect) and by config validate. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -84,29 +83,11 @@ int plugin_image_open_path(const char *path, struct plugin_image *ret,
 }
 
 /* ---- description ------------------------------------------------------------------- */
-/* Returns the environment without search paths for libraries. The caller frees it. */
-static char **worker_select_environment(void)
-{
-    size_t count = 0;
-    char **selected;
-
-    while (environ[count])
-        count++;
-    selected = nm_alloc((count + 1) * sizeof *selected);
-    count = 0;
-    for (char **variable = environ; *variable; variable++)
-        if (!nm_has_prefix(*variable, "LD_LIBRARY_PATH=") &&
-            !nm_has_prefix(*variable, "LTDL_LIBRARY_PATH="))
-            selected[count++] = *variable;
-    return selected;
-}
-
 static int worker_spawn(const char *worker, const char *path,
                         const struct plugin_image *im, int sock, pid_t *ret)
 {
     char *const argv[] = { (char *)(uintptr_t)worker, (char *)(uintptr_t)im->name,
                            im->foreign ? (char *)(uintptr_t)path : NULL, "", NULL };
-    _cleanup_free_ char **environment = worker_select_environment();
     posix_spawn_file_actions_t fa;
     int s = fcntl(sock, F_DUPFD_CLOEXEC, 16), m = fcntl(im->fd, F_DUPFD_CLOEXEC, 16), r;
 
@@ -114,7 +95,9 @@ static int worker_spawn(const char *worker, const char *path,
     posix_spawn_file_actions_adddup2(&fa, s, 3);
     posix_spawn_file_actions_adddup2(&fa, m, 4);
     posix_spawn_file_actions_addclosefrom_np(&fa, 5); /* It would write errors to 5. */
-    r = posix_spawn(ret, worker, &fa, NULL, argv, environment);
+    unsetenv("LD_LIBRARY_PATH");
+    unsetenv("LTDL_LIBRARY_PATH");
+    r = posix_spawn(ret, worker, &fa, NULL, argv, environ);
     posix_spawn_file_actions_destroy(&fa);
     close(s);
     close(m);

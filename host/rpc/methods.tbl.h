@@ -300,6 +300,8 @@ M(node_meta_apply, "NodeMeta.Apply", nm_node_meta_apply_request, nm_node_meta_re
 M(node_meta_read, "NodeMeta.Read", nm_node_meta_read_request, nm_node_meta_response, CLIENT, NODE_READ, ANY)
 M(node_identity_get, "NodeIdentity.Get", nm_node_identity_get_req, nm_node_identity_get_resp, CLIENT, NODE_READ, ANY)
 M(node_identity_renew, "NodeIdentity.Renew", nm_node_identity_renew_req, nm_node_identity_renew_resp, CLIENT, NODE_WRITE, ANY)
+/* Not in Nomad: why a node would reject one planned allocation, or "". */
+M(allocations_validate, "ClientAllocations.Validate", nm_alloc_update_request, nm_string_response, CLIENT, NONE, SERVER)
 M(client_host_volume_create, "ClientHostVolume.Create", nm_client_host_volume_request, nm_client_host_volume_response, CLIENT, NONE, SERVER,
   .to_node = "HostVolume.Create")
 M(client_host_volume_register, "ClientHostVolume.Register", nm_client_host_volume_request, nm_client_host_volume_response, CLIENT, NONE, SERVER,

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements `nomad config validate`: runs the startup checks without starting an agent.
  * Unknown keys are errors here, but only warnings for an agent. */
-#include <pthread.h>
 #include <sys/prctl.h>
 #include <unistd.h>
 
@@ -348,34 +347,26 @@ int agent_validate(int n, char **paths, bool strict)
 }
 
 /* Returns the schema of a driver's task configuration, or NULL. The driver is loaded once
- * and its schema stays in memory, which is shared by the worker threads of a server. */
+ * and its schema stays in memory, which is fine for the short-lived command line. */
 static const struct nomad_schema *driver_get_task_schema(const char *driver)
 {
-    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static const struct nomad_schema unknown;
     static struct nm_arena *known;
     static struct nm_map *drivers;
+    struct agent_settings set = { 0 };
     const struct nomad_schema *schema;
 
-    pthread_mutex_lock(&lock);
     if (!drivers) {
         known = nm_arena_new();
         drivers = nm_map_new();
     }
     schema = nm_map_get(drivers, driver);
     if (!schema) {
-        struct nm_arena *arena = nm_arena_new();
-        struct agent_settings set = { 0 };
-
-        settings_find_programs(arena, &set);
-        schema = plugin_task_schema_in(set.plugins, driver, arena);
-        if (schema) { /* Jobs can name any number of unknown drivers. */
-            nm_arena_keep(known, arena);
-            nm_map_put(drivers, nm_arena_str(known, driver), (void *)(uintptr_t)schema);
-        }
-        nm_arena_unref(arena);
+        settings_find_programs(known, &set);
+        schema = plugin_task_schema_in(set.plugins, driver, known);
+        nm_map_put(drivers, driver, (void *)(uintptr_t)(schema ? schema : &unknown));
     }
-    pthread_mutex_unlock(&lock);
-    return schema;
+    return schema == &unknown ? NULL : schema;
 }
 
 int agent_check_task(const char *driver, const char *config, struct nm_error *reterr)

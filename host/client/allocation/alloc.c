@@ -73,8 +73,8 @@ static void alloc_create_tasks(struct alloc_runner *alloc)
                                           &all_task_hooks);
 }
 
-struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_alloc *alloc,
-                                      bool is_saved)
+static struct alloc_runner *
+alloc_runner_create(struct client *client, const struct nm_alloc *alloc, bool is_saved)
 {
     const struct nm_task_group *tg = task_env_group(alloc);
     struct alloc_runner *a;
@@ -98,12 +98,31 @@ struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_all
     a->status = nm_state_text(NM_ALLOC_PENDING);
     a->reported_status = nm_streq(alloc->client_status, a->status) ? a->status : NULL;
     a->description = "No tasks have started";
-    nm_map_put(client->allocs, a->id, a);
     alloc_identity_init(a);
     alloc_checks_init(a);
     alloc_order_init(a);
     alloc_create_tasks(a);
     return a;
+}
+
+struct alloc_runner *alloc_runner_new(struct client *client, const struct nm_alloc *alloc,
+                                      bool is_saved)
+{
+    struct alloc_runner *created = alloc_runner_create(client, alloc, is_saved);
+
+    if (created)
+        nm_map_put(client->allocs, created->id, created);
+    return created;
+}
+
+struct alloc_runner *alloc_runner_new_detached(struct client *client,
+                                               const struct nm_alloc *alloc)
+{
+    struct alloc_runner *created = alloc_runner_create(client, alloc, false);
+
+    if (created)
+        created->detached = true;
+    return created;
 }
 
 /* ---- reported state ---------------------------------------------------------------- */

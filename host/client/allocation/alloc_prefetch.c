@@ -21,6 +21,9 @@
  * The state of the downloads is not saved: after a restart of the agent the successor
  * starts its downloads again.
  *
+ * A validation runs the checks once for an allocation that is only planned. It has no
+ * events, credentials, artifacts or devices, and ignores failed downloads.
+ *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor is stopped, or reports the end of is_prefetching. */
 #include <unistd.h>
@@ -44,7 +47,7 @@
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
-#define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
+#define UNKNOWN_VALUE "${unknown}"   /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
     struct task_runner *task;
@@ -76,6 +79,10 @@ struct alloc_prefetch {
     bool is_rejected; /* a driver has rejected the configuration of a task */
     unsigned attempts;
     struct nm_timer retry, deadline;
+    /* Only a validation sets these members. */
+    void (*validated)(const char *rejection, void *arg);
+    void *validated_arg;
+    char *rejection;
     struct alloc_prefetch_download v[]; /* one for each task */
 };
 
@@ -475,6 +482,8 @@ static void download_fail(struct alloc_prefetch_download *download,
     struct task_runner *task = download->task;
     _cleanup_free_ char *text = NULL;
 
+    if (task->alloc->prefetch->validated)
+        return;
     if (!(is_known || task_downloads_lack_secret(task)) || task_follows_another(task) ||
         !alloc_can_keep_predecessor(task->alloc) ||
         task->alloc->tg->update->max_parallel <= 0) {
@@ -486,9 +495,39 @@ static void download_fail(struct alloc_prefetch_download *download,
     task_runner_message(task, "Prefetch Failed", text);
 }
 
+static void validation_report(void *arg)
+{
+    struct alloc_prefetch *prefetch = arg;
+
+    prefetch->validated(prefetch->rejection, prefetch->validated_arg);
+}
+
+static void validation_end(struct alloc_runner *alloc)
+{
+    struct alloc_prefetch *prefetch = alloc->prefetch;
+
+    env_timer(alloc->client->env, &prefetch->deadline, 0, validation_report, prefetch);
+}
+
+static void validation_reject(struct task_runner *task, const struct nm_error *error)
+{
+    struct alloc_prefetch *prefetch = task->alloc->prefetch;
+    char text[CLIENT_ERROR_MAX];
+
+    if (prefetch->rejection)
+        return;
+    nm_error_text(error, text, sizeof text);
+    prefetch->rejection = nm_asprintf("task \"%s\": %s", task->task->name, text);
+    validation_end(task->alloc);
+}
+
 /* Keeps the predecessor, because the task cannot start with its configuration. */
 static void prefetch_reject(struct task_runner *task, const struct nm_error *error)
 {
+    if (task->alloc->prefetch->validated) {
+        validation_reject(task, error);
+        return;
+    }
     if (!alloc_can_keep_predecessor(task->alloc))
         return; /* The start of the task reports the error. */
     task->alloc->prefetch->must_repeat = task->alloc->prefetch->is_rejected = true;
@@ -527,7 +566,9 @@ static void prefetch_continue(struct alloc_runner *alloc)
     if (prefetch->running)
         return;
     prefetch_release_credentials(alloc);
-    if (prefetch->must_repeat)
+    if (prefetch->validated)
+        validation_end(alloc);
+    else if (prefetch->must_repeat)
         env_timer(alloc->client->env, &prefetch->retry,
                   nm_backoff_pause(prefetch->attempts++, RETRY_MIN, RETRY_MAX),
                   prefetch_retry, alloc);
@@ -679,7 +720,7 @@ static void download_check_next_device(struct alloc_prefetch_download *download)
     struct plugin *plugin = group ? devices_plugin(task->alloc->client, group) : NULL;
     bool is_container;
 
-    if (!plugin || task->alloc->prefetch->must_repeat)
+    if (!plugin || task->alloc->prefetch->must_repeat || task->alloc->prefetch->validated)
         return;
     is_container = task_is_known_container(task);
     /* The launcher has no policy for root. */
@@ -791,6 +832,14 @@ static void download_on_image(const struct nm_error *error, void *arg)
     download_finish(download);
 }
 
+static void download_on_event(const char *message, void *arg)
+{
+    struct task_runner *task = arg;
+
+    if (!task->alloc->detached)
+        task_driver_event(message, task);
+}
+
 static void download_on_artifacts(const struct nm_error *error, void *arg)
 {
     struct alloc_prefetch_download *download = arg;
@@ -853,7 +902,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_runner *task = download->task;
     const struct nm_value *config = task->task->config;
-    struct driver_task_events ev = { .event = task_driver_event, .arg = task };
+    struct driver_task_events ev = { .event = download_on_event, .arg = task };
     struct driver_task_options options = { 0 }, partial = { 0 };
     struct nm_error error = { 0 };
     int code = task_prefetch_options(task, config, arena, &options, &error);
@@ -1110,19 +1159,58 @@ static bool alloc_delays_local_predecessor(const struct alloc_runner *alloc)
            alloc->alloc->job->version != predecessor->alloc->job->version;
 }
 
+static void prefetch_create(struct alloc_runner *alloc)
+{
+    alloc->prefetch =
+        nm_alloc(sizeof *alloc->prefetch + alloc->tasks_n * sizeof *alloc->prefetch->v);
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        alloc->prefetch->v[i].task = alloc->tasks[i];
+}
+
 void alloc_prefetch_start(struct alloc_runner *alloc)
 {
     if (!jobspec_group_prefetches(alloc->tg) || alloc->prefetch || alloc->ending ||
         (!alloc->alloc->is_prefetching && !alloc_delays_local_predecessor(alloc)))
         return;
-    alloc->prefetch =
-        nm_alloc(sizeof *alloc->prefetch + alloc->tasks_n * sizeof *alloc->prefetch->v);
-    for (size_t i = 0; i < alloc->tasks_n; i++) {
-        alloc->prefetch->v[i].task = alloc->tasks[i];
+    prefetch_create(alloc);
+    for (size_t i = 0; i < alloc->tasks_n; i++)
         alloc->prefetch->v[i].needs_credentials =
             task_downloads_need_credentials(alloc->tasks[i]);
-    }
     prefetch_attempt(alloc);
+}
+
+static void validation_check_schema(struct task_runner *task)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct plugin *driver = task_driver(task);
+    struct nm_error error = { 0 };
+
+    if (driver && nm_empty(task->task->kind) &&
+        plugin_check_config(driver, task->task->config, arena, &error) < 0)
+        validation_reject(task, &error);
+}
+
+void alloc_prefetch_validate(struct alloc_runner *alloc,
+                             void (*done)(const char *rejection, void *arg), void *arg)
+{
+    /* All checks but that of the schema can depend on the ports and on the node. */
+    bool is_placed = alloc->alloc->allocated_resources != NULL;
+
+    assert(alloc->detached);
+    prefetch_create(alloc);
+    alloc->prefetch->validated = done;
+    alloc->prefetch->validated_arg = arg;
+    if (is_placed)
+        prefetch_check_network(alloc);
+    for (size_t i = 0; i < alloc->tasks_n && !alloc->prefetch->rejection; i++) {
+        if (is_placed) {
+            download_start_image(&alloc->prefetch->v[i]);
+            download_check_metadata(&alloc->prefetch->v[i]);
+        } else {
+            validation_check_schema(alloc->tasks[i]);
+        }
+    }
+    prefetch_continue(alloc);
 }
 
 void alloc_prefetch_cancel(struct alloc_runner *alloc)
@@ -1143,6 +1231,7 @@ void alloc_prefetch_cancel(struct alloc_runner *alloc)
     prefetch_release_credentials(alloc);
     env_timer_cancel(alloc->client->env, &alloc->prefetch->retry);
     env_timer_cancel(alloc->client->env, &alloc->prefetch->deadline);
+    free(alloc->prefetch->rejection);
     free(nm_take(&alloc->prefetch));
     predecessor = alloc_find_replaced(alloc);
     if (predecessor && !alloc->detached)

@@ -35,6 +35,9 @@ void alloc_runner_resume(struct alloc_runner *alloc, const struct nm_alloc *rest
 void alloc_runner_give_up(struct alloc_runner *alloc);
 /* Cancels all work for the allocation when the agent stops. Its tasks keep running. */
 void alloc_runner_detach(struct alloc_runner *alloc);
+/* Returns a runner that the client does not list, save or report, or NULL. */
+struct alloc_runner *alloc_runner_new_detached(struct client *client,
+                                               const struct nm_alloc *alloc);
 /* Stops the allocation, then removes its folder and saved state. */
 void alloc_runner_destroy(struct alloc_runner *alloc);
 /* Clears holds_ports, and wakes the allocations that wait for this one. */
@@ -166,6 +169,10 @@ int64_t alloc_order_get_report_time(const struct alloc_runner *alloc);
 /* Starts to download the images of an allocation whose predecessor still runs, if its
  * group requests it. */
 void alloc_prefetch_start(struct alloc_runner *alloc);
+/* Runs only the checks, for a detached allocation. `done` receives the first rejection or
+ * NULL, unless alloc_prefetch_cancel() is called earlier. */
+void alloc_prefetch_validate(struct alloc_runner *alloc,
+                             void (*done)(const char *rejection, void *arg), void *arg);
 void alloc_prefetch_cancel(struct alloc_runner *alloc);
 /* Returns true while a successor of this allocation lacks its downloads. */
 bool alloc_awaits_prefetch(const struct alloc_runner *alloc);

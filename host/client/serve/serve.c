@@ -17,6 +17,7 @@ static const struct {
     { RPC_allocations_restart, serve_alloc_restart },
     { RPC_allocations_set_pause_state, serve_alloc_set_pause_state },
     { RPC_allocations_get_pause_state, serve_alloc_get_pause_state },
+    { RPC_allocations_validate, serve_alloc_validate },
     { RPC_allocations_gc, serve_alloc_gc },
     { RPC_allocations_gc_all, serve_alloc_gc_all },
     { RPC_client_stats, serve_client_stats },
@@ -51,6 +52,7 @@ static const struct {
 
 void client_serve(struct client *client)
 {
+    nm_list_init(&client->validations);
     for (size_t i = 0; i < NM_COUNT(calls); i++)
         rpc_handle(client->o.serve, calls[i].id, calls[i].fn, client);
     for (size_t i = 0; i < NM_COUNT(streams); i++)
@@ -59,6 +61,7 @@ void client_serve(struct client *client)
 
 void client_unserve(struct client *client)
 {
+    serve_validations_stop(client);
     for (size_t i = 0; i < NM_COUNT(calls); i++)
         rpc_handle(client->o.serve, calls[i].id, NULL, NULL);
     for (size_t i = 0; i < NM_COUNT(streams); i++)

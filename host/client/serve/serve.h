@@ -23,6 +23,8 @@ void serve_alloc_signal(struct rpc_call *call, void *arg);
 void serve_alloc_restart(struct rpc_call *call, void *arg);
 void serve_alloc_set_pause_state(struct rpc_call *call, void *arg);
 void serve_alloc_get_pause_state(struct rpc_call *call, void *arg);
+void serve_alloc_validate(struct rpc_call *call, void *arg);
+void serve_validations_stop(struct client *client);
 void serve_alloc_gc(struct rpc_call *call, void *arg);
 void serve_alloc_gc_all(struct rpc_call *call, void *arg);
 void serve_alloc_checks(struct rpc_call *call, void *arg);

@@ -125,6 +125,7 @@ struct client {
     struct nm_timer gc_timer, leave_timer, heartstop;
     struct network_providers *network_providers;
     struct nm_list change_waits; /* struct change_wait (changes.c) */
+    struct nm_list validations;  /* unanswered requests (serve_validate.c) */
     uint64_t changes;            /* number of changes that were checked */
     bool change_noted;           /* the waits are checked in the next iteration */
     bool containers_have_cores;  /* some containers have reserved cores */

@@ -1,30 +1,52 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Refuses an update that stops running work for a config that its driver rejects.
+/* Refuses an update that stops running work for a group that cannot start.
  *
- * Usually the node of a replacement checks the config, and keeps the old allocation
- * (client/allocation/alloc_prefetch.c). This file covers the updates that stop work
- * without that check. It knows only the options of the drivers on this server. */
+ * Usually the node of a replacement checks it, and keeps the old allocation
+ * (client/allocation/alloc_prefetch.c). For the updates that stop work without that
+ * check, this file runs the scheduler without effect, and lets the chosen nodes check
+ * their planned allocations. A group fails if a node rejects it and none accepts it.
+ *
+ * If the plan lacks a group, the pool must have its drivers, and the present nodes of the
+ * job check only the schema of each config. Job.Plan also asks only for this check,
+ * because the full one can download an image. Only nodes of the job's pool are asked. */
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 
-struct driver_check {
-    struct nm_work work;
+#define NODES_PER_GROUP 3
+#define ASKED_GROUPS_MAX 32
+#define ANSWER_WAIT_NS (5 * NM_SECOND) /* longer than the wait of serve_validate.c */
+#define REJECTION_MAX 400              /* bytes; the remedy must fit into the error */
+
+struct group_check {
+    struct nm_task_group *group;
+    nm_list allocs; /* nm_alloc: the questions, each for another node */
+    bool is_planned, is_accepted;
+    const char *rejection; /* or NULL */
+};
+
+/* The arena of the call contains this struct and its parts. */
+struct update_check {
+    struct fiber_task task;
     struct endpoint_call *call;
-    struct nm_arena *arena; /* of the call; contains this struct, and keeps the jobs */
-    endpoints_check_config_cb *check_config;
-    const struct nm_job *job;
-    nm_list running;                /* nm_task_group, of any version */
-    const struct nm_task *rejected; /* the result, or NULL */
-    struct nm_error error;
+    struct nm_arena *arena;
+    const struct nm_job *old;
+    struct nm_job *job; /* as it would be stored */
+    struct sched_output output;
+    struct group_check *groups; /* one for each group of `job` */
+    size_t unanswered;
     void (*done)(struct endpoint_call *call);
 };
 
-void endpoints_set_config_check(struct server *server, endpoints_check_config_cb *check)
-{
-    endpoint_methods(server)->check_config = check;
-}
+struct node_question {
+    struct update_check *check;
+    struct group_check *group;
+    const char *node_id;
+    uint32_t index; /* in call->node_requests */
+};
+
+/* ---- updates that need the check --------------------------------------------------- */
 
 static bool constraints_are_equal(const nm_list *left, const nm_list *right)
 {
@@ -92,113 +114,278 @@ static bool update_stops_unchecked(const struct store *store, const struct nm_jo
     return replaced_at_once > SERVER_REPLACEMENTS_MAX;
 }
 
-/* Returns each version of a group that has a running allocation. The call keeps them. */
-static nm_list job_list_running_groups(struct endpoint_call *call,
-                                       const struct nm_job *job)
+/* Returns false for a group that starts nothing, declines the check, or is unchanged and
+ * does not run now either. */
+static bool group_needs_check(const struct update_check *check,
+                              const struct nm_task_group *group)
 {
-    struct store_iter allocs =
-        store_allocs_by_job(endpoint_store(call), job->namespace, job->id);
-    struct nm_map *seen = nm_map_new();
-    const struct store_alloc *row;
-    nm_list groups = { 0 };
+    const struct nm_task_group *was = sched_group(check->old, group->name);
+    const struct nm_job_summary *summary =
+        store_summary(endpoint_store(check->call), check->job->namespace, check->job->id);
+    const struct nm_task_group_summary *allocs =
+        summary ? nm_dict_get(&summary->summary, group->name) : NULL;
 
-    while ((row = store_next_alloc(&allocs)) != NULL) {
-        _cleanup_free_ char *key = NULL;
-        const struct nm_task_group *group;
-
-        if (row->is_client_terminal || !row->job)
-            continue;
-        key = nm_asprintf("%llu/%s", (unsigned long long)row->job->job_modify_index,
-                          row->task_group);
-        if (nm_map_get(seen, key) ||
-            !nm_state_is(store_alloc_open(row)->client_status, NM_ALLOC_RUNNING))
-            continue;
-        nm_map_put(seen, nm_arena_str(call->arena, key), call);
-        group = sched_group(endpoint_keep(call, row->job), row->task_group);
-        if (group)
-            nm_list_push(call->arena, &groups, (void *)(uintptr_t)group);
-    }
-    nm_map_free(seen);
-    return groups;
+    if (!group->count || (group->update && !jobspec_group_prefetches(group)))
+        return false;
+    return !was || (allocs && allocs->running) ||
+           !nm_equal(&nm_task_group_schema, was, group);
 }
 
-static const struct nm_task *group_find_rejected_task(const struct driver_check *check,
-                                                      const struct nm_task_group *group,
-                                                      struct nm_error *reterr)
+/* ---- choice of the nodes ----------------------------------------------------------- */
+
+/* Returns true if the node can be asked in addition to the nodes of `allocs`. */
+static bool check_can_add_node(const struct update_check *check, const nm_list *allocs,
+                               const char *node_id)
+{
+    const struct nm_node *node;
+
+    if (allocs->n == NODES_PER_GROUP)
+        return false;
+    for (uint32_t i = 0; i < allocs->n; i++)
+        if (nm_streq(NM_AT(nm_alloc, *allocs, i)->node_id, node_id))
+            return false;
+    node = store_node(endpoint_store(check->call), node_id);
+    return sched_node_client(node) == SCHED_CLIENT_OWN && sched_node_ready(node) &&
+           (nm_streq(check->job->node_pool, "all") ||
+            nm_streq(check->job->node_pool, node->node_pool));
+}
+
+/* Gives each group its first new allocations of the plan. */
+static void check_read_plan(struct update_check *check, const struct nm_plan *plan)
+{
+    _cleanup_(nm_places_done) struct nm_places places = { 0 };
+
+    for (uint32_t i = 0; i < check->job->task_groups.n; i++)
+        nm_places_put(&places, check->groups[i].group->name, i);
+    for (uint32_t i = 0; i < plan->node_allocation.n; i++) {
+        for (uint32_t k = 0; k < plan->node_allocation.v[i].n; k++) {
+            struct nm_alloc *alloc = plan->node_allocation.v[i].v[k];
+            uint32_t at = nm_places_get(&places, alloc->task_group);
+
+            if (at == NM_NOWHERE || (alloc->job && alloc->job != check->job))
+                continue;
+            check->groups[at].is_planned = true;
+            if (!alloc->create_index &&
+                check_can_add_node(check, &check->groups[at].allocs, alloc->node_id))
+                nm_list_push(check->arena, &check->groups[at].allocs, alloc);
+        }
+    }
+}
+
+/* Returns allocations without resources for the first nodes that run the job. */
+static nm_list check_list_present_nodes(struct update_check *check)
+{
+    const struct nm_job *job = check->job;
+    struct store_iter rows =
+        store_allocs_by_job(endpoint_store(check->call), job->namespace, job->id);
+    const struct store_alloc *row;
+    nm_list allocs = { 0 };
+
+    while (allocs.n < NODES_PER_GROUP && (row = store_next_alloc(&rows)) != NULL) {
+        struct nm_alloc *alloc;
+
+        if (row->is_client_terminal || !check_can_add_node(check, &allocs, row->node_id))
+            continue;
+        alloc = NM_NEW(check->arena, nm_alloc);
+        alloc->id = endpoint_new_uuid(check->call);
+        alloc->node_id = nm_arena_str(check->arena, row->node_id);
+        nm_list_push(check->arena, &allocs, alloc);
+    }
+    return allocs;
+}
+
+/* Returns true if the pool has nodes, and none has the task's driver, healthy or not. */
+static bool pool_lacks_driver(const struct store *store, const char *pool,
+                              const struct nm_task *task)
+{
+    struct store_iter nodes = nm_streq(pool, "all") ? store_nodes(store, NULL)
+                                                    : store_nodes_by_pool(store, pool);
+    const struct nm_node *node;
+    bool has_nodes = false;
+
+    while ((node = store_next(&nodes)) != NULL) {
+        const struct nm_driver_info *info = nm_dict_get(&node->drivers, task->driver);
+
+        if ((info && info->detected) || !sched_find_faulty_driver(node, task, NULL))
+            return false;
+        has_nodes = true;
+    }
+    return has_nodes;
+}
+
+/* Returns a rejection or NULL. `found` collects the drivers that need no new search. */
+static const char *group_check_drivers(const struct update_check *check,
+                                       const struct nm_task_group *group,
+                                       struct nm_places *found)
 {
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
-        _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
 
-        if (!nm_empty(task->kind))
-            continue; /* The node chooses the driver of a proxy. */
-        if (task->config)
-            nm_value_to_json(task->config, &json);
-        if (check->check_config(nm_s(task->driver), json.n ? nm_buf_cstr(&json) : "{}",
-                                reterr) < 0)
-            return task;
+        /* The node chooses the driver of a proxy. */
+        if (!nm_empty(task->kind) || nm_places_get(found, task->driver) != NM_NOWHERE)
+            continue;
+        if (pool_lacks_driver(endpoint_store(check->call), check->job->node_pool, task))
+            return nm_arena_printf(check->arena,
+                                   "no node of the pool \"%s\" has the driver \"%.64s\"",
+                                   check->job->node_pool, task->driver);
+        nm_places_put(found, task->driver, 0);
     }
     return NULL;
 }
 
-static void driver_check_run(void *arg)
+/* ---- questions and answers --------------------------------------------------------- */
+
+static void check_finish(void *arg)
 {
-    struct driver_check *check = arg;
+    struct update_check *check = arg;
+    struct endpoint_call *call = check->call;
 
-    for (uint32_t i = 0; !check->rejected && i < check->job->task_groups.n; i++) {
-        const struct nm_task_group *group = check->job->task_groups.v[i];
+    env_timer_cancel(server_env(call->server), &call->timer);
+    endpoint_cancel_node_requests(call);
+    for (uint32_t i = 0; i < check->job->task_groups.n; i++) {
+        const struct group_check *group = &check->groups[i];
 
-        if (group->count && (!group->update || jobspec_group_prefetches(group)))
-            check->rejected = group_find_rejected_task(check, group, &check->error);
-    }
-    /* If a running group fails this check, too, the nodes have other drivers. */
-    for (uint32_t i = 0; check->rejected && i < check->running.n; i++)
-        if (group_find_rejected_task(check, check->running.v[i], NM_UNREAD))
-            check->rejected = NULL;
-}
-
-static void driver_check_on_done(void *arg)
-{
-    struct driver_check *check = arg;
-    struct nm_arena *arena = check->arena;
-
-    /* The call is already answered if the server has stopped meanwhile. */
-    if (!check->call->answered && check->rejected)
+        if (!group->rejection || group->is_accepted)
+            continue;
         endpoint_fail_http(
-            check->call, 400,
-            "the update would stop running allocations, but the driver \"%s\" rejects "
-            "the config of task \"%s\": %s%s%s; correct it. If the nodes have another "
-            "version of the driver, stop the job first%s",
-            check->rejected->driver, check->rejected->name, check->error.where,
-            *check->error.where ? ": " : "", check->error.what,
+            call, 400,
+            "the update would stop running allocations, but group \"%.64s\" cannot "
+            "start: %s. To send the update anyway, stop the job first%s",
+            group->group->name, group->rejection,
             nm_has_suffix(check->job->type, "batch")
                 ? ""
                 : ", or write update { prefetch = false }");
-    else if (!check->call->answered)
-        check->done(check->call);
-    nm_arena_unref(arena);
+        return;
+    }
+    check->done(call);
+}
+
+static void question_on_answer(const struct nm_error *error, void *response, void *arg)
+{
+    struct node_question *question = arg;
+    struct update_check *check = question->check;
+    const struct nm_string_response *answer = response;
+
+    check->call->node_requests.v[question->index] = NULL;
+    if (!error && nm_empty(answer->value)) {
+        question->group->is_accepted = true;
+    } else if (!error) {
+        char *text = nm_arena_printf(check->arena, "node %.8s rejects %.*s",
+                                     question->node_id, REJECTION_MAX, answer->value);
+
+        /* A node must not control the terminal of the submitter. */
+        for (char *at = text; *at; at++)
+            if (*at < ' ' || *at > '~')
+                *at = '?';
+        question->group->rejection = text;
+    }
+    if (--check->unanswered == 0)
+        check_finish(check);
+}
+
+static void question_send(struct update_check *check, struct group_check *group,
+                          const struct nm_alloc *planned)
+{
+    struct endpoint_call *call = check->call;
+    struct node_question *question = NM_GET(call->arena, struct node_question);
+    struct nm_alloc_update_request *request =
+        NM_NEW(call->arena, nm_alloc_update_request);
+    struct nm_alloc *alloc = NM_SHALLOW(call->arena, nm_alloc, planned);
+    struct rpc_pending *pending;
+
+    alloc->task_group = group->group->name;
+    alloc->metrics = NULL;
+    alloc->job = NM_SHALLOW(call->arena, nm_job, check->job);
+    alloc->job->task_groups = (nm_list){ 0 };
+    nm_list_push(call->arena, &alloc->job->task_groups, group->group);
+    if (call->rpc->method->id == RPC_job_plan)
+        alloc->allocated_resources = NULL;
+    nm_list_push(call->arena, &request->alloc, alloc);
+    *question =
+        (struct node_question){ check, group, alloc->node_id, call->node_requests.n };
+    pending =
+        rpc_call_node(server_rpc(call->server), alloc->node_id, RPC_allocations_validate,
+                      request, question_on_answer, question);
+    nm_list_push(call->arena, &call->node_requests, pending);
+    check->unanswered += pending != NULL;
+}
+
+static void check_ask_nodes(struct update_check *check)
+{
+    _cleanup_(nm_places_done) struct nm_places drivers = { 0 };
+    nm_list present = check_list_present_nodes(check);
+    size_t asked = 0;
+
+    if (check->output.plan)
+        check_read_plan(check, check->output.plan);
+    for (uint32_t i = 0; i < check->job->task_groups.n && asked < ASKED_GROUPS_MAX; i++) {
+        struct group_check *group = &check->groups[i];
+
+        if (!group_needs_check(check, group->group))
+            continue;
+        if (!group->is_planned) {
+            group->rejection = group_check_drivers(check, group->group, &drivers);
+            group->allocs = present;
+        }
+        if (group->rejection)
+            return;
+        for (uint32_t k = 0; k < group->allocs.n; k++)
+            question_send(check, group, group->allocs.v[k]);
+        asked += group->allocs.n > 0;
+    }
+}
+
+static void check_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
+{
+    struct update_check *check = NM_CONTAINER(task, struct update_check, task);
+
+    if (check->call->answered ||
+        job_schedule_dry(check->call, check->job, check->job->job_modify_index, pace,
+                         &check->output, NM_UNREAD) < 0)
+        check->output.plan = NULL;
+}
+
+static void check_on_scheduled(struct fiber_task *task)
+{
+    struct update_check *check = NM_CONTAINER(task, struct update_check, task);
+    struct endpoint_call *call = check->call;
+
+    /* The call is already answered if the server has stopped meanwhile. */
+    if (!call->answered) {
+        check_ask_nodes(check);
+        if (check->unanswered)
+            env_timer(server_env(call->server), &call->timer, ANSWER_WAIT_NS,
+                      check_finish, check);
+        else
+            check_finish(check);
+    }
+    nm_arena_unref(check->arena);
 }
 
 void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call))
 {
     const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
-    struct driver_check *check;
+    struct update_check *check;
 
-    if (!endpoint_methods(call->server)->check_config || !old || old->stop || job->stop ||
+    if (!old || old->stop || job->stop ||
         !update_stops_unchecked(endpoint_store(call), old, job)) {
         done(call);
         return;
     }
-    check = NM_GET(call->arena, struct driver_check);
-    *check = (struct driver_check){
-        .work = { .run = driver_check_run, .done = driver_check_on_done, .arg = check },
+    check = NM_GET(call->arena, struct update_check);
+    *check = (struct update_check){
+        .task = { .run = check_run_scheduler, .done = check_on_scheduled },
         .call = call,
         .arena = nm_arena_ref(call->arena),
-        .check_config = endpoint_methods(call->server)->check_config,
-        .job = job,
-        .running = job_list_running_groups(call, job),
+        .old = endpoint_keep(call, old),
+        .job = NM_SHALLOW(call->arena, nm_job, job),
+        .groups = NM_GET_N(call->arena, job->task_groups.n, struct group_check),
         .done = done,
     };
-    server_env(call->server)->work(server_env(call->server), &check->work);
+    job_set_next_version(check->job, old);
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        check->groups[i].group = job->task_groups.v[i];
+    if (fiber_queue_run(server_fiber_queue(call->server), &check->task))
+        check_on_scheduled(&check->task);
 }

@@ -126,6 +126,15 @@ static void job_diff_annotate(struct nm_arena *arena, struct nm_job_diff *diff,
 
 /* ---- Plan -------------------------------------------------------------------------- */
 
+void job_set_next_version(struct nm_job *job, const struct nm_job *old)
+{
+    job->create_index = old->create_index;
+    job->version = old->version + 1;
+    job->adjustments = jobspec_count_adjustments(job, old);
+    job->modify_index = job->job_modify_index = old->job_modify_index + 1;
+    job->status = old->status;
+}
+
 /* Returns the job as it would be stored. If nothing changes, returns the stored job. */
 static const struct nm_job *plan_make_registered_job(struct nm_job *job,
                                                      const struct nm_job *old, bool same)
@@ -136,11 +145,7 @@ static const struct nm_job *plan_make_registered_job(struct nm_job *job,
     }
     if (same)
         return old;
-    job->create_index = old->create_index;
-    job->version = old->version + 1;
-    job->adjustments = jobspec_count_adjustments(job, old);
-    job->modify_index = job->job_modify_index = old->job_modify_index + 1;
-    job->status = old->status;
+    job_set_next_version(job, old);
     return job;
 }
 
@@ -191,16 +196,13 @@ struct plan_request {
     struct nm_error e;
 };
 
-static void plan_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
+int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
+                     uint64_t modify_index, const struct sched_pace *pace,
+                     struct sched_output *ret, struct nm_error *reterr)
 {
-    struct plan_request *request = NM_CONTAINER(task, struct plan_request, task);
-    struct endpoint_call *call = request->call;
-    const struct nm_job *job = request->planned;
-    /* Job modify index after the change; 0 for new and unchanged jobs. */
-    uint64_t of =
-        request->old && request->planned != request->old ? job->job_modify_index : 0;
-    struct nm_eval *eval = endpoint_new_eval(call, job->namespace, job->type,
-                                             job->priority, "job-register", job->id, of);
+    struct nm_eval *eval =
+        endpoint_new_eval(call, job->namespace, job->type, job->priority, "job-register",
+                          job->id, modify_index);
     struct sched_input in = { .eval = eval,
                               .now_ns = endpoint_now(call),
                               .rng = server_rng(call->server),
@@ -211,8 +213,20 @@ static void plan_run_scheduler(struct fiber_task *task, const struct sched_pace 
                               .pace = pace };
 
     eval->annotate_plan = true;
-    if (call->answered || sched_process(server_sched(call->server), &in, call->arena,
-                                        &request->out, &request->e) < 0)
+    return sched_process(server_sched(call->server), &in, call->arena, ret, reterr);
+}
+
+static void plan_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
+{
+    struct plan_request *request = NM_CONTAINER(task, struct plan_request, task);
+    struct endpoint_call *call = request->call;
+    const struct nm_job *job = request->planned;
+    /* Job modify index after the change; 0 for new and unchanged jobs. */
+    uint64_t of =
+        request->old && request->planned != request->old ? job->job_modify_index : 0;
+
+    if (call->answered ||
+        job_schedule_dry(call, job, of, pace, &request->out, &request->e) < 0)
         return;
     if (request->diff)
         job_diff_annotate(call->arena, request->diff,

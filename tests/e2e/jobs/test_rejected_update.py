@@ -67,6 +67,9 @@ def test_old_processes_survive():
         for _, job, group in (row for row in UNCHECKED if row[0] == name):
             with pytest.raises(Failure, match="would stop running allocations.*did you mean 'work_dir'"):
                 submit(name, UPDATES['key'][1], job, group)
+        for wrong, reason in UPDATES[name][1:], ({'Driver': 'rawexec'}, 'has the driver'):
+            with pytest.raises(Failure, match='would stop running allocations.*' + reason.replace('"', '.+')):
+                submit(name, wrong, group={'Name': 'h'})
         submit(name, task)
     for name, (_, _, reason) in UPDATES.items():
         new = server.until(lambda: next((a for a in server.allocs(name) if (a['DeploymentStatus'] or {}).get('Healthy') is False), None),
@@ -74,7 +77,7 @@ def test_old_processes_survive():
         check_contains(' '.join(e['DisplayMessage'] for e in new['TaskStates']['t']['Events']), reason)
         check_equal(find_processes(name), before[name])
         server.until(lambda: check_equal(server.get(f'/v1/jobs/health?job={name}')[0]['State'], 'degraded') or True, f'the health of {name}')
-        if name == 'unstable':  # A rejected version does not prove that the nodes have other drivers.
+        if name == 'unstable':  # The current version has the same mistake.
             with pytest.raises(Failure, match='would stop running allocations'):
                 submit(name, UPDATES[name][1], group={'Name': 'h'})
         # A value from a template is unknown before the start, and must not block the update.
@@ -93,10 +96,10 @@ def test_launcher_checks_its_policy_before_the_stop():
     launcher_allow(folders='/srv/data')
     agent = Agent(config='client {\n host_volume "v" { path = "/srv/data" }\n}').start()
 
-    def submit(user='', **mount):
+    def submit(user='', name='g', **mount):
         task = {'Name': 't', 'Driver': 'exec', 'User': user, 'Config': {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']},
                 'KillTimeout': 10**8, 'VolumeMounts': [{'Volume': 'v', 'Destination': '/data', 'ReadOnly': True} | mount]}
-        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}, 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}}
+        group = {'Name': name, 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}, 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}}
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
         version = agent.get('/v1/job/j')['Version']
         return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
@@ -104,6 +107,8 @@ def test_launcher_checks_its_policy_before_the_stop():
     old = submit()
     agent.wait_for_log(old, 'up')
     for key, change in {'writable': {'ReadOnly': False}, 'propagation': {'PropagationMode': 'host-to-task'}, 'users': {'user': 'games'}}.items():
+        with pytest.raises(Failure, match=f"not allowed by '{key}'"):
+            submit(name='h', **change)
         check_contains(wait_for_event(agent, submit(**change), 'Failed Validation'), f"not allowed by '{key}'")
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit(Destination='/other'), 'up')

@@ -15,6 +15,7 @@
  *   $job            the job that the step "run" would submit
  *   $schedule       a schedule that is closed during the minute after the step "minute"
  *   $soon           the date one minute after the step "minute"
+ *   $own            the attributes of a node with this program's client
  *   $root           the management token */
 #include <fnmatch.h>
 
@@ -246,7 +247,28 @@ static void client_on_storage_request(struct rpc_call *call, void *arg)
     rpc_reply(call);
 }
 
-static void clients_handle_storage(struct story *story)
+static void client_on_cancel(void *call)
+{
+    rpc_reply(call);
+}
+
+static void client_on_validation(struct rpc_call *call, void *arg)
+{
+    const struct story *story = arg;
+    const struct nm_alloc_update_request *request = call->req;
+    const struct nm_alloc *alloc = request->alloc.v[0];
+    const struct nm_node *node = store_node(story->world->server->store, alloc->node_id);
+    struct nm_string_response *response = call->resp;
+
+    response->value =
+        nm_arena_str(call->arena, nm_s(nm_map_value(&node->meta, "answer")));
+    if (nm_streq(response->value, "never"))
+        rpc_on_cancel(call, client_on_cancel, call);
+    else
+        rpc_reply(call);
+}
+
+static void clients_handle_requests(struct story *story)
 {
     static const enum rpc_method_id storage_methods[] = {
         RPC_client_csi_controller_validate_volume,
@@ -258,6 +280,7 @@ static void clients_handle_storage(struct story *story)
     };
 
     world_trust_default_pool(story->world);
+    rpc_handle(story->world->rpc, RPC_allocations_validate, client_on_validation, story);
     for (size_t i = 0; i < NM_COUNT(storage_methods); i++)
         rpc_handle(story->world->rpc, storage_methods[i], client_on_storage_request,
                    story);
@@ -413,7 +436,7 @@ static void step_restart(struct story *story, char **words)
 {
     (void)words;
     world_restart_server(story->world, 0, 0);
-    clients_handle_storage(story);
+    clients_handle_requests(story);
     world_advance(story->world, 3 * NM_SECOND); /* the clients wait for their retry */
     story_advance(story, 2 * NM_SECOND);
 }
@@ -620,6 +643,10 @@ static void story_init(struct story *story, struct world *world)
         story, "{\"ID\":\"j\",\"TaskGroups\":[{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\","
                "\"Driver\":\"mock\"}]}]}");
     nm_value_put(story->arena, story->variables, "$job", story->job);
+    nm_value_put(story->arena, story->variables, "$own",
+                 value_parse(story,
+                             "{\"kernel.name\":\"linux\",\"nomad.version\":\"2.0.5\","
+                             "\"nomad.revision\":\"0.1.0\"}"));
     nm_value_put(story->arena, story->variables, "$root",
                  nm_value_str(story->arena, MANAGEMENT_TOKEN));
 }
@@ -684,7 +711,7 @@ static void file_play(void **state)
     assert_non_null(file);
     world_new_with_acl(&world);
     story_init(&story, world);
-    clients_handle_storage(&story);
+    clients_handle_requests(&story);
     story_run_step(&story, "as ''");
     story_run_step(&story, "call ACL.Bootstrap BootstrapSecret=$root");
     while (file_read_step(file, &step, &line_number)) {
@@ -763,7 +790,7 @@ struct work {
     unsigned absent;   /* nodes that missed the creation of the job, and ran no work */
     unsigned starting, stopping;
     uint64_t job_create_index;
-    bool is_changing;  /* an allocation starts or stops */
+    bool is_changing; /* an allocation starts or stops */
     bool has_outdated;
     nomad_strings running_ids, unknown_ids;
 };
@@ -1030,10 +1057,18 @@ static void health_agrees_with_the_work(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        STORIES("disconnect"), STORIES("deployments"), STORIES("placement"),
-        STORIES("jobs"),       STORIES("volumes"),     STORIES("access"),
-        STORIES("held"),       STORIES("order"),       STORIES("safeguards"),
-        STORIES("services"),   STORIES("health"),
+        STORIES("disconnect"),
+        STORIES("deployments"),
+        STORIES("placement"),
+        STORIES("jobs"),
+        STORIES("volumes"),
+        STORIES("access"),
+        STORIES("held"),
+        STORIES("order"),
+        STORIES("safeguards"),
+        STORIES("services"),
+        STORIES("health"),
+        STORIES("refused"),
         cmocka_unit_test(health_agrees_with_the_work),
     };
 

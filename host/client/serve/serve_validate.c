@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Answers why this node would reject an allocation that a server has only planned
+ * (endpoints/job/job_drivers.c). The node saves nothing and starts no task. An error
+ * means that the node cannot judge the allocation. */
+#include "client/allocation/allocation.h"
+#include "client/serve/serve.h"
+
+/* Drivers check a config before they download its image, which can take much longer. */
+#define REJECTION_WAIT_NS (3 * NM_SECOND)
+#define VALIDATIONS_MAX 64
+
+/* The arena of the call contains this struct. */
+struct alloc_validation {
+    struct nm_list item; /* in client->validations */
+    struct rpc_call *call;
+    struct alloc_runner *alloc;
+    struct nm_timer timer;
+};
+
+static void validation_finish(const char *rejection, void *arg)
+{
+    struct alloc_validation *validation = arg;
+    struct nm_string_response *response = validation->call->resp;
+
+    response->value = nm_arena_str(validation->call->arena, nm_s(rejection));
+    nm_list_del(&validation->item);
+    env_timer_cancel(validation->alloc->client->env, &validation->timer);
+    alloc_prefetch_cancel(validation->alloc);
+    alloc_runner_unref(validation->alloc);
+    rpc_reply(validation->call);
+}
+
+static void validation_accept(void *arg)
+{
+    validation_finish(NULL, arg);
+}
+
+static bool client_can_validate(struct client *client)
+{
+    size_t count = 0;
+
+    NM_LIST_EACH_SAFE (item, &client->validations)
+        count++;
+    return client->restored && client->node.desc && count < VALIDATIONS_MAX;
+}
+
+void serve_alloc_validate(struct rpc_call *call, void *arg)
+{
+    const struct nm_alloc_update_request *request = call->req;
+    struct alloc_validation *validation = NM_GET(call->arena, struct alloc_validation);
+    struct client *client = arg;
+    struct nm_error error = { 0 };
+
+    if (request->alloc.n == 1 && client_can_validate(client))
+        validation->alloc = alloc_runner_new_detached(client, request->alloc.v[0]);
+    if (!validation->alloc) {
+        nm_fail(&error, -EAGAIN, "the node cannot check this allocation");
+        rpc_fail(call, &error);
+        return;
+    }
+    validation->call = call;
+    nm_list_add(&client->validations, &validation->item);
+    env_timer(client->env, &validation->timer, REJECTION_WAIT_NS, validation_accept,
+              validation);
+    alloc_prefetch_validate(validation->alloc, validation_finish, validation);
+}
+
+void serve_validations_stop(struct client *client)
+{
+    NM_LIST_EACH_SAFE (item, &client->validations)
+        validation_accept(NM_CONTAINER(item, struct alloc_validation, item));
+}
