@@ -7,6 +7,7 @@
 
 #include "executor/control.h"
 #include "executor/isolation/cgroup.h"
+#include "executor/isolation/held_ports.h"
 #include "executor/isolation/metadata.h"
 #include "executor/isolation/root.h"
 #include "executor/spec.h"

@@ -51,6 +51,8 @@ struct exec_spec {
     const char *netns;    /* path of a network namespace to join, or "" */
     const char *hostname; /* in its own UTS namespace; "": that of the host */
     bool deny_metadata;   /* see isolation/metadata.h */
+    /* With deny_metadata: the result of held_ports_name_group(), or "" for no filter. */
+    const char *ports_group;
 
     /* ---- privileges ---- */
     /* "net_bind_service"; empty: none. Ignored if keep_capabilities is set. */

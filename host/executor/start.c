@@ -325,7 +325,7 @@ int super_start(struct executor_supervisor *supervisor, struct nm_error *reterr)
         return child.netns;
     code = cgroup_make(&supervisor->spec, CGROUP_MOUNT, &supervisor->group, reterr);
     if (code == 0 && supervisor->spec.deny_metadata)
-        code = metadata_deny(&supervisor->group, reterr);
+        code = metadata_deny(&supervisor->group, supervisor->spec.ports_group, reterr);
     if (code == 0)
         code = output_open(supervisor, write_ends, reterr);
     if (code == 0) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The operations for containers, which are not in the control groups of the supervisors:
- * CORES reserves processors for them, and METADATA creates their parent groups. */
+ * CORES reserves processors for them. METADATA and HELD_PORTS create their parents. */
 #include <unistd.h>
 
 #include "launcher/serve.h"
@@ -31,4 +31,11 @@ int op_metadata(struct launcher_state *launcher, const struct op_request *reques
     if (request->f.bytes_n)
         memcpy(ports, request->bytes, request->f.bytes_n);
     return metadata_create_groups(ports, error);
+}
+
+int op_held_ports(struct launcher_state *launcher, const struct op_request *request,
+                  struct nm_error *error)
+{
+    (void)launcher;
+    return held_ports_set(request->v[0], request->v[1], request->v[2], error);
 }

@@ -223,6 +223,13 @@ void launcher_listen(struct launcher *launcher, const char *path, unsigned mode,
  * (executor/isolation/metadata.h). Fails if the machine does not support this. */
 void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *ports,
                                      size_t port_count, launcher_cb *cb, void *arg);
+/* Replaces the ports that the allocations of a node hold
+ * (executor/isolation/held_ports.h). `ports` has lines "<port> <namespace> <address>".
+ * Unless `namespace` is "", also creates its control groups, below those of
+ * launcher_create_metadata_groups(). */
+void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
+                             const char *namespace, const char *ports, launcher_cb *cb,
+                             void *arg);
 
 /* Reserves processors ("0,2-3", "" for none) for containers: supervised tasks that run on
  * shared processors do not use the reserved processors. The reservation lasts as long as

@@ -367,3 +367,15 @@ void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *p
     request_add_string(&request, "");
     request_send(launcher, &request, ports, port_count * sizeof *ports, NULL, 0, cb, arg);
 }
+
+void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
+                             const char *namespace, const char *ports, launcher_cb *cb,
+                             void *arg)
+{
+    struct request_builder request = { .f = { .op = OP_HELD_PORTS } };
+
+    request_add_string(&request, node_id);
+    request_add_string(&request, namespace);
+    request_add_string(&request, ports);
+    request_send(launcher, &request, NULL, 0, NULL, 0, cb, arg);
+}

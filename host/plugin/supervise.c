@@ -371,6 +371,8 @@ static void spec_set_filesystem(struct exec_spec *spec, const struct pw_spec *s,
     spec->devices = (nomad_blocks){ task->devices.n, task->devices.v };
     spec->netns = s->has_netns ? s->netns : task->network->netns;
     spec->deny_metadata = task->network->deny_metadata && !nm_empty(spec->root);
+    if (spec->deny_metadata && nm_empty(spec->netns))
+        spec->ports_group = held_ports_name_group(task->node_id, task->ns, arena);
     spec->hostname = nm_empty(spec->root) ? "" : task->network->hostname;
     spec->capabilities = s->capabilities;
     spec->keep_capabilities = !s->has_capabilities && nm_empty(spec->root);

@@ -278,12 +278,10 @@ static int container_create(struct nomad_task *task, const struct config *config
         engine_remove(task, name);
     }
     if (r == 0 && answer.status >= 300)
-        r = nomad_fail(task,
-                       answer.status == 404 ? -ENOENT
-                                            : engine_get_error_code(answer.message),
-                       "Failed to create container: %s%s",
-                       engine_explain_error(answer.message),
-                       engine_shorten_error(answer.message));
+        r = nomad_fail(
+            task, answer.status == 404 ? -ENOENT : engine_get_error_code(answer.message),
+            "Failed to create container: %s%s", engine_explain_error(answer.message),
+            engine_shorten_error(answer.message));
     if (r == 0)
         snprintf(ret_id, size, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
@@ -584,7 +582,7 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
         image_release(task->instance, start->image);
         return r;
     }
-    r = metadata_set_parent(task, plugin->cgroup_manager,
+    r = metadata_set_parent(task, plugin->cgroup_manager, config->network_mode,
                             json_object_get(body, "HostConfig"), "CgroupParent");
     if (r == 0)
         r = body_limit_health_check(task, body);

@@ -456,7 +456,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     if (r == 0 && !(body = container_json(task, image)))
         r = -EINVAL;
     if (r == 0)
-        r = metadata_set_parent(task, plugin->cgroup_manager, body, "cgroup_parent");
+        r = metadata_set_parent(task, plugin->cgroup_manager, config->network_mode, body,
+                                "cgroup_parent");
     if (r == 0 && strstr(config->network_mode, "slirp4netns") == config->network_mode)
         r = metadata_report_gap(task,
                                 "slirp4netns connects from outside of the container");

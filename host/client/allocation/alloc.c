@@ -9,6 +9,7 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/hooks.h"
 #include "client/ingress/ingress.h"
+#include "client/network/network.h"
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
@@ -228,8 +229,10 @@ static void alloc_wake_successors(struct alloc_runner *alloc)
 void alloc_runner_release_ports(struct alloc_runner *alloc)
 {
     alloc->holds_ports = false;
-    if (!alloc->detached)
-        alloc_wake_successors(alloc);
+    if (alloc->detached)
+        return;
+    node_ports_update(alloc);
+    alloc_wake_successors(alloc);
 }
 
 static void alloc_enter_dead(struct alloc_runner *alloc)
@@ -395,6 +398,8 @@ static void alloc_acquire_resources(struct alloc_runner *alloc,
     bool must_wait = alloc_wait_for_resources(alloc) || alloc_network_must_wait(alloc);
 
     alloc->holds_ports = !must_wait;
+    if (alloc->holds_ports)
+        node_ports_update(alloc);
     alloc_runner_save(alloc);
     if (must_wait)
         alloc->phase = ALLOC_AWAITS_RESOURCES;

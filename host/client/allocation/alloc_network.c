@@ -92,61 +92,6 @@ static void alloc_network_parse_addresses(struct alloc_runner *alloc,
 }
 
 /* ---- ports of the node ------------------------------------------------------------- */
-struct node_port {
-    const char *name; /* "10.0.0.1:80" */
-    int64_t number;
-    bool ignores_collision;
-};
-
-static void node_ports_add(nm_list *ports, struct nm_arena *arena, const char *address,
-                           int64_t number, bool ignores_collision)
-{
-    struct node_port *port = NM_GET_N(arena, 1, struct node_port);
-
-    port->name = nm_arena_printf(arena, "%s:%lld", nm_s(address), (long long)number);
-    port->number = number;
-    port->ignores_collision = ignores_collision;
-    if (number)
-        nm_list_push(arena, ports, port);
-}
-
-/* Adds the ports in the block resources { network } of a task. */
-static void node_ports_add_task(nm_list *ports, struct nm_arena *arena,
-                                const struct nm_allocated_task_resources *task)
-{
-    for (uint32_t i = 0; task && i < task->networks.n; i++) {
-        const struct nm_network_resource *network = task->networks.v[i];
-        const nm_list *lists[] = { &network->reserved_ports, &network->dynamic_ports };
-
-        for (size_t list = 0; list < NM_COUNT(lists); list++)
-            for (uint32_t j = 0; j < lists[list]->n; j++) {
-                const struct nm_port *port = lists[list]->v[j];
-
-                node_ports_add(ports, arena, network->ip, port->value,
-                               port->ignore_collision);
-            }
-    }
-}
-
-/* Returns a struct node_port for each port that task_fill_ports() passes to a driver. A
- * container engine can forward each of them, in every mode. */
-static nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *arena)
-{
-    const struct nm_allocated_resources *resources = alloc->alloc->allocated_resources;
-    nm_list ports = { 0 };
-
-    if (!resources)
-        return ports;
-    for (uint32_t i = 0; resources->shared && i < resources->shared->ports.n; i++) {
-        const struct nm_allocated_port_mapping *port = resources->shared->ports.v[i];
-
-        node_ports_add(&ports, arena, port->host_ip, port->value, port->ignore_collision);
-    }
-    for (uint32_t i = 0; i < resources->tasks.n; i++)
-        node_ports_add_task(&ports, arena, resources->tasks.v[i]);
-    return ports;
-}
-
 /* Returns a port of `holder` that `alloc` needs, or NULL. `wanted` has the ports of
  * `alloc` by name. As in the scheduler, ignore_collision of the later allocation lets
  * both use a port. A forwarded port is never shared: its rule takes all connections. */
@@ -457,9 +402,8 @@ static void alloc_network_on_connected(const struct nm_error *error,
     }
 }
 
-static struct plugin_request *alloc_network_call_plugin(struct alloc_runner *alloc,
-                                                        alloc_connection_cb *cb,
-                                                        void *arg)
+static struct plugin_request *
+alloc_network_call_plugin(struct alloc_runner *alloc, alloc_connection_cb *cb, void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct nm_network_resource *config = alloc_network_config(alloc);

@@ -3,6 +3,7 @@
 #include "client/allocation/allocation.h"
 #include "client/fingerprint/fingerprint.h"
 #include "client/fingerprint/warnings.h"
+#include "client/network/network.h"
 #include "client/services/services.h"
 #include "client/state/record.h"
 #include "client/task/log_sinks.h"
@@ -128,6 +129,7 @@ void client_restore(struct client *client)
     log_places_load(client);
     statedb_list(client->db, ".alloc", alloc_restore_file, client);
     client_networks_remove_orphans(client);
+    node_ports_restore(client);
     /* Start allocations without a started task last, because they look up their
      * predecessors and the holders of their ports, which must be loaded by then. */
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)

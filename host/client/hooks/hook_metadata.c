@@ -6,6 +6,7 @@
  * to be outside of a cloud, the task starts with a warning. */
 #include "client/hooks/hook_metadata.h"
 
+#include "client/network/network.h"
 #include "client/state/protected_ports.h"
 #include "plugin/facts.h"
 
@@ -76,6 +77,34 @@ static void hook_metadata_on_ready(const struct launcher_answer *answer, void *a
     task_runner_request_end(task);
 }
 
+static void hook_metadata_on_ports(const struct launcher_answer *answer, void *arg)
+{
+    struct task_runner *task = arg;
+    struct nm_error error = { 0 };
+
+    task->denies_metadata = true;
+    if (answer->code < 0)
+        nm_fail(
+            &error, answer->code,
+            "the node cannot deny the ports of other namespaces to this task: %s. The "
+            "operator can allow them with the client's option \"metadata.namespaces\"",
+            nm_empty(answer->error) ? nm_code_text(answer->code) : answer->error);
+    task_runner_hook_end(task, error.code ? &error : NULL);
+    task_runner_request_end(task);
+}
+
+static void hook_metadata_on_groups(const struct launcher_answer *answer, void *arg)
+{
+    struct task_runner *task = arg;
+    const struct alloc_runner *alloc = task->alloc;
+
+    if (answer->code < 0 || alloc->detached)
+        hook_metadata_on_ready(answer, task);
+    else
+        node_ports_send(alloc->client, alloc->alloc->namespace, hook_metadata_on_ports,
+                        task);
+}
+
 void hook_metadata_start(struct task_runner *task)
 {
     const struct client *client = task->alloc->client;
@@ -88,5 +117,5 @@ void hook_metadata_start(struct task_runner *task)
         return;
     }
     task_runner_request_begin(task);
-    hook_metadata_create_groups(client, hook_metadata_on_ready, task);
+    hook_metadata_create_groups(client, hook_metadata_on_groups, task);
 }

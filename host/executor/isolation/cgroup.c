@@ -371,5 +371,6 @@ void cgroup_done(struct cgroup *cgroup)
         free(cgroup->path[i]);
     free(cgroup->cores);
     free(cgroup->share);
+    free(cgroup->filtered);
     *cgroup = (struct cgroup){ 0 };
 }

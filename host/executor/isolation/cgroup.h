@@ -30,8 +30,8 @@ struct cgroup {
     /* set if processors are reserved: the parent folder that cores.c scans */
     char *cores;
     char *share; /* version 1, without reserved processors: the shared cpuset */
-    /* borrowed folder of the group of version 2 that denies metadata services, or NULL */
-    const char *filtered;
+    /* folder of the group of version 2 that denies metadata services, or NULL */
+    char *filtered;
 };
 
 /* Creates the control group of a task and sets its limits. `mount` is CGROUP_MOUNT, or in

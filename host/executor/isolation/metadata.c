@@ -8,13 +8,13 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
-#include <linux/bpf.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/destination.h"
+#include "executor/isolation/bpf.h"
 
 #define UNIFIED_MOUNT CGROUP_MOUNT "/unified"
 #define DOWNLOADS_GROUP "no_metadata"
@@ -27,8 +27,11 @@
 static const uint16_t denied_ports[] = { 80, 443, 8080, 32526 };
 
 static const uint32_t bind_hooks[] = { BPF_CGROUP_INET4_BIND, BPF_CGROUP_INET6_BIND };
-
-enum verdict { DROP, PASS };
+/* The hooks of group_deny_ports() and of held_ports.c. */
+static const uint32_t port_hooks[] = { BPF_CGROUP_INET4_BIND, BPF_CGROUP_INET6_BIND,
+                                       BPF_CGROUP_INET4_POST_BIND,
+                                       BPF_CGROUP_INET6_POST_BIND,
+                                       BPF_CGROUP_INET_INGRESS };
 
 /* Register 1 points to the context of the hook. Register 0 is the only other one used. */
 struct metadata_program {
@@ -87,9 +90,8 @@ static void program_add_network(struct metadata_program *program,
     program_add_verdict(program, DROP);
 }
 
-/* Returns a descriptor of the program, or -errno. */
-static int program_load(const struct metadata_program *program, uint32_t type,
-                        uint32_t hook, const char *name)
+int bpf_program_load(const struct bpf_insn *instructions, uint32_t count, uint32_t type,
+                     uint32_t hook, const char *name)
 {
     union bpf_attr load;
     int fd;
@@ -97,18 +99,16 @@ static int program_load(const struct metadata_program *program, uint32_t type,
     memset(&load, 0, sizeof load);
     load.prog_type = type;
     load.expected_attach_type = hook;
-    load.insns = (uintptr_t)program->instructions;
-    load.insn_cnt = program->count;
+    load.insns = (uintptr_t)instructions;
+    load.insn_cnt = count;
     load.license = (uintptr_t) "";
     snprintf(load.prog_name, sizeof load.prog_name, "%s", name);
     fd = (int)syscall(SYS_bpf, BPF_PROG_LOAD, &load, sizeof load);
     return fd < 0 ? -errno : fd;
 }
 
-/* Attaches a program without flags: it replaces an earlier one atomically, and no child
- * group can override it. Takes over `loaded`, which is a descriptor or -errno. */
-static int program_attach(int loaded, uint32_t hook, const char *folder,
-                          struct nm_error *reterr)
+int bpf_program_attach(int loaded, uint32_t hook, const char *folder,
+                       struct nm_error *reterr)
 {
     _cleanup_close_ int program = loaded;
     _cleanup_close_ int group = -1;
@@ -128,6 +128,25 @@ static int program_attach(int loaded, uint32_t hook, const char *folder,
     return 0;
 }
 
+int bpf_read_network_id(uint64_t *ret, struct nm_error *reterr)
+{
+    _cleanup_close_ int probe = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    socklen_t size = sizeof *ret;
+
+    *ret = 0;
+    if (probe < 0 || (getsockopt(probe, SOL_SOCKET, SO_NETNS_COOKIE, ret, &size) < 0 &&
+                      errno != ENOPROTOOPT))
+        return nm_fail(reterr, -errno, "cannot identify the network namespace: %s",
+                       nm_code_text(-errno));
+    return 0;
+}
+
+const char *bpf_find_mount(void)
+{
+    return access(CGROUP_MOUNT "/cgroup.controllers", F_OK) == 0 ? CGROUP_MOUNT
+                                                                 : UNIFIED_MOUNT;
+}
+
 static int group_deny_metadata(const char *folder, struct nm_error *reterr)
 {
     const char *networks = nm_metadata_networks;
@@ -138,28 +157,22 @@ static int group_deny_metadata(const char *folder, struct nm_error *reterr)
     while (nm_networks_next(&networks, &network))
         program_add_network(&program, &network);
     program_add_verdict(&program, PASS);
-    return program_attach(program_load(&program, BPF_PROG_TYPE_CGROUP_SKB,
-                                       BPF_CGROUP_INET_EGRESS, "no_metadata"),
-                          BPF_CGROUP_INET_EGRESS, folder, reterr);
+    return bpf_program_attach(bpf_program_load(program.instructions, program.count,
+                                               BPF_PROG_TYPE_CGROUP_SKB,
+                                               BPF_CGROUP_INET_EGRESS, "no_metadata"),
+                              BPF_CGROUP_INET_EGRESS, folder, reterr);
 }
 
 /* Refuses bind(2) for the ports in the network namespace of this process. */
 static int group_deny_ports(const char *folder, const int64_t ports[METADATA_PORTS_MAX],
                             struct nm_error *reterr)
 {
-    _cleanup_close_ int probe = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     struct metadata_program program = { .count = 0 };
     uint64_t network_id;
-    socklen_t size = sizeof network_id;
-    int code = 0;
+    int code = bpf_read_network_id(&network_id, reterr);
 
-    if (probe < 0 ||
-        getsockopt(probe, SOL_SOCKET, SO_NETNS_COOKIE, &network_id, &size) < 0) {
-        if (errno == ENOPROTOOPT)
-            return 0; /* the kernel is too old */
-        return nm_fail(reterr, -errno, "cannot identify the network namespace: %s",
-                       nm_code_text(-errno));
-    }
+    if (!network_id)
+        return code;
     program_add(&program, BPF_LDX | BPF_MEM | BPF_W,
                 (int)offsetof(struct bpf_sock_addr, user_port), 0);
     for (size_t i = 0; i < METADATA_PORTS_MAX; i++) {
@@ -174,9 +187,10 @@ static int group_deny_ports(const char *folder, const int64_t ports[METADATA_POR
     }
     program_add_verdict(&program, PASS);
     for (size_t i = 0; i < NM_COUNT(bind_hooks) && code == 0; i++)
-        code = program_attach(program_load(&program, BPF_PROG_TYPE_CGROUP_SOCK_ADDR,
-                                           bind_hooks[i], "no_agent_ports"),
-                              bind_hooks[i], folder, reterr);
+        code = bpf_program_attach(bpf_program_load(program.instructions, program.count,
+                                                   BPF_PROG_TYPE_CGROUP_SOCK_ADDR,
+                                                   bind_hooks[i], "no_agent_ports"),
+                                  bind_hooks[i], folder, reterr);
     return code;
 }
 
@@ -209,7 +223,7 @@ static int group_open_program(int group, uint32_t hook)
     return fd;
 }
 
-/* Denies a group the ports that group_deny_ports() has denied to the group `source`. */
+/* Denies a group the ports that the programs of the group `source` deny. */
 static int group_copy_denied_ports(const char *source, const char *folder,
                                    struct nm_error *reterr)
 {
@@ -219,11 +233,11 @@ static int group_copy_denied_ports(const char *source, const char *folder,
     if (group < 0)
         return nm_fail(reterr, -errno, "cannot open control group '%s': %s", source,
                        nm_code_text(-errno));
-    for (size_t i = 0; i < NM_COUNT(bind_hooks) && code == 0; i++) {
-        int program = group_open_program(group, bind_hooks[i]);
+    for (size_t i = 0; i < NM_COUNT(port_hooks) && code == 0; i++) {
+        int program = group_open_program(group, port_hooks[i]);
 
         if (program != -ENODATA)
-            code = program_attach(program, bind_hooks[i], folder, reterr);
+            code = bpf_program_attach(program, port_hooks[i], folder, reterr);
     }
     return code;
 }
@@ -257,17 +271,25 @@ int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
     return code;
 }
 
-int metadata_deny(struct cgroup *group, struct nm_error *reterr)
+int metadata_deny(struct cgroup *group, const char *ports_group, struct nm_error *reterr)
 {
+    const char *parent = CGROUP_MOUNT "/" NOMAD_NO_METADATA_GROUP,
+               *name = nm_s(ports_group);
+    _cleanup_free_ char *child = nm_asprintf("%s/%s", parent, name);
+
+    if (strpbrk(name, "./"))
+        return nm_fail(reterr, -EINVAL, "'%s' is not a valid name for a control group",
+                       name);
     if (group->version != 2 || !group->created) {
-        group->filtered = UNIFIED_MOUNT "/" NOMAD_NO_METADATA_GROUP;
+        group->filtered =
+            nm_asprintf(UNIFIED_MOUNT "/" NOMAD_NO_METADATA_GROUP "/%s", name);
         return 0;
     }
-    group->filtered = group->path[0];
-    if (group_deny_metadata(group->filtered, reterr) < 0)
+    group->filtered = nm_strdup(group->path[0]);
+    if (group_deny_metadata(group->filtered, reterr) < 0 ||
+        group_copy_denied_ports(parent, group->filtered, reterr) < 0)
         return reterr->code;
-    return group_copy_denied_ports(CGROUP_MOUNT "/" NOMAD_NO_METADATA_GROUP,
-                                   group->filtered, reterr);
+    return *name ? group_copy_denied_ports(child, group->filtered, reterr) : 0;
 }
 
 /* ---- downloads --------------------------------------------------------------------- */
@@ -275,7 +297,6 @@ int metadata_deny(struct cgroup *group, struct nm_error *reterr)
  * caller frees it. */
 static char *group_format_child_path(const char *name)
 {
-    bool is_unified = access(CGROUP_MOUNT "/cgroup.controllers", F_OK) == 0;
     char text[CGROUP_TEXT], *rest = text, *line;
 
     if (!*cgroup_read_file("/proc/self", "cgroup", text))
@@ -283,8 +304,7 @@ static char *group_format_child_path(const char *name)
     /* A path outside of the namespace for control groups begins with "/..". */
     while ((line = strsep(&rest, "\n")))
         if (nm_has_prefix(line, "0::/") && !nm_has_prefix(line, "0::/.."))
-            return nm_asprintf("%s%s/%s", is_unified ? CGROUP_MOUNT : UNIFIED_MOUNT,
-                               line + strlen("0::"), name);
+            return nm_asprintf("%s%s/%s", bpf_find_mount(), line + strlen("0::"), name);
     return NULL;
 }
 

@@ -22,8 +22,9 @@
 int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
                            struct nm_error *reterr);
 /* Sets group->filtered for a task. With version 2, attaches the programs to the task's
- * own group. With version 1, selects the group of metadata_create_groups(). */
-int metadata_deny(struct cgroup *group, struct nm_error *reterr);
+ * own group. With version 1, selects the group of metadata_create_groups(), or its
+ * child `ports_group` (held_ports.h) unless that name is empty. */
+int metadata_deny(struct cgroup *group, const char *ports_group, struct nm_error *reterr);
 
 /* Moves the calling process, which becomes the worker of a fetch plugin, into a child of
  * its control group. After a failure, metadata_deny_download() fails. */

@@ -42,8 +42,34 @@ static int cgroup_manager_read(struct nomad_task *task, enum cgroup_manager *ret
     return code;
 }
 
+/* Returns true for "host", for the network of another container, and for the ID of a
+ * network. Other containers get no group for their namespace, because the members of a
+ * group share one weight for processor time. */
+static bool network_can_be_of_node(const char *mode)
+{
+    return !strcmp(mode, "host") || strchr(mode, ':') ||
+           (*mode && !mode[strspn(mode, "0123456789abcdef")]);
+}
+
+/* Selects the child group that also denies the ports of other namespaces. The host has
+ * created it (host/executor/isolation/held_ports.h). */
+static void parent_set_for_namespace(const struct nomad_task *task, bool is_slice,
+                                     json_t *request, const char *key)
+{
+    char name[256], parent[300];
+
+    snprintf(name, sizeof name, "%s_%s", task->node_id, task->ns);
+    for (char *dash = name; (dash = strchr(dash, '-'));)
+        *dash = '_';
+    if (is_slice)
+        snprintf(parent, sizeof parent, NOMAD_NO_METADATA_GROUP "-%s.slice", name);
+    else
+        snprintf(parent, sizeof parent, "/" NOMAD_NO_METADATA_GROUP "/%s", name);
+    json_put_text(request, key, parent);
+}
+
 int metadata_set_parent(struct nomad_task *task, enum cgroup_manager manager,
-                        json_t *request, const char *key)
+                        const char *network_mode, json_t *request, const char *key)
 {
     int code = 0;
 
@@ -51,12 +77,16 @@ int metadata_set_parent(struct nomad_task *task, enum cgroup_manager manager,
         return 0;
     if (manager == CGROUP_MANAGER_UNKNOWN)
         code = cgroup_manager_read(task, &manager);
-    if (manager == CGROUP_MANAGER_SYSTEMD)
+    if (code < 0)
+        return code;
+    if (manager == CGROUP_MANAGER_NONE)
+        return metadata_report_gap(task,
+                                   "the engine runs without root or control groups");
+    if (network_can_be_of_node(network_mode))
+        parent_set_for_namespace(task, manager == CGROUP_MANAGER_SYSTEMD, request, key);
+    else if (manager == CGROUP_MANAGER_SYSTEMD)
         json_put_text(request, key, NOMAD_NO_METADATA_SLICE);
-    else if (manager == CGROUP_MANAGER_FILES)
+    else
         json_put_text(request, key, "/" NOMAD_NO_METADATA_GROUP);
-    else if (code == 0)
-        code =
-            metadata_report_gap(task, "the engine runs without root or control groups");
-    return code;
+    return 0;
 }

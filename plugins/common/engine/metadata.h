@@ -19,7 +19,7 @@ enum cgroup_manager cgroup_manager_parse(const json_t *info);
 /* Sets the member `key` of `request` to the parent group, if the task needs one. Asks the
  * engine if `manager` is unknown. Returns 0, or a negative code after nomad_fail(). */
 int metadata_set_parent(struct nomad_task *task, enum cgroup_manager manager,
-                        json_t *request, const char *key);
+                        const char *network_mode, json_t *request, const char *key);
 /* Reports that the denial has no effect because of `reason`. Fails in a cloud; otherwise
  * adds a task event. Does nothing for a task that can use metadata services. */
 int metadata_report_gap(struct nomad_task *task, const char *reason);

@@ -31,7 +31,7 @@ SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 
 SYSTEM_FOLDERS = 'etc', 'opt', 'srv', 'usr', 'var'
 # Control groups that contain those of tasks.
-GROUP_PARENTS = 'nomad', 'nomad.slice', 'nomad_no_metadata', 'docker', 'libpod_parent', 'k8s.io'
+GROUP_PARENTS = 'nomad', 'nomad.slice', 'nomad_no_metadata', 'nomad_no_metadata.slice', 'docker', 'libpod_parent', 'k8s.io'
 _libc = ctypes.CDLL(None, use_errno=True)
 _outer_network = None  # inside a sandbox: a descriptor of the machine's network namespace
 

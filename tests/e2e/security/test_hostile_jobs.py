@@ -3,6 +3,7 @@
 obtain tokens from a false metadata service. As a raw_exec task of a root agent, the same probe must succeed with all of this."""
 import json
 import pathlib
+import select
 import shutil
 import signal
 import socket
@@ -18,7 +19,7 @@ from lib.go_plugin import driver_install
 from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, agent_create, cluster_secrets, job_events, job_submit, metadata_service_start, shell
 from lib.installed import cluster_create
 from lib.kube import Kube
-from lib.network import CLIENT_CONFIG, ethernet_create
+from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
 from lib.podman import Podman
 from lib.sandbox import mount
 
@@ -116,6 +117,15 @@ def probe_read(agent, name, namespace='default'):
     return output
 
 
+def holder_start(agent, namespace, config, ports):
+    """Starts the job "holder" with static ports in a new namespace, and waits until it prints "ready"."""
+    agent.cli('namespace', 'apply', namespace)
+    blocks = ''.join(f'port "p{port}" {{\n static = {port}\n}}\n' for port in ports)
+    job_submit(agent, 'holder', config, namespace=namespace, kind='service', group=f'network {{\n{blocks}}}')
+    alloc = agent.until(lambda: agent.get(f'/v1/job/holder/allocations?namespace={namespace}'), 'the allocation')[0]['ID']
+    agent.wait_for_log(alloc, 'ready', f'-namespace={namespace}')
+
+
 def marks_find(output, marks):
     return [mark for mark in marks if mark in output]
 
@@ -136,6 +146,7 @@ def test_job_stays_in_its_allocation(layout):
         server.until(lambda: server.get('/v1/nodes')[0]['Drivers'][driver]['Healthy'], f'the driver {driver}')
     job_submit(server, 'victim', shell('echo ready; exec sleep 600'), kind='service',
                task='env {\n PASSWORD = "mark-of-variable"\n}\n template {\n data = "mark-of-secrets"\n destination = "secrets/mark"\n}')
+    holder_start(server, 'shop', shell('echo ready; exec sleep 600'), [8099])
     victim = server.wait_for_alloc('victim')['ID']
     server.wait_for_log(victim, 'ready')
     victim_folder = node.data / 'alloc' / victim / 't'
@@ -151,14 +162,17 @@ def test_job_stays_in_its_allocation(layout):
               'docker': {}, 'docker-bridge': {'network': 'bridge'}, 'docker-host': host_mode,
               'podman': {}, 'podman-bridge': {'network': 'bridge'}, 'podman-host': host_mode}
     for name, options in probes.items():
-        probe_submit(server, name, name.split('-')[0], script, **options)
+        probe_submit(server, name, name.split('-')[0], script.replace('echo the end', 'busybox httpd -p 8099 2>&1; echo the end'), **options)
     server.cli('namespace', 'apply', 'trusted')
     trusted = {'exec': {}, 'docker': host_mode}
     for driver, options in trusted.items():
         probe_submit(server, driver, driver, 'exec >&2' + REQUESTS, patience_s=120, namespace='trusted', **options)
 
     for name in probes:
-        found = marks_find(probe_read(server, name), marks)
+        output = probe_read(server, name)
+        found = marks_find(output, marks)
+        is_in_node_network = name in ('exec', 'java', 'qemu', 'docker-host', 'podman-host')
+        check_equal((name, 'bind: Operation not permitted' in output), (name, is_in_node_network))
         fail_unless(not found, f'the task {name} has read {found}')
     check_equal([path for path in writable if path.exists()], [])
     output = server.cli('alloc', 'exec', '-i=false', '-t=false', victim, '/bin/sh', '-c', REQUESTS, 'sh', '2')
@@ -355,8 +369,9 @@ def own_filter_group():
     subprocess.run(['mount', '--bind', own, shared], check=True)
     yield
     subprocess.run(['umount', shared], check=True)
-    wait_until(lambda: not (own / 'cgroup.procs').read_text(), 'the end of all tasks')
-    own.rmdir()
+    wait_until(lambda: 'populated 0' in (own / 'cgroup.events').read_text(), 'the end of all tasks')
+    for group in *filter(pathlib.Path.is_dir, own.iterdir()), own:
+        group.rmdir()
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['package', 'root'])
@@ -401,3 +416,74 @@ def test_ports_of_stopped_services_are_not_taken(own_filter_group):
         check_contains(job_events(agent, 'forward', namespace), event)
     check_contains(agent.wait_for_log(agent.wait_for_alloc('bind', 'complete')['ID'], 'the end'),
                    ('EPERM ' * len(denied) + 'bound ' * len(free)) * 2 + 'the end')
+
+
+# A socket keeps the control group and the user of its creator, so the test can use it in the place of the task.
+SOCKET_SOURCE = '''
+import os, socket
+server = socket.create_server(chr(0) + os.environ['NOMAD_NAMESPACE'], family=socket.AF_UNIX)
+print('ready', flush=True)
+while True:
+    with server.accept()[0] as peer, socket.socket(*peer.recv(2)) as new:
+        socket.send_fds(peer, [b'.'], [new.fileno()])
+'''
+
+
+def task_socket(namespace, kind=socket.SOCK_STREAM, address=None):
+    with socket.socket(socket.AF_UNIX) as source:
+        source.connect('\0' + namespace)
+        source.send(bytes([socket.AF_INET6 if address and ':' in address[0] else socket.AF_INET, kind]))
+        new = socket.socket(fileno=socket.recv_fds(source, 1, 1)[1][0])
+    new.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    new.settimeout(30)
+    if address:
+        new.bind(address)
+    return new
+
+
+def socket_receives(server, timeout_s):
+    """Returns true if a new connection or a datagram arrives at the socket."""
+    with socket.socket(server.family, server.type | socket.SOCK_NONBLOCK) as client:
+        if server.type == socket.SOCK_STREAM:
+            server.listen()
+            client.connect_ex(server.getsockname())
+        else:
+            client.sendto(b'secret', server.getsockname())
+        return bool(select.select([server], [], [], timeout_s)[0])
+
+
+def test_ports_of_other_namespaces_are_not_taken():
+    ethernet_create()
+    agent = agent_create(False, CLIENT_CONFIG).start()
+    config = f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(SOCKET_SOURCE)}]'
+    kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
+    holder_start(agent, 'thief-1', config, [])
+    early = [task_socket('thief-1', kind, (host, 8001)) for kind in kinds for host in (NODE_IP, '::1', '::ffff:127.0.0.1')]
+    agent.stop()
+    holder_start(agent.start(), 'shop', config, [8001, 8002, 8003])
+    agent.stop()
+    check_equal([thief for thief in early if socket_receives(thief, 0.05)], [])
+    for kind in kinds:
+        holder = task_socket('shop', kind, ('', 8002))
+        for host in NODE_IP, '::':
+            with pytest.raises(PermissionError):
+                task_socket('thief-1', kind, (host, 8002))
+        fail_unless(socket_receives(holder, 30), 'the holder receives nothing')
+        fail_unless(socket_receives(task_socket('thief-1', kind, ('', 8004)), 30), 'an unreserved port receives nothing')
+
+    # The kernel assigns the held port to sockets that do not call bind().
+    port_range = pathlib.Path('/proc/sys/net/ipv4/ip_local_port_range')
+    usual_range = port_range.read_text()
+    port_range.write_text('8003 8003')
+    with socket.create_server(('', 8005)) as server, task_socket('thief-1') as outgoing:
+        outgoing.connect((NODE_IP, 8005))
+        server.accept()[0].close()
+        check_equal((outgoing.getsockname()[1], outgoing.recv(1)), (8003, b''))
+    listener, datagrams = (task_socket('thief-1', kind) for kind in kinds)
+    wait_until(lambda: listener.listen() is None, 'the end of the connection')
+    datagrams.sendto(b'', (NODE_IP, 9))
+    port_range.write_text(usual_range)
+    check_equal([thief for thief in (listener, datagrams) if socket_receives(thief, 0.05)], [])
+
+    agent.start().cli('job', 'stop', '-detach', '-namespace=shop', 'holder')
+    agent.until(lambda: all(socket_receives(thief, 0.05) for thief in (*early, listener, datagrams)), 'the release of the ports')

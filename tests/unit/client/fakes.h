@@ -77,7 +77,7 @@ static size_t fake_last_state_n;
 static int fake_busy_calls;
 static int fake_rejected_configs, fake_crashed_recoveries; /* numbers of further calls */
 static int fake_missing_lookups; /* for this number of lookups, the driver is missing */
-static uint32_t fake_flags; /* flags of the driver in addition to the usual ones */
+static uint32_t fake_flags;      /* flags of the driver in addition to the usual ones */
 /* network of tasks that start from now on, or NULL */
 static const struct nomad_network *fake_network;
 static char fake_last_signal[32], fake_last_command[64];
@@ -990,6 +990,16 @@ void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *p
 {
     (void)ports;
     (void)port_count;
+    fake_answer(launcher, 0, cb, arg);
+}
+
+void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
+                             const char *namespace, const char *ports, launcher_cb *cb,
+                             void *arg)
+{
+    (void)node_id;
+    (void)namespace;
+    (void)ports;
     fake_answer(launcher, 0, cb, arg);
 }
 

@@ -1,0 +1,458 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Maintains the BPF maps and programs of held_ports.h.
+ *
+ * One program refuses bind(2). That is not enough: a task can bind a port before another
+ * namespace gets it, or let the kernel choose the port. A second program therefore judges
+ * each packet that a socket of the task receives. */
+#include "executor/isolation/held_ports.h"
+
+#include <arpa/inet.h>
+#include <linux/btf.h>
+#include <linux/if_ether.h>
+#include <netinet/ip.h>
+#include <netinet/ip6.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "base/ip.h"
+#include "executor/isolation/bpf.h"
+#include "executor/isolation/cgroup.h"
+
+#define ENTRIES_MAX (1 << 20)
+#define SHARED 0 /* the owner of a key that several namespaces hold */
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+
+/* A port has one key for its address, and a shorter one for all other addresses. */
+enum { ANY_ADDRESS_BITS = 32, ONE_ADDRESS_BITS = 160 };
+
+struct port_key {
+    uint32_t bits, port;
+    uint32_t address[4]; /* an IPv4 address has the form ::ffff:10.0.0.1 */
+};
+
+struct port_value {
+    uint64_t owner;        /* hash of the namespace, or SHARED */
+    uint64_t is_contested; /* a connection has arrived at another namespace's socket */
+};
+
+struct port_entry {
+    struct port_key key;
+    struct port_value value;
+};
+
+/* The constants in the programs of one namespace. */
+struct port_filter {
+    uint64_t owner, network_id;
+    int ports;   /* map from struct port_key to struct port_value */
+    int sockets; /* map from a bound socket to its verdict for ports of other owners */
+};
+
+/* Returns an odd FNV-1a hash. Running programs contain it, so it must never change. */
+static uint64_t name_hash(const char *name)
+{
+    uint64_t hash = UINT64_C(0xcbf29ce484222325);
+
+    for (; *name; name++)
+        hash = (hash ^ (uint8_t)*name) * UINT64_C(0x100000001b3);
+    return hash | 1;
+}
+
+static int bpf_call(int command, union bpf_attr *request)
+{
+    int result = (int)syscall(SYS_bpf, command, request, sizeof *request);
+
+    return result < 0 ? -errno : result;
+}
+
+/* ---- maps -------------------------------------------------------------------------- */
+/* Returns a descriptor of the map, -ENOENT, or another -errno. A map exists as long as a
+ * program uses it. Only privileged processes can create maps of our two types. */
+static int map_find_by_name(uint32_t type, const char *name)
+{
+    for (uint32_t id = 0;;) {
+        _cleanup_close_ int map = -1;
+        struct bpf_map_info info;
+        union bpf_attr request;
+        int code;
+
+        memset(&request, 0, sizeof request);
+        request.start_id = id;
+        code = bpf_call(BPF_MAP_GET_NEXT_ID, &request);
+        if (code < 0)
+            return code;
+        id = request.map_id = request.next_id;
+        request.next_id = 0;
+        map = bpf_call(BPF_MAP_GET_FD_BY_ID, &request);
+        if (map == -ENOENT || map == -EACCES || map == -EPERM)
+            continue; /* another program has deleted or protected its map */
+        if (map < 0)
+            return map;
+        memset(&info, 0, sizeof info);
+        request.info.bpf_fd = (uint32_t)map;
+        request.info.info_len = sizeof info;
+        request.info.info = (uintptr_t)&info;
+        code = bpf_call(BPF_OBJ_GET_INFO_BY_FD, &request);
+        if (code < 0)
+            return code;
+        if (info.type == type && nm_streq(info.name, name)) {
+            int found = map;
+
+            map = -1;
+            return found;
+        }
+    }
+}
+
+/* Returns a descriptor of type information in which type 1 is an integer of 32 bits. The
+ * kernel requires such information for a map of sockets. */
+static int map_load_types(void)
+{
+    static const struct {
+        struct btf_header header;
+        uint32_t integer[4];
+        char names[4];
+    } types = { { .magic = BTF_MAGIC,
+                  .version = BTF_VERSION,
+                  .hdr_len = sizeof types.header,
+                  .type_len = sizeof types.integer,
+                  .str_off = sizeof types.integer,
+                  .str_len = sizeof types.names },
+                { 1, BTF_KIND_INT << 24, 4, BTF_INT_SIGNED << 24 | 32 },
+                "\0i" };
+    union bpf_attr request;
+
+    memset(&request, 0, sizeof request);
+    request.btf = (uintptr_t)&types;
+    request.btf_size = sizeof types;
+    return bpf_call(BPF_BTF_LOAD, &request);
+}
+
+/* Finds or creates a map of the client. Returns its descriptor, or -errno. */
+static int map_open(uint32_t type, const char *node_id, uint64_t network_id)
+{
+    uint64_t hash = name_hash(node_id) ^ network_id;
+    _cleanup_close_ int types = -1;
+    union bpf_attr request;
+    int map;
+
+    memset(&request, 0, sizeof request);
+    snprintf(request.map_name, sizeof request.map_name, "nomad%010llx",
+             (unsigned long long)(hash & 0xffffffffff));
+    map = map_find_by_name(type, request.map_name);
+    if (map != -ENOENT)
+        return map;
+    request.map_type = type;
+    request.map_flags = BPF_F_NO_PREALLOC;
+    if (type == BPF_MAP_TYPE_LPM_TRIE) {
+        request.key_size = sizeof(struct port_key);
+        request.value_size = sizeof(struct port_value);
+        request.max_entries = ENTRIES_MAX;
+    } else {
+        types = map_load_types();
+        if (types < 0)
+            return types;
+        request.key_size = request.value_size = sizeof(uint32_t);
+        request.btf_fd = (uint32_t)types;
+        request.btf_key_type_id = request.btf_value_type_id = 1;
+    }
+    return bpf_call(BPF_MAP_CREATE, &request);
+}
+
+static int map_call(int command, int map, const struct port_key *key, void *value)
+{
+    union bpf_attr request;
+
+    memset(&request, 0, sizeof request);
+    request.map_fd = (uint32_t)map;
+    request.key = (uintptr_t)key;
+    request.value = (uintptr_t)value;
+    return bpf_call(command, &request);
+}
+
+static const char *key_format(const struct port_key *key, struct nm_arena *arena)
+{
+    return nm_arena_printf(arena, "%u %u %x %x %x %x", key->bits, key->port,
+                           key->address[0], key->address[1], key->address[2],
+                           key->address[3]);
+}
+
+static void entries_add(struct nm_map *entries, struct port_key key, uint64_t owner,
+                        struct nm_arena *arena)
+{
+    const char *name = key_format(&key, arena);
+    struct port_entry *entry = nm_map_get(entries, name);
+
+    if (!entry) {
+        entry = NM_GET(arena, struct port_entry);
+        *entry = (struct port_entry){ key, { .owner = owner } };
+        nm_map_put(entries, name, entry);
+    } else if (entry->value.owner != owner) {
+        entry->value.owner = SHARED;
+    }
+}
+
+static int entries_parse(struct nm_map *entries, const char *ports,
+                         struct nm_arena *arena)
+{
+    char *rest = nm_arena_str(arena, ports), *line;
+
+    while ((line = strsep(&rest, "\n")) && *line) {
+        struct port_key key = { .bits = ANY_ADDRESS_BITS };
+        char namespace[129], address[64] = "";
+        struct nm_ip ip;
+
+        if (sscanf(line, "%u %128s %63s", &key.port, namespace, address) < 2)
+            return -EINVAL;
+        entries_add(entries, key, name_hash(namespace), arena);
+        if (nm_ip_parse(address, &ip) < 0)
+            continue;
+        if (ip.width == 32)
+            ip.addr |= (nm_u128)0xffff << 32;
+        key.bits = ONE_ADDRESS_BITS;
+        for (int word = 0; word < 4; word++)
+            key.address[word] = htonl((uint32_t)(ip.addr >> 32 * (3 - word)));
+        entries_add(entries, key, name_hash(namespace), arena);
+    }
+    return 0;
+}
+
+/* Replaces the contents of the map. Entries that keep their owner are not touched. */
+static int map_set_ports(int map, const char *ports, struct nm_arena *arena)
+{
+    _cleanup_(nm_map_freep) struct nm_map *missing = nm_map_new();
+    struct port_key next = { 0 };
+    int code = entries_parse(missing, ports, arena);
+    int next_code = map_call(BPF_MAP_GET_NEXT_KEY, map, NULL, &next);
+
+    while (code == 0 && next_code == 0) {
+        struct port_key key = next;
+        const char *name = key_format(&key, arena);
+        const struct port_entry *wanted = nm_map_get(missing, name);
+        struct port_value value = { 0 };
+
+        next_code = map_call(BPF_MAP_GET_NEXT_KEY, map, &key, &next);
+        if (!wanted)
+            code = map_call(BPF_MAP_DELETE_ELEM, map, &key, NULL);
+        else if (map_call(BPF_MAP_LOOKUP_ELEM, map, &key, &value) == 0 &&
+                 value.owner == wanted->value.owner)
+            nm_map_del(missing, name);
+    }
+    if (code == 0 && next_code != -ENOENT)
+        return next_code;
+    for (struct nm_map_iter iter = { 0 }; code == 0 && nm_map_next(missing, &iter);) {
+        struct port_entry *entry = iter.val;
+
+        code = map_call(BPF_MAP_UPDATE_ELEM, map, &entry->key, &entry->value);
+    }
+    return code;
+}
+
+/* ---- programs ---------------------------------------------------------------------- */
+/* A call takes its arguments from R1 to R4, and returns R0. It keeps the named ones. */
+enum { R0, R1, R2, R3, R4, CONTEXT = 6, ENTRY, SOCKET, STACK = 10 };
+
+/* A jump skips a number of instructions, or has one of these targets. */
+enum { TO_PASS = 1000, TO_DROP };
+
+/* clang-format off */
+#define OP(code, to, from, offset, value) { code, to, from, offset, (int32_t)(value) }
+#define SET(to, value) OP(BPF_ALU64 | BPF_MOV, to, 0, 0, value)
+#define SET64(to, kind, value) \
+    OP(BPF_LD | BPF_DW, to, kind, 0, value), OP(0, 0, 0, 0, (uint64_t)(value) >> 32)
+#define COPY(to, from) OP(BPF_ALU64 | BPF_MOV | BPF_X, to, from, 0, 0)
+#define LOAD(size, to, from, offset) OP(BPF_LDX | BPF_MEM | (size), to, from, offset, 0)
+#define STORE(size, to, offset, value) OP(BPF_ST | BPF_MEM | (size), to, 0, offset, value)
+#define JUMP(test, left, value, target) OP(BPF_JMP | (test), left, 0, target, value)
+#define JUMP_IF_SAME(left, right, target) \
+    OP(BPF_JMP | BPF_JEQ | BPF_X, left, right, target, 0)
+#define CALL(function) OP(BPF_JMP | BPF_CALL, 0, 0, 0, BPF_FUNC_##function)
+#define EXIT OP(BPF_JMP | BPF_EXIT, 0, 0, 0, 0)
+#define RETURN(verdict) SET(R0, verdict), EXIT
+
+/* The stack has one struct port_key. */
+#define KEY(member) \
+    ((int)offsetof(struct port_key, member) - (int)sizeof(struct port_key))
+#define KEY_POINTER(to, member) \
+    COPY(to, STACK), OP(BPF_ALU64 | BPF_ADD, to, 0, 0, KEY(member))
+#define KEY_INIT(length, port_offset) \
+    STORE(BPF_W, STACK, KEY(bits), length), \
+    LOAD(BPF_W, R0, CONTEXT, port_offset), \
+    OP(BPF_STX | BPF_MEM | BPF_W, STACK, R0, KEY(port), 0), \
+    STORE(BPF_DW, STACK, KEY(address[0]), 0), \
+    STORE(BPF_DW, STACK, KEY(address[2]), 0)
+
+/* Continues only if another namespace holds the key. ENTRY then points to its value. */
+#define PASS_UNLESS_FOREIGN(filter) \
+    SET64(R1, BPF_PSEUDO_MAP_FD, (filter)->ports), \
+    KEY_POINTER(R2, bits), \
+    CALL(map_lookup_elem), \
+    JUMP(BPF_JEQ, R0, 0, TO_PASS), \
+    COPY(ENTRY, R0), \
+    LOAD(BPF_DW, R0, ENTRY, offsetof(struct port_value, owner)), \
+    JUMP(BPF_JEQ, R0, SHARED, TO_PASS), \
+    SET64(R1, 0, (filter)->owner), \
+    JUMP_IF_SAME(R0, R1, TO_PASS)
+
+/* Sets R0 to a pointer to the socket's verdict, or to 0. A new verdict is DROP. */
+#define GET_VERDICT(filter, socket, flags) \
+    SET64(R1, BPF_PSEUDO_MAP_FD, (filter)->sockets), \
+    COPY(R2, socket), SET(R3, 0), SET(R4, flags), CALL(sk_storage_get)
+/* clang-format on */
+
+/* Loads a program that ends with RETURN(DROP), RETURN(PASS). */
+static int program_link(struct bpf_insn *program, uint32_t count, uint32_t type,
+                        uint32_t hook)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (program[i].off >= TO_PASS) {
+            uint32_t target = count - (program[i].off == TO_PASS ? 2 : 4);
+
+            program[i].off = (int16_t)(target - i - 1);
+        }
+    return bpf_program_load(program, count, type, hook, "held_ports");
+}
+
+static int filter_load_bind(const struct port_filter *filter, uint32_t hook)
+{
+    struct bpf_insn program[] = {
+        COPY(CONTEXT, R1),
+        GET_VERDICT(filter, CONTEXT, BPF_SK_STORAGE_GET_F_CREATE),
+        JUMP(BPF_JEQ, R0, 0, TO_DROP),
+        COPY(ENTRY, R0),
+        /* Exempt a socket of another network. Only recent kernels would let the program
+         * for packets find this out. */
+        COPY(R1, CONTEXT),
+        CALL(get_netns_cookie),
+        SET64(R1, 0, filter->network_id),
+        JUMP_IF_SAME(R0, R1, 3),
+        STORE(BPF_W, ENTRY, 0, PASS),
+        RETURN(PASS),
+
+        KEY_INIT(ANY_ADDRESS_BITS, offsetof(struct bpf_sock, src_port)),
+        PASS_UNLESS_FOREIGN(filter),
+        RETURN(DROP),
+        RETURN(PASS),
+    };
+
+    return program_link(program, NM_COUNT(program), BPF_PROG_TYPE_CGROUP_SOCK, hook);
+}
+
+static int filter_load_ingress(const struct port_filter *filter, uint32_t hook)
+{
+    struct bpf_insn program[] = {
+        COPY(CONTEXT, R1),
+        KEY_INIT(ONE_ADDRESS_BITS, offsetof(struct __sk_buff, local_port)),
+        /* Copy the destination of the packet into the key. */
+        SET(R2, offsetof(struct ip6_hdr, ip6_dst)),
+        KEY_POINTER(R3, address),
+        SET(R4, sizeof(struct in6_addr)),
+        LOAD(BPF_W, R0, CONTEXT, offsetof(struct __sk_buff, protocol)),
+        JUMP(BPF_JNE, R0, htons(ETH_P_IP), 5),
+        STORE(BPF_W, STACK, KEY(address[2]), htonl(0xffff)),
+        SET(R2, offsetof(struct iphdr, daddr)),
+        KEY_POINTER(R3, address[3]),
+        SET(R4, sizeof(struct in_addr)),
+        CALL(skb_load_bytes),
+        PASS_UNLESS_FOREIGN(filter),
+
+        /* Return the verdict of a socket that has called bind(2). */
+        LOAD(BPF_DW, R1, CONTEXT, offsetof(struct __sk_buff, sk)),
+        JUMP(BPF_JEQ, R1, 0, TO_DROP),
+        CALL(sk_fullsock),
+        JUMP(BPF_JEQ, R0, 0, TO_DROP),
+        COPY(SOCKET, R0),
+        GET_VERDICT(filter, SOCKET, 0),
+        JUMP(BPF_JEQ, R0, 0, 4),
+        LOAD(BPF_W, R0, R0, 0),
+        JUMP(BPF_JEQ, R0, PASS, TO_PASS),
+        RETURN(DROP),
+
+        /* The kernel has chosen the port. A UDP reply looks like a stolen request. */
+        LOAD(BPF_W, R0, SOCKET, offsetof(struct bpf_sock, protocol)),
+        JUMP(BPF_JEQ, R0, IPPROTO_ICMP, TO_PASS),
+        JUMP(BPF_JEQ, R0, IPPROTO_ICMPV6, TO_PASS),
+        JUMP(BPF_JNE, R0, IPPROTO_TCP, TO_DROP),
+
+        /* Outgoing TCP connections work until the port is contested. The task could then
+         * connect to the peer that still waits (simultaneous open, RFC 9293, 3.5). */
+        LOAD(BPF_W, R0, SOCKET, offsetof(struct bpf_sock, state)),
+        JUMP(BPF_JEQ, R0, BPF_TCP_LISTEN, 4),
+        JUMP(BPF_JEQ, R0, BPF_TCP_SYN_RECV, 3),
+        JUMP(BPF_JNE, R0, BPF_TCP_SYN_SENT, TO_PASS),
+        LOAD(BPF_DW, R0, ENTRY, offsetof(struct port_value, is_contested)),
+        JUMP(BPF_JEQ, R0, false, TO_PASS),
+        STORE(BPF_DW, ENTRY, offsetof(struct port_value, is_contested), true),
+        RETURN(DROP),
+        RETURN(PASS),
+    };
+
+    return program_link(program, NM_COUNT(program), BPF_PROG_TYPE_CGROUP_SKB, hook);
+}
+
+/* ---- control groups ---------------------------------------------------------------- */
+static int filter_create_group(const struct port_filter *filter, const char *path,
+                               struct nm_error *reterr)
+{
+    static const struct {
+        uint32_t hook;
+        int (*load)(const struct port_filter *filter, uint32_t hook);
+    } programs[] = { { BPF_CGROUP_INET4_POST_BIND, filter_load_bind },
+                     { BPF_CGROUP_INET6_POST_BIND, filter_load_bind },
+                     { BPF_CGROUP_INET_INGRESS, filter_load_ingress } };
+    _cleanup_free_ char *folder = nm_asprintf("%s/%s", bpf_find_mount(), path);
+    int code = cgroup_mkdir(bpf_find_mount(), path);
+
+    if (code < 0)
+        return nm_fail(reterr, code, "cannot create control group '%s': %s", folder,
+                       nm_code_text(code));
+    for (size_t i = 0; i < NM_COUNT(programs) && filter->network_id && code == 0; i++)
+        code = bpf_program_attach(programs[i].load(filter, programs[i].hook),
+                                  programs[i].hook, folder, reterr);
+    return code;
+}
+
+const char *held_ports_name_group(const char *node_id, const char *namespace,
+                                  struct nm_arena *arena)
+{
+    char *name = nm_arena_printf(arena, "%s_%s", node_id, namespace);
+
+    /* In the name of a slice, "-" separates the levels. No namespace contains "_". */
+    for (char *dash = name; (dash = strchr(dash, '-'));)
+        *dash = '_';
+    return name;
+}
+
+int held_ports_set(const char *node_id, const char *namespace, const char *ports,
+                   struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_close_ int port_map = -1, socket_map = -1;
+    const char *name = held_ports_name_group(node_id, namespace, arena);
+    const char *paths[] = {
+        nm_arena_printf(arena, NOMAD_NO_METADATA_GROUP "/%s", name),
+        nm_arena_printf(arena, "%s/%s-%s.slice", NOMAD_NO_METADATA_SLICE,
+                        NOMAD_NO_METADATA_GROUP, name),
+    };
+    struct port_filter filter = { .owner = name_hash(namespace) };
+    int code = bpf_read_network_id(&filter.network_id, reterr);
+
+    if (name[strspn(name, NAME_CHARACTERS)])
+        return nm_fail(reterr, -EINVAL, "'%s' is not a valid name for a control group",
+                       name);
+    if (filter.network_id) {
+        filter.ports = port_map =
+            map_open(BPF_MAP_TYPE_LPM_TRIE, node_id, filter.network_id);
+        code = port_map < 0 ? port_map : map_set_ports(port_map, ports, arena);
+        if (code == 0 && *namespace) {
+            filter.sockets = socket_map =
+                map_open(BPF_MAP_TYPE_SK_STORAGE, node_id, filter.network_id);
+            code = NM_MIN(socket_map, 0);
+        }
+        if (code < 0)
+            return nm_fail(reterr, code, "cannot write a BPF map of ports: %s",
+                           nm_code_text(code));
+    }
+    for (size_t i = 0; i < NM_COUNT(paths) && *namespace && code == 0; i++)
+        code = filter_create_group(&filter, paths[i], reterr);
+    return code;
+}
