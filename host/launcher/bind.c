@@ -5,11 +5,10 @@
  * the source once, and mounts the descriptor in a folder that no task sees. The name of
  * this mount point then leads to the same file until the task ends. */
 #include <fcntl.h>
-#include <linux/openat2.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/mounts.h"
+#include "base/resolve.h"
 #include "launcher/serve.h"
 
 /* The strings and the numbers of a request; see struct launcher_bind. */
@@ -19,17 +18,10 @@ enum { BIND_IS_FIXED };
 /* Opens a path below a folder, and follows the links that stay below this folder. */
 static int bind_open_source(int folder, const char *path)
 {
-    struct open_how how = { .flags = O_PATH | O_CLOEXEC,
-                            .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS };
-    int source;
+    int source = nm_resolve_beneath(folder, path, 0);
 
-    do
-        source = (int)syscall(SYS_openat2, folder, path, &how, sizeof how);
-    while (source < 0 && (errno == EINTR || errno == EAGAIN));
-    if (source >= 0)
-        return source;
     /* Docker also creates a missing source as a folder. */
-    return errno == ENOENT ? beneath_mkdir(folder, path, 0) : -errno;
+    return source == -ENOENT ? beneath_mkdir(folder, path, 0) : source;
 }
 
 static int bind_attach(int tree, bool is_folder, int folder, const char *name)

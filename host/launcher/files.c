@@ -26,6 +26,10 @@
 static int files_fail(struct nm_error *error, int code, const char *verb,
                       const char *path)
 {
+    if (code == -ENAMETOOLONG)
+        return nm_fail(error, code,
+                       "cannot %s '%.128s': use shorter names, and fewer nested folders",
+                       verb, path);
     return nm_fail(error, code, "cannot %s '%s': %s", verb, path, nm_code_text(code));
 }
 

@@ -9,6 +9,9 @@
 
 #include "launcher/serve.h"
 
+/* The launcher creates folders in its loop, and all jobs of the node wait meanwhile. */
+#define MKDIR_DEPTH_MAX 40
+
 int beneath_open(int dir, const char *path, int flags)
 {
     struct open_how how = {
@@ -82,11 +85,15 @@ int beneath_mkdir_for(int dir, const char *path, mode_t mode,
                       const struct serve_user *owner)
 {
     char prefix[PATH_MAX];
-    size_t n = strlen(path);
+    size_t n = strlen(path), depth = 1;
     int fd = -EINVAL;
 
     if (n == 0 || n >= sizeof prefix || *path == '/')
         return -EINVAL;
+    for (size_t i = 1; i < n; i++)
+        depth += path[i - 1] == '/' && path[i] != '/';
+    if (depth > MKDIR_DEPTH_MAX)
+        return -ENAMETOOLONG;
     for (size_t at = 0; at < n;) {
         size_t end = at + strcspn(path + at, "/");
         bool last = path[end + strspn(path + end, "/")] == 0;

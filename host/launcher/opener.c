@@ -9,12 +9,11 @@
  * [O1] The agent receives only descriptors of files below alloc_dir. None of them is open
  * for writing, and only those of regular files and folders are open for reading. */
 #include <fcntl.h>
-#include <linux/openat2.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/resolve.h"
 #include "launcher/serve.h"
 
 /* Returns an O_PATH descriptor of the requested file, or -errno. */
@@ -23,20 +22,10 @@ static int opener_find(const struct launcher_state *launcher,
 {
     _cleanup_close_ int folder =
         beneath_open(launcher->alloc_dir, request->folder, O_PATH | O_DIRECTORY);
-    struct open_how how = {
-        .flags = O_PATH | O_CLOEXEC | (request->flags & (O_DIRECTORY | O_NOFOLLOW)),
-        .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS,
-    };
-    int fd;
 
     if (folder < 0)
         return folder;
-    if (request->flags & O_NOFOLLOW)
-        how.resolve |= RESOLVE_NO_SYMLINKS;
-    do
-        fd = (int)syscall(SYS_openat2, folder, request->path, &how, sizeof how);
-    while (fd < 0 && errno == EAGAIN);
-    return fd < 0 ? -errno : fd;
+    return nm_resolve_beneath(folder, request->path, (int)request->flags);
 }
 
 /* Returns the descriptor for a request, or -errno. Only a refusal sets *reterr. */

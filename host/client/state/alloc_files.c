@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Opens files of an allocation.
  *
- * The kernel resolves every path below the allocation's folder (openat2,
- * RESOLVE_BENEATH), so "..", links that a task created and races between check and use
+ * The kernel confines every lookup to the allocation's folder (see
+ * base/resolve.h), so "..", links that a task created and races between check and use
  * cannot lead out of it. If the agent lacks the permission, the launcher opens the file
  * (alloc_open_raw). The client opens files of tasks only with these functions. */
 #include <fcntl.h>
-#include <linux/openat2.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/resolve.h"
 #include "client/state/state.h"
 
 char *alloc_rel(const struct alloc_runner *alloc, const char *below)
@@ -85,18 +84,8 @@ int alloc_open_below(struct alloc_runner *alloc, const char *path, int flags)
 {
     _cleanup_free_ char *root = alloc_path(alloc, "");
     _cleanup_close_ int dir = open(root, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    struct open_how how = {
-        .flags = (uint64_t)((flags & (O_DIRECTORY | O_NOFOLLOW)) | O_PATH | O_CLOEXEC),
-        .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS,
-    };
-    long fd;
 
-    if (dir < 0)
-        return -errno;
-    if (flags & O_NOFOLLOW)
-        how.resolve |= RESOLVE_NO_SYMLINKS;
-    fd = syscall(SYS_openat2, dir, alloc_path_trim(path), &how, sizeof how);
-    return fd < 0 ? -errno : (int)fd;
+    return dir < 0 ? -errno : nm_resolve_beneath(dir, alloc_path_trim(path), flags);
 }
 
 /* Reopens an O_PATH descriptor with `flags`. Returns the descriptor or -errno, which is

@@ -88,7 +88,8 @@ static void hook_on_written(const struct launcher_answer *answer, void *arg)
     struct nm_error error = { 0 };
 
     if (answer->code < 0)
-        nm_fail(&error, answer->code, "cannot write '%s': %s", step->rel, answer->error);
+        nm_fail(&error, answer->code, "cannot write '%.160s': %s", step->rel,
+                answer->error);
     step->done(task, answer->code < 0 ? &error : NULL);
     free(step->rel);
     free(step);

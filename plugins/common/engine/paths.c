@@ -13,6 +13,9 @@
 #include "common/engine/engine.h"
 #include "common/task/reopen.h"
 
+/* A task can make each lookup fail with EAGAIN, by long links and by renaming files. */
+#define OPEN_TRIES_MAX 16
+
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
 
@@ -162,13 +165,13 @@ static int path_open_beneath(const char *folder, const char *path)
 {
     struct open_how how = { .flags = O_PATH | O_CLOEXEC,
                             .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS };
-    int top = open(folder, O_PATH | O_DIRECTORY | O_CLOEXEC), file;
+    int top = open(folder, O_PATH | O_DIRECTORY | O_CLOEXEC), file, tries = 0;
 
     if (top < 0)
         return -errno;
     do
         file = (int)syscall(SYS_openat2, top, path, &how, sizeof how);
-    while (file < 0 && (errno == EINTR || errno == EAGAIN));
+    while (file < 0 && (errno == EINTR || errno == EAGAIN) && ++tries < OPEN_TRIES_MAX);
     file = file_reopen(file, false);
     file = file < 0 ? -errno : file;
     close(top);

@@ -211,6 +211,21 @@ static void paths_outside_are_rejected(void **state)
     REQUEST_OK(fixture, write, "a1/up2", "x", 1, 0644, "");
 }
 
+static void very_deep_folders_are_not_created(void **state)
+{
+    struct fixture *fixture = *state;
+    _cleanup_free_ char *top = nm_asprintf("%s/d", fixture->alloc);
+    _cleanup_(nm_buf_done) struct nm_buf path = { 0 };
+
+    for (int i = 0; i < 41; i++)
+        nm_buf_puts(&path, "d/");
+    nm_buf_puts(&path, "file");
+    assert_true(REQUEST(fixture, write, nm_buf_cstr(&path), "x", 1, 0644, "") < 0);
+    assert_non_null(strstr(fixture->error, "fewer nested folders"));
+    assert_int_equal(access(top, F_OK), -1);
+    REQUEST_OK(fixture, write, nm_buf_cstr(&path) + strlen("d/"), "x", 1, 0644, "");
+}
+
 /* The folders have a name like those to which the launcher moves deep folders. */
 static void deep_trees_are_removed(void **state)
 {
@@ -614,6 +629,7 @@ int main(int argc, char **argv)
         FIXTURE_TEST(folders_are_merged),
         FIXTURE_TEST(one_request_creates_all_folders),
         FIXTURE_TEST(paths_outside_are_rejected),
+        FIXTURE_TEST(very_deep_folders_are_not_created),
         FIXTURE_TEST(deep_trees_are_removed),
         FIXTURE_TEST(as_root_owners_are_changed),
         FIXTURE_TEST(as_root_owners_of_deep_trees_are_changed),

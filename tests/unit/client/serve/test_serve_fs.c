@@ -206,6 +206,22 @@ static void links_do_not_leave_the_allocation(void **state)
     }
 }
 
+/* With 40 long links in deep folders, one lookup would block the loop for seconds. */
+static void long_ways_through_links_are_refused(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    _cleanup_(nm_buf_done) struct nm_buf target = { 0 };
+    struct answer answer;
+
+    for (int i = 0; i < 100; i++)
+        nm_buf_puts(&target, "../local/");
+    file_link(world, "t/local/long", nm_buf_cstr(&target));
+    file_link(world, "t/local/short", "../local/");
+    assert_non_null(strstr(fs_read(world, &answer, "t/local/long/x"), "symbolic links"));
+    assert_string_equal(fs_read(world, &answer, "t/local/short/plain"), "");
+    assert_string_equal(answer.data, "greeting");
+}
+
 static void logs_that_are_links_are_not_read(void **state)
 {
     static const char *const targets[] = { "../../../outside", "../../t/secrets/x" };
@@ -338,6 +354,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(secrets_cannot_be_read_by_any_path, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(links_do_not_leave_the_allocation, world_new,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(long_ways_through_links_are_refused, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(logs_that_are_links_are_not_read, world_new,
                                         world_free),
