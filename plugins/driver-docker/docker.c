@@ -20,7 +20,7 @@ static bool strings_allow(const nomad_strings *strings, const char *text)
 }
 
 /* Reports the attributes and the health of an engine that responds. Returns false,
- * without a health, if a request times out. */
+ * without a health, if a request gets no answer. */
 static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *out,
                           const json_t *version)
 {
@@ -56,14 +56,14 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
             out->set(out->ref, "driver.docker.bridge_ip", gateway);
     }
     answer_done(&answer);
-    if (code == -ETIMEDOUT || code == -ECANCELED)
+    if (code < 0)
         return false;
     code = engine_request_limited(in, in, request, NULL, &answer, "/info");
-    if (code == -ETIMEDOUT || code == -ECANCELED) {
+    if (code < 0) {
         answer_done(&answer);
         return false;
     }
-    if (code == 0 && answer.status < 300) {
+    if (answer.status < 300) {
         struct plugin_state *plugin = in->state;
 
         plugin->cgroup_manager = cgroup_manager_parse(answer.json);

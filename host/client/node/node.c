@@ -222,13 +222,20 @@ void node_update_driver(struct client *client, struct plugin *plugin,
 {
     struct driver_seen *old = nm_map_get(client->node.drivers, plugin_name(plugin)),
                        *seen;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_map merged = { 0 };
     bool turned;
 
     if (!node_allows_driver(client, plugin_name(plugin)))
         return;
     /* A short outage of an engine must not change the result of constraints. */
-    if (old && health == NOMAD_UNHEALTHY && !attrs->n)
-        attrs = &old->attrs;
+    if (old && health == NOMAD_UNHEALTHY) {
+        for (uint32_t i = 0; i < old->attrs.n; i++)
+            nm_map_set(arena, &merged, old->attrs.k[i], old->attrs.v[i]);
+        for (uint32_t i = 0; i < attrs->n; i++)
+            nm_map_set(arena, &merged, attrs->k[i], attrs->v[i]);
+        attrs = &merged;
+    }
     if (old && old->health == health && nm_streq(old->description, description) &&
         attributes_are_equal(&old->attrs, attrs))
         return;
