@@ -21,6 +21,7 @@
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 #include "model/service_fault.h"
+#include "nomad/task_events.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
 #include "server/watchers.h"
@@ -923,8 +924,18 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     return tasks;
 }
 
-/* Returns a reason if a task that should run now has no healthy driver, else NULL. The
- * node then keeps the last known state of the task, which can have ended or still work.
+static bool task_exit_is_overdue(const struct nm_task_state *task)
+{
+    int position = task_find_event(task, "Driver");
+
+    return nm_state_is(task->state, NM_TASK_RUNNING) &&
+           position > task_find_event(task, "Terminated") &&
+           nm_streq(NM_AT(nm_task_event, task->events, position)->driver_message,
+                    NOMAD_EVENT_EXIT_OVERDUE);
+}
+
+/* Returns a reason if a driver cannot tell the state of a task that should run now, else
+ * NULL. The node then keeps the last known state. The task can have ended or still work.
  */
 static const char *alloc_describe_driver_fault(const struct health_tally *tally,
                                                const struct nm_alloc *alloc)
@@ -942,6 +953,11 @@ static const char *alloc_describe_driver_fault(const struct health_tally *tally,
             return nm_arena_printf(tally->arena,
                                    "Driver \"%.100s\" is not healthy on node \"%s\"",
                                    driver, nm_s(alloc->node_name));
+        if (state && task_exit_is_overdue(state))
+            return nm_arena_printf(tally->arena,
+                                   "Task \"%s\" has ended, but its driver on node \"%s\" "
+                                   "has no result yet",
+                                   task->name, nm_s(alloc->node_name));
     }
     return NULL;
 }

@@ -14,6 +14,7 @@
 #include "common/engine/engine.h"
 #include "common/engine/frames.h"
 #include "common/task/connector.h"
+#include "nomad/task_events.h"
 
 #define SAVE_S 5
 #define STOP_GRACE_NS 10000000000 /* time to wait for the exit after SIGKILL */
@@ -29,6 +30,7 @@
 /* The sum of these times lets the health of a job show a frozen engine within 10 s. */
 #define EXIT_OVERDUE_NS 1500000000
 #define PING_TIMEOUT_NS 3000000000
+#define EXIT_EVENT_NS 4500000000 /* an exit that is this late degrades its job */
 #define FRAME_MAX (1 << 20)
 #define RESERVE_MAX (1 << 18)
 
@@ -132,8 +134,24 @@ struct exit_request {
     pid_t pid;        /* 0 if the process is not visible, as with a remote engine */
     int64_t ended_ns; /* monotonic time at which the process was first missing, or 0 */
     int exit_fd;
-    bool is_overdue;
+    bool is_certain; /* `exit_fd` or `pid` is known to belong to the container */
+    bool is_overdue, has_event;
 };
+
+/* An engine in another PID namespace reports the IDs of unrelated local processes. */
+static bool box_has_process(const struct engine_container *container, pid_t pid)
+{
+    char path[40], cgroups[4096];
+    FILE *file;
+
+    snprintf(path, sizeof path, "/proc/%d/cgroup", (int)pid);
+    file = fopen(path, "re");
+    if (!file)
+        return false;
+    cgroups[fread(cgroups, 1, sizeof cgroups - 1, file)] = '\0';
+    fclose(file);
+    return strstr(cgroups, container->id) != NULL;
+}
 
 static bool exit_request_is_due(const struct exit_request *request)
 {
@@ -142,8 +160,9 @@ static bool exit_request_is_due(const struct exit_request *request)
     return request->pid && !process_exists(request->pid);
 }
 
-/* Requests a fingerprint if the exit is overdue. Only the engine's answer ends the task,
- * so a slow engine loses neither the exit status nor output. */
+/* If the exit is overdue, requests a fingerprint and later sends an event, because an
+ * engine that answers pings can still hang. Only the engine's answer ends the task, so a
+ * slow engine loses neither the exit status nor output. */
 static int exit_request_poll(void *ref)
 {
     struct exit_request *request = ref;
@@ -156,6 +175,11 @@ static int exit_request_poll(void *ref)
         request->is_overdue = true;
         overdue_exit_count++;
         task->host->changed(task->instance);
+    }
+    if (request->is_overdue && request->is_certain && !request->has_event &&
+        box_now_ns() - request->ended_ns > EXIT_EVENT_NS) {
+        request->has_event = request->container->has_overdue_event = true;
+        task->host->driver->event(task, NOMAD_EVENT_EXIT_OVERDUE);
     }
     return box_is_closing(request->container);
 }
@@ -174,6 +198,12 @@ int box_request_exit(struct engine_container *container, const char *query, int 
 
     if (request.pid <= 0 || !process_exists(request.pid))
         request.pid = 0;
+    request.is_certain = exit_fd >= 0 || box_has_process(container, request.pid);
+    if (container->has_overdue_event && request.is_certain &&
+        !exit_request_is_due(&request)) {
+        container->has_overdue_event = false;
+        task->host->driver->event(task, "Another program has restarted the container");
+    }
     code = engine_request_raw(task, task->instance, &http, ret, "/containers/%s/wait?%-s",
                               container->id, query);
     if (request.is_overdue) {

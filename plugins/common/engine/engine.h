@@ -204,6 +204,7 @@ struct engine_container {
     bool exited, closing; /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
     _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
+    bool has_overdue_event; /* only for box_request_exit() */
     int refused_stops;      /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;

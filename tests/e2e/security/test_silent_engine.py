@@ -22,6 +22,7 @@ IMAGE = f'image = "{NAME}"\n network_mode = "none"\n'
 
 class Silent(Newer):
     """Takes the place of an engine's socket, and holds the requests that name `container` until `released` is set."""
+    dropped = None  # Requests with this text lose their connection.
 
     def __init__(self, engine):
         self.container, self.held, self.released = None, [], threading.Event()
@@ -32,6 +33,8 @@ class Silent(Newer):
 
     def serve_connection(self, client):
         line = client.recv(4096, socket.MSG_PEEK).split(b'\r')[0].decode()
+        if self.dropped and self.dropped in line:
+            return client.close()
         if self.container and self.container in line:
             self.held.append(line)
             self.released.wait()
@@ -185,6 +188,33 @@ def test_health_without_engine(driver):
     agent.until(lambda: 'Exit Code: 137' in str(agent.get('/v1/jobs/health')), 'the real exit code')
     agent.until(lambda: any(h['State'] == 'healthy' for h in agent.get('/v1/jobs/health')), 'the other job', timeout=20)
     assert set(containers.split()) - set(engine.run_client('ps', '-q').split()) == {killed}
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_health_with_unreported_exit(driver):
+    """The engine answers all other requests, so the driver stays usable."""
+    def driver_read():
+        return agent.get(f'/v1/node/{node}')['Drivers'][driver]
+
+    def health_has(text):
+        return text in '{State}: {Reason}'.format(**agent.get('/v1/jobs/health')[0])
+
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    proxy, agent = Silent(engine), Agent().start()
+    proxy.container = 'condition=not-running' if driver == 'docker' else 'condition=exited&condition=stopped'
+    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service')
+    node = agent.wait_for_alloc('j')['NodeID']
+    agent.until(lambda: proxy.held, 'the request for the exit')
+    engine.run_client('kill', engine.run_client('ps', '-q').strip())
+    agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the fault', timeout=10)
+    before = driver_read()
+    assert before['Healthy']
+    proxy.dropped = '/info'  # The next fingerprint fails halfway.
+    proxy.released.set()
+    agent.until(lambda: health_has('Exit Code: 137'), 'the real exit code')
+    agent.until(lambda: not driver_read()['Healthy'], 'the fingerprint')
+    assert driver_read()['Attributes'] == before['Attributes']
 
 
 def test_each_proxy_is_judged_by_its_own_driver():

@@ -19,6 +19,7 @@
 #include "nomad/scaling.h"
 #include "nomad/secrets.h"
 #include "nomad/storage.h"
+#include "nomad/task_events.h"
 
 namespace {
 
