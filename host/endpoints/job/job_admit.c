@@ -652,7 +652,7 @@ static void job_on_admitted(void *arg, const struct nm_error *error,
             job_on_validated(call);
         return;
     }
-    job_check_drivers(call, admission->result.job, job_admit_rollback);
+    job_admit_rollback(call);
 }
 
 static void job_on_validated(struct endpoint_call *call)

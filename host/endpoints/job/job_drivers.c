@@ -165,6 +165,9 @@ static void check_read_plan(struct update_check *check, const struct nm_plan *pl
             if (at == NM_NOWHERE || (alloc->job && alloc->job != check->job))
                 continue;
             check->groups[at].is_planned = true;
+            /* An update in place shows that the group can start. */
+            if (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING))
+                check->groups[at].is_accepted = true;
             if (!alloc->create_index &&
                 check_can_add_node(check, &check->groups[at].allocs, alloc->node_id))
                 nm_list_push(check->arena, &check->groups[at].allocs, alloc);
@@ -321,7 +324,7 @@ static void check_ask_nodes(struct update_check *check)
     for (uint32_t i = 0; i < check->job->task_groups.n && asked < ASKED_GROUPS_MAX; i++) {
         struct group_check *group = &check->groups[i];
 
-        if (!group_needs_check(check, group->group))
+        if (group->is_accepted || !group_needs_check(check, group->group))
             continue;
         if (!group->is_planned) {
             group->rejection = group_check_drivers(check, group->group, &drivers);

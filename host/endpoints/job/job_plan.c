@@ -324,7 +324,7 @@ static int plan_prepare_job(struct endpoint_call *call, struct nm_job *job,
                               error);
 }
 
-static void plan_on_admitted(struct endpoint_call *call)
+static void plan_on_checked(struct endpoint_call *call)
 {
     const struct nm_job_plan_request *in = call->req;
     struct nm_job_plan_response *response = call->resp;
@@ -365,6 +365,11 @@ static void plan_on_admitted(struct endpoint_call *call)
                                       .done = plan_on_compared,
                                       .arg = request };
     server_env(call->server)->work(server_env(call->server), &request->work);
+}
+
+static void plan_on_admitted(struct endpoint_call *call)
+{
+    job_check_drivers(call, call->job_admission->result.job, plan_on_checked);
 }
 
 void job_plan(struct endpoint_call *call)

@@ -179,7 +179,7 @@ static void rollout_prepare_on_preview(struct endpoint_call *call,
     response->version = trial->version;
     response->changes = trial->changes;
     if (job_check_registration_enabled(call))
-        endpoint_reply(call);
+        job_check_drivers(call, trial->admission.result.job, endpoint_reply);
 }
 
 static void rollout_prepare(struct endpoint_call *call)

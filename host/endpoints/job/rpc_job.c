@@ -408,6 +408,15 @@ static bool registration_build_request(struct endpoint_call *call)
     return true;
 }
 
+/* Nodes download images for this check, so it follows all checks of the caller. */
+static bool registration_ask_nodes(struct endpoint_call *call)
+{
+    struct job_registration *registration = call->state;
+
+    job_check_drivers(call, registration->req->job, registration_continue);
+    return false;
+}
+
 static bool registration_write_gateways(struct endpoint_call *call)
 {
     struct job_registration *registration = call->state;
@@ -459,8 +468,8 @@ static bool registration_propose(struct endpoint_call *call)
 /* A step returns true if the next step can run now. Otherwise, it answers the call or
  * arranges a call of registration_continue(). */
 static bool (*const register_steps[])(struct endpoint_call *call) = {
-    registration_admit,   registration_build_request, registration_write_gateways,
-    registration_compare, registration_propose,
+    registration_admit,          registration_build_request, registration_ask_nodes,
+    registration_write_gateways, registration_compare,       registration_propose,
 };
 
 static void registration_continue(struct endpoint_call *call)

@@ -158,7 +158,7 @@ static const char *story_send(struct story *story, const char *token, const char
     if (nm_json_decode(method->req, request, text, strlen(text), NM_JSON_FULL,
                        nm_arena_of(request), &world->e) < 0)
         fail_msg("%s: %s", name, world->e.what);
-    if (method->id == RPC_job_register)
+    if (method->req == &nm_job_register_request_schema)
         jobspec_canonicalize_client(((struct nm_job_register_request *)request)->job,
                                     nm_arena_of(request));
     if (method->id == RPC_job_plan)
@@ -262,6 +262,8 @@ static void client_on_validation(struct rpc_call *call, void *arg)
 
     response->value =
         nm_arena_str(call->arena, nm_s(nm_map_value(&node->meta, "answer")));
+    if (nm_streq(response->value, "placed") && !alloc->allocated_resources)
+        response->value = "";
     if (nm_streq(response->value, "never"))
         rpc_on_cancel(call, client_on_cancel, call);
     else
