@@ -16,6 +16,7 @@
 
 #define NODES_PER_GROUP 3
 #define ASKED_GROUPS_MAX 32
+#define REPEATED_BYTES_MAX (256u << 10)
 #define ANSWER_WAIT_NS (5 * NM_SECOND) /* longer than the wait of serve_validate.c */
 #define REJECTION_MAX 400              /* bytes; the remedy must fit into the error */
 
@@ -313,15 +314,28 @@ static void question_send(struct update_check *check, struct group_check *group,
     check->unanswered += pending != NULL;
 }
 
+/* Each question repeats the settings of the job, so large ones allow fewer groups. */
+static size_t check_get_group_limit(const struct update_check *check)
+{
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+    struct nm_job *settings = NM_SHALLOW(check->arena, nm_job, check->job);
+
+    settings->task_groups = (nm_list){ 0 };
+    nm_msgpack_encode(&nm_job_schema, settings, &bytes);
+    if (bytes.n > REPEATED_BYTES_MAX)
+        return 1;
+    return NM_MIN(REPEATED_BYTES_MAX / bytes.n, (size_t)ASKED_GROUPS_MAX);
+}
+
 static void check_ask_nodes(struct update_check *check)
 {
     _cleanup_(nm_places_done) struct nm_places drivers = { 0 };
     nm_list present = check_list_present_nodes(check);
-    size_t asked = 0;
+    size_t asked = 0, limit = check_get_group_limit(check);
 
     if (check->output.plan)
         check_read_plan(check, check->output.plan);
-    for (uint32_t i = 0; i < check->job->task_groups.n && asked < ASKED_GROUPS_MAX; i++) {
+    for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
         struct group_check *group = &check->groups[i];
 
         if (group->is_accepted || !group_needs_check(check, group->group))

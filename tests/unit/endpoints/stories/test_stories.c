@@ -39,6 +39,7 @@ struct story {
     nomad_strings allocs; /* IDs, the oldest first */
     nomad_map results;    /* status of the programs that have exited, by allocation ID */
     int detached;         /* number of volumes that a controller has detached */
+    int asked;            /* number of planned allocations that nodes have checked */
     const char *failure;
 };
 
@@ -254,12 +255,13 @@ static void client_on_cancel(void *call)
 
 static void client_on_validation(struct rpc_call *call, void *arg)
 {
-    const struct story *story = arg;
+    struct story *story = arg;
     const struct nm_alloc_update_request *request = call->req;
     const struct nm_alloc *alloc = request->alloc.v[0];
     const struct nm_node *node = store_node(story->world->server->store, alloc->node_id);
     struct nm_string_response *response = call->resp;
 
+    story->asked++;
     response->value =
         nm_arena_str(call->arena, nm_s(nm_map_value(&node->meta, "answer")));
     if (nm_streq(response->value, "placed") && !alloc->allocated_resources)
@@ -548,6 +550,11 @@ static void step_detached(struct story *story, char **words)
     story_check(story, nm_arena_printf(story->arena, "%d", story->detached), words[0]);
 }
 
+static void step_asked(struct story *story, char **words)
+{
+    story_check(story, nm_arena_printf(story->arena, "%d", story->asked), words[0]);
+}
+
 static void step_health(struct story *story, char **words)
 {
     const struct nm_job_health *health =
@@ -606,6 +613,7 @@ static const struct step {
     { "allocs", step_allocs, false },     /* NAME/NODE/VERSION/STATUS... until they end */
     { "placed", step_placed, false },     /* NUMBER of all allocations so far */
     { "detached", step_detached, false }, /* NUMBER of volumes so far */
+    { "asked", step_asked, false },       /* NUMBER of checks by nodes so far */
     { "status", step_status, false },     /* STATUS of the job */
     { "health", step_health, false },     /* STATE REASON of the job */
     { "deployment", step_deployment, false }, /* STATUS of the latest one */
