@@ -15,6 +15,7 @@ struct alloc_runner *serve_alloc(struct client *client, const char *id,
 int serve_check_secret(struct alloc_runner *alloc, int fd, const char *path,
                        struct nm_error *error);
 void serve_fs_list(struct rpc_call *call, void *arg);
+void serve_listings_stop(struct client *client);
 void serve_fs_stat(struct rpc_call *call, void *arg);
 void serve_fs_stream(struct rpc_stream *st, void *arg);
 void serve_fs_logs(struct rpc_stream *st, void *arg);

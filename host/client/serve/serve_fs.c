@@ -15,6 +15,24 @@
 
 #define LIST_MAX 65536 /* entries of one folder in one answer */
 #define SNIFF 512
+/* A listing lets other work run after this cost. An entry that the launcher must open
+ * also costs the length of its path. */
+#define STEP_COST 8192
+#define ENTRY_COST 8
+#define LAUNCHER_COST 32
+#define LISTINGS_MAX 16 /* unanswered listings of one allocation */
+
+/* Listings that need several steps continue one after the other, because each can take
+ * much memory. The arena of the call contains this struct. */
+struct fs_listing {
+    struct nm_list item; /* in client->listings */
+    struct rpc_call *call;
+    struct alloc_runner *alloc; /* own reference */
+    DIR *dir;
+    char folder[PATH_MAX]; /* see fs_get_real_path() */
+    size_t cost;           /* of the current step */
+    struct nm_timer timer;
+};
 
 /* ---- paths ------------------------------------------------------------------------- */
 /* Writes the path under which the kernel knows an open file to ret. */
@@ -222,18 +240,18 @@ static int file_info_compare(const void *x, const void *y)
     return strcmp((*a)->name, (*b)->name);
 }
 
-/* Describes an entry of the open folder `dir`, whose path is `folder`. Returns false if
- * the entry does not exist any more. */
-static bool fs_stat_entry(struct alloc_runner *alloc, int dir, const char *folder,
-                          const char *name, struct stat *ret)
+/* Returns false if the entry does not exist any more. */
+static bool listing_stat_entry(struct fs_listing *listing, const char *name,
+                               struct stat *ret)
 {
     _cleanup_free_ char *path = NULL;
     _cleanup_close_ int fd = -1;
 
-    if (fstatat(dir, name, ret, AT_SYMLINK_NOFOLLOW) == 0)
+    if (fstatat(dirfd(listing->dir), name, ret, AT_SYMLINK_NOFOLLOW) == 0)
         return true;
-    path = nm_asprintf("%s/%s", folder, name);
-    fd = alloc_open_raw(alloc, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
+    path = nm_asprintf("%s/%s", listing->folder, name);
+    listing->cost += LAUNCHER_COST + strlen(path);
+    fd = alloc_open_raw(listing->alloc, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
     return fd >= 0 && fstat(fd, ret) == 0;
 }
 
@@ -249,44 +267,114 @@ static void fs_get_real_path(struct alloc_runner *alloc, int dir, char ret[PATH_
         snprintf(ret, PATH_MAX, "%s", path + strlen(top));
 }
 
-void serve_fs_list(struct rpc_call *call, void *arg)
+/* Adds the entries of one step to the response. Returns true if it is complete. */
+static bool listing_read(struct fs_listing *listing)
 {
+    struct rpc_call *call = listing->call;
     const struct nm_fs_list_request *rq = call->req;
     struct nm_fs_list_response *rs = call->resp;
-    struct nm_error error = { 0 };
-    struct alloc_runner *alloc = serve_alloc(arg, rq->alloc_id, &error);
     bool top = nm_s(rq->path)[strspn(nm_s(rq->path), "./")] == 0;
-    char folder[PATH_MAX];
-    struct dirent *entry;
-    struct stat st;
-    DIR *dir;
-    int fd = alloc ? fs_open_to_describe(alloc, rq->path, O_RDONLY | O_DIRECTORY, "open",
-                                         &error)
-                   : -1;
 
-    if (fd < 0) {
-        rpc_fail(call, &error);
-        return;
-    }
-    fs_get_real_path(alloc, fd, folder);
-    dir = fdopendir(fd);
-    while (dir && (entry = readdir(dir)) != NULL && rs->files.n < LIST_MAX) {
+    for (listing->cost = 0; listing->cost < STEP_COST; listing->cost += ENTRY_COST) {
+        struct dirent *entry = readdir(listing->dir);
+        struct stat st;
+
+        if (!entry || rs->files.n == LIST_MAX) {
+            if (rs->files.n)
+                qsort(rs->files.v, rs->files.n, sizeof *rs->files.v, file_info_compare);
+            return true;
+        }
         if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..") ||
             (top && entry->d_name[0] == '.'))
             continue; /* dot files in the top folder belong to the client */
-        if (!strcmp(folder, "/alloc/logs") && nm_log_times_is_name(entry->d_name))
+        if (nm_streq(listing->folder, "/alloc/logs") &&
+            nm_log_times_is_name(entry->d_name))
             continue; /* scripts expect only logs there */
-        if (fs_stat_entry(alloc, fd, folder, entry->d_name, &st))
+        if (listing_stat_entry(listing, entry->d_name, &st))
             nm_list_push(call->arena, &rs->files,
                          file_info_new(call->arena, entry->d_name, &st));
     }
-    if (rs->files.n)
-        qsort(rs->files.v, rs->files.n, sizeof *rs->files.v, file_info_compare);
-    if (dir)
-        closedir(dir);
+    return false;
+}
+
+static void listing_finish(struct fs_listing *listing, const struct nm_error *error)
+{
+    nm_list_del(&listing->item);
+    env_timer_cancel(listing->alloc->client->env, &listing->timer);
+    closedir(listing->dir);
+    alloc_runner_unref(listing->alloc);
+    if (error)
+        rpc_fail(listing->call, error);
     else
+        rpc_reply(listing->call);
+}
+
+/* Performs one step, and schedules the next step of the oldest listing. */
+static void listing_continue(void *arg)
+{
+    struct fs_listing *listing = arg, *oldest;
+    struct client *client = listing->alloc->client;
+
+    if (listing_read(listing))
+        listing_finish(listing, NULL);
+    if (nm_list_empty(&client->listings))
+        return;
+    oldest = NM_CONTAINER(client->listings.next, struct fs_listing, item);
+    if (!oldest->timer.armed)
+        env_timer(client->env, &oldest->timer, 0, listing_continue, oldest);
+}
+
+static DIR *listing_open(struct alloc_runner *alloc, const char *path,
+                         struct nm_error *reterr)
+{
+    size_t count = 0;
+    DIR *dir;
+    int fd;
+
+    NM_LIST_EACH_SAFE (item, &alloc->client->listings)
+        count += NM_CONTAINER(item, struct fs_listing, item)->alloc == alloc;
+    if (count >= LISTINGS_MAX) {
+        nm_fail_http(reterr, 429,
+                     "the node is listing %d large folders of this allocation: try again "
+                     "later",
+                     LISTINGS_MAX);
+        return NULL;
+    }
+    fd = fs_open_to_describe(alloc, path, O_RDONLY | O_DIRECTORY, "open", reterr);
+    dir = fd < 0 ? NULL : fdopendir(fd);
+    if (!dir && fd >= 0) {
+        nm_fail(reterr, -errno, "cannot list the folder: %s", nm_code_text(-errno));
         close(fd);
-    rpc_reply(call);
+    }
+    return dir;
+}
+
+void serve_fs_list(struct rpc_call *call, void *arg)
+{
+    const struct nm_fs_list_request *rq = call->req;
+    struct fs_listing *listing = NM_GET(call->arena, struct fs_listing);
+    struct nm_error error = { 0 };
+    struct alloc_runner *alloc = serve_alloc(arg, rq->alloc_id, &error);
+
+    listing->dir = alloc ? listing_open(alloc, rq->path, &error) : NULL;
+    if (!listing->dir) {
+        rpc_fail(call, &error);
+        return;
+    }
+    listing->call = call;
+    listing->alloc = alloc_runner_ref(alloc);
+    fs_get_real_path(alloc, dirfd(listing->dir), listing->folder);
+    nm_list_add(&alloc->client->listings, &listing->item);
+    listing_continue(listing);
+}
+
+void serve_listings_stop(struct client *client)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail_http(&error, 503, "the client is stopping");
+    NM_LIST_EACH_SAFE (item, &client->listings)
+        listing_finish(NM_CONTAINER(item, struct fs_listing, item), &error);
 }
 
 void serve_fs_stat(struct rpc_call *call, void *arg)

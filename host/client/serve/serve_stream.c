@@ -136,7 +136,7 @@ static void reader_send_frame(struct stream_reader *reader, const void *data, si
 
 static void reader_send_heartbeat(struct stream_reader *reader)
 {
-    if (reader->plain ||
+    if (reader->plain || !reader->follow ||
         env_mono(reader->client->env) - reader->sent_ns < HEARTBEAT_INTERVAL)
         return;
     reader->sent_ns = env_mono(reader->client->env);
@@ -194,6 +194,33 @@ static bool reader_seek_log(struct stream_reader *reader, int64_t offset, bool f
     return reader->fd >= 0;
 }
 
+/* Returns true, and sets the timer, if the reader cannot search for log files now. */
+static bool reader_postpone_search(struct stream_reader *reader)
+{
+    int64_t pause_ns = alloc_get_log_pause_ns(reader->alloc);
+
+    if (pause_ns)
+        env_timer(reader->client->env, &reader->timer, NM_MIN(pause_ns, READ_INTERVAL),
+                  reader_on_timer, reader);
+    return pause_ns > 0;
+}
+
+/* Returns false if the reader waits, or has been freed. */
+static bool reader_open_first_log(struct stream_reader *reader)
+{
+    const struct nm_fs_logs_request *rq = reader->st->req;
+    struct nm_error error = { 0 };
+
+    if (reader_postpone_search(reader))
+        return false;
+    if (reader_seek_log(reader, NM_MAX(rq->offset, 0), nm_streq(rq->origin, "end")))
+        return true;
+    nm_fail_http(&error, 404, "log entry for task \"%s\" and log type \"%s\" not found",
+                 rq->task, rq->log_type);
+    reader_finish(reader, &error);
+    return false;
+}
+
 /* Opens the next log file, unless the open one has grown. Returns false if there is
  * nothing more to read yet. */
 static bool reader_open_next_log(struct stream_reader *reader)
@@ -202,11 +229,10 @@ static bool reader_open_next_log(struct stream_reader *reader)
 
     alloc_list_logs(reader->alloc, reader->prefix, &files);
     /* The writer can have completed the open file between the last read and the list. */
-    if (reader->fd >= 0 && file_size(reader->fd) > reader->offset)
+    if (file_size(reader->fd) > reader->offset)
         return true;
     for (size_t i = 0; i < files.n; i++)
-        if ((reader->fd < 0 || files.v[i] > reader->index) &&
-            reader_open_log(reader, files.v[i]))
+        if (files.v[i] > reader->index && reader_open_log(reader, files.v[i]))
             return true;
     return false;
 }
@@ -218,7 +244,7 @@ static bool reader_check_file(struct stream_reader *reader)
 {
     struct stat st;
 
-    if (reader->fd < 0 || *reader->prefix || fstat(reader->fd, &st) < 0)
+    if (*reader->prefix || fstat(reader->fd, &st) < 0)
         return true;
     if (st.st_nlink == 0) {
         reader_send_frame(reader, NULL, 0, "file deleted");
@@ -238,10 +264,12 @@ static void reader_send_available(struct stream_reader *reader)
     static char buf[PLAIN_CHUNK];
     int64_t chunk = reader->plain ? PLAIN_CHUNK : FRAME_CHUNK;
 
+    if (reader->fd < 0 && !reader_open_first_log(reader))
+        return;
     while (!reader->full && reader->remaining) {
         size_t want =
             (size_t)(reader->remaining > 0 ? NM_MIN(chunk, reader->remaining) : chunk);
-        ssize_t n = reader->fd >= 0 ? pread(reader->fd, buf, want, reader->offset) : 0;
+        ssize_t n = pread(reader->fd, buf, want, reader->offset);
 
         if (n > 0) {
             reader->offset += n;
@@ -256,6 +284,10 @@ static void reader_send_available(struct stream_reader *reader)
             nm_fail_http(&error, 500, "cannot read %s: %s", reader->file,
                          nm_code_text(-errno));
             reader_finish(reader, &error);
+            return;
+        }
+        if (*reader->prefix && reader_postpone_search(reader)) {
+            reader_send_heartbeat(reader);
             return;
         }
         if (*reader->prefix && reader_open_next_log(reader)) {
@@ -410,13 +442,6 @@ void serve_fs_logs(struct rpc_stream *st, void *arg)
         _cleanup_free_ char *name = nm_log_times_name(log_name);
 
         reader->times_path = nm_asprintf("alloc/logs/%s", name);
-    }
-    if (!reader_seek_log(reader, NM_MAX(rq->offset, 0), nm_streq(rq->origin, "end"))) {
-        nm_fail_http(&error, 404,
-                     "log entry for task \"%s\" and log type \"%s\" not found", rq->task,
-                     rq->log_type);
-        reader_finish(reader, &error);
-        return;
     }
     reader_send_available(reader);
 }

@@ -106,6 +106,7 @@ struct alloc_runner {
     struct memory_charge *charges;       /* alloc_memory.c */
     size_t charged_bytes;                /* their sum */
     size_t granted_bytes;                /* a sum that has passed the check */
+    int64_t logs_resume_ns;              /* monotonic; see alloc_get_log_pause_ns() */
 };
 
 #endif

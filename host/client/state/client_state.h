@@ -126,6 +126,8 @@ struct client {
     struct network_providers *network_providers;
     struct nm_list change_waits; /* struct change_wait (changes.c) */
     struct nm_list validations;  /* unanswered requests (serve_validate.c) */
+    struct nm_list listings;     /* unanswered requests (serve_fs.c) */
+    int64_t logs_resume_ns;      /* the latest logs_resume_ns of all allocations */
     uint64_t changes;            /* number of changes that were checked */
     bool change_noted;           /* the waits are checked in the next iteration */
     bool containers_have_cores;  /* some containers have reserved cores */

@@ -10,6 +10,8 @@
 /* A task can fill alloc/logs with entries, and the event loop reads this folder for each
  * log file. So a search has a limit, and other work runs before the next search. */
 #define LOG_ENTRIES_MAX 65536
+#define SLOW_SEARCH_NS (2 * NM_MILLISECOND) /* by the CPU clock of templates */
+#define TURN_PER_CPU_TIME 4
 
 static int log_index_compare(const void *x, const void *y)
 {
@@ -18,12 +20,29 @@ static int log_index_compare(const void *x, const void *y)
     return (a > b) - (a < b);
 }
 
+int64_t alloc_get_log_pause_ns(const struct alloc_runner *alloc)
+{
+    return NM_MAX(alloc->logs_resume_ns - env_mono(alloc->client->env), 0);
+}
+
+static void alloc_charge_search(struct alloc_runner *alloc, int64_t cpu_ns)
+{
+    struct client *client = alloc->client;
+
+    if (cpu_ns < SLOW_SEARCH_NS)
+        return;
+    client->logs_resume_ns = NM_MAX(client->logs_resume_ns, env_mono(client->env)) +
+                             cpu_ns * TURN_PER_CPU_TIME;
+    alloc->logs_resume_ns = client->logs_resume_ns;
+}
+
 void alloc_list_logs(struct alloc_runner *alloc, const char *prefix,
                      struct log_files *files)
 {
     struct nm_error error = { 0 };
     int fd = alloc_open_file(alloc, "alloc/logs", O_RDONLY | O_DIRECTORY, "open", &error);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    int64_t start_cpu_ns = alloc->client->o.template_cpu_ns();
     size_t entry_count = 0;
     struct dirent *entry;
     int64_t i;
@@ -41,6 +60,7 @@ void alloc_list_logs(struct alloc_runner *alloc, const char *prefix,
         closedir(dir);
     else if (fd >= 0)
         close(fd);
+    alloc_charge_search(alloc, alloc->client->o.template_cpu_ns() - start_cpu_ns);
 }
 
 int alloc_open_log(struct alloc_runner *alloc, const char *prefix, int64_t index,

@@ -13,6 +13,9 @@ struct log_files {
 };
 void alloc_list_logs(struct alloc_runner *alloc, const char *prefix,
                      struct log_files *files);
+/* Returns how long the next alloc_list_logs() must wait. Slow searches of all allocations
+ * share a quarter of the event loop's time. Allocations with fast searches never wait. */
+int64_t alloc_get_log_pause_ns(const struct alloc_runner *alloc);
 /* Opens a log file. Returns the descriptor or an error. Writes the file's path in the
  * allocation's folder to `path`. */
 int alloc_open_log(struct alloc_runner *alloc, const char *prefix, int64_t index,

@@ -516,10 +516,15 @@ static void log_sink_read(void *arg)
     struct plugin *plugin =
         plugins_find(log_sink_client(sink)->plugins, NOMAD_LOGS, sink->name);
     struct log_sinks_batch batch = { .sink = sink };
+    int64_t pause_ns = alloc_get_log_pause_ns(sink->task->alloc);
     uint32_t lines, bytes;
 
     if (!plugin || sink->call)
         return; /* log_sinks_resume reads again when the plugin is back */
+    if (pause_ns) {
+        log_sink_schedule_read(sink, pause_ns);
+        return;
+    }
     plugin_logs_limits(plugin, &lines, &bytes);
     batch.max = NM_MIN(sink->lines ? sink->lines : LINES_MAX, lines ? lines : LINES_MAX);
     batch.max = NM_MIN(batch.max, task_get_lines_max(sink->task));

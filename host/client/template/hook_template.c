@@ -158,9 +158,10 @@ static int template_load(struct task_templates *templates, struct template_file 
         r = template_read_source(templates, template->source_path, &buffer, reterr);
         file->text = nm_arena_str(templates->arena, nm_buf_cstr(&buffer));
     }
+    if (r == 0) /* The text of a file ends at its first null byte, but all were read. */
+        r = template_budget_add(templates, TEMPLATE_SOURCE,
+                                NM_MAX(buffer.n, strlen(file->text)), reterr);
     nm_buf_done(&buffer);
-    if (r == 0)
-        r = template_budget_add(templates, TEMPLATE_SOURCE, strlen(file->text), reterr);
     return r < 0 ? r : template_budget_charge(templates, NULL, reterr);
 }
 

@@ -250,6 +250,28 @@ static void folder_private_is_refused(void **state)
     }
 }
 
+static void null_bytes_count_as_source_text(void **state)
+{
+    static const char id[] = "11111111-0000-4000-8000-000000000001";
+    struct world *world = *state;
+    char path[PATH_MAX];
+
+    world_start_client(world);
+    snprintf(path, sizeof path, "%s/%s", world->launcher.root, id);
+    assert_int_equal(mkdir(path, 0755), 0);
+    snprintf(path, sizeof path, "%s/%s/t", world->launcher.root, id);
+    assert_int_equal(mkdir(path, 0755), 0);
+    snprintf(path, sizeof path, "%s/%s/t/zeros", world->launcher.root, id);
+    assert_int_equal(mknod(path, S_IFREG | 0644, 0), 0);
+    assert_int_equal(truncate(path, 3 << 20), 0);
+    place_task(world, id,
+               "\"Templates\":[{\"SourcePath\":\"zeros\",\"DestPath\":\"local/a\"},"
+               "{\"SourcePath\":\"zeros\",\"DestPath\":\"local/b\"},"
+               "{\"SourcePath\":\"zeros\",\"DestPath\":\"local/c\"}]");
+    UNTIL(world, alloc_has_status(world, id, "failed") || fake_started);
+    assert_true(events_contain(world, id, "bytes of source text"));
+}
+
 /* Places an allocation whose tasks t0, t1 ... have the same template several times. */
 static void place_templates(struct world *world, const char *id, int task_count,
                             int template_count, const char *text, bool is_env)
@@ -472,6 +494,7 @@ int main(void)
         WORLD_TEST(paths_cannot_leave_the_allocation),
         WORLD_TEST(templates_cannot_read_the_agent_environment),
         WORLD_TEST(templates_cannot_use_dangerous_functions),
+        WORLD_TEST(null_bytes_count_as_source_text),
         WORLD_TEST(folder_private_is_refused),
         WORLD_TEST(templates_of_an_allocation_share_limits),
         WORLD_TEST(templates_can_collect_text),

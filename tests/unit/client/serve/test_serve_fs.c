@@ -306,6 +306,59 @@ static void empty_logs_do_not_block_the_loop(void **state)
     assert_in_range(answer.iterations, FILE_COUNT / 10, INT_MAX);
 }
 
+static int search_clock_reads;
+
+static int64_t read_slow_clock(void)
+{
+    return search_clock_reads++ * 10 * NM_MILLISECOND;
+}
+
+static void slow_searches_for_logs_pause(void **state)
+{
+    struct world *world = *state;
+    struct answer answer;
+    int64_t start_ns;
+
+    world->template_cpu_ns = read_slow_clock;
+    world_run_tasks_with_files(state);
+    alloc_file_write(world, "alloc/logs/t.stdout.0", "text");
+    start_ns = env_mono(world->client->env);
+    for (int i = 0; i < 2; i++) { /* Each request searches twice. */
+        assert_string_equal(fs_read_logs(world, &answer), "");
+        assert_string_equal(answer.data, "text");
+    }
+    assert_true(env_mono(world->client->env) - start_ns >= 3 * 40 * NM_MILLISECOND);
+}
+
+static void large_listings_let_others_pass(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    struct nm_fs_list_request *request = NM_MAKE(nm_fs_list_request);
+    struct answer large[17] = { 0 };
+
+    for (int i = 0; i < 3000; i++) {
+        _cleanup_free_ char *path = nm_asprintf("t/tmp/%04d", i);
+
+        file_link(world, path, "x");
+    }
+    request->alloc_id = ALLOC;
+    request->path = "t/tmp";
+    for (size_t i = 0; i < NM_COUNT(large); i++)
+        rpc_local(world->serve, RPC_fs_list, request, on_list, &large[i]);
+    UNTIL(world, large[16].done);
+    assert_false(large[15].done);
+    assert_non_null(strstr(large[16].error, "try again later"));
+    UNTIL(world, large[0].done);
+    assert_string_equal(alloc_folder_list(world, &large[0], "t/local"), "");
+    assert_false(large[15].done);
+    UNTIL(world, large[1].done);
+    assert_true(nm_has_prefix(large[1].names, "0000 0001 0002 0003 0004 0005 "));
+    world_stop_client(world, true);
+    UNTIL(world, large[15].done);
+    assert_non_null(strstr(large[15].error, "stopping"));
+    nm_unref(request);
+}
+
 static void snapshot_returns_after_each_skipped_entry(void **state)
 {
     enum { PIPE_COUNT = 100 };
@@ -345,6 +398,10 @@ static void snapshot_reports_an_unmounted_disk(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(slow_searches_for_logs_pause, world_new,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(large_listings_let_others_pass, world_new,
+                                        world_free),
         cmocka_unit_test_setup_teardown(empty_logs_do_not_block_the_loop, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(snapshot_returns_after_each_skipped_entry,
