@@ -31,5 +31,8 @@ void node_ports_send(const struct client *client, const char *namespace, launche
  * ports, and after all saved allocations have been loaded. */
 void node_ports_update(const struct alloc_runner *alloc);
 void node_ports_restore(const struct client *client);
+/* Call this after a task has started or was removed. With each report, the launcher also
+ * adjusts the CPU weights of the control groups that deny ports to containers. */
+void node_ports_update_weights(const struct task_runner *task);
 
 #endif

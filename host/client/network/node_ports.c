@@ -112,3 +112,12 @@ void node_ports_restore(const struct client *client)
     if (client_is_hardened(client))
         node_ports_send(client, "", node_ports_on_updated, NULL);
 }
+
+void node_ports_update_weights(const struct task_runner *task)
+{
+    const struct alloc_runner *alloc = task->alloc;
+
+    if (!alloc->detached && client_is_hardened(alloc->client) && task->plugin &&
+        plugin_driver_sets_cores(task->plugin))
+        node_ports_send(alloc->client, "", node_ports_on_updated, NULL);
+}

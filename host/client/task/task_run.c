@@ -16,6 +16,7 @@
  * (ended). So an agent that starts after a crash finds the one task that may exist, or
  * knows that there is none, and never repeats a task that has run. */
 #include "base/backoff.h"
+#include "client/network/network.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
@@ -356,6 +357,7 @@ void task_enter_running(struct task_runner *task)
     task->st = TASK_RUNNING;
     task->alloc->ran = true;
     task_set_state(task, NM_TASK_RUNNING);
+    node_ports_update_weights(task);
     task->hooks->running(task);
     if (task->run->early_exit)
         task_action_exited(task);
@@ -383,6 +385,7 @@ void task_on_destroyed(const struct nm_error *error, void *arg)
     struct task_runner *task = arg;
     struct alloc_runner *alloc = task->alloc;
 
+    node_ports_update_weights(task);
     if (error)
         log_warn(CLIENT_LOG,
                  "a driver could not remove the resources of a "

@@ -3,10 +3,15 @@
  *
  * One program refuses bind(2). That is not enough: a task can bind a port before another
  * namespace gets it, or let the kernel choose the port. A second program therefore judges
- * each packet that a socket of the task receives. */
+ * each packet that a socket of the task receives.
+ *
+ * The kernel assigns "automatic" ports to any socket that sends a request. Such a port is
+ * denied only to TCP listeners. Otherwise a job could break the name lookups of all other
+ * namespaces by reserving these ports. */
 #include "executor/isolation/held_ports.h"
 
 #include <arpa/inet.h>
+#include <glob.h>
 #include <linux/btf.h>
 #include <linux/if_ether.h>
 #include <netinet/ip.h>
@@ -19,6 +24,8 @@
 #include "executor/isolation/cgroup.h"
 
 #define ENTRIES_MAX (1 << 20)
+#define PORT_COUNT 65536
+#define IP_SETTINGS "/proc/sys/net/ipv4"
 #define SHARED 0 /* the owner of a key that several namespaces hold */
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 
@@ -32,7 +39,8 @@ struct port_key {
 
 struct port_value {
     uint64_t owner;        /* hash of the namespace, or SHARED */
-    uint64_t is_contested; /* a connection has arrived at another namespace's socket */
+    uint32_t is_contested; /* a connection has arrived at another namespace's socket */
+    uint32_t is_automatic;
 };
 
 struct port_entry {
@@ -176,17 +184,43 @@ static const char *key_format(const struct port_key *key, struct nm_arena *arena
                            key->address[3]);
 }
 
-static void entries_add(struct nm_map *entries, struct port_key key, uint64_t owner,
-                        struct nm_arena *arena)
+/* Sets the flags of the ports in a text like "80,90-99" or "32768\t60999". */
+static void ports_set_flags(bool flags[PORT_COUNT], const char *text, bool value)
+{
+    for (char *end; *text >= '0' && *text <= '9'; text = end + (*end == ',')) {
+        unsigned long port = strtoul(text, &end, 10), last = port;
+
+        if (*end == '-' || *end == '\t')
+            last = strtoul(end + 1, &end, 10);
+        for (; port <= last && port < PORT_COUNT; port++)
+            flags[port] = value;
+    }
+}
+
+/* Returns a flag for each port. These settings also apply to IPv6. */
+static const bool *ports_read_automatic(struct nm_arena *arena)
+{
+    bool *flags = NM_GET_N(arena, PORT_COUNT, bool);
+    char text[CGROUP_TEXT];
+
+    ports_set_flags(flags, cgroup_read_file(IP_SETTINGS, "ip_local_port_range", text),
+                    true);
+    ports_set_flags(flags, cgroup_read_file(IP_SETTINGS, "ip_local_reserved_ports", text),
+                    false);
+    return flags;
+}
+
+static void entries_add(struct nm_map *entries, struct port_key key,
+                        struct port_value value, struct nm_arena *arena)
 {
     const char *name = key_format(&key, arena);
     struct port_entry *entry = nm_map_get(entries, name);
 
     if (!entry) {
         entry = NM_GET(arena, struct port_entry);
-        *entry = (struct port_entry){ key, { .owner = owner } };
+        *entry = (struct port_entry){ key, value };
         nm_map_put(entries, name, entry);
-    } else if (entry->value.owner != owner) {
+    } else if (entry->value.owner != value.owner) {
         entry->value.owner = SHARED;
     }
 }
@@ -195,15 +229,19 @@ static int entries_parse(struct nm_map *entries, const char *ports,
                          struct nm_arena *arena)
 {
     char *rest = nm_arena_str(arena, ports), *line;
+    const bool *is_automatic = ports_read_automatic(arena);
 
     while ((line = strsep(&rest, "\n")) && *line) {
         struct port_key key = { .bits = ANY_ADDRESS_BITS };
         char namespace[129], address[64] = "";
+        struct port_value value = { 0 };
         struct nm_ip ip;
 
         if (sscanf(line, "%u %128s %63s", &key.port, namespace, address) < 2)
             return -EINVAL;
-        entries_add(entries, key, name_hash(namespace), arena);
+        value.owner = name_hash(namespace);
+        value.is_automatic = key.port < PORT_COUNT && is_automatic[key.port];
+        entries_add(entries, key, value, arena);
         if (nm_ip_parse(address, &ip) < 0)
             continue;
         if (ip.width == 32)
@@ -211,12 +249,12 @@ static int entries_parse(struct nm_map *entries, const char *ports,
         key.bits = ONE_ADDRESS_BITS;
         for (int word = 0; word < 4; word++)
             key.address[word] = htonl((uint32_t)(ip.addr >> 32 * (3 - word)));
-        entries_add(entries, key, name_hash(namespace), arena);
+        entries_add(entries, key, value, arena);
     }
     return 0;
 }
 
-/* Replaces the contents of the map. Entries that keep their owner are not touched. */
+/* Replaces the contents of the map. Unchanged entries are not touched. */
 static int map_set_ports(int map, const char *ports, struct nm_arena *arena)
 {
     _cleanup_(nm_map_freep) struct nm_map *missing = nm_map_new();
@@ -234,7 +272,8 @@ static int map_set_ports(int map, const char *ports, struct nm_arena *arena)
         if (!wanted)
             code = map_call(BPF_MAP_DELETE_ELEM, map, &key, NULL);
         else if (map_call(BPF_MAP_LOOKUP_ELEM, map, &key, &value) == 0 &&
-                 value.owner == wanted->value.owner)
+                 value.owner == wanted->value.owner &&
+                 value.is_automatic == wanted->value.is_automatic)
             nm_map_del(missing, name);
     }
     if (code == 0 && next_code != -ENOENT)
@@ -330,6 +369,9 @@ static int filter_load_bind(const struct port_filter *filter, uint32_t hook)
 
         KEY_INIT(ANY_ADDRESS_BITS, offsetof(struct bpf_sock, src_port)),
         PASS_UNLESS_FOREIGN(filter),
+        /* This hook cannot see whether the task has asked for the port 0. */
+        LOAD(BPF_W, R0, ENTRY, offsetof(struct port_value, is_automatic)),
+        JUMP(BPF_JNE, R0, false, TO_PASS),
         RETURN(DROP),
         RETURN(PASS),
     };
@@ -355,23 +397,26 @@ static int filter_load_ingress(const struct port_filter *filter, uint32_t hook)
         CALL(skb_load_bytes),
         PASS_UNLESS_FOREIGN(filter),
 
-        /* Return the verdict of a socket that has called bind(2). */
+        /* A socket that has called bind(2) has a verdict. */
         LOAD(BPF_DW, R1, CONTEXT, offsetof(struct __sk_buff, sk)),
         JUMP(BPF_JEQ, R1, 0, TO_DROP),
         CALL(sk_fullsock),
         JUMP(BPF_JEQ, R0, 0, TO_DROP),
         COPY(SOCKET, R0),
         GET_VERDICT(filter, SOCKET, 0),
-        JUMP(BPF_JEQ, R0, 0, 4),
+        LOAD(BPF_W, R1, ENTRY, offsetof(struct port_value, is_automatic)),
+        JUMP(BPF_JEQ, R0, 0, 3),
         LOAD(BPF_W, R0, R0, 0),
         JUMP(BPF_JEQ, R0, PASS, TO_PASS),
-        RETURN(DROP),
+        JUMP(BPF_JEQ, R1, false, TO_DROP),
 
-        /* The kernel has chosen the port. A UDP reply looks like a stolen request. */
+        /* The kernel may have chosen the port. A UDP reply looks like a request. */
         LOAD(BPF_W, R0, SOCKET, offsetof(struct bpf_sock, protocol)),
         JUMP(BPF_JEQ, R0, IPPROTO_ICMP, TO_PASS),
         JUMP(BPF_JEQ, R0, IPPROTO_ICMPV6, TO_PASS),
-        JUMP(BPF_JNE, R0, IPPROTO_TCP, TO_DROP),
+        JUMP(BPF_JEQ, R0, IPPROTO_TCP, 2),
+        JUMP(BPF_JEQ, R1, false, TO_DROP),
+        JUMP(BPF_JA, 0, 0, TO_PASS),
 
         /* Outgoing TCP connections work until the port is contested. The task could then
          * connect to the peer that still waits (simultaneous open, RFC 9293, 3.5). */
@@ -379,9 +424,9 @@ static int filter_load_ingress(const struct port_filter *filter, uint32_t hook)
         JUMP(BPF_JEQ, R0, BPF_TCP_LISTEN, 4),
         JUMP(BPF_JEQ, R0, BPF_TCP_SYN_RECV, 3),
         JUMP(BPF_JNE, R0, BPF_TCP_SYN_SENT, TO_PASS),
-        LOAD(BPF_DW, R0, ENTRY, offsetof(struct port_value, is_contested)),
+        LOAD(BPF_W, R0, ENTRY, offsetof(struct port_value, is_contested)),
         JUMP(BPF_JEQ, R0, false, TO_PASS),
-        STORE(BPF_DW, ENTRY, offsetof(struct port_value, is_contested), true),
+        STORE(BPF_W, ENTRY, offsetof(struct port_value, is_contested), true),
         RETURN(DROP),
         RETURN(PASS),
     };
@@ -409,6 +454,53 @@ static int filter_create_group(const struct port_filter *filter, const char *pat
         code = bpf_program_attach(programs[i].load(filter, programs[i].hook),
                                   programs[i].hook, folder, reterr);
     return code;
+}
+
+/* The files for CPU weights and memory limits in one version of control groups. */
+static const struct hierarchy {
+    const char *cpu_mount, *weight_file, *memory_mount, *limit_file;
+    int64_t default_weight, max_weight;
+} hierarchies[] = {
+    { CGROUP_MOUNT "/cpu", "cpu.shares", CGROUP_MOUNT "/memory", "memory.limit_in_bytes",
+      1024, 262144 },
+    { CGROUP_MOUNT, "cpu.weight", CGROUP_MOUNT, "memory.max", 100, 10000 },
+};
+
+/* Returns 0 for a group without settings, in which an engine runs its own helpers. */
+static int64_t container_read_weight(const struct hierarchy *files, const char *folder)
+{
+    _cleanup_free_ char *memory_folder =
+        nm_asprintf("%s%s", files->memory_mount, folder + strlen(files->cpu_mount));
+    int64_t weight = cgroup_read_value(folder, files->weight_file, NULL);
+    int64_t limit = cgroup_read_value(memory_folder, files->limit_file, NULL);
+    bool has_limit = limit >= 0 && limit < INT64_MAX / 2;
+
+    return has_limit || weight != files->default_weight ? NM_MAX(weight, 0) : 0;
+}
+
+/* The group of a namespace competes for processors with single containers. It therefore
+ * gets the sum of the weights of its containers. */
+static void groups_update_weights(const struct hierarchy *files, const char *node_id,
+                                  struct nm_arena *arena)
+{
+    _cleanup_(globfree) glob_t groups = { 0 };
+
+    (void)glob(nm_arena_printf(arena, "%s/" NOMAD_NO_METADATA_GROUP "*/*%s*/",
+                               files->cpu_mount,
+                               held_ports_name_group(node_id, "", arena)),
+               0, NULL, &groups);
+    for (size_t i = 0; i < groups.gl_pathc; i++) {
+        _cleanup_(globfree) glob_t containers = { 0 };
+        const char *folder = groups.gl_pathv[i];
+        int64_t sum = 0;
+
+        (void)glob(nm_arena_printf(arena, "%s*/", folder), 0, NULL, &containers);
+        for (size_t j = 0; j < containers.gl_pathc; j++)
+            sum += container_read_weight(files, containers.gl_pathv[j]);
+        if (sum > 0)
+            (void)cgroup_write_int(folder, files->weight_file,
+                                   NM_MIN(sum, files->max_weight));
+    }
 }
 
 const char *held_ports_name_group(const char *node_id, const char *namespace,
@@ -439,6 +531,8 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
     if (name[strspn(name, NAME_CHARACTERS)])
         return nm_fail(reterr, -EINVAL, "'%s' is not a valid name for a control group",
                        name);
+    for (size_t i = 0; i < NM_COUNT(hierarchies); i++)
+        groups_update_weights(&hierarchies[i], node_id, arena);
     if (filter.network_id) {
         filter.ports = port_map =
             map_open(BPF_MAP_TYPE_LPM_TRIE, node_id, filter.network_id);

@@ -126,6 +126,25 @@ def holder_start(agent, namespace, config, ports):
     agent.wait_for_log(alloc, 'ready', f'-namespace={namespace}')
 
 
+def container_weights_check(agent):
+    """The group of a namespace has the CPU weight of its containers, also after one of them has ended."""
+    def weights_match(drivers):
+        node = agent.get('/v1/nodes')[0]['ID'].replace('-', '_')
+        root = pathlib.Path('/sys/fs/cgroup')
+        root, file = (root, 'cpu.weight') if (root / 'cgroup.controllers').exists() else (root / 'cpu', 'cpu.shares')
+        group = root / 'nomad_no_metadata' / f'{node}_shop'
+        weights = [int(path.read_text()) for path in group.glob(f'*/{file}') if path.parent.name != 'conmon']
+        return len(weights) == len(drivers) and int((group / file).read_text()) == sum(weights)
+
+    drivers = ['podman', 'docker']
+    for driver in drivers:
+        job_submit(agent, driver, shell('trap exit TERM INT; busybox sleep 600 & wait') + f'\n image = "{IMAGE}"\n network_mode = "host"',
+                   driver=driver, namespace='shop', kind='service')
+    while drivers:
+        agent.until(lambda: weights_match(drivers), f'the weight of {drivers}')
+        agent.cli('job', 'stop', '-detach', '-namespace=shop', drivers.pop())
+
+
 def marks_find(output, marks):
     return [mark for mark in marks if mark in output]
 
@@ -175,6 +194,8 @@ def test_job_stays_in_its_allocation(layout):
         check_equal((name, 'bind: Operation not permitted' in output), (name, is_in_node_network))
         fail_unless(not found, f'the task {name} has read {found}')
     check_equal([path for path in writable if path.exists()], [])
+    if layout == 'package':
+        container_weights_check(server)
     output = server.cli('alloc', 'exec', '-i=false', '-t=false', victim, '/bin/sh', '-c', REQUESTS, 'sh', '2')
     check_contains(output, OPEN_SERVICES)
     check_equal(marks_find(output, TOKENS), [])
@@ -460,7 +481,8 @@ def test_ports_of_other_namespaces_are_not_taken():
     holder_start(agent, 'thief-1', config, [])
     early = [task_socket('thief-1', kind, (host, 8001)) for kind in kinds for host in (NODE_IP, '::1', '::ffff:127.0.0.1')]
     agent.stop()
-    holder_start(agent.start(), 'shop', config, [8001, 8002, 8003])
+    pathlib.Path('/proc/sys/net/ipv4/ip_local_reserved_ports').write_text('39000,40001-40003')
+    holder_start(agent.start(), 'shop', config, [8001, 8002, 8003, 40000, 40002])
     agent.stop()
     check_equal([thief for thief in early if socket_receives(thief, 0.05)], [])
     for kind in kinds:
@@ -484,6 +506,19 @@ def test_ports_of_other_namespaces_are_not_taken():
     datagrams.sendto(b'', (NODE_IP, 9))
     port_range.write_text(usual_range)
     check_equal([thief for thief in (listener, datagrams) if socket_receives(thief, 0.05)], [])
+
+    # A held port in the usual range still works for requests, with and without bind().
+    with pytest.raises(PermissionError):
+        task_socket('thief-1', socket.SOCK_DGRAM, ('', 40002))
+    for address in None, ('', 0):
+        port_range.write_text('40000 40000')
+        with task_socket('thief-1', socket.SOCK_DGRAM, address) as resolver:
+            resolver.sendto(b'', (NODE_IP, 9))
+            port_range.write_text(usual_range)
+            fail_unless(socket_receives(resolver, 30), 'the reply to a request is lost')
+    with socket.create_server(('', 8006)), task_socket('thief-1', address=('', 40000)) as outgoing:
+        outgoing.connect((NODE_IP, 8006))
+    fail_unless(not socket_receives(task_socket('thief-1', address=('', 40000)), 0.05), 'the thief receives a connection')
 
     agent.start().cli('job', 'stop', '-detach', '-namespace=shop', 'holder')
     agent.until(lambda: all(socket_receives(thief, 0.05) for thief in (*early, listener, datagrams)), 'the release of the ports')
