@@ -1,17 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the event that explains the failure of a task, for the health of jobs and for the
  * hints of commands. */
-#include "jobspec/jobspec.h"
+#include "jobspec/task_reason.h"
+
+#include "nomad/task_events.h"
 
 /* Types of events that state the reason of a failure. Others are only consequences. */
-static const char *const reason_types[] = { "Driver Failure",
-                                            "Setup Failure",
+static const char *const reason_types[] = { "Driver Failure", "Setup Failure",
                                             "Failed Validation",
                                             "Failed Artifact Download",
-                                            "Template",
-                                            "Task hook failed",
-                                            "Vault",
-                                            "Login" };
+                                            "Task hook failed" };
+
+bool jobspec_task_event_is_wait(const struct nm_task_event *event)
+{
+    if (nm_streq(event->type, "Template"))
+        return !nm_has_prefix(nm_s(event->display_message), NM_EVENT_NO_VALUE_PREFIX);
+    return nm_streq(event->type, "Vault") || nm_streq(event->type, "Login");
+}
+
+/* Returns true if the task is known to have run during the event at `position`. */
+static bool events_show_run(const nm_list *events, int position)
+{
+    while (position-- > 0) {
+        const struct nm_task_event *event = events->v[position];
+        const char *type = event ? event->type : "";
+
+        if (nm_streq(type, "Started"))
+            return true;
+        if (nm_streq(type, "Terminated") || nm_streq(type, "Restarting") ||
+            nm_streq(type, "Failed Restoring Task"))
+            break;
+    }
+    return false;
+}
 
 /* Returns true if the event explains a failure. If the task has started since the event,
  * only its termination counts. If the task must keep running, each exit is a failure. */
@@ -55,7 +76,7 @@ static bool event_is_restart_by_check(const struct nm_task_event *event)
 
 int jobspec_task_events_find_reason(const nm_list *events)
 {
-    bool has_started = false, must_run = false;
+    bool has_started = false, has_data = false, must_run = false;
     int unhealthy = -1;
 
     for (int i = (int)events->n - 1; i >= 0; i--) {
@@ -73,12 +94,30 @@ int jobspec_task_events_find_reason(const nm_list *events)
             return event_is_restart_by_check(events->v[request]) ? request : unhealthy;
         if (event_is_reason(event, has_started, must_run))
             return i;
+        if (!has_started && !has_data && jobspec_task_event_is_wait(event) &&
+            !events_show_run(events, i))
+            return i;
+        has_data |= nm_streq(event->display_message, NM_EVENT_WAIT_ENDED);
         must_run |= nm_has_suffix(nm_s(event->type), "Restarting");
         has_started |= nm_streq(event->type, "Started");
         if (unhealthy < 0 && nm_streq(event->type, NM_EVENT_UNHEALTHY))
             unhealthy = i;
     }
     return unhealthy;
+}
+
+int jobspec_task_events_find_overdue_exit(const nm_list *events)
+{
+    for (int i = (int)events->n - 1; i >= 0; i--) {
+        const struct nm_task_event *event = events->v[i];
+
+        if (!event || nm_streq(event->type, "Started") ||
+            nm_streq(event->type, "Terminated"))
+            break;
+        if (nm_streq(event->type, "Driver"))
+            return nm_streq(event->driver_message, NOMAD_EVENT_EXIT_OVERDUE) ? i : -1;
+    }
+    return -1;
 }
 
 char *jobspec_reason_line(struct nm_arena *arena, const char *text, size_t bytes_max)

@@ -4,6 +4,7 @@
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
+#include "jobspec/task_reason.h"
 
 typedef void action(struct task_runner *task);
 
@@ -159,9 +160,13 @@ void task_runner_emit(struct task_runner *task, struct nm_task_event *event)
     if (event->fails_task)
         task->failed = true;
     if (task->events_n == TASK_EVENTS_MAX) {
-        nm_unref(task->events[0]);
-        memmove(task->events, task->events + 1,
-                (TASK_EVENTS_MAX - 1) * sizeof *task->events);
+        const nm_list events = { .v = (void **)task->events, .n = TASK_EVENTS_MAX };
+        /* Only this event tells the servers that the task has ended. */
+        size_t dropped = jobspec_task_events_find_overdue_exit(&events) == 0 ? 1 : 0;
+
+        nm_unref(task->events[dropped]);
+        memmove(task->events + dropped, task->events + dropped + 1,
+                (TASK_EVENTS_MAX - dropped - 1) * sizeof *task->events);
         task->events_n--;
     }
     task->events[task->events_n++] = event;

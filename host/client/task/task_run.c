@@ -21,6 +21,7 @@
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
+#include "jobspec/task_reason.h"
 #include "plugin/task_memory.h"
 
 #include <fcntl.h>
@@ -332,12 +333,23 @@ static void task_on_start_saved(int code, void *arg)
     task_runner_request_end(task);
 }
 
+/* Revokes a reported wait, because the driver can need minutes to start the task. */
+static void task_report_end_of_wait(struct task_runner *task)
+{
+    const nm_list events = { .v = (void **)task->events, .n = (uint32_t)task->events_n };
+    int reason = jobspec_task_events_find_reason(&events);
+
+    if (reason >= 0 && jobspec_task_event_is_wait(task->events[reason]))
+        task_runner_message(task, "Task Setup", NM_EVENT_WAIT_ENDED);
+}
+
 void task_action_start(struct task_runner *task)
 {
     if (task->killing) {
         task_finish_killed(task);
         return;
     }
+    task_report_end_of_wait(task);
     task->st = TASK_STARTING;
     task_notices_discard(task);
     task_new_driver_id(task);

@@ -11,6 +11,7 @@
 #include "client/template/template_catalog.h"
 #include "client/template/template_hook.h"
 #include "client/template/template_services.h"
+#include "jobspec/task_reason.h"
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
@@ -709,12 +710,12 @@ void template_report_no_value(struct task_templates *templates,
         !memmem(out->p, out->n, none, sizeof none - 1) || strstr(file->text, none))
         return;
     file->no_value_reported = true;
-    text = nm_asprintf(
-        "The template for %s wrote \"<no value>\": it refers to a key that does not "
-        "exist%s. To fail instead, set error_on_missing_key",
-        file->spec->dest_path,
-        strstr(file->text, ".Data.") && !strstr(file->text, ".Data.data")
-            ? " (members of a secret of KV version 2 are in .Data.data)"
-            : "");
+    text = nm_asprintf(NM_EVENT_NO_VALUE_PREFIX
+                       "%s wrote \"<no value>\": it refers to a key that does not "
+                       "exist%s. To fail instead, set error_on_missing_key",
+                       file->spec->dest_path,
+                       strstr(file->text, ".Data.") && !strstr(file->text, ".Data.data")
+                           ? " (members of a secret of KV version 2 are in .Data.data)"
+                           : "");
     task_runner_message(templates->task, "Template", text);
 }

@@ -20,8 +20,8 @@
 #include "fsm/fsm.h"
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
+#include "jobspec/task_reason.h"
 #include "model/service_fault.h"
-#include "nomad/task_events.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
 #include "server/watchers.h"
@@ -79,18 +79,18 @@ struct group_tally {
     int64_t canaries; /* present allocations that run in addition to the count */
     int64_t surplus;  /* present batch allocations that do no further wanted item */
     int64_t working;  /* allocations that serve or are done */
-    struct health_verdict worst; /* of the present allocations */
+    struct health_verdict worst;   /* of the present allocations */
     struct health_verdict excused; /* their worst fault that a start excuses */
-    const char *failure, *loss;  /* why allocations have ended without a successor */
-    const char *canary_loss;     /* counts only while the deployment lacks a canary */
-    const char *older_loss;      /* in an older version; see group_find_older_loss() */
-    bool has_delayed_loss;       /* a replacement waits for stop_on_client_after */
-    bool has_failed_item;        /* within the count of this version */
-    bool had_alloc;              /* in any version; it can have been collected */
-    bool has_outdated;           /* a live allocation of an older job version */
-    bool has_duplicate;          /* a live allocation that has a replacement */
-    bool has_record;             /* of ended sysbatch work that is not present */
-    bool has_unfinished;         /* sysbatch work that no drain or user has stopped */
+    const char *failure, *loss;    /* why allocations have ended without a successor */
+    const char *canary_loss;       /* counts only while the deployment lacks a canary */
+    const char *older_loss;        /* in an older version; see group_find_older_loss() */
+    bool has_delayed_loss;         /* a replacement waits for stop_on_client_after */
+    bool has_failed_item;          /* within the count of this version */
+    bool had_alloc;                /* in any version; it can have been collected */
+    bool has_outdated;             /* a live allocation of an older job version */
+    bool has_duplicate;            /* a live allocation that has a replacement */
+    bool has_record;               /* of ended sysbatch work that is not present */
+    bool has_unfinished;           /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
     const struct nm_group_order *order;  /* can be NULL */
     bool has_ignored_check;              /* with on_update = "ignore" */
@@ -926,12 +926,8 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
 
 static bool task_exit_is_overdue(const struct nm_task_state *task)
 {
-    int position = task_find_event(task, "Driver");
-
     return nm_state_is(task->state, NM_TASK_RUNNING) &&
-           position > task_find_event(task, "Terminated") &&
-           nm_streq(NM_AT(nm_task_event, task->events, position)->driver_message,
-                    NOMAD_EVENT_EXIT_OVERDUE);
+           jobspec_task_events_find_overdue_exit(&task->events) >= 0;
 }
 
 /* Returns a reason if a driver cannot tell the state of a task that should run now, else
@@ -1985,13 +1981,19 @@ bool health_has_fault(const struct nm_job_health *health)
                       nm_streq(health->state, state_names[DEGRADED]));
 }
 
-/* Returns true if work of the run waits for a node, its start order or its queue. */
-static bool run_is_waiting(const struct store *store, const struct nm_job *run)
+/* Returns true if a progressing run waits for a node, its start order or its queue, or is
+ * too old for an ordinary start. */
+static bool run_is_waiting(struct health_tally *tally, const struct nm_job *run)
 {
+    const struct store *store = tally->store;
     const struct nm_job_summary *summary = store_summary(store, run->namespace, run->id);
     const struct nm_job_order *order = store_job_order(store, run->namespace, run->id);
     bool has_starting = false;
 
+    if (run->submit_time <= tally->now_ns - START_GRACE_NS)
+        return true;
+    tally_limit_validity(tally,
+                         START_GRACE_NS - NM_MAX(tally->now_ns - run->submit_time, 0));
     for (uint32_t i = 0; summary && i < summary->summary.n; i++) {
         const struct nm_task_group_summary *counts = summary->summary.v[i];
 
@@ -2027,7 +2029,7 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
         if (health->ended)
             return verdict;
         if (!verdict.reason && nm_streq(health->state, state_names[PROGRESSING]) &&
-            run_is_waiting(tally->store, run))
+            run_is_waiting(tally, run))
             verdict = VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", health->reason);
     }
     health = store_job_health(tally->store, job->namespace, job->id);

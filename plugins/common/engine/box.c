@@ -153,6 +153,15 @@ static bool box_has_process(const struct engine_container *container, pid_t pid)
     return strstr(cgroups, container->id) != NULL;
 }
 
+/* The event outlasts this process, so the next one must be able to revoke it. */
+static void box_save_overdue_event(struct engine_container *container, bool has_event)
+{
+    pthread_mutex_lock(&container->lock);
+    container->output->has_overdue_event = has_event;
+    container->task->host->driver->save(container->task);
+    pthread_mutex_unlock(&container->lock);
+}
+
 static bool exit_request_is_due(const struct exit_request *request)
 {
     if (request->exit_fd >= 0)
@@ -178,7 +187,8 @@ static int exit_request_poll(void *ref)
     }
     if (request->is_overdue && request->is_certain && !request->has_event &&
         box_now_ns() - request->ended_ns > EXIT_EVENT_NS) {
-        request->has_event = request->container->has_overdue_event = true;
+        request->has_event = true;
+        box_save_overdue_event(request->container, true);
         task->host->driver->event(task, NOMAD_EVENT_EXIT_OVERDUE);
     }
     return box_is_closing(request->container);
@@ -199,10 +209,10 @@ int box_request_exit(struct engine_container *container, const char *query, int 
     if (request.pid <= 0 || !process_exists(request.pid))
         request.pid = 0;
     request.is_certain = exit_fd >= 0 || box_has_process(container, request.pid);
-    if (container->has_overdue_event && request.is_certain &&
+    if (container->output->has_overdue_event && request.pid && request.is_certain &&
         !exit_request_is_due(&request)) {
-        container->has_overdue_event = false;
         task->host->driver->event(task, "Another program has restarted the container");
+        box_save_overdue_event(container, false);
     }
     code = engine_request_raw(task, task->instance, &http, ret, "/containers/%s/wait?%-s",
                               container->id, query);
@@ -435,6 +445,7 @@ static void follower_forward_line(struct box_follower *follower)
         box_now_ns() - container->saved_at > SAVE_S * 1000000000LL) {
         struct output_place *at = container->output;
 
+        pthread_mutex_lock(&container->lock); /* The waiter also saves the state. */
         at->log_second = container->log_second;
         at->log_nano = container->log_nano;
         at->out_mark =
@@ -443,6 +454,7 @@ static void follower_forward_line(struct box_follower *follower)
             container->task->host->driver->output_mark(container->task, NOMAD_STDERR);
         container->saved_at = box_now_ns();
         container->task->host->driver->save(container->task);
+        pthread_mutex_unlock(&container->lock);
     }
 }
 

@@ -149,6 +149,7 @@ struct output_place {
     int64_t out_mark, err_mark;   /* size of the task's log files at that time */
     /* boot ID of the machine when the container was started; "": box_init() sets it */
     const char *boot_id;
+    bool has_overdue_event; /* only for box_request_exit() */
 };
 #define OUTPUT_FIELD(T, member, ...)                                                     \
     {                                                                                    \
@@ -164,6 +165,7 @@ struct output_place {
                      .doc = "Size of the task's log of standard output at this time."),  \
         OUTPUT_FIELD(T, err_mark, .dflt = "-1",                                          \
                      .doc = "Size of the task's log of standard error at this time."),   \
+        OUTPUT_FIELD(T, has_overdue_event, .doc = "An overdue exit was reported."),      \
         OUTPUT_FIELD(T, boot_id, .doc = "The kernel's boot ID when it was started.")
 
 /* ---- the machine (machine.c) ------------------------------------------------------- */
@@ -201,10 +203,9 @@ struct engine_container {
     bool machine_restarted;
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    bool exited, closing; /* closing: both threads must end */
+    bool exited, closing;   /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
     _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
-    bool has_overdue_event; /* only for box_request_exit() */
     int refused_stops;      /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;

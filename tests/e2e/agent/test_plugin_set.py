@@ -141,6 +141,7 @@ def test_plugin_adds_a_template_function():
     (flags / 'late').write_text('arrived')
     agent.wait_for_log(alloc, 'greenblue')
     agent.wait_for_log(agent.wait_for_alloc('early')['ID'], 'arrived')
+    wait_for_event('early', 'has the data that it waited for')
 
 
 def test_agent_without_plugins_schedules():

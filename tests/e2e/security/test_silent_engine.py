@@ -206,8 +206,19 @@ def test_health_with_unreported_exit(driver):
     job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service')
     node = agent.wait_for_alloc('j')['NodeID']
     agent.until(lambda: proxy.held, 'the request for the exit')
-    engine.run_client('kill', engine.run_client('ps', '-q').strip())
+    container = engine.run_client('ps', '-q').strip()
+    engine.run_client('kill', container)
     agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the fault', timeout=10)
+    if driver == 'docker':  # The fault outlasts a full list of events, but not a start by hand.
+        for _ in range(10):
+            agent.cli('alloc', 'signal', '-s', 'HUP', agent.allocs('j')[0]['ID'])
+        agent.until(lambda: [event['Type'] for event in agent.allocs('j')[0]['TaskStates']['t']['Events']] == ['Driver'] + 9 * ['Signaling'], 'the events')
+        agent.kill()
+        engine.run_client('start', container)
+        agent.start()
+        agent.until(lambda: 'has restarted the container' in str(agent.allocs('j')) and not health_has('degraded'), 'the end of the fault')
+        engine.run_client('kill', container)
+        agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the second fault', timeout=10)
     before = driver_read()
     assert before['Healthy']
     proxy.dropped = '/info'  # The next fingerprint fails halfway.
