@@ -91,9 +91,11 @@ static bool update_stops_unchecked(const struct store *store, const struct nm_jo
     bool is_moved = is_system && !jobs_select_same_nodes(old, job);
     int64_t replaced_at_once = 0;
 
+    if (!summary)
+        return false;
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         nm_places_put(&groups, NM_AT(nm_task_group, job->task_groups, i)->name, i);
-    for (uint32_t i = 0; summary && i < summary->summary.n; i++)
+    for (uint32_t i = 0; i < summary->summary.n; i++)
         nm_places_put(&counts, summary->summary.k[i], i);
     for (uint32_t i = 0; i < old->task_groups.n; i++) {
         const struct nm_task_group *was = old->task_groups.v[i], *group;
