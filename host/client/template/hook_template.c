@@ -150,6 +150,10 @@ static int template_load(struct task_templates *templates, struct template_file 
                                           templates->arena, template->dest_path, reterr);
     if (!file->rel)
         return reterr->code;
+    /* Read nothing if other tasks have exceeded a limit. */
+    if (template_budget_add(templates, TEMPLATE_SOURCE, 0, reterr) < 0 ||
+        template_budget_add(templates, TEMPLATE_OUTPUT, 0, reterr) < 0)
+        return reterr->code;
     template_load_final(templates, file);
     r = template_budget_add_output(templates, file, file->rendered, file->rendered_n,
                                    reterr);
@@ -158,9 +162,11 @@ static int template_load(struct task_templates *templates, struct template_file 
         r = template_read_source(templates, template->source_path, &buffer, reterr);
         file->text = nm_arena_str(templates->arena, nm_buf_cstr(&buffer));
     }
-    if (r == 0) /* The text of a file ends at its first null byte, but all were read. */
-        r = template_budget_add(templates, TEMPLATE_SOURCE,
-                                NM_MAX(buffer.n, strlen(file->text)), reterr);
+    file->source_n = NM_MAX(buffer.n, strlen(nm_s(file->text)));
+    if (r == 0)
+        r = template_budget_add(templates, TEMPLATE_SOURCE, file->source_n, reterr);
+    else /* A file that is too large was read up to the limit. */
+        (void)template_budget_add(templates, TEMPLATE_SOURCE, buffer.n, NM_UNREAD);
     nm_buf_done(&buffer);
     return r < 0 ? r : template_budget_charge(templates, NULL, reterr);
 }

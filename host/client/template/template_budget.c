@@ -172,7 +172,7 @@ void template_budget_reset(struct task_templates *templates)
     templates->round_start_cpu_ns = templates->task->alloc->client->o.template_cpu_ns();
     memset(cost, 0, sizeof templates->task->template_cost);
     for (uint32_t i = 0; i < templates->n; i++)
-        cost[TEMPLATE_SOURCE] += strlen(nm_s(templates->files[i].text));
+        cost[TEMPLATE_SOURCE] += templates->files[i].source_n;
 }
 
 int template_budget_add_output(struct task_templates *templates,

@@ -13,6 +13,7 @@
 struct template_file {
     const struct nm_template *spec; /* a copy in templates->arena */
     const char *text;
+    size_t source_n; /* bytes that were read; `text` ends at the first null byte */
     const char *rel; /* destination; relative to alloc_dir */
     char *rendered;  /* the text that was written last */
     size_t rendered_n;

@@ -315,6 +315,31 @@ static int64_t read_stopped_clock(void)
     return 0;
 }
 
+static void null_bytes_count_for_all_tasks(void **state)
+{
+#define READER(name)                                                                     \
+    "{\"Name\":\"" name "\",\"Driver\":\"fake\",\"Config\":{},\"Templates\":"            \
+    "[{\"SourcePath\":\"../alloc/zeros\",\"DestPath\":\"local/a\"}]}"
+    static const char id[] = "11111111-0000-4000-8000-000000000001";
+    static const char group[] =
+        "{\"Name\":\"g\",\"Tasks\":[" READER("a") "," READER("b") "," READER("c") "]}";
+#undef READER
+    struct world *world = *state;
+    char path[PATH_MAX];
+
+    world->template_cpu_ns = read_stopped_clock;
+    world_start_client(world);
+    snprintf(path, sizeof path, "%s/%s", world->launcher.root, id);
+    assert_int_equal(mkdir(path, 0755), 0);
+    snprintf(path, sizeof path, "%s/%s/alloc", world->launcher.root, id);
+    assert_int_equal(mkdir(path, 0755), 0);
+    snprintf(path, sizeof path, "%s/%s/alloc/zeros", world->launcher.root, id);
+    assert_int_equal(mknod(path, S_IFREG | 0644, 0), 0);
+    assert_int_equal(truncate(path, 3 << 20), 0);
+    world_put_alloc(world, alloc_new(id, "batch", group));
+    UNTIL(world, any_task_reports(world, id, "bytes of source text"));
+}
+
 static void templates_of_an_allocation_share_limits(void **state)
 {
 #define FIVE_TESTS                                                                       \
@@ -495,6 +520,7 @@ int main(void)
         WORLD_TEST(templates_cannot_read_the_agent_environment),
         WORLD_TEST(templates_cannot_use_dangerous_functions),
         WORLD_TEST(null_bytes_count_as_source_text),
+        WORLD_TEST(null_bytes_count_for_all_tasks),
         WORLD_TEST(folder_private_is_refused),
         WORLD_TEST(templates_of_an_allocation_share_limits),
         WORLD_TEST(templates_can_collect_text),
