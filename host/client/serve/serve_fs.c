@@ -309,19 +309,38 @@ static void listing_finish(struct fs_listing *listing, const struct nm_error *er
         rpc_reply(listing->call);
 }
 
-/* Performs one step, and schedules the next step of the oldest listing. */
-static void listing_continue(void *arg)
-{
-    struct fs_listing *listing = arg, *oldest;
-    struct client *client = listing->alloc->client;
+static void listing_continue(void *arg);
 
-    if (listing_read(listing))
-        listing_finish(listing, NULL);
+static void listings_schedule_oldest(struct client *client)
+{
+    struct fs_listing *oldest;
+
     if (nm_list_empty(&client->listings))
         return;
     oldest = NM_CONTAINER(client->listings.next, struct fs_listing, item);
     if (!oldest->timer.armed)
         env_timer(client->env, &oldest->timer, 0, listing_continue, oldest);
+}
+
+static void listing_continue(void *arg)
+{
+    struct fs_listing *listing = arg;
+    struct client *client = listing->alloc->client;
+
+    if (listing_read(listing))
+        listing_finish(listing, NULL);
+    listings_schedule_oldest(client);
+}
+
+static void listing_on_cancel(void *arg)
+{
+    struct fs_listing *listing = arg;
+    struct client *client = listing->alloc->client;
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -ECANCELED, "the caller closed the connection");
+    listing_finish(listing, &error);
+    listings_schedule_oldest(client);
 }
 
 static DIR *listing_open(struct alloc_runner *alloc, const char *path,
@@ -365,6 +384,7 @@ void serve_fs_list(struct rpc_call *call, void *arg)
     listing->alloc = alloc_runner_ref(alloc);
     fs_get_real_path(alloc, dirfd(listing->dir), listing->folder);
     nm_list_add(&alloc->client->listings, &listing->item);
+    rpc_on_cancel(call, listing_on_cancel, listing);
     listing_continue(listing);
 }
 

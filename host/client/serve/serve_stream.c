@@ -173,7 +173,8 @@ static bool reader_seek_log(struct stream_reader *reader, int64_t offset, bool f
 {
     struct log_files files;
 
-    alloc_list_logs(reader->alloc, reader->prefix, &files);
+    alloc_list_logs(reader->alloc, reader->prefix, from_end ? LOG_FILES_NEWEST : 0,
+                    &files);
     for (size_t k = 0; k < files.n; k++) {
         size_t i = from_end ? files.n - 1 - k : k;
         bool last = k + 1 == files.n;
@@ -227,12 +228,12 @@ static bool reader_open_next_log(struct stream_reader *reader)
 {
     struct log_files files;
 
-    alloc_list_logs(reader->alloc, reader->prefix, &files);
+    alloc_list_logs(reader->alloc, reader->prefix, reader->index + 1, &files);
     /* The writer can have completed the open file between the last read and the list. */
     if (file_size(reader->fd) > reader->offset)
         return true;
     for (size_t i = 0; i < files.n; i++)
-        if (files.v[i] > reader->index && reader_open_log(reader, files.v[i]))
+        if (reader_open_log(reader, files.v[i]))
             return true;
     return false;
 }

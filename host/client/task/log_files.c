@@ -36,26 +36,32 @@ static void alloc_charge_search(struct alloc_runner *alloc, int64_t cpu_ns)
     alloc->logs_resume_ns = client->logs_resume_ns;
 }
 
-void alloc_list_logs(struct alloc_runner *alloc, const char *prefix,
+void alloc_list_logs(struct alloc_runner *alloc, const char *prefix, int64_t first,
                      struct log_files *files)
 {
     struct nm_error error = { 0 };
     int fd = alloc_open_file(alloc, "alloc/logs", O_RDONLY | O_DIRECTORY, "open", &error);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
     int64_t start_cpu_ns = alloc->client->o.template_cpu_ns();
+    _cleanup_(nm_buf_done) struct nm_buf found = { 0 }; /* of int64_t */
     size_t entry_count = 0;
     struct dirent *entry;
     int64_t i;
 
-    files->n = 0;
-    while (dir && (entry = readdir(dir)) != NULL && files->n < NM_COUNT(files->v) &&
-           entry_count++ < LOG_ENTRIES_MAX) {
+    while (dir && (entry = readdir(dir)) != NULL && entry_count++ < LOG_ENTRIES_MAX) {
         if (nm_has_prefix(entry->d_name, prefix) &&
             nm_parse_i64(entry->d_name + strlen(prefix), &i) == 0 && i >= 0 &&
-            i < LOG_INDEX_MAX)
-            files->v[files->n++] = i;
+            i >= first && i < LOG_INDEX_MAX)
+            nm_buf_put(&found, &i, sizeof i);
     }
-    qsort(files->v, files->n, sizeof *files->v, log_index_compare);
+    files->n = NM_MIN(found.n / sizeof i, NM_COUNT(files->v));
+    if (files->n) {
+        size_t size = files->n * sizeof i;
+        size_t skipped = first == LOG_FILES_NEWEST ? found.n - size : 0;
+
+        qsort(found.p, found.n / sizeof i, sizeof i, log_index_compare);
+        memcpy(files->v, found.p + skipped, size);
+    }
     if (dir)
         closedir(dir);
     else if (fd >= 0)

@@ -6,12 +6,14 @@
 #include "client/state/state.h"
 
 /* Lists the numbers of the rotated files of a task's log, sorted. The prefix has the form
- * "web.stdout.". If there are more than fit into the array, some are missing. */
+ * "web.stdout.". The list has the lowest numbers from `first` on that fit into the array,
+ * or the highest numbers if `first` is LOG_FILES_NEWEST. */
+#define LOG_FILES_NEWEST (-1)
 struct log_files {
     int64_t v[256];
     size_t n;
 };
-void alloc_list_logs(struct alloc_runner *alloc, const char *prefix,
+void alloc_list_logs(struct alloc_runner *alloc, const char *prefix, int64_t first,
                      struct log_files *files);
 /* Returns how long the next alloc_list_logs() must wait. Slow searches of all allocations
  * share a quarter of the event loop's time. Allocations with fast searches never wait. */

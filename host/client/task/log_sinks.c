@@ -287,9 +287,7 @@ static bool log_sink_next_file(const struct log_sink *sink, const char *prefix,
     size_t i = 0;
     char text[24];
 
-    alloc_list_logs(sink->task->alloc, prefix, &files);
-    while (i < files.n && files.v[i] < position->file)
-        i++;
+    alloc_list_logs(sink->task->alloc, prefix, position->file, &files);
     if (i < files.n && files.v[i] == position->file) {
         if (gone) /* it exists, but cannot be read now */
             return false;

@@ -12,6 +12,7 @@ struct answer {
     bool done;
     int iterations; /* of the event loop, until a log has ended */
     char error[512], data[512], names[512];
+    size_t bytes;
 };
 
 static size_t answer_on_data(const void *data, size_t size, void *arg)
@@ -19,6 +20,7 @@ static size_t answer_on_data(const void *data, size_t size, void *arg)
     struct answer *answer = arg;
 
     snprintf(answer->data, sizeof answer->data, "%.*s", (int)size, (const char *)data);
+    answer->bytes += size;
     return 0;
 }
 
@@ -70,7 +72,8 @@ static const char *fs_read(struct world *world, struct answer *answer, const cha
     return answer->error;
 }
 
-static const char *fs_read_logs(struct world *world, struct answer *answer)
+static const char *fs_read_logs_from(struct world *world, struct answer *answer,
+                                     const char *origin)
 {
     static const struct rpc_stream_events events = { .data = answer_on_data,
                                                      .end = answer_on_end };
@@ -78,6 +81,7 @@ static const char *fs_read_logs(struct world *world, struct answer *answer)
 
     *answer = (struct answer){ 0 };
     request->alloc_id = ALLOC;
+    request->origin = origin;
     request->task = "t";
     request->log_type = "stdout";
     request->plain_text = true;
@@ -85,6 +89,11 @@ static const char *fs_read_logs(struct world *world, struct answer *answer)
     UNTIL(world, (answer->iterations++, answer->done));
     nm_unref(request);
     return answer->error;
+}
+
+static const char *fs_read_logs(struct world *world, struct answer *answer)
+{
+    return fs_read_logs_from(world, answer, "start");
 }
 
 static const char *fs_stat(struct world *world, struct answer *answer, const char *path)
@@ -306,6 +315,24 @@ static void empty_logs_do_not_block_the_loop(void **state)
     assert_in_range(answer.iterations, FILE_COUNT / 10, INT_MAX);
 }
 
+static void no_log_file_is_skipped(void **state)
+{
+    enum { FILE_COUNT = 300 };
+    struct world *world = world_run_tasks_with_files(state);
+    struct answer answer;
+
+    for (int i = 1; i <= FILE_COUNT; i++) {
+        _cleanup_free_ char *path = nm_asprintf("alloc/logs/t.stdout.%d", i);
+
+        alloc_file_write(world, path, i == FILE_COUNT ? "z" : "a");
+    }
+    assert_string_equal(fs_read_logs(world, &answer), "");
+    assert_int_equal(answer.bytes, FILE_COUNT);
+    assert_string_equal(fs_read_logs_from(world, &answer, "end"), "");
+    assert_int_equal(answer.bytes, 1);
+    assert_string_equal(answer.data, "z");
+}
+
 static int search_clock_reads;
 
 static int64_t read_slow_clock(void)
@@ -359,6 +386,32 @@ static void large_listings_let_others_pass(void **state)
     nm_unref(request);
 }
 
+static void canceled_listings_end(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    struct nm_fs_list_request *request = NM_MAKE(nm_fs_list_request);
+    struct answer answers[17] = { 0 };
+    struct rpc_local *calls[17];
+
+    for (int i = 0; i < 3000; i++) {
+        _cleanup_free_ char *path = nm_asprintf("t/tmp/%04d", i);
+
+        file_link(world, path, "x");
+    }
+    request->alloc_id = ALLOC;
+    request->path = "t/tmp";
+    for (size_t i = 0; i < NM_COUNT(calls); i++)
+        calls[i] = rpc_local(world->serve, RPC_fs_list, request, on_list, &answers[i]);
+    UNTIL(world, answers[16].done);
+    for (size_t i = 0; i < 15; i++)
+        if (!answers[i].done)
+            rpc_local_cancel(calls[i]);
+    assert_ptr_equal(world->client->listings.next, world->client->listings.prev);
+    UNTIL(world, answers[15].done);
+    assert_string_equal(answers[15].error, "");
+    nm_unref(request);
+}
+
 static void snapshot_returns_after_each_skipped_entry(void **state)
 {
     enum { PIPE_COUNT = 100 };
@@ -398,6 +451,8 @@ static void snapshot_reports_an_unmounted_disk(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(no_log_file_is_skipped, world_new, world_free),
+        cmocka_unit_test_setup_teardown(canceled_listings_end, world_new, world_free),
         cmocka_unit_test_setup_teardown(slow_searches_for_logs_pause, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(large_listings_let_others_pass, world_new,
