@@ -80,8 +80,14 @@ static void hook_metadata_on_ready(const struct launcher_answer *answer, void *a
 static void hook_metadata_on_ports(const struct launcher_answer *answer, void *arg)
 {
     struct task_runner *task = arg;
+    const struct alloc_runner *alloc = task->alloc;
     struct nm_error error = { 0 };
 
+    if (answer->code == -ESTALE && !alloc->detached) {
+        node_ports_send(alloc->client, alloc->alloc->namespace, hook_metadata_on_ports,
+                        task);
+        return;
+    }
     task->denies_metadata = true;
     if (answer->code < 0)
         nm_fail(
@@ -101,8 +107,8 @@ static void hook_metadata_on_groups(const struct launcher_answer *answer, void *
     if (answer->code < 0 || alloc->detached)
         hook_metadata_on_ready(answer, task);
     else
-        node_ports_send(alloc->client, alloc->alloc->namespace, hook_metadata_on_ports,
-                        task);
+        node_ports_create_groups(alloc->client, alloc->alloc->namespace,
+                                 hook_metadata_on_ports, task);
 }
 
 void hook_metadata_start(struct task_runner *task)

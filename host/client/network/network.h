@@ -27,6 +27,9 @@ nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *aren
 /* Calls launcher_set_held_ports() with the ports of all allocations. */
 void node_ports_send(const struct client *client, const char *namespace, launcher_cb *cb,
                      void *arg);
+/* The same without ports. After the answer -ESTALE, use node_ports_send(). */
+void node_ports_create_groups(const struct client *client, const char *namespace,
+                              launcher_cb *cb, void *arg);
 /* Report the ports of a hardened client: after an allocation has acquired or released its
  * ports, and after all saved allocations have been loaded. */
 void node_ports_update(const struct alloc_runner *alloc);

@@ -3,22 +3,42 @@
  * which denies them to other namespaces (executor/isolation/held_ports.h). */
 #include "client/network/network.h"
 
-static void node_ports_add(nm_list *ports, struct nm_arena *arena, const char *address,
-                           int64_t number, bool ignores_collision)
-{
-    struct node_port *port = NM_GET_N(arena, 1, struct node_port);
+#define PORT_COUNT 65536
 
-    port->name = nm_arena_printf(arena, "%s:%lld", nm_s(address), (long long)number);
-    port->address = nm_s(address);
-    port->number = number;
-    port->ignores_collision = ignores_collision;
-    if (number)
-        nm_list_push(arena, ports, port);
+/* held_ports.c describes the format of a report. */
+#define CHANGES "+\n"
+#define RELEASED "*"
+
+struct port_visitor {
+    void (*visit)(struct port_visitor *visitor, struct node_port port);
+    struct nm_arena *arena;
+    void *arg;
+};
+
+struct report_line {
+    const char *namespace, *address;
+    struct report_line *next;
+};
+
+struct port_report {
+    struct nm_buf text;
+    const struct alloc_runner *alloc; /* whose ports are being added */
+    bool is_selected[PORT_COUNT];
+    struct report_line *lines[PORT_COUNT];
+};
+
+static void port_visit(struct port_visitor *visitor, const char *address, int64_t number,
+                       bool ignores_collision)
+{
+    struct node_port port = { NULL, nm_s(address), number, ignores_collision };
+
+    if (number > 0 && number < PORT_COUNT)
+        visitor->visit(visitor, port);
 }
 
-/* Adds the ports in the block resources { network } of a task. */
-static void node_ports_add_task(nm_list *ports, struct nm_arena *arena,
-                                const struct nm_allocated_task_resources *task)
+/* Visits the ports in the block resources { network } of a task. */
+static void task_visit_ports(const struct nm_allocated_task_resources *task,
+                             struct port_visitor *visitor)
 {
     for (uint32_t i = 0; task && i < task->networks.n; i++) {
         const struct nm_network_resource *network = task->networks.v[i];
@@ -28,43 +48,87 @@ static void node_ports_add_task(nm_list *ports, struct nm_arena *arena,
             for (uint32_t j = 0; j < lists[list]->n; j++) {
                 const struct nm_port *port = lists[list]->v[j];
 
-                node_ports_add(ports, arena, network->ip, port->value,
-                               port->ignore_collision);
+                port_visit(visitor, network->ip, port->value, port->ignore_collision);
             }
     }
 }
 
-nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *arena)
+static void alloc_visit_ports(const struct alloc_runner *alloc,
+                              struct port_visitor visitor)
 {
     const struct nm_allocated_resources *resources = alloc->alloc->allocated_resources;
-    nm_list ports = { 0 };
 
     if (!resources)
-        return ports;
+        return;
     for (uint32_t i = 0; resources->shared && i < resources->shared->ports.n; i++) {
         const struct nm_allocated_port_mapping *port = resources->shared->ports.v[i];
 
-        node_ports_add(&ports, arena, port->host_ip, port->value, port->ignore_collision);
+        port_visit(&visitor, port->host_ip, port->value, port->ignore_collision);
     }
     for (uint32_t i = 0; i < resources->tasks.n; i++)
-        node_ports_add_task(&ports, arena, resources->tasks.v[i]);
+        task_visit_ports(resources->tasks.v[i], &visitor);
+}
+
+static void list_add_port(struct port_visitor *visitor, struct node_port port)
+{
+    struct node_port *copy = NM_GET(visitor->arena, struct node_port);
+
+    *copy = port;
+    copy->name =
+        nm_arena_printf(visitor->arena, "%s:%lld", port.address, (long long)port.number);
+    nm_list_push(visitor->arena, visitor->arg, copy);
+}
+
+nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *arena)
+{
+    nm_list ports = { 0 };
+
+    alloc_visit_ports(alloc, (struct port_visitor){ list_add_port, arena, &ports });
     return ports;
 }
 
-/* Appends the lines of an allocation, and adds its port numbers to `taken`. An allocation
- * that holds no ports yet gets only numbers that are not taken. */
-static void alloc_format_ports(struct alloc_runner *alloc, struct nm_map *taken,
-                               struct nm_buf *lines, struct nm_arena *arena)
+/* Adds a line, unless the report has it. An allocation that holds no ports yet gets only
+ * numbers without a line. */
+static void report_add_port(struct port_visitor *visitor, struct node_port port)
 {
-    nm_list ports = alloc_list_ports(alloc, arena);
+    struct port_report *report = visitor->arg;
+    const struct alloc_runner *alloc = report->alloc;
+    const char *namespace = alloc->alloc->namespace;
+    struct report_line **line = &report->lines[port.number];
 
-    for (uint32_t i = 0; i < ports.n; i++) {
-        const struct node_port *port = ports.v[i];
-        const char *number = nm_arena_printf(arena, "%lld", (long long)port->number);
+    if (!report->is_selected[port.number])
+        return;
+    if (!alloc->holds_ports && (*line || alloc->phase >= ALLOC_DEAD))
+    namespace = RELEASED;
+    for (; *line; line = &(*line)->next)
+        if (nm_streq((*line)->namespace, namespace) &&
+            nm_streq((*line)->address, port.address))
+            return;
+    *line = NM_GET(visitor->arena, struct report_line);
+    **line = (struct report_line){ namespace, port.address, NULL };
+    nm_buf_printf(&report->text, "%lld %s %s\n", (long long)port.number, namespace,
+                  port.address);
+}
 
-        if (!nm_map_put(taken, number, alloc) || alloc->holds_ports)
-            nm_buf_printf(lines, "%s %s %s\n", number, alloc->alloc->namespace,
-                          port->address);
+static void report_add_alloc(struct port_report *report, const struct alloc_runner *alloc,
+                             struct nm_arena *arena)
+{
+    report->alloc = alloc;
+    alloc_visit_ports(alloc, (struct port_visitor){ report_add_port, arena, report });
+}
+
+static void report_add_client(struct port_report *report, const struct client *client,
+                              struct nm_arena *arena)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)
+        if (((struct alloc_runner *)iter.val)->holds_ports)
+            report_add_alloc(report, iter.val, arena);
+    /* Without the allocations that wait, a port would be free during an update. */
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        struct alloc_runner *alloc = iter.val;
+
+        if (!alloc->holds_ports && alloc->phase < ALLOC_DEAD)
+            report_add_alloc(report, alloc, arena);
     }
 }
 
@@ -72,21 +136,20 @@ void node_ports_send(const struct client *client, const char *namespace, launche
                      void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    _cleanup_(nm_map_freep) struct nm_map *taken = nm_map_new();
-    _cleanup_(nm_buf_done) struct nm_buf lines = { 0 };
+    struct port_report *report = NM_GET(arena, struct port_report);
 
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)
-        if (((struct alloc_runner *)iter.val)->holds_ports)
-            alloc_format_ports(iter.val, taken, &lines, arena);
-    /* Without the allocations that wait, a port would be free during an update. */
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        struct alloc_runner *alloc = iter.val;
-
-        if (!alloc->holds_ports && alloc->phase < ALLOC_DEAD)
-            alloc_format_ports(alloc, taken, &lines, arena);
-    }
+    memset(report->is_selected, true, sizeof report->is_selected);
+    report_add_client(report, client, arena);
     launcher_set_held_ports(client->launcher, client->node.id, namespace,
-                            nm_buf_cstr(&lines), cb, arg);
+                            nm_buf_cstr(&report->text), cb, arg);
+    nm_buf_done(&report->text);
+}
+
+void node_ports_create_groups(const struct client *client, const char *namespace,
+                              launcher_cb *cb, void *arg)
+{
+    launcher_set_held_ports(client->launcher, client->node.id, namespace, CHANGES, cb,
+                            arg);
 }
 
 static void node_ports_on_updated(const struct launcher_answer *answer, void *arg)
@@ -102,9 +165,21 @@ static void node_ports_on_updated(const struct launcher_answer *answer, void *ar
 void node_ports_update(const struct alloc_runner *alloc)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct client *client = alloc->client;
+    nm_list ports = alloc_list_ports(alloc, arena);
+    struct port_report *report;
 
-    if (client_is_hardened(alloc->client) && alloc_list_ports(alloc, arena).n)
-        node_ports_send(alloc->client, "", node_ports_on_updated, NULL);
+    if (!client_is_hardened(client) || !ports.n)
+        return;
+    report = NM_GET(arena, struct port_report);
+    for (uint32_t i = 0; i < ports.n; i++)
+        report->is_selected[((struct node_port *)ports.v[i])->number] = true;
+    nm_buf_printf(&report->text, CHANGES);
+    report_add_client(report, client, arena);
+    report_add_alloc(report, alloc, arena);
+    launcher_set_held_ports(client->launcher, client->node.id, "",
+                            nm_buf_cstr(&report->text), node_ports_on_updated, NULL);
+    nm_buf_done(&report->text);
 }
 
 void node_ports_restore(const struct client *client)
@@ -119,5 +194,6 @@ void node_ports_update_weights(const struct task_runner *task)
 
     if (!alloc->detached && client_is_hardened(alloc->client) && task->plugin &&
         plugin_driver_sets_cores(task->plugin))
-        node_ports_send(alloc->client, "", node_ports_on_updated, NULL);
+        launcher_set_held_ports(alloc->client->launcher, alloc->client->node.id, "",
+                                CHANGES, node_ports_on_updated, NULL);
 }

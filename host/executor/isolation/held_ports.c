@@ -7,10 +7,15 @@
  *
  * The kernel assigns "automatic" ports to any socket that sends a request. Such a port is
  * denied only to TCP listeners. Otherwise a job could break the name lookups of all other
- * namespaces by reserving these ports. */
+ * namespaces by reserving these ports.
+ *
+ * A complete report replaces the map. A report that starts with CHANGES touches only the
+ * keys of its lines, and lists all holders of their port numbers. A line with the
+ * namespace RELEASED deletes those of its keys that no other line has. */
 #include "executor/isolation/held_ports.h"
 
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <glob.h>
 #include <linux/btf.h>
 #include <linux/if_ether.h>
@@ -25,6 +30,8 @@
 
 #define ENTRIES_MAX (1 << 20)
 #define PORT_COUNT 65536
+#define CHANGES "+\n"
+#define RELEASED "*"
 #define IP_SETTINGS "/proc/sys/net/ipv4"
 #define SHARED 0 /* the owner of a key that several namespaces hold */
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
@@ -54,6 +61,14 @@ struct port_filter {
     int ports;   /* map from struct port_key to struct port_value */
     int sockets; /* map from a bound socket to its verdict for ports of other owners */
 };
+
+/* The last complete report. A change is lost only if its request fails or the launcher
+ * ends. In both cases, there is no baseline afterwards. */
+static struct {
+    uint64_t node_hash; /* 0 if there is no baseline */
+    int map;            /* keeps the map alive while no program uses it */
+    bool is_automatic[PORT_COUNT];
+} baseline;
 
 /* Returns an odd FNV-1a hash. Running programs contain it, so it must never change. */
 static uint64_t name_hash(const char *name)
@@ -225,20 +240,21 @@ static void entries_add(struct nm_map *entries, struct port_key key,
     }
 }
 
-static int entries_parse(struct nm_map *entries, const char *ports,
-                         struct nm_arena *arena)
+static int entries_parse(struct nm_map *held, struct nm_map *released, const char *ports,
+                         const bool *is_automatic, struct nm_arena *arena)
 {
     char *rest = nm_arena_str(arena, ports), *line;
-    const bool *is_automatic = ports_read_automatic(arena);
 
     while ((line = strsep(&rest, "\n")) && *line) {
         struct port_key key = { .bits = ANY_ADDRESS_BITS };
         char namespace[129], address[64] = "";
         struct port_value value = { 0 };
+        struct nm_map *entries;
         struct nm_ip ip;
 
         if (sscanf(line, "%u %128s %63s", &key.port, namespace, address) < 2)
             return -EINVAL;
+        entries = nm_streq(namespace, RELEASED) ? released : held;
         value.owner = name_hash(namespace);
         value.is_automatic = key.port < PORT_COUNT && is_automatic[key.port];
         entries_add(entries, key, value, arena);
@@ -254,36 +270,75 @@ static int entries_parse(struct nm_map *entries, const char *ports,
     return 0;
 }
 
-/* Replaces the contents of the map. Unchanged entries are not touched. */
-static int map_set_ports(int map, const char *ports, struct nm_arena *arena)
+static int map_list_keys(int map, struct nm_map *entries, struct nm_arena *arena)
 {
-    _cleanup_(nm_map_freep) struct nm_map *missing = nm_map_new();
-    struct port_key next = { 0 };
-    int code = entries_parse(missing, ports, arena);
-    int next_code = map_call(BPF_MAP_GET_NEXT_KEY, map, NULL, &next);
+    struct port_key key = { 0 };
+    int code = map_call(BPF_MAP_GET_NEXT_KEY, map, NULL, &key);
 
-    while (code == 0 && next_code == 0) {
-        struct port_key key = next;
-        const char *name = key_format(&key, arena);
-        const struct port_entry *wanted = nm_map_get(missing, name);
-        struct port_value value = { 0 };
+    for (; code == 0; code = map_call(BPF_MAP_GET_NEXT_KEY, map, &key, &key))
+        entries_add(entries, key, (struct port_value){ 0 }, arena);
+    return code == -ENOENT ? 0 : code;
+}
 
-        next_code = map_call(BPF_MAP_GET_NEXT_KEY, map, &key, &next);
-        if (!wanted)
-            code = map_call(BPF_MAP_DELETE_ELEM, map, &key, NULL);
-        else if (map_call(BPF_MAP_LOOKUP_ELEM, map, &key, &value) == 0 &&
-                 value.owner == wanted->value.owner &&
-                 value.is_automatic == wanted->value.is_automatic)
-            nm_map_del(missing, name);
-    }
-    if (code == 0 && next_code != -ENOENT)
-        return next_code;
-    for (struct nm_map_iter iter = { 0 }; code == 0 && nm_map_next(missing, &iter);) {
+static int map_write(int map, struct nm_map *held, struct nm_map *released)
+{
+    int code = 0;
+
+    for (struct nm_map_iter iter = { 0 }; code == 0 && nm_map_next(released, &iter);) {
         struct port_entry *entry = iter.val;
 
+        if (!nm_map_get(held, iter.key))
+            code = map_call(BPF_MAP_DELETE_ELEM, map, &entry->key, NULL);
+        if (code == -ENOENT)
+            code = 0;
+    }
+    for (struct nm_map_iter iter = { 0 }; code == 0 && nm_map_next(held, &iter);) {
+        struct port_entry *entry = iter.val;
+        struct port_value old = { 0 };
+
+        /* The lookup can match a shorter key, so an equal value is also written. */
+        if (map_call(BPF_MAP_LOOKUP_ELEM, map, &entry->key, &old) == 0 &&
+            old.owner == entry->value.owner)
+            entry->value.is_contested = old.is_contested;
         code = map_call(BPF_MAP_UPDATE_ELEM, map, &entry->key, &entry->value);
     }
     return code;
+}
+
+static void baseline_clear(void)
+{
+    if (baseline.node_hash)
+        close(baseline.map);
+    baseline.node_hash = 0;
+}
+
+/* Returns -ESTALE if it has applied changes, but the map needs a complete report. */
+static int map_set_ports(int map, const char *node_id, const char *ports,
+                         struct nm_arena *arena)
+{
+    _cleanup_(nm_map_freep) struct nm_map *held = nm_map_new();
+    _cleanup_(nm_map_freep) struct nm_map *released = nm_map_new();
+    const bool *is_automatic = ports_read_automatic(arena);
+    bool is_complete = strncmp(ports, CHANGES, strlen(CHANGES)) != 0;
+    int code = entries_parse(held, released, ports + (is_complete ? 0 : strlen(CHANGES)),
+                             is_automatic, arena);
+
+    if (code == 0 && is_complete)
+        code = map_list_keys(map, released, arena);
+    if (code == 0)
+        code = map_write(map, held, released);
+    if (code < 0)
+        return code;
+    if (is_complete) {
+        baseline_clear();
+        baseline.map = fcntl(map, F_DUPFD_CLOEXEC, 0);
+        baseline.node_hash = baseline.map < 0 ? 0 : name_hash(node_id);
+        memcpy(baseline.is_automatic, is_automatic, sizeof baseline.is_automatic);
+    } else if (baseline.node_hash != name_hash(node_id) ||
+               memcmp(baseline.is_automatic, is_automatic, PORT_COUNT) != 0) {
+        return -ESTALE;
+    }
+    return 0;
 }
 
 /* ---- programs ---------------------------------------------------------------------- */
@@ -528,6 +583,8 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
     struct port_filter filter = { .owner = name_hash(namespace) };
     int code = bpf_read_network_id(&filter.network_id, reterr);
 
+    if (code < 0)
+        baseline_clear();
     if (name[strspn(name, NAME_CHARACTERS)])
         return nm_fail(reterr, -EINVAL, "'%s' is not a valid name for a control group",
                        name);
@@ -536,7 +593,11 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
     if (filter.network_id) {
         filter.ports = port_map =
             map_open(BPF_MAP_TYPE_LPM_TRIE, node_id, filter.network_id);
-        code = port_map < 0 ? port_map : map_set_ports(port_map, ports, arena);
+        code = port_map < 0 ? port_map : map_set_ports(port_map, node_id, ports, arena);
+        if (code < 0)
+            baseline_clear();
+        if (code == -ESTALE && !*namespace)
+            return 0; /* the next start of a task sends the complete report */
         if (code == 0 && *namespace) {
             filter.sockets = socket_map =
                 map_open(BPF_MAP_TYPE_SK_STORAGE, node_id, filter.network_id);

@@ -522,3 +522,13 @@ def test_ports_of_other_namespaces_are_not_taken():
 
     agent.start().cli('job', 'stop', '-detach', '-namespace=shop', 'holder')
     agent.until(lambda: all(socket_receives(thief, 0.05) for thief in (*early, listener, datagrams)), 'the release of the ports')
+
+    # Changes leave other ports alone. After a new setting, the next task has the whole map rewritten.
+    holder_start(agent, 'first', config, [8007, 40005])
+    holder_start(agent, 'second', config, [8008])
+    with pytest.raises(PermissionError):
+        task_socket('second', socket.SOCK_DGRAM, ('', 8007))
+    pathlib.Path('/proc/sys/net/ipv4/ip_local_reserved_ports').write_text('40005')
+    holder_start(agent, 'third', config, [])
+    with pytest.raises(PermissionError):
+        task_socket('second', socket.SOCK_DGRAM, ('', 40005))
