@@ -230,7 +230,14 @@ nomad_strings jobspec_reverted_variables(const struct nm_job *job,
 /* The values of nm_job_health.state, from the best to the worst. */
 #define NM_HEALTH_STATES "healthy", "progressing", "degraded", "down"
 #define NM_HEALTH_STOPPED "stopped"
+/* Machines with other versions read these texts of task events, so they never change. */
 #define NM_EVENT_UNHEALTHY "Alloc Unhealthy"
+#define NM_EVENT_WAIT_ENDED "The task has the data that it waited for"
+#define NM_EVENT_NO_VALUE_PREFIX "The template for " /* only a warning */
+/* Returns true if the event can report that the start of a task waits for data. */
+bool jobspec_task_event_is_wait(const struct nm_task_event *event);
+/* Returns the position of NOMAD_EVENT_EXIT_OVERDUE if it still applies, or -1. */
+int jobspec_task_events_find_overdue_exit(const nm_list *events);
 /* Returns the position of the newest event (struct nm_task_event) that explains a task's
  * failure, or -1. NM_EVENT_UNHEALTHY counts only if there is no other reason. */
 int jobspec_task_events_find_reason(const nm_list *events);

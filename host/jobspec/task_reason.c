@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the event that explains the failure of a task, for the health of jobs and for the
  * hints of commands. */
-#include "jobspec/task_reason.h"
+#include "jobspec/jobspec.h"
 
 #include "nomad/task_events.h"
 

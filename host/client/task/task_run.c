@@ -21,7 +21,7 @@
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
-#include "jobspec/task_reason.h"
+#include "jobspec/jobspec.h"
 #include "plugin/task_memory.h"
 
 #include <fcntl.h>

@@ -11,7 +11,7 @@
 #include "client/template/template_catalog.h"
 #include "client/template/template_hook.h"
 #include "client/template/template_services.h"
-#include "jobspec/task_reason.h"
+#include "jobspec/jobspec.h"
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)

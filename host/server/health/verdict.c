@@ -20,7 +20,6 @@
 #include "fsm/fsm.h"
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
-#include "jobspec/task_reason.h"
 #include "model/service_fault.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
