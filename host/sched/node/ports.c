@@ -15,6 +15,7 @@
 #include "sched/sched.h"
 
 #define RANDOM_TRIES 20
+#define HASHED_RANGES_MIN 128
 
 /* ---- parsing ----------------------------------------------------------------------- */
 
@@ -140,29 +141,67 @@ int sched_parse_port_ranges(const char *text, struct nm_arena *arena, nm_ints *r
 
 /* ---- used ports -------------------------------------------------------------------- */
 
+static void ports_hash_range(struct node_ports *ports, struct port_range *range)
+{
+    size_t bucket = range->lo == range->hi ? (size_t)range->lo % ports->bucket_count
+                                           : ports->bucket_count;
+
+    range->next = ports->buckets[bucket];
+    ports->buckets[bucket] = range;
+}
+
+/* Leaves the old list and its buckets unchanged, because they can be shared. */
+static void ports_grow(struct node_ports *ports)
+{
+    const struct port_range *old = ports->v;
+
+    ports->cap = ports->cap ? ports->cap * 2 : 16;
+    ports->v = NM_GET_N(ports->arena, ports->cap, struct port_range);
+    if (ports->n)
+        memcpy(ports->v, old, ports->n * sizeof *old);
+    if (ports->n < HASHED_RANGES_MIN)
+        return;
+    ports->bucket_count = NM_MIN(ports->cap, (size_t)PORT_END);
+    ports->buckets =
+        NM_GET_N(ports->arena, ports->bucket_count + 1, const struct port_range *);
+    for (size_t i = 0; i < ports->n; i++)
+        ports_hash_range(ports, &ports->v[i]);
+}
+
 static void ports_add_range(struct node_ports *ports, const char *ip, int64_t lo,
                             int64_t hi)
 {
-    if (ports->n == ports->cap) {
-        size_t cap = ports->cap ? ports->cap * 2 : 16;
-        struct port_range *range = NM_GET_N(ports->arena, cap, struct port_range);
-
-        if (ports->n)
-            memcpy(range, ports->v, ports->n * sizeof *range);
-        ports->v = range;
-        ports->cap = cap;
-    }
     assert(lo >= 0 && lo <= hi && hi <= PORT_END);
-    ports->v[ports->n++] = (struct port_range){ nm_s(ip), (int32_t)lo, (int32_t)hi };
+    if (ports->n == ports->cap)
+        ports_grow(ports);
+    ports->v[ports->n] = (struct port_range){ nm_s(ip), (int32_t)lo, (int32_t)hi, NULL };
+    if (ports->buckets)
+        ports_hash_range(ports, &ports->v[ports->n]);
+    ports->n++;
+}
+
+static bool range_has_port(const struct port_range *range, const char *ip, int64_t port)
+{
+    return port >= range->lo && port <= range->hi && nm_streq(range->ip, ip);
+}
+
+static bool bucket_has_port(const struct port_range *range, const char *ip, int64_t port)
+{
+    while (range && !range_has_port(range, ip, port))
+        range = range->next;
+    return range != NULL;
 }
 
 bool ports_is_used(const struct node_ports *ports, const char *ip, int64_t port)
 {
-    for (size_t i = 0; i < ports->n; i++) {
-        if (port >= ports->v[i].lo && port <= ports->v[i].hi &&
-            nm_streq(ports->v[i].ip, ip))
+    size_t count = ports->bucket_count;
+
+    if (ports->buckets)
+        return bucket_has_port(ports->buckets[(size_t)port % count], ip, port) ||
+               bucket_has_port(ports->buckets[count], ip, port);
+    for (size_t i = 0; i < ports->n; i++)
+        if (range_has_port(&ports->v[i], ip, port))
             return true;
-    }
     return false;
 }
 

@@ -2,7 +2,8 @@
 /* Records which ports of one node are in use, and chooses free ports. Pure functions.
  *
  * Used ports are a list of ranges per address, not bitmaps: a node has tens of ports in
- * use, so a linear search is faster than clearing 8 KiB per address. */
+ * use, so a linear search is faster than clearing 8 KiB per address. A long list also has
+ * a hash table, because a job can take thousands of ports. */
 #ifndef SCHED_PORTS_H
 #define SCHED_PORTS_H
 
@@ -16,6 +17,7 @@
 struct port_range {
     const char *ip;
     int32_t lo, hi;
+    const struct port_range *next; /* in the same bucket */
 };
 
 /* The used ports of one node. They live in the caller's arena and point to texts of the
@@ -25,6 +27,9 @@ struct node_ports {
     const struct nm_node *node;
     struct port_range *v;
     size_t n, cap;
+    /* NULL for a short list. One further bucket has the ranges of several ports. */
+    const struct port_range **buckets;
+    size_t bucket_count;
     int64_t min, max; /* dynamic range, both ends included */
 };
 

@@ -318,6 +318,38 @@ static void port_assignment_matches_recorded_answers(void **state)
     nm_arena_free(port_case.arena);
 }
 
+static void long_lists_of_ports_are_searched_and_copied(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_network_resource *network = NM_NEW(arena, nm_network_resource);
+    struct nm_node *node = NM_NEW(arena, nm_node);
+    struct node_ports base, copy;
+
+    (void)state;
+    network->device = "eth0";
+    network->ip = "10.0.0.1";
+    node->node_resources = NM_NEW(arena, nm_node_resources);
+    nm_list_push(arena, &node->node_resources->networks, network);
+    node->reserved_resources = NM_NEW(arena, nm_node_reserved_resources);
+    node->reserved_resources->networks =
+        NM_NEW(arena, nm_node_reserved_network_resources);
+    node->reserved_resources->networks->reserved_host_ports = "1-100";
+    assert_int_equal(ports_init(&base, node, arena, NM_UNREAD), 0);
+    for (int port = 0; port < PORT_END; port += 7)
+        ports_add_port(&base, "10.0.0.1", port);
+    ports_init_from(&copy, &base, arena);
+    for (int port = 0; port < PORT_END; port += 2)
+        ports_add_port(&copy, "10.0.0.2", port);
+    for (int port = 0; port < PORT_END; port++) {
+        bool is_in_base = port <= 100 || port % 7 == 0;
+
+        assert_int_equal(ports_is_used(&base, "10.0.0.1", port), is_in_base);
+        assert_int_equal(ports_is_used(&copy, "10.0.0.1", port), is_in_base);
+        assert_false(ports_is_used(&base, "10.0.0.2", port));
+        assert_int_equal(ports_is_used(&copy, "10.0.0.2", port), port % 2 == 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -325,6 +357,7 @@ int main(void)
         cmocka_unit_test(port_ranges_match_recorded_answers),
         cmocka_unit_test(allocs_fit_matches_recorded_answers),
         cmocka_unit_test(port_assignment_matches_recorded_answers),
+        cmocka_unit_test(long_lists_of_ports_are_searched_and_copied),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
