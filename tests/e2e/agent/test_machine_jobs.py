@@ -43,8 +43,8 @@ def shell_config(script):
     return f'command = "/bin/sh"\n args = ["-c", <<X\n{script}\nX\n]'
 
 
-def job_submit(machine, name, config, kind='service', driver='exec', group='', task='', cpu=100, memory=48):
-    machine.cli('job', 'run', '-detach', machine.job_file(JOB % {
+def job_submit(machine, name, config, kind='service', driver='exec', group='', task='', cpu=100, memory=48, namespace='default'):
+    machine.cli('job', 'run', '-detach', f'-namespace={namespace}', machine.job_file(JOB % {
         'name': name, 'kind': kind, 'driver': driver, 'config': config, 'group': group, 'task': task, 'cpu': cpu, 'memory': memory,
         'reschedule': '' if kind == 'system' else NEVER}))
 
@@ -165,6 +165,27 @@ def containers_have_limits(machine):
     job_submit(machine, 'thief', box.replace('"none"', '"host"') + f'args = ["sh", "-c", "{script}"]', kind='batch', driver='docker')
     wait_for_state(machine, 'thief', 'dead', timeout=600)
     check_equal('answers of the node and of its metadata service', task_output(machine, 'thief').split(), ['answer', 'denied'])
+
+
+def held_port_is_denied(machine):
+    """Tasks in the node's network cannot bind the port of another namespace, also after systemd has applied its settings."""
+    machine.cli('namespace', 'apply', 'team')
+    machine.cli('node', 'meta', 'apply', 'nomad.namespaces=default,team')
+    job_submit(machine, 'holder', shell_config('exec sleep 99999'), group='network {\n port "held" {\n static = 8098\n }\n }',
+               namespace='team')
+    machine.until(lambda: [a for a in machine.get('/v1/allocations?namespace=team') if a['ClientStatus'] == 'running'], 'the holder',
+                  timeout=300)
+    script = ("probe() { for port in 8098 $((8100 + $0)); do busybox httpd -p $port && echo bound || echo denied; done; exit; };"
+              "trap probe HUP; echo ready; busybox sleep 99999 & wait")
+    for index, (driver, config) in enumerate({'exec': '', 'docker': 'image = "box:1"\n network_mode = "host"\n'}.items()):
+        job_submit(machine, driver, f'{config}command = "/usr/bin/busybox"\n args = ["sh", "-c", "{script}", "{index}"]', kind='batch',
+                   driver=driver)
+        wait_for_line(machine, driver, 'ready', timeout=600)
+        machine.sh('systemctl daemon-reload')
+        machine.cli('alloc', 'signal', '-s', 'SIGHUP', get_alloc(machine, driver)['ID'])
+        wait_for_state(machine, driver, 'dead')
+        check_equal(f'a held and a free port with {driver}', task_output(machine, driver).split(), ['ready', 'denied', 'bound'])
+    machine.cli('job', 'stop', '-namespace=team', '-detach', 'holder')
     machine.sh('systemctl stop docker.socket docker containerd')
 
 
@@ -271,8 +292,8 @@ def machine_lose_power(machine):
     check_all_run(machine, 3)
 
 
-STEPS = (limits_apply, devices_are_hidden, java_adapts_heap, containers_have_limits, jobs_start, agent_kill, agent_upgrade, machine_reboot,
-         machine_lose_power)
+STEPS = (limits_apply, devices_are_hidden, java_adapts_heap, containers_have_limits, held_port_is_denied, jobs_start, agent_kill,
+         agent_upgrade, machine_reboot, machine_lose_power)
 
 
 @pytest.mark.full
