@@ -223,10 +223,10 @@ void launcher_listen(struct launcher *launcher, const char *path, unsigned mode,
  * (executor/isolation/metadata.h). Fails if the machine does not support this. */
 void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *ports,
                                      size_t port_count, launcher_cb *cb, void *arg);
-/* Replaces the ports that the allocations of a node hold
- * (executor/isolation/held_ports.h). `ports` has lines "<port> <namespace> <address>".
- * Unless `namespace` is "", also creates its control groups, below those of
- * launcher_create_metadata_groups(). */
+/* Reports all or the changed ports of a node's allocations, in lines "<port> <namespace>
+ * <address>" (executor/isolation/held_ports.c). Unless `namespace` is "", also creates
+ * its control groups, below those of launcher_create_metadata_groups(). The answer
+ * -ESTALE asks for a complete report. */
 void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
                              const char *namespace, const char *ports, launcher_cb *cb,
                              void *arg);

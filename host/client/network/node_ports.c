@@ -99,7 +99,7 @@ static void report_add_port(struct port_visitor *visitor, struct node_port port)
     if (!report->is_selected[port.number])
         return;
     if (!alloc->holds_ports && (*line || alloc->phase >= ALLOC_DEAD))
-    namespace = RELEASED;
+        namespace = RELEASED;
     for (; *line; line = &(*line)->next)
         if (nm_streq((*line)->namespace, namespace) &&
             nm_streq((*line)->address, port.address))
