@@ -37,5 +37,7 @@ void node_ports_restore(const struct client *client);
 /* Call this after a task has started or was removed. With each report, the launcher also
  * adjusts the CPU weights of the control groups that deny ports to containers. */
 void node_ports_update_weights(const struct task_runner *task);
+/* Call this periodically, because each reload of systemd resets these weights. */
+void node_ports_restore_weights(const struct client *client);
 
 #endif

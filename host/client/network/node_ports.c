@@ -188,12 +188,24 @@ void node_ports_restore(const struct client *client)
         node_ports_send(client, "", node_ports_on_updated, NULL);
 }
 
+static void node_ports_on_weighted(const struct launcher_answer *answer, void *arg)
+{
+    /* Only the map of ports can fail, and its own reports log this. */
+    (void)answer;
+    (void)arg;
+}
+
+void node_ports_restore_weights(const struct client *client)
+{
+    if (client_is_hardened(client))
+        launcher_set_held_ports(client->launcher, client->node.id, "", CHANGES,
+                                node_ports_on_weighted, NULL);
+}
+
 void node_ports_update_weights(const struct task_runner *task)
 {
     const struct alloc_runner *alloc = task->alloc;
 
-    if (!alloc->detached && client_is_hardened(alloc->client) && task->plugin &&
-        plugin_driver_sets_cores(task->plugin))
-        launcher_set_held_ports(alloc->client->launcher, alloc->client->node.id, "",
-                                CHANGES, node_ports_on_updated, NULL);
+    if (!alloc->detached && task->plugin && plugin_driver_sets_cores(task->plugin))
+        node_ports_restore_weights(alloc->client);
 }

@@ -2,6 +2,7 @@
 /* Removes supervisors without a task (sweep.h). The folder of a supervisor is named
  * "<driver id>.<n>", and a driver ID begins with the ID of its allocation. */
 #include "base/text/strings.h"
+#include "client/network/network.h"
 #include "client/task/sweep.h"
 #include "client/task/task_run_state.h"
 
@@ -99,6 +100,8 @@ static void sweep_run(void *arg)
                            nm_strdup(now.v[i]));
     client->sweep->unclaimed = now;
     nm_arena_free(before);
+    if (!first)
+        node_ports_restore_weights(client);
     env_timer(client->env, &client->sweep->timer, client->o.gc_interval_ns, sweep_run,
               client);
 }

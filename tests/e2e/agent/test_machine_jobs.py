@@ -182,6 +182,9 @@ def held_port_is_denied(machine):
                    driver=driver)
         wait_for_line(machine, driver, 'ready', timeout=600)
         machine.sh('systemctl daemon-reload')
+        if driver == 'docker':
+            read = 'cd /sys/fs/cgroup/nomad_no_metadata.slice/*_default.slice; cat cpu.weight docker-*/cpu.weight'
+            machine.until(lambda: len(set(machine.sh(read).split())) == 1, 'the CPU weight of the namespace', timeout=300)
         machine.cli('alloc', 'signal', '-s', 'SIGHUP', get_alloc(machine, driver)['ID'])
         wait_for_state(machine, driver, 'dead')
         check_equal(f'a held and a free port with {driver}', task_output(machine, driver).split(), ['ready', 'denied', 'bound'])
