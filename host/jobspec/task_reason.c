@@ -112,10 +112,11 @@ int jobspec_task_events_find_overdue_exit(const nm_list *events)
         const struct nm_task_event *event = events->v[i];
 
         if (!event || nm_streq(event->type, "Started") ||
-            nm_streq(event->type, "Terminated"))
+            nm_streq(event->type, "Terminated") ||
+            nm_streq(event->driver_message, NOMAD_EVENT_RUNS_AGAIN))
             break;
-        if (nm_streq(event->type, "Driver"))
-            return nm_streq(event->driver_message, NOMAD_EVENT_EXIT_OVERDUE) ? i : -1;
+        if (nm_streq(event->driver_message, NOMAD_EVENT_EXIT_OVERDUE))
+            return i;
     }
     return -1;
 }

@@ -211,7 +211,7 @@ int box_request_exit(struct engine_container *container, const char *query, int 
     request.is_certain = exit_fd >= 0 || box_has_process(container, request.pid);
     if (container->output->has_overdue_event && request.pid && request.is_certain &&
         !exit_request_is_due(&request)) {
-        task->host->driver->event(task, "Another program has restarted the container");
+        task->host->driver->event(task, NOMAD_EVENT_RUNS_AGAIN);
         box_save_overdue_event(container, false);
     }
     code = engine_request_raw(task, task->instance, &http, ret, "/containers/%s/wait?%-s",
