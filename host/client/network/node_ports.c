@@ -8,6 +8,7 @@
 /* held_ports.c describes the format of a report. */
 #define CHANGES "+\n"
 #define RELEASED "*"
+#define FORWARDED "forwarded"
 
 struct port_visitor {
     void (*visit)(struct port_visitor *visitor, struct node_port port);
@@ -87,27 +88,37 @@ nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *aren
     return ports;
 }
 
+static bool lines_have_address(const struct report_line *line, const char *address)
+{
+    while (line && !nm_streq(line->address, address))
+        line = line->next;
+    return line != NULL;
+}
+
 /* Adds a line, unless the report has it. An allocation that holds no ports yet gets only
- * numbers without a line. */
+ * addresses without a line. */
 static void report_add_port(struct port_visitor *visitor, struct node_port port)
 {
     struct port_report *report = visitor->arg;
     const struct alloc_runner *alloc = report->alloc;
-    const char *namespace = alloc->alloc->namespace;
+    const char *namespace = alloc->alloc->namespace, *suffix = "";
     struct report_line **line = &report->lines[port.number];
 
     if (!report->is_selected[port.number])
         return;
-    if (!alloc->holds_ports && (*line || alloc->phase >= ALLOC_DEAD))
+    if (!alloc->holds_ports &&
+        (alloc->phase >= ALLOC_DEAD || lines_have_address(*line, port.address)))
         namespace = RELEASED;
+    else if (alloc_has_own_network(alloc))
+        suffix = " " FORWARDED;
     for (; *line; line = &(*line)->next)
         if (nm_streq((*line)->namespace, namespace) &&
             nm_streq((*line)->address, port.address))
             return;
     *line = NM_GET(visitor->arena, struct report_line);
     **line = (struct report_line){ namespace, port.address, NULL };
-    nm_buf_printf(&report->text, "%lld %s %s\n", (long long)port.number, namespace,
-                  port.address);
+    nm_buf_printf(&report->text, "%lld %s %s%s\n", (long long)port.number, namespace,
+                  port.address, suffix);
 }
 
 static void report_add_alloc(struct port_report *report, const struct alloc_runner *alloc,

@@ -11,7 +11,8 @@
  *
  * A complete report replaces the map. A report that starts with CHANGES touches only the
  * keys of its lines, and lists all holders of their port numbers. A line with the
- * namespace RELEASED deletes those of its keys that no other line has. */
+ * namespace RELEASED deletes those of its keys that no other line has. A line that ends
+ * with FORWARDED claims only its address, because its group receives nothing else. */
 #include "executor/isolation/held_ports.h"
 
 #include <arpa/inet.h>
@@ -32,6 +33,7 @@
 #define PORT_COUNT 65536
 #define CHANGES "+\n"
 #define RELEASED "*"
+#define FORWARDED "forwarded"
 #define IP_SETTINGS "/proc/sys/net/ipv4"
 #define SHARED 0 /* the owner of a key that several namespaces hold */
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
@@ -247,17 +249,18 @@ static int entries_parse(struct nm_map *held, struct nm_map *released, const cha
 
     while ((line = strsep(&rest, "\n")) && *line) {
         struct port_key key = { .bits = ANY_ADDRESS_BITS };
-        char namespace[129], address[64] = "";
+        char namespace[129], address[64] = "", mode[16] = "";
         struct port_value value = { 0 };
         struct nm_map *entries;
         struct nm_ip ip;
 
-        if (sscanf(line, "%u %128s %63s", &key.port, namespace, address) < 2)
+        if (sscanf(line, "%u %128s %63s %15s", &key.port, namespace, address, mode) < 2)
             return -EINVAL;
         entries = nm_streq(namespace, RELEASED) ? released : held;
         value.owner = name_hash(namespace);
         value.is_automatic = key.port < PORT_COUNT && is_automatic[key.port];
-        entries_add(entries, key, value, arena);
+        if (!nm_streq(mode, FORWARDED))
+            entries_add(entries, key, value, arena);
         if (nm_ip_parse(address, &ip) < 0)
             continue;
         if (ip.width == 32)

@@ -117,11 +117,11 @@ def probe_read(agent, name, namespace='default'):
     return output
 
 
-def holder_start(agent, namespace, config, ports):
+def holder_start(agent, namespace, config, ports, mode='host'):
     """Starts the job "holder" with static ports in a new namespace, and waits until it prints "ready"."""
     agent.cli('namespace', 'apply', namespace)
     blocks = ''.join(f'port "p{port}" {{\n static = {port}\n}}\n' for port in ports)
-    job_submit(agent, 'holder', config, namespace=namespace, kind='service', group=f'network {{\n{blocks}}}')
+    job_submit(agent, 'holder', config, namespace=namespace, kind='service', group=f'network {{\nmode = "{mode}"\n{blocks}}}')
     alloc = agent.until(lambda: agent.get(f'/v1/job/holder/allocations?namespace={namespace}'), 'the allocation')[0]['ID']
     agent.wait_for_log(alloc, 'ready', f'-namespace={namespace}')
 
@@ -529,6 +529,10 @@ def test_ports_of_other_namespaces_are_not_taken():
     with pytest.raises(PermissionError):
         task_socket('second', socket.SOCK_DGRAM, ('', 8007))
     pathlib.Path('/proc/sys/net/ipv4/ip_local_reserved_ports').write_text('40005')
-    holder_start(agent, 'third', config, [])
+    holder_start(agent, 'third', config, [8009], mode='none')
     with pytest.raises(PermissionError):
         task_socket('second', socket.SOCK_DGRAM, ('', 40005))
+
+    # A group with its own network holds only its address, also while no rule forwards it.
+    fail_unless(socket_receives(task_socket('second', address=('127.0.0.1', 8009)), 30), 'a local service receives nothing')
+    fail_unless(not socket_receives(task_socket('second', address=(NODE_IP, 8009)), 0.05), 'the thief receives a connection')

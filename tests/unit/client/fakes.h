@@ -993,13 +993,17 @@ void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *p
     fake_answer(launcher, 0, cb, arg);
 }
 
+static char fake_port_reports[512]; /* all reports, as far as they fit */
+
 void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
                              const char *namespace, const char *ports, launcher_cb *cb,
                              void *arg)
 {
+    size_t used = strlen(fake_port_reports);
+
     (void)node_id;
     (void)namespace;
-    (void)ports;
+    snprintf(fake_port_reports + used, sizeof fake_port_reports - used, "%s", ports);
     fake_answer(launcher, 0, cb, arg);
 }
 

@@ -712,6 +712,27 @@ static void allocs_get_a_port_one_after_another(void **state)
     UNTIL(world, alloc_has_status(world, second, "running"));
 }
 
+static void address_stays_denied_between_two_holders(void **state)
+{
+    static const char *keys[] = { "driver.hardened" }, *values[] = { "true" };
+    struct world *world = *state;
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    world_put_port(world, ALLOC_1, "127.0.0.1", false);
+    world_put_port(world, ALLOC_2, "127.0.0.2", false);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                     alloc_has_status(world, ALLOC_2, "running"));
+    world_set_desired_status(world, ALLOC_1, "stop");
+    world_put_port(world, ALLOC_3, "127.0.0.1", false);
+    UNTIL(world, alloc_waits_for_port(world, ALLOC_3));
+    *fake_port_reports = 0;
+    world_stop_without_delay(world, ALLOC_1);
+    UNTIL(world, alloc_has_status(world, ALLOC_3, "running"));
+    assert_non_null(
+        strstr(fake_port_reports, "8080 default 127.0.0.1\n8080 * 127.0.0.1\n"));
+}
+
 static void purged_alloc_gives_up_its_port(void **state)
 {
     struct world *world = *state;
@@ -1095,6 +1116,7 @@ int main(void)
         WORLD_TEST(leaving_client_stops_its_tasks),
         WORLD_TEST(replacement_gets_the_sticky_disk),
         WORLD_TEST(allocs_get_a_port_one_after_another),
+        WORLD_TEST(address_stays_denied_between_two_holders),
         WORLD_TEST(purged_alloc_gives_up_its_port),
         WORLD_TEST(sticky_disk_outlasts_the_wait_for_a_port),
         WORLD_TEST(canary_reports_its_empty_sticky_disk),
