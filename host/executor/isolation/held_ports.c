@@ -35,11 +35,14 @@
 #define RELEASED "*"
 #define FORWARDED "forwarded"
 #define IP_SETTINGS "/proc/sys/net/ipv4"
-#define SHARED 0 /* the owner of a key that several namespaces hold */
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 
 /* A port has one key for its address, and a shorter one for all other addresses. */
 enum { ANY_ADDRESS_BITS = 32, ONE_ADDRESS_BITS = 160 };
+
+/* The owner of a key that several namespaces hold. If they have one address, their jobs
+ * have agreed to share the port. Otherwise the remaining addresses are denied to all. */
+enum { SHARED = 0, DISPUTED = 2 };
 
 struct port_key {
     uint32_t bits, port;
@@ -47,7 +50,7 @@ struct port_key {
 };
 
 struct port_value {
-    uint64_t owner;        /* hash of the namespace, or SHARED */
+    uint64_t owner;        /* hash of the namespace, SHARED or DISPUTED */
     uint32_t is_contested; /* a connection has arrived at another namespace's socket */
     uint32_t is_automatic;
 };
@@ -55,6 +58,8 @@ struct port_value {
 struct port_entry {
     struct port_key key;
     struct port_value value;
+    const char *address; /* of the first holder */
+    bool has_several_owners, has_several_addresses;
 };
 
 /* The constants in the programs of one namespace. */
@@ -228,18 +233,23 @@ static const bool *ports_read_automatic(struct nm_arena *arena)
 }
 
 static void entries_add(struct nm_map *entries, struct port_key key,
-                        struct port_value value, struct nm_arena *arena)
+                        struct port_value value, const char *address,
+                        struct nm_arena *arena)
 {
     const char *name = key_format(&key, arena);
     struct port_entry *entry = nm_map_get(entries, name);
 
     if (!entry) {
         entry = NM_GET(arena, struct port_entry);
-        *entry = (struct port_entry){ key, value };
+        *entry = (struct port_entry){ .key = key,
+                                      .value = value,
+                                      .address = nm_arena_str(arena, address) };
         nm_map_put(entries, name, entry);
-    } else if (entry->value.owner != value.owner) {
-        entry->value.owner = SHARED;
     }
+    entry->has_several_owners |= entry->value.owner != value.owner;
+    entry->has_several_addresses |= !nm_streq(entry->address, address);
+    if (entry->has_several_owners)
+        entry->value.owner = entry->has_several_addresses ? DISPUTED : SHARED;
 }
 
 static int entries_parse(struct nm_map *held, struct nm_map *released, const char *ports,
@@ -260,7 +270,7 @@ static int entries_parse(struct nm_map *held, struct nm_map *released, const cha
         value.owner = name_hash(namespace);
         value.is_automatic = key.port < PORT_COUNT && is_automatic[key.port];
         if (!nm_streq(mode, FORWARDED))
-            entries_add(entries, key, value, arena);
+            entries_add(entries, key, value, address, arena);
         if (nm_ip_parse(address, &ip) < 0)
             continue;
         if (ip.width == 32)
@@ -268,7 +278,7 @@ static int entries_parse(struct nm_map *held, struct nm_map *released, const cha
         key.bits = ONE_ADDRESS_BITS;
         for (int word = 0; word < 4; word++)
             key.address[word] = htonl((uint32_t)(ip.addr >> 32 * (3 - word)));
-        entries_add(entries, key, value, arena);
+        entries_add(entries, key, value, address, arena);
     }
     return 0;
 }
@@ -279,7 +289,7 @@ static int map_list_keys(int map, struct nm_map *entries, struct nm_arena *arena
     int code = map_call(BPF_MAP_GET_NEXT_KEY, map, NULL, &key);
 
     for (; code == 0; code = map_call(BPF_MAP_GET_NEXT_KEY, map, &key, &key))
-        entries_add(entries, key, (struct port_value){ 0 }, arena);
+        entries_add(entries, key, (struct port_value){ 0 }, "", arena);
     return code == -ENOENT ? 0 : code;
 }
 
@@ -427,6 +437,9 @@ static int filter_load_bind(const struct port_filter *filter, uint32_t hook)
 
         KEY_INIT(ANY_ADDRESS_BITS, offsetof(struct bpf_sock, src_port)),
         PASS_UNLESS_FOREIGN(filter),
+        /* Each holder must be able to bind its own address. */
+        LOAD(BPF_DW, R0, ENTRY, offsetof(struct port_value, owner)),
+        JUMP(BPF_JEQ, R0, DISPUTED, TO_PASS),
         /* This hook cannot see whether the task has asked for the port 0. */
         LOAD(BPF_W, R0, ENTRY, offsetof(struct port_value, is_automatic)),
         JUMP(BPF_JNE, R0, false, TO_PASS),

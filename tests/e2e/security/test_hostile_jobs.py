@@ -117,10 +117,10 @@ def probe_read(agent, name, namespace='default'):
     return output
 
 
-def holder_start(agent, namespace, config, ports, mode='host'):
+def holder_start(agent, namespace, config, ports, mode='host', network='default'):
     """Starts the job "holder" with static ports in a new namespace, and waits until it prints "ready"."""
     agent.cli('namespace', 'apply', namespace)
-    blocks = ''.join(f'port "p{port}" {{\n static = {port}\n}}\n' for port in ports)
+    blocks = ''.join(f'port "p{port}" {{\n static = {port}\n host_network = "{network}"\n}}\n' for port in ports)
     job_submit(agent, 'holder', config, namespace=namespace, kind='service', group=f'network {{\nmode = "{mode}"\n{blocks}}}')
     alloc = agent.until(lambda: agent.get(f'/v1/job/holder/allocations?namespace={namespace}'), 'the allocation')[0]['ID']
     agent.wait_for_log(alloc, 'ready', f'-namespace={namespace}')
@@ -475,7 +475,7 @@ def socket_receives(server, timeout_s):
 
 def test_ports_of_other_namespaces_are_not_taken():
     ethernet_create()
-    agent = agent_create(False, CLIENT_CONFIG).start()
+    agent = agent_create(False, CLIENT_CONFIG + 'client {\n host_network "loopback" { cidr = "127.0.0.1/32" }\n}\n').start()
     config = f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(SOCKET_SOURCE)}]'
     kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
     holder_start(agent, 'thief-1', config, [])
@@ -536,3 +536,11 @@ def test_ports_of_other_namespaces_are_not_taken():
     # A group with its own network holds only its address, also while no rule forwards it.
     fail_unless(socket_receives(task_socket('second', address=('127.0.0.1', 8009)), 30), 'a local service receives nothing')
     fail_unless(not socket_receives(task_socket('second', address=(NODE_IP, 8009)), 0.05), 'the thief receives a connection')
+
+    # The same number at a second address gives a namespace only this address.
+    holder_start(agent, 'thief-2', config, [8007], network='loopback')
+    for kind in kinds:
+        check_equal([host for host in (NODE_IP, '127.0.0.2', '::1')
+                     if socket_receives(task_socket('thief-2', kind, (host, 8007)), 0.05)], [])
+        for namespace, host in ('thief-2', '127.0.0.1'), ('first', NODE_IP):
+            fail_unless(socket_receives(task_socket(namespace, kind, (host, 8007)), 30), 'a holder receives nothing')
