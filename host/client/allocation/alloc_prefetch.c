@@ -22,7 +22,8 @@
  * starts its downloads again.
  *
  * A validation runs the checks once for an allocation that is only planned. It has no
- * events, credentials, artifacts or devices, and ignores failed downloads.
+ * events, credentials, artifacts or devices. A failed download is a rejection if it would
+ * keep a predecessor, unless the driver reports a temporary failure.
  *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor is stopped, or reports the end of is_prefetching. */
@@ -475,26 +476,6 @@ static void prefetch_report_failure(struct task_runner *task,
                  error->what, NULL);
 }
 
-/* `is_known` is true if the start of the task would send the same request. */
-static void download_fail(struct alloc_prefetch_download *download,
-                          const struct nm_error *error, bool is_known)
-{
-    struct task_runner *task = download->task;
-    _cleanup_free_ char *text = NULL;
-
-    if (task->alloc->prefetch->validated)
-        return;
-    if (!(is_known || task_downloads_lack_secret(task)) || task_follows_another(task) ||
-        !alloc_can_keep_predecessor(task->alloc) ||
-        task->alloc->tg->update->max_parallel <= 0) {
-        prefetch_report_failure(task, error);
-        return;
-    }
-    task->alloc->prefetch->must_repeat = true;
-    text = nm_asprintf("The previous allocation keeps running: %s", error->what);
-    task_runner_message(task, "Prefetch Failed", text);
-}
-
 static void validation_report(void *arg)
 {
     struct alloc_prefetch *prefetch = arg;
@@ -519,6 +500,31 @@ static void validation_reject(struct task_runner *task, const struct nm_error *e
     nm_error_text(error, text, sizeof text);
     prefetch->rejection = nm_asprintf("task \"%s\": %s", task->task->name, text);
     validation_end(task->alloc);
+}
+
+/* `is_known` is true if the start of the task would send the same request. */
+static void download_fail(struct alloc_prefetch_download *download,
+                          const struct nm_error *error, bool is_known)
+{
+    struct task_runner *task = download->task;
+    const struct nm_update_strategy *update = task->alloc->tg->update;
+    bool prevents_update = (is_known || task_downloads_lack_secret(task)) &&
+                           !task_follows_another(task) &&
+                           !(update && update->max_parallel <= 0);
+    _cleanup_free_ char *text = NULL;
+
+    if (task->alloc->prefetch->validated) {
+        if (prevents_update && error->code != -EAGAIN)
+            validation_reject(task, error);
+        return;
+    }
+    if (!prevents_update || !alloc_can_keep_predecessor(task->alloc)) {
+        prefetch_report_failure(task, error);
+        return;
+    }
+    task->alloc->prefetch->must_repeat = true;
+    text = nm_asprintf("The previous allocation keeps running: %s", error->what);
+    task_runner_message(task, "Prefetch Failed", text);
 }
 
 /* Keeps the predecessor, because the task cannot start with its configuration. */

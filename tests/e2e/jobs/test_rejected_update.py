@@ -382,9 +382,9 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     os.makedirs('/srv/data', exist_ok=True)
     agent = Agent(config='plugin "exec" {\n config { denied_host_uids = "1" }\n}\nclient {\n host_volume "v" { path = "/srv/data" }\n}').start()
 
-    def submit(change, members):
+    def submit(change, members, name='g'):
         task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8} | members
-        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
+        group = {'Name': name, 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
         group['Volumes'] = {name: {'Name': name, 'Type': 'host', 'Source': 'v', 'ReadOnly': name != 'v'} for name in ('v', 'read-only')}
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
         version = agent.get('/v1/job/j')['Version']
@@ -395,6 +395,8 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     for change, members, reason in DRIVER_UPDATES[driver]:
         check_contains(wait_for_event(agent, submit(change, members), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    with pytest.raises(Failure, match='would stop running allocations.*(?i:missing)'):
+        submit(*(missing if driver == 'exec' else ({'image': 'localhost/Missing:1'}, {})), name='h')
     check_contains(wait_for_event(agent, submit(*missing), 'Prefetch Failed'), 'keeps running', 'missing')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     valid |= {'cap_add': [''], 'cap_drop': ['']}
