@@ -4,7 +4,8 @@
  * Usually the node of a replacement checks it, and keeps the old allocation
  * (client/allocation/alloc_prefetch.c). For the updates that stop work without that
  * check, this file runs the scheduler without effect, and lets the chosen nodes check
- * their planned allocations. A group fails if a node rejects it and none accepts it.
+ * their planned allocations. A group fails if a node rejects it and none accepts it. No
+ * group fails if the plan updates all running allocations in place.
  *
  * If the plan lacks a group, the pool must have its drivers, and the present nodes of the
  * job check only the schema of each config. Job.Plan also asks only for this check,
@@ -153,10 +154,12 @@ static bool check_can_add_node(const struct update_check *check, const nm_list *
             nm_streq(check->job->node_pool, node->node_pool));
 }
 
-/* Gives each group its first new allocations of the plan. */
-static void check_read_plan(struct update_check *check, const struct nm_plan *plan)
+/* Gives each group its first new allocations of the plan. Returns the number of running
+ * allocations that the plan updates in place. */
+static int64_t check_read_plan(struct update_check *check, const struct nm_plan *plan)
 {
     _cleanup_(nm_places_done) struct nm_places places = { 0 };
+    int64_t kept_count = 0;
 
     for (uint32_t i = 0; i < check->job->task_groups.n; i++)
         nm_places_put(&places, check->groups[i].group->name, i);
@@ -169,13 +172,26 @@ static void check_read_plan(struct update_check *check, const struct nm_plan *pl
                 continue;
             check->groups[at].is_planned = true;
             /* An update in place shows that the group can start. */
-            if (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING))
+            if (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING)) {
                 check->groups[at].is_accepted = true;
+                kept_count++;
+            }
             if (!alloc->create_index &&
                 check_can_add_node(check, &check->groups[at].allocs, alloc->node_id))
                 nm_list_push(check->arena, &check->groups[at].allocs, alloc);
         }
     }
+    return kept_count;
+}
+
+static int64_t job_count_running(const struct store *store, const struct nm_job *job)
+{
+    const struct nm_job_summary *summary = store_summary(store, job->namespace, job->id);
+    int64_t count = 0;
+
+    for (uint32_t i = 0; summary && i < summary->summary.n; i++)
+        count += ((const struct nm_task_group_summary *)summary->summary.v[i])->running;
+    return count;
 }
 
 /* Returns allocations without resources for the first nodes that run the job. */
@@ -334,9 +350,13 @@ static void check_ask_nodes(struct update_check *check)
     _cleanup_(nm_places_done) struct nm_places drivers = { 0 };
     nm_list present = check_list_present_nodes(check);
     size_t asked = 0, limit = check_get_group_limit(check);
+    const struct nm_plan *plan = check->output.plan;
+    int64_t kept_count = plan ? check_read_plan(check, plan) : 0;
 
-    if (check->output.plan)
-        check_read_plan(check, check->output.plan);
+    /* A plan without stops proves nothing, because a stop can wait for its successor. */
+    if (plan && !plan->node_update.n &&
+        kept_count >= job_count_running(endpoint_store(check->call), check->job))
+        return;
     for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
         struct group_check *group = &check->groups[i];
 
