@@ -78,10 +78,12 @@ bool job_write_gateways(struct endpoint_call *call, const struct nm_job *job,
 /* Gives `job` the version and indexes that it gets as the successor of `old`. */
 void job_set_next_version(struct nm_job *job, const struct nm_job *old);
 /* Runs the scheduler as if `job` were stored, and changes nothing. `modify_index` is 0
- * for a new or unchanged job. The caller is a fiber_task. (job_plan.c) */
+ * for a new or unchanged job. `arena` receives the result. The caller is a fiber_task.
+ * (job_plan.c) */
 int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
                      uint64_t modify_index, const struct sched_pace *pace,
-                     struct sched_output *ret, struct nm_error *reterr);
+                     struct nm_arena *arena, struct sched_output *ret,
+                     struct nm_error *reterr);
 /* Fails the call if `job` would stop running work for a group that the nodes reject.
  * Otherwise calls `done`, possibly before it returns. (job_drivers.c) */
 void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,

@@ -23,7 +23,7 @@
 
 struct group_check {
     struct nm_task_group *group;
-    nm_list allocs; /* nm_alloc: the questions, each for another node */
+    nm_list allocs; /* nm_alloc, each for another node; valid as long as plan_arena */
     bool is_planned, is_accepted;
     const char *rejection; /* or NULL */
 };
@@ -35,6 +35,9 @@ struct update_check {
     struct nm_arena *arena;
     const struct nm_job *old;
     struct nm_job *job; /* as it would be stored */
+    /* A short request can cause a huge plan, and many requests can wait for nodes. So the
+     * plan has its own arena, which is freed before the scheduler runs again. */
+    struct nm_arena *plan_arena;
     struct sched_output output;
     struct group_check *groups; /* one for each group of `job` */
     size_t unanswered;
@@ -312,11 +315,13 @@ static void question_send(struct update_check *check, struct group_check *group,
     struct node_question *question = NM_GET(call->arena, struct node_question);
     struct nm_alloc_update_request *request =
         NM_NEW(call->arena, nm_alloc_update_request);
-    struct nm_alloc *alloc = NM_SHALLOW(call->arena, nm_alloc, planned);
+    struct nm_alloc *alloc = NM_SHALLOW(check->plan_arena, nm_alloc, planned);
     struct rpc_pending *pending;
 
     alloc->task_group = group->group->name;
     alloc->metrics = NULL;
+    alloc->job = NULL;
+    alloc = NM_COPY(call->arena, nm_alloc, alloc);
     alloc->job = NM_SHALLOW(call->arena, nm_job, check->job);
     alloc->job->task_groups = (nm_list){ 0 };
     nm_list_push(call->arena, &alloc->job->task_groups, group->group);
@@ -380,7 +385,7 @@ static void check_run_scheduler(struct fiber_task *task, const struct sched_pace
 
     if (check->call->answered ||
         job_schedule_dry(check->call, check->job, check->job->job_modify_index, pace,
-                         &check->output, NM_UNREAD) < 0)
+                         check->plan_arena, &check->output, NM_UNREAD) < 0)
         check->output.plan = NULL;
 }
 
@@ -390,14 +395,14 @@ static void check_on_scheduled(struct fiber_task *task)
     struct endpoint_call *call = check->call;
 
     /* The call is already answered if the server has stopped meanwhile. */
-    if (!call->answered) {
+    if (!call->answered)
         check_ask_nodes(check);
-        if (check->unanswered)
-            env_timer(server_env(call->server), &call->timer, ANSWER_WAIT_NS,
-                      check_finish, check);
-        else
-            check_finish(check);
-    }
+    nm_arena_unref(nm_take(&check->plan_arena));
+    if (check->unanswered)
+        env_timer(server_env(call->server), &call->timer, ANSWER_WAIT_NS, check_finish,
+                  check);
+    else if (!call->answered)
+        check_finish(check);
     nm_arena_unref(check->arena);
 }
 
@@ -417,6 +422,7 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
         .task = { .run = check_run_scheduler, .done = check_on_scheduled },
         .call = call,
         .arena = nm_arena_ref(call->arena),
+        .plan_arena = nm_arena_new(),
         .old = endpoint_keep(call, old),
         .job = NM_SHALLOW(call->arena, nm_job, job),
         .groups = NM_GET_N(call->arena, job->task_groups.n, struct group_check),

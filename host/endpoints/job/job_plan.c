@@ -198,7 +198,8 @@ struct plan_request {
 
 int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
                      uint64_t modify_index, const struct sched_pace *pace,
-                     struct sched_output *ret, struct nm_error *reterr)
+                     struct nm_arena *arena, struct sched_output *ret,
+                     struct nm_error *reterr)
 {
     struct nm_eval *eval =
         endpoint_new_eval(call, job->namespace, job->type, job->priority, "job-register",
@@ -213,7 +214,7 @@ int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
                               .pace = pace };
 
     eval->annotate_plan = true;
-    return sched_process(server_sched(call->server), &in, call->arena, ret, reterr);
+    return sched_process(server_sched(call->server), &in, arena, ret, reterr);
 }
 
 static void plan_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
@@ -225,8 +226,8 @@ static void plan_run_scheduler(struct fiber_task *task, const struct sched_pace 
     uint64_t of =
         request->old && request->planned != request->old ? job->job_modify_index : 0;
 
-    if (call->answered ||
-        job_schedule_dry(call, job, of, pace, &request->out, &request->e) < 0)
+    if (call->answered || job_schedule_dry(call, job, of, pace, call->arena,
+                                           &request->out, &request->e) < 0)
         return;
     if (request->diff)
         job_diff_annotate(call->arena, request->diff,

@@ -262,6 +262,8 @@ static void client_on_validation(struct rpc_call *call, void *arg)
     struct nm_string_response *response = call->resp;
 
     story->asked++;
+    /* This arena belongs to the caller's request, and must not contain the plan. */
+    assert_in_range(nm_arena_size(nm_arena_of(request)), 0, 2 << 20);
     response->value =
         nm_arena_str(call->arena, nm_s(nm_map_value(&node->meta, "answer")));
     if (nm_streq(response->value, "placed") && !alloc->allocated_resources)
