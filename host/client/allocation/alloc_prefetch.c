@@ -48,7 +48,9 @@
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
-#define UNKNOWN_VALUE "${unknown}"   /* see unknown_options in docs/SDK.md */
+/* Limits the options of a task in a validation, which has no assured memory. */
+#define VALIDATED_BYTES_MAX (512u << 10)
+#define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
     struct task_runner *task;
@@ -902,6 +904,19 @@ static bool task_options_stay_invalid(struct task_runner *task, struct nm_arena 
            task_uses_undefined_variable(task, arena);
 }
 
+static int download_charge_memory(struct alloc_prefetch_download *download,
+                                  struct nm_error *reterr)
+{
+    struct nm_arena *arena = driver_task_get_arena(download->handle);
+    struct alloc_runner *alloc = download->task->alloc;
+
+    if (!alloc->prefetch->validated)
+        return alloc_memory_charge(alloc, arena, 0, reterr);
+    if (nm_arena_size(arena) > VALIDATED_BYTES_MAX)
+        return nm_fail(reterr, -E2BIG, "the task is too large for this check");
+    return 0;
+}
+
 static void download_call_driver(struct alloc_prefetch_download *download,
                                  bool can_be_partial)
 {
@@ -942,8 +957,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         options.device_env = hook_devices_get_used_env(task, arena);
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
-    if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,
-                            &error) < 0) {
+    if (download_charge_memory(download, &error) < 0) {
         driver_task_free(nm_take(&download->handle));
         download_fail(download, &error, false);
         return;

@@ -4,10 +4,13 @@
  * means that the node cannot judge the allocation. */
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
+#include "jobspec/environment/taskenv.h"
 
 /* Drivers check a config before they download its image, which can take much longer. */
 #define REJECTION_WAIT_NS (3 * NM_SECOND)
-#define VALIDATIONS_MAX 64
+/* No quota covers these tasks, and each can hold a thread of its driver. */
+#define NAMESPACE_TASKS_MAX 128 /* the largest group */
+#define NODE_TASKS_MAX 512
 
 /* The arena of the call contains this struct. */
 struct alloc_validation {
@@ -35,13 +38,35 @@ static void validation_accept(void *arg)
     validation_finish(NULL, arg);
 }
 
-static bool client_can_validate(struct client *client)
+static bool client_has_room(struct client *client, const struct nm_alloc *alloc)
 {
-    size_t count = 0;
+    const struct nm_task_group *group = task_env_group(alloc);
+    size_t own_count = group ? group->tasks.n : 0, other_count = 0;
 
-    NM_LIST_EACH_SAFE (item, &client->validations)
-        count++;
-    return client->restored && client->node.desc && count < VALIDATIONS_MAX;
+    NM_LIST_EACH (item, &client->validations) {
+        const struct alloc_runner *other =
+            NM_CONTAINER(item, struct alloc_validation, item)->alloc;
+
+        if (!other->alloc->allocated_resources)
+            continue;
+        if (nm_streq(other->alloc->namespace, alloc->namespace))
+            own_count += other->tasks_n;
+        else
+            other_count += other->tasks_n;
+    }
+    return own_count <= NAMESPACE_TASKS_MAX && own_count + other_count <= NODE_TASKS_MAX;
+}
+
+/* Above the limits, the allocation gets no resources, so only its schema is checked. */
+static struct alloc_runner *validation_create_runner(struct client *client,
+                                                     struct nm_arena *arena,
+                                                     const struct nm_alloc *planned)
+{
+    struct nm_alloc *alloc = NM_SHALLOW(arena, nm_alloc, planned);
+
+    if (!client_has_room(client, alloc))
+        alloc->allocated_resources = NULL;
+    return alloc_runner_new_detached(client, alloc);
 }
 
 void serve_alloc_validate(struct rpc_call *call, void *arg)
@@ -51,8 +76,9 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
     struct client *client = arg;
     struct nm_error error = { 0 };
 
-    if (request->alloc.n == 1 && client_can_validate(client))
-        validation->alloc = alloc_runner_new_detached(client, request->alloc.v[0]);
+    if (request->alloc.n == 1 && client->restored && client->node.desc)
+        validation->alloc =
+            validation_create_runner(client, call->arena, request->alloc.v[0]);
     if (!validation->alloc) {
         nm_fail(&error, -EAGAIN, "the node cannot check this allocation");
         rpc_fail(call, &error);

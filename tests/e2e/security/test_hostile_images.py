@@ -16,7 +16,7 @@ import threading
 
 import pytest
 
-from lib import Agent, check_contains, check_equal
+from lib import Agent, Failure, check_contains, check_equal
 from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
 from lib.podman import Podman
@@ -542,6 +542,28 @@ def test_abandoned_prefetch_ends_the_pull():
     node.agent.cli('job', 'stop', '-detach', 'web')
     node.agent.until(lambda: not of_pull & sockets_list(), 'the end of the pull')
     check_equal(node.agent.plugin_workers('docker'), workers)
+
+
+def test_checks_of_a_refused_update_are_limited():
+    """The node checks an update that renames a group before the servers store it, so no quota applies."""
+    def group_create(name, task_count, config):
+        return {'Name': name, 'Tasks': [{'Name': f't{number}', 'Driver': 'docker', 'Config': config, 'Env': {'a': '${NOMAD_META_a}' * 25},
+                                         'Resources': {'CPU': 1, 'MemoryMB': 10}} for number in range(task_count)]}
+
+    node, slow = Node('docker'), Registry()
+    job_submit(node.agent, 'web', shell('exec sleep 3600'), driver='exec', kind='service')
+    node.agent.wait_for_alloc('web', 'running')
+    slow.is_open.clear()
+    pull = {'image': slow.add_image('new'), 'network_mode': 'none'}
+    groups = [group_create('large', 20, pull | {'args': ['${a}'] * 8})]
+    groups += [group_create(f'many{number}', 100, pull) | {'Meta': {'a': ''}} for number in range(2)]
+    groups.append({'Name': 'refused', 'Tasks': [{'Name': 't', 'Driver': 'missing'}]})
+    with pytest.raises(Failure, match='has the driver'):
+        node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
+    assert slow.is_asked.wait(30)
+    worker, = node.agent.plugin_workers('docker')
+    status = dict(line.split()[:2] for line in pathlib.Path(f'/proc/{worker}/status').read_text().splitlines() if len(line.split()) > 1)
+    assert int(status['Threads:']) < 150 and int(status['VmHWM:']) < 64 << 10, status
 
 
 def test_podman_runs_no_health_check_of_an_image():
