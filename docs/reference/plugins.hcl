@@ -376,7 +376,7 @@ plugin "azure_keyvault" {
 }
 
 ## secrets-env
-# This plugin has no settings. The job reads NOMAD_SECRET_API_KEY of the agent.
+# The job reads NOMAD_SECRET_API_KEY of the agent.
 job "report" {
   group "report" {
     task "report" {
@@ -401,7 +401,8 @@ job "report" {
 ## secrets-file
 plugin "file" {
   config {
-    dir = "/etc/nomad/secrets"
+    dir        = "/etc/nomad/secrets"
+    namespaces = ["default", "shop"]
   }
 }
 

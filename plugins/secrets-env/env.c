@@ -12,9 +12,20 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/cloud/node_identity.h"
 #include "common/text/secret_json.h"
 
 static const char prefix[] = "NOMAD_SECRET_";
+
+struct env_settings {
+    nomad_strings namespaces;
+};
+static const struct nomad_field settings_rows[] = {
+    NOMAD_FIELD(struct env_settings, namespaces, .dflt = "[\"default\"]",
+                .doc = "Namespaces whose jobs can read the secrets. \"*\" means all."),
+};
+static const struct nomad_schema settings_schema =
+    NOMAD_SCHEMA(struct env_settings, settings_rows);
 
 static int secrets_env_init(struct nomad_instance *in)
 {
@@ -64,10 +75,13 @@ static int secrets_env_ask(struct nomad_instance *in,
                            const struct nomad_secrets_question *rq,
                            struct nomad_secrets_answer *out)
 {
+    const struct env_settings *settings = in->config;
     char name[512];
     const char *text;
     json_t *value;
 
+    if (node_identity_check(in, "env", &settings->namespaces, rq->session->job_ns) < 0)
+        return -EACCES;
     if (rq->verb == NOMAD_SECRETS_WRITE)
         return nomad_fail(in, -ENOTSUP, "environment variables are read-only");
     if (strlen(rq->path) + sizeof prefix > sizeof name)
@@ -100,4 +114,5 @@ static const struct nomad_secrets secrets = { .size = sizeof secrets,
                                               .ask = secrets_env_ask };
 
 NOMAD_FACT("environment", "NOMAD_SECRET_");
-NOMAD_PLUGIN(SECRETS, "env", "1.0.0", &secrets, .init = secrets_env_init);
+NOMAD_PLUGIN(SECRETS, "env", "1.0.0", &secrets, .config = &settings_schema,
+             .init = secrets_env_init);

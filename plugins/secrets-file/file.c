@@ -16,6 +16,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/cloud/node_identity.h"
 #include "common/text/secret_json.h"
 
 #define FILE_MAX_BYTES (1 << 20)
@@ -23,12 +24,15 @@
 struct file_settings {
     const char *dir;
     nomad_duration refresh;
+    nomad_strings namespaces;
 };
 static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct file_settings, dir, .flags = NOMAD_REQUIRED,
                 .doc = "Folder of the secrets."),
     NOMAD_FIELD(struct file_settings, refresh, .dflt = "\"10s\"",
                 .doc = "Time between two reads of a file that a template uses."),
+    NOMAD_FIELD(struct file_settings, namespaces, .dflt = "[\"default\"]",
+                .doc = "Namespaces whose jobs can read the secrets. \"*\" means all."),
 };
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct file_settings, settings_rows);
@@ -182,6 +186,8 @@ static int secrets_file_ask(struct nomad_instance *in,
     json_t *value;
     int fd;
 
+    if (node_identity_check(in, "file", &settings->namespaces, rq->session->job_ns) < 0)
+        return -EACCES;
     if (rq->verb == NOMAD_SECRETS_WRITE)
         return nomad_fail(in, -ENOTSUP, "secrets in files are read-only");
     snprintf(with_ending, sizeof with_ending, "%s.json", rq->path);

@@ -64,8 +64,8 @@ def task_output(agent, alloc, kind='stdout'):
     return agent.get(f'/v1/client/fs/logs/{alloc}?task=t&type={kind}&plain=true')
 
 
-def job_submit(agent, name, script, blocks, type_='batch'):
-    agent.cli('job', 'run', '-detach', agent.job_file(JOB % {
+def job_submit(agent, name, script, blocks, type_='batch', namespace='default'):
+    agent.cli('job', 'run', '-detach', f'-namespace={namespace}', agent.job_file(JOB % {
         'name': name, 'type': type_, 'script': script, 'blocks': blocks}))
 
 
@@ -95,6 +95,11 @@ def test_blocks_and_templates():
     text = task_output(agent, ended[0]['ID'])
     if text != 'app canary-env\ncanary-file 1\n0\n':
         raise Failure(f'the task printed {text!r}')
+    agent.cli('namespace', 'apply', 'other')
+    for provider, path in ('file', 'db'), ('env', 'API'):
+        job_submit(agent, provider, 'true', f'secret "s" {{\n provider = "{provider}"\n path = "{path}"\n}}', namespace='other')
+        agent.until(lambda: 'cannot use the credentials of this node' in str(agent.get(f'/v1/job/{provider}/allocations?namespace=other')),
+                    f'the refusal of the store {provider}')
     for canary in 'canary-env', 'canary-file':
         if canary in agent.log.read_text():
             raise Failure(f'{canary} is in the log of the agent')
