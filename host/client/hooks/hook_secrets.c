@@ -376,8 +376,9 @@ static void secrets_run_program(struct secrets_hook *hook, const char *path)
                                                  client->o.common_plugin_dir,
                                                  spec->provider),
                                  "fetch", path, NULL };
+    const struct nm_alloc *alloc = hook->task->alloc->alloc;
     nomad_map env = spec->env;
-    const char **list = nm_arena_get_n(hook->arena, env.n + 3, sizeof *list);
+    const char **list = nm_arena_get_n(hook->arena, env.n + 5, sizeof *list);
     struct launcher_run run = {
         .argv = argv, .env = list, .network = true, .timeout_ns = FETCH_TIME
     };
@@ -388,10 +389,14 @@ static void secrets_run_program(struct secrets_hook *hook, const char *path)
         return;
     }
     run.user = secret_program_option(client, spec->provider, "user", LAUNCHER_NOBODY);
-    list[0] = "PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
+    *list++ = "PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin";
+    *list++ = "CPI_OPERATION=fetch";
+    /* The program can decide by these two variables, so the job must not set them. */
+    *list++ = nm_arena_printf(hook->arena, "NOMAD_NAMESPACE=%s", alloc->namespace);
+    *list++ = nm_arena_printf(hook->arena, "NOMAD_JOB_ID=%s", alloc->job_id);
     for (uint32_t i = 0; i < env.n; i++)
-        list[i + 1] = nm_arena_printf(hook->arena, "%s=%s", env.k[i], env.v[i]);
-    list[env.n + 1] = "CPI_OPERATION=fetch";
+        if (!nm_streq(env.k[i], "NOMAD_NAMESPACE") && !nm_streq(env.k[i], "NOMAD_JOB_ID"))
+            *list++ = nm_arena_printf(hook->arena, "%s=%s", env.k[i], env.v[i]);
     hook->running = true;
     launcher_run(client->launcher, &run, secrets_on_program_exit, hook);
 }

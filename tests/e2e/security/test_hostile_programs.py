@@ -463,7 +463,7 @@ echo 'a warning' >&2
 [ "$CPI_OPERATION" = "$1" ] || exit 1
 [ "$1" = fingerprint ] && exec echo '{"type": "secrets", "version": "1.0.0"}'
 [ "$2" = silent ] && exit 7
-echo "{\\"result\\": {\\"who\\": \\"$(id -un) in $REGION\\"}}"
+echo "{\\"result\\": {\\"who\\": \\"$(id -un) in $REGION for $NOMAD_NAMESPACE/$NOMAD_JOB_ID\\"}}"
 '''
 
 
@@ -471,19 +471,20 @@ echo "{\\"result\\": {\\"who\\": \\"$(id -un) in $REGION\\"}}"
 def test_secret_provider_gets_listed_variables(as_root):
     """A provider program runs as nobody, or as the user that the operator has chosen, and gets only listed variables."""
     launcher_allow(users='games')
-    agent = agent_create(as_root, 'client {\n options {\n "secrets.plain.env" = "ZONE, REGION"\n "secrets.own.user" = "games"\n}\n}')
+    agent = agent_create(as_root, 'client {\n options {\n "secrets.plain.env" = "NOMAD_NAMESPACE, REGION"\n "secrets.own.user" = "games"\n}\n}')
     folder = agent.data / 'common_plugins/secrets'
     folder.mkdir(parents=True)
     for name in 'plain', 'own':
         (folder / name).write_text(PROVIDER)
         (folder / name).chmod(0o755)
     agent.start()
-    for name, provider, path, env in (('listed', 'plain', 'x', 'REGION = "west"'), ('chosen', 'own', 'x', ''), ('option', 'plain', '--help', ''),
+    for name, provider, path, env in (('listed', 'plain', 'x', 'REGION = "west"\n NOMAD_NAMESPACE = "forged"'),
+                                      ('chosen', 'own', 'x', ''), ('option', 'plain', '--help', ''),
                                       ('silent', 'plain', 'silent', ''), ('code', 'plain', 'x', 'BASH_ENV = "$(id > /tmp/written)"')):
         job_submit(agent, name, shell('echo "[$WHO]"'),
                    task=f'secret "s" {{\n provider = "{provider}"\n path = "{path}"\n env {{\n{env}\n}}\n}}\n env {{\n WHO = "${{secret.s.who}}"\n}}')
-    agent.wait_for_log(agent.wait_for_alloc('listed', 'complete')['ID'], '[nobody in west]')
-    agent.wait_for_log(agent.wait_for_alloc('chosen', 'complete')['ID'], '[games in ]')
+    agent.wait_for_log(agent.wait_for_alloc('listed', 'complete')['ID'], '[nobody in west for default/listed]')
+    agent.wait_for_log(agent.wait_for_alloc('chosen', 'complete')['ID'], '[games in  for default/chosen]')
     check_contains(job_events(agent, 'option'), 'must not begin with "-"')
     check_contains(job_events(agent, 'silent'), 'returned no result (exit status 7)')
     check_contains(job_events(agent, 'code'), 'add it to the client\'s option "secrets.plain.env"')
