@@ -216,7 +216,7 @@ def test_health_with_unreported_exit(driver):
         agent.kill()
         engine.run_client('start', container)
         agent.start()
-        agent.until(lambda: 'has restarted the container' in str(agent.allocs('j')) and not health_has('degraded'), 'the end of the fault')
+        agent.until(lambda: 'has restarted the task' in str(agent.allocs('j')) and not health_has('degraded'), 'the end of the fault')
         engine.run_client('kill', container)
         agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the second fault', timeout=10)
     before = driver_read()
