@@ -192,6 +192,17 @@ static void alloc_withdraw_plugins(struct fsm_tx *tx, const struct nm_alloc *all
         csi_plugin_update_for_alloc(tx, alloc);
 }
 
+/* Deletes the allocation's service registrations that the client could not remove, for
+ * example because its agent was killed. */
+static void alloc_delete_services(struct fsm_tx *tx, const struct nm_alloc *alloc)
+{
+    struct store_iter it = store_services_by_alloc(tx->store, alloc->id);
+    const struct nm_service_registration *registration;
+
+    while ((registration = store_next(&it)) != NULL)
+        tx_delete(tx, STORE_SERVICES, registration, FACT_SERVICE_DELETED);
+}
+
 void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *alloc, struct touched_jobs *jobs)
 {
     const struct nm_alloc *old = store_alloc(tx->store, alloc->id);
@@ -214,6 +225,9 @@ void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *alloc, struct touched_jobs
     alloc_update_predecessors(tx, alloc, old);
     touched_jobs_add(jobs, alloc->namespace, alloc->job_id,
                      fsm_alloc_is_terminal(alloc) ? NULL : nm_state_text(NM_JOB_RUNNING));
+    /* A node keeps its services while it is only disconnected because of another job. */
+    if (nm_state_is(alloc->client_status, NM_ALLOC_LOST))
+        alloc_delete_services(tx, alloc);
     alloc_withdraw_plugins(tx, alloc);
     tx_put_owned(tx, STORE_ALLOCS, alloc, FACT_ALLOC, old);
 }
@@ -305,17 +319,6 @@ static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc
     return (nm_state_is(old->client_status, NM_ALLOC_COMPLETE) ||
             nm_state_is(old->client_status, NM_ALLOC_FAILED)) &&
            !nm_streq(rep->client_status, old->client_status);
-}
-
-/* Deletes the allocation's service registrations that the client could not remove, for
- * example because its agent was killed. */
-static void alloc_delete_services(struct fsm_tx *tx, const struct nm_alloc *alloc)
-{
-    struct store_iter it = store_services_by_alloc(tx->store, alloc->id);
-    const struct nm_service_registration *registration;
-
-    while ((registration = store_next(&it)) != NULL)
-        tx_delete(tx, STORE_SERVICES, registration, FACT_SERVICE_DELETED);
 }
 
 static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *rep,
