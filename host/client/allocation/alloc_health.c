@@ -256,9 +256,10 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
     bool has_started =
         nm_state_is(alloc->status, NM_ALLOC_RUNNING) ||
         (alloc->has_health && nm_state_is(alloc->status, NM_ALLOC_PENDING));
+    /* During the shutdown_delay, the tasks still run, but without services and checks. */
     bool is_unready =
         has_started &&
-        (alloc_health_of_tasks(alloc, &since) != WELL ||
+        (alloc->phase == ALLOC_STOPPING || alloc_health_of_tasks(alloc, &since) != WELL ||
          (!alloc_health_ignores_checks(alloc) && !alloc_checks_pass(alloc, &since)));
 
     if (is_unready == alloc->is_unready)

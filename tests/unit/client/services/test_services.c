@@ -112,6 +112,20 @@ static void removal_is_repeated_after_a_restart(void **state)
     assert_true(alloc_has_status(world, ALLOC_1, "running"));
 }
 
+static void alloc_is_unready_during_the_delay_of_its_stop(void **state)
+{
+    struct world *world = *state;
+
+    world_start_client(world);
+    world_put_alloc(
+        world, alloc_new_with_service("", ",\"ShutdownDelay\":3600000000000", 24110));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                     !alloc_last_report(world, ALLOC_1)->unready);
+    world_set_desired_status(world, ALLOC_1, "stop");
+    UNTIL(world, alloc_last_report(world, ALLOC_1)->unready);
+    assert_int_equal(fake_stopped, 0);
+}
+
 static bool group_instance_is_healthy(struct world *world)
 {
     const struct nm_service_registration *registration =
@@ -916,6 +930,7 @@ int main(void)
         WORLD_TEST(service_is_registered_while_its_task_runs),
         WORLD_TEST(state_is_repeated_after_an_upgrade_of_the_servers),
         WORLD_TEST(removal_is_repeated_after_a_restart),
+        WORLD_TEST(alloc_is_unready_during_the_delay_of_its_stop),
         WORLD_TEST(instance_is_unhealthy_while_its_task_stops_for_a_restart),
         WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
         WORLD_TEST(proxy_stays_available_while_it_stops_for_a_restart),
