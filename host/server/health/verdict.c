@@ -45,6 +45,7 @@
     64 /* with a fault; their names are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
+#define RECOVERING_FORMAT STARTING_FORMAT " after a fault"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define PAUSED_SUFFIX ", and its deployment is paused"
@@ -88,6 +89,7 @@ struct group_tally {
     bool had_alloc;                /* in any version; it can have been collected */
     bool has_outdated;             /* a live allocation of an older job version */
     bool has_duplicate;            /* a live allocation that has a replacement */
+    bool is_recovering;            /* a starting allocation has run or replaces one */
     bool has_record;               /* of ended sysbatch work that is not present */
     bool has_unfinished;           /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
@@ -456,9 +458,8 @@ static const char *alloc_describe_outage(struct health_tally *tally,
     /* The bare error of an older version would look like an error of the new one. */
     if (reason && ended->job->version == alloc->job->version)
         return reason;
-    return nm_arena_printf(tally->arena, STARTING_FORMAT " after a fault%s%s",
-                           alloc->task_group, reason ? " of an older version: " : "",
-                           nm_s(reason));
+    return nm_arena_printf(tally->arena, RECOVERING_FORMAT "%s%s", alloc->task_group,
+                           reason ? " of an older version: " : "", nm_s(reason));
 }
 
 /* Returns the failure of the predecessor until the tasks have run as long as restarted
@@ -1522,6 +1523,9 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_working |= group->working > 0;
     if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
+    if (verdict.state == PROGRESSING && !tally->is_batch)
+        group->is_recovering |=
+            jobspec_alloc_has_started(alloc) || !nm_empty(alloc->previous_allocation);
     verdict_merge(&group->worst, verdict);
 }
 
@@ -1919,6 +1923,13 @@ static bool group_is_unused(const struct health_tally *tally,
            !group_is_held(group) && (!tally->is_batch || is_filtered);
 }
 
+static bool job_was_down(const struct health_tally *tally)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+
+    return last && nm_streq(last->state, state_names[DOWN]);
+}
+
 static struct health_verdict group_judge(struct health_tally *tally,
                                          const struct group_tally *group)
 {
@@ -1931,6 +1942,12 @@ static struct health_verdict group_judge(struct health_tally *tally,
     if (verdict.state == DOWN && (group->working || group_is_unused(tally, group)))
         verdict.state = DEGRADED;
     verdict_merge(&verdict, group_judge_services(tally, group));
+    /* A restart or a replacement ends an outage only when it works. */
+    if (group->is_recovering && !group->working && job_was_down(tally))
+        verdict_merge(&tally->excused,
+                      tally->early_fault
+                          ? (struct health_verdict){ DOWN, tally->early_fault }
+                          : VERDICT(tally, DOWN, RECOVERING_FORMAT, group->group->name));
     return verdict;
 }
 
@@ -2164,12 +2181,11 @@ static void tally_write_established(struct health_tally *tally, nm_int_map *coun
 /* Returns the excused fault, with at most the state of the last verdict. */
 static struct health_verdict job_judge_excused(const struct health_tally *tally)
 {
-    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
     struct health_verdict fault = tally->excused;
 
-    if (!health_has_fault(last))
+    if (!health_has_fault(job_find_last_health(tally->store, tally->job)))
         return (struct health_verdict){ HEALTHY, NULL };
-    if (fault.state == DOWN && !nm_streq(last->state, state_names[DOWN]))
+    if (fault.state == DOWN && !job_was_down(tally))
         fault.state = DEGRADED;
     return fault;
 }
