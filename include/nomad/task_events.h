@@ -4,7 +4,7 @@
 #ifndef NOMAD_TASK_EVENTS_H
 #define NOMAD_TASK_EVENTS_H
 
-/* The job is degraded until the driver reports the exit or NOMAD_EVENT_RUNS_AGAIN. */
+/* The job has a fault until the driver reports the exit or NOMAD_EVENT_RUNS_AGAIN. */
 #define NOMAD_EVENT_EXIT_OVERDUE "The task has ended; the driver waits for its result"
 #define NOMAD_EVENT_RUNS_AGAIN "Another program has restarted the task"
 

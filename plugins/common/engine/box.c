@@ -30,7 +30,7 @@
 /* The sum of these times lets the health of a job show a frozen engine within 10 s. */
 #define EXIT_OVERDUE_NS 1500000000
 #define PING_TIMEOUT_NS 3000000000
-#define EXIT_EVENT_NS 4500000000 /* an exit that is this late degrades its job */
+#define EXIT_EVENT_NS 4500000000 /* an exit that is this late is a fault */
 #define FRAME_MAX (1 << 20)
 #define RESERVE_MAX (1 << 18)
 
@@ -132,6 +132,7 @@ static _Atomic unsigned overdue_exit_count;
 struct exit_request {
     struct engine_container *container;
     pid_t pid;        /* 0 if the process is not visible, as with a remote engine */
+    int64_t sent_ns;  /* monotonic */
     int64_t ended_ns; /* monotonic time at which the process was first missing, or 0 */
     int exit_fd;
     bool is_certain; /* `exit_fd` or `pid` is known to belong to the container */
@@ -191,6 +192,12 @@ static int exit_request_poll(void *ref)
         box_save_overdue_event(request->container, true);
         task->host->driver->event(task, NOMAD_EVENT_EXIT_OVERDUE);
     }
+    /* A new `exit_fd` needs a moment to report an earlier exit. */
+    if (request->container->output->has_overdue_event && request->is_certain &&
+        !request->ended_ns && box_now_ns() - request->sent_ns > EXIT_OVERDUE_NS) {
+        task->host->driver->event(task, NOMAD_EVENT_RUNS_AGAIN);
+        box_save_overdue_event(request->container, false);
+    }
     return box_is_closing(request->container);
 }
 
@@ -200,6 +207,7 @@ int box_request_exit(struct engine_container *container, const char *query, int 
     struct nomad_task *task = container->task;
     struct exit_request request = { .container = container,
                                     .pid = container->pid,
+                                    .sent_ns = box_now_ns(),
                                     .exit_fd = exit_fd };
     struct nomad_http_request http = { .method = "POST",
                                        .ref = &request,
@@ -209,11 +217,6 @@ int box_request_exit(struct engine_container *container, const char *query, int 
     if (request.pid <= 0 || !process_exists(request.pid))
         request.pid = 0;
     request.is_certain = exit_fd >= 0 || box_has_process(container, request.pid);
-    if (container->output->has_overdue_event && request.pid && request.is_certain &&
-        !exit_request_is_due(&request)) {
-        task->host->driver->event(task, NOMAD_EVENT_RUNS_AGAIN);
-        box_save_overdue_event(container, false);
-    }
     code = engine_request_raw(task, task->instance, &http, ret, "/containers/%s/wait?%-s",
                               container->id, query);
     if (request.is_overdue) {
