@@ -88,7 +88,10 @@ bool task_runner_restarts_at_once(const struct task_runner *task)
 
 bool task_runner_accepts_requests(const struct task_runner *task)
 {
-    if (!nm_state_is(task->state, NM_TASK_RUNNING))
+    const nm_list events = { .v = (void **)task->events, .n = (uint32_t)task->events_n };
+
+    if (!nm_state_is(task->state, NM_TASK_RUNNING) ||
+        jobspec_task_events_find_overdue_exit(&events) >= 0)
         return false;
     /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
     if (task->task->ingress_plugin && !task->killing &&

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides which service instances count, both for DNS and for the health of jobs. */
 #include "base/text/strings.h"
+#include "jobspec/jobspec.h"
 #include "server/health/verdict.h"
 
 #define ID_COMPARED_BYTES_MAX 512 /* Clients truncate very long names of owners. */
@@ -32,7 +33,8 @@ bool health_instance_outlives_task(const struct nm_service_registration *service
 
         if (!task || !service_id_skip(rest, service->service_name))
             continue;
-        if (nm_state_is(task->state, NM_TASK_RUNNING))
+        if (nm_state_is(task->state, NM_TASK_RUNNING) &&
+            jobspec_task_events_find_overdue_exit(&task->events) < 0)
             return false;
         has_task = true;
     }

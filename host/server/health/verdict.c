@@ -349,6 +349,12 @@ static struct health_verdict task_judge(struct health_tally *tally,
 
     if (task_is_paused(task))
         return VERDICT(tally, HEALTHY, "Task \"%s\" is paused", name);
+    /* Batch work can have succeeded. */
+    if (is_running && jobspec_task_events_find_overdue_exit(&task->events) >= 0)
+        return VERDICT(tally, tally->is_batch ? DEGRADED : DOWN,
+                       "Task \"%s\" has ended, but its driver on node \"%s\" has no "
+                       "result yet",
+                       name, nm_s(alloc->node_name));
     if (task->failed || (alloc->unready && task_run_has_failed(task)))
         is_running = false;
     if ((nm_state_is(task->state, NM_TASK_DEAD) && !task->failed) ||
@@ -924,12 +930,6 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     return tasks;
 }
 
-static bool task_exit_is_overdue(const struct nm_task_state *task)
-{
-    return nm_state_is(task->state, NM_TASK_RUNNING) &&
-           jobspec_task_events_find_overdue_exit(&task->events) >= 0;
-}
-
 /* Returns a reason if a driver cannot tell the state of a task that should run now, else
  * NULL. The node then keeps the last known state. The task can have ended or still work.
  */
@@ -949,11 +949,6 @@ static const char *alloc_describe_driver_fault(const struct health_tally *tally,
             return nm_arena_printf(tally->arena,
                                    "Driver \"%.100s\" is not healthy on node \"%s\"",
                                    driver, nm_s(alloc->node_name));
-        if (state && task_exit_is_overdue(state))
-            return nm_arena_printf(tally->arena,
-                                   "Task \"%s\" has ended, but its driver on node \"%s\" "
-                                   "has no result yet",
-                                   task->name, nm_s(alloc->node_name));
     }
     return NULL;
 }

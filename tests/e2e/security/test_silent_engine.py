@@ -180,7 +180,8 @@ def test_health_without_engine(driver):
     kill('-STOP', engine_pid)
     try:
         kill('-KILL', task_pid)
-        health_wait('degraded', fault, timeout=10)
+        agent.until(lambda: [(h['State'], h['Reason'] == fault) for h in agent.get('/v1/jobs/health')] == [('down', False), ('degraded', True)],
+                    'both faults', timeout=10)
         assert f'driver.{driver}.version' in agent.get(f'/v1/node/{service["NodeID"]}')['Attributes']  # for constraints
     finally:
         kill('-CONT', engine_pid)
@@ -199,16 +200,22 @@ def test_health_with_unreported_exit(driver):
     def health_has(text):
         return text in '{State}: {Reason}'.format(**agent.get('/v1/jobs/health')[0])
 
+    def instances_wait(count):
+        agent.until(lambda: len(agent.get('/v1/service/web?passing=true')) == count, f'{count} instances for DNS')
+
     engine = (Engine() if driver == 'docker' else Podman()).start()
     engine.create_image(NAME)
     proxy, agent = Silent(engine), Agent().start()
     proxy.container = 'condition=not-running' if driver == 'docker' else 'condition=exited&condition=stopped'
-    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service')
+    service = 'service {\n name = "web"\n provider = "nomad"\n}'
+    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service', group=service, task=service)
     node = agent.wait_for_alloc('j')['NodeID']
     agent.until(lambda: proxy.held, 'the request for the exit')
+    instances_wait(2)
     container = engine.run_client('ps', '-q').strip()
     engine.run_client('kill', container)
-    agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the fault', timeout=10)
+    agent.until(lambda: health_has('down: Task "t" has ended'), 'the fault', timeout=10)
+    instances_wait(0)
     if driver == 'docker':  # The fault outlasts a full list of events, but not a start by hand.
         for _ in range(10):
             agent.cli('alloc', 'signal', '-s', 'HUP', agent.allocs('j')[0]['ID'])
@@ -216,9 +223,10 @@ def test_health_with_unreported_exit(driver):
         agent.kill()
         engine.run_client('start', container)
         agent.start()
-        agent.until(lambda: 'has restarted the task' in str(agent.allocs('j')) and not health_has('degraded'), 'the end of the fault')
+        agent.until(lambda: 'has restarted the task' in str(agent.allocs('j')) and not health_has('degraded') and not health_has('down'), 'the end of the fault')
+        instances_wait(2)
         engine.run_client('kill', container)
-        agent.until(lambda: health_has('degraded: Task "t" has ended'), 'the second fault', timeout=10)
+        agent.until(lambda: health_has('down: Task "t" has ended'), 'the second fault', timeout=10)
     before = driver_read()
     assert before['Healthy']
     proxy.dropped = '/info'  # The next fingerprint fails halfway.
