@@ -55,6 +55,17 @@ static void governance_check_drivers(struct nm_arena *arena,
     governance_add_error(arena, "task driver", &invalid, ns, errors);
 }
 
+static bool task_reserves_ports(const struct nm_task *task)
+{
+    for (uint32_t i = 0; task->resources && i < task->resources->networks.n; i++) {
+        const struct nm_network_resource *network = task->resources->networks.v[i];
+
+        if (network->reserved_ports.n || network->dynamic_ports.n)
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the task can get the node's network, whatever the default of its driver
  * is. Only the client knows the value of a variable. */
 static bool task_implies_host_mode(const struct nm_task_group *group,
@@ -71,8 +82,10 @@ static bool task_implies_host_mode(const struct nm_task_group *group,
             (nm_streq(mode->s, "host") || strstr(mode->s, "${")))
             return true;
     }
-    /* A node can run a proxy as a program, although the job names a container. */
-    return !group->networks.n && jobspec_task_is_standard_proxy(task);
+    /* A node can run a proxy as a program, although the job names a container. The ports
+     * of a task are held like those of a group in the mode "host". */
+    return !group->networks.n &&
+           (jobspec_task_is_standard_proxy(task) || task_reserves_ports(task));
 }
 
 static void governance_deny_host_mode(struct nm_arena *arena,

@@ -122,8 +122,10 @@ def test_denied_host_network_is_not_implied():
             check_contains(answer, 'JobModifyIndex' if is_allowed else 'can use the network mode "host"')
         # A node without Docker would run this task with exec.
         proxy = {'Name': 't', 'Kind': 'connect-any', 'Driver': 'docker', 'Config': {'image': '${meta.connect.sidecar_image}'}}
-        for networks, expected in ([], 'can use the network mode "host"'), (bridge, 'JobModifyIndex'):
-            group = {'Name': 'g', 'Count': 0, 'Networks': networks, 'Tasks': [proxy]}
+        ports = {'Name': 't', 'Driver': 'docker', 'Config': image, 'Resources': {'Networks': [{'ReservedPorts': [{'Label': 'p', 'Value': 81}]}]}}
+        refusal = 'can use the network mode "host"'
+        for task, networks, expected in (proxy, [], refusal), (proxy, bridge, 'JobModifyIndex'), (ports, [], refusal):
+            group = {'Name': 'g', 'Count': 0, 'Networks': networks, 'Tasks': [task]}
             check_contains(dev.put('/v1/jobs', Job={'ID': 'web', 'Namespace': 'dev', 'TaskGroups': [group]}), expected)
 
 
