@@ -12,7 +12,10 @@
  * A complete report replaces the map. A report that starts with CHANGES touches only the
  * keys of its lines, and lists all holders of their port numbers. A line with the
  * namespace RELEASED deletes those of its keys that no other line has. A line that ends
- * with FORWARDED claims only its address, because its group receives nothing else. */
+ * with FORWARDED claims only its address, because its group receives nothing else.
+ *
+ * Each line also claims the wildcard address, which matters only for bind(2). A listener
+ * there would keep the launcher from forwarding the port to the holder's successor. */
 #include "executor/isolation/held_ports.h"
 
 #include <arpa/inet.h>
@@ -37,7 +40,7 @@
 #define IP_SETTINGS "/proc/sys/net/ipv4"
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 
-/* A port has one key for its address, and a shorter one for all other addresses. */
+/* A port has keys for its address and for "::", and a shorter one for all others. */
 enum { ANY_ADDRESS_BITS = 32, ONE_ADDRESS_BITS = 160 };
 
 /* The owner of a key that several namespaces hold. If they have one address, their jobs
@@ -271,11 +274,12 @@ static int entries_parse(struct nm_map *held, struct nm_map *released, const cha
         value.is_automatic = key.port < PORT_COUNT && is_automatic[key.port];
         if (!nm_streq(mode, FORWARDED))
             entries_add(entries, key, value, address, arena);
+        key.bits = ONE_ADDRESS_BITS;
+        entries_add(entries, key, value, address, arena);
         if (nm_ip_parse(address, &ip) < 0)
             continue;
         if (ip.width == 32)
             ip.addr |= (nm_u128)0xffff << 32;
-        key.bits = ONE_ADDRESS_BITS;
         for (int word = 0; word < 4; word++)
             key.address[word] = htonl((uint32_t)(ip.addr >> 32 * (3 - word)));
         entries_add(entries, key, value, address, arena);
@@ -369,6 +373,7 @@ enum { TO_PASS = 1000, TO_DROP };
 #define COPY(to, from) OP(BPF_ALU64 | BPF_MOV | BPF_X, to, from, 0, 0)
 #define LOAD(size, to, from, offset) OP(BPF_LDX | BPF_MEM | (size), to, from, offset, 0)
 #define STORE(size, to, offset, value) OP(BPF_ST | BPF_MEM | (size), to, 0, offset, value)
+#define SAVE(size, to, offset, from) OP(BPF_STX | BPF_MEM | (size), to, from, offset, 0)
 #define JUMP(test, left, value, target) OP(BPF_JMP | (test), left, 0, target, value)
 #define JUMP_IF_SAME(left, right, target) \
     OP(BPF_JMP | BPF_JEQ | BPF_X, left, right, target, 0)
@@ -384,7 +389,7 @@ enum { TO_PASS = 1000, TO_DROP };
 #define KEY_INIT(length, port_offset) \
     STORE(BPF_W, STACK, KEY(bits), length), \
     LOAD(BPF_W, R0, CONTEXT, port_offset), \
-    OP(BPF_STX | BPF_MEM | BPF_W, STACK, R0, KEY(port), 0), \
+    SAVE(BPF_W, STACK, KEY(port), R0), \
     STORE(BPF_DW, STACK, KEY(address[0]), 0), \
     STORE(BPF_DW, STACK, KEY(address[2]), 0)
 
@@ -419,6 +424,18 @@ static int program_link(struct bpf_insn *program, uint32_t count, uint32_t type,
     return bpf_program_load(program, count, type, hook, "held_ports");
 }
 
+/* Returns the instruction that sets R0 to one word of the socket's address. */
+static struct bpf_insn address_load_word(uint32_t hook, int word)
+{
+    int16_t offset = (int16_t)((int)offsetof(struct bpf_sock, src_ip6) + 4 * word);
+
+    if (hook == BPF_CGROUP_INET6_POST_BIND)
+        return (struct bpf_insn)LOAD(BPF_W, R0, CONTEXT, offset);
+    if (word < 3)
+        return (struct bpf_insn)SET(R0, word == 2 ? htonl(0xffff) : 0);
+    return (struct bpf_insn)LOAD(BPF_W, R0, CONTEXT, offsetof(struct bpf_sock, src_ip4));
+}
+
 static int filter_load_bind(const struct port_filter *filter, uint32_t hook)
 {
     struct bpf_insn program[] = {
@@ -435,9 +452,22 @@ static int filter_load_bind(const struct port_filter *filter, uint32_t hook)
         STORE(BPF_W, ENTRY, 0, PASS),
         RETURN(PASS),
 
-        KEY_INIT(ANY_ADDRESS_BITS, offsetof(struct bpf_sock, src_port)),
+        KEY_INIT(ONE_ADDRESS_BITS, offsetof(struct bpf_sock, src_port)),
+        address_load_word(hook, 0),
+        SAVE(BPF_W, STACK, KEY(address[0]), R0),
+        address_load_word(hook, 1),
+        SAVE(BPF_W, STACK, KEY(address[1]), R0),
+        address_load_word(hook, 2),
+        SAVE(BPF_W, STACK, KEY(address[2]), R0),
+        COPY(R1, R0),
+        address_load_word(hook, 3),
+        SAVE(BPF_W, STACK, KEY(address[3]), R0),
+        /* The wildcard address of IPv4 has the key of "::". */
+        JUMP(BPF_JNE, R0, 0, 2),
+        OP(BPF_JMP32 | BPF_JNE, R1, 0, 1, htonl(0xffff)),
+        STORE(BPF_W, STACK, KEY(address[2]), 0),
         PASS_UNLESS_FOREIGN(filter),
-        /* Each holder must be able to bind its own address. */
+        /* Each holder must be able to bind the wildcard address. */
         LOAD(BPF_DW, R0, ENTRY, offsetof(struct port_value, owner)),
         JUMP(BPF_JEQ, R0, DISPUTED, TO_PASS),
         /* This hook cannot see whether the task has asked for the port 0. */

@@ -462,14 +462,14 @@ def task_socket(namespace, kind=socket.SOCK_STREAM, address=None):
     return new
 
 
-def socket_receives(server, timeout_s):
+def socket_receives(server, timeout_s, address=None):
     """Returns true if a new connection or a datagram arrives at the socket."""
     with socket.socket(server.family, server.type | socket.SOCK_NONBLOCK) as client:
         if server.type == socket.SOCK_STREAM:
             server.listen()
-            client.connect_ex(server.getsockname())
+            client.connect_ex(address or server.getsockname())
         else:
-            client.sendto(b'secret', server.getsockname())
+            client.sendto(b'secret', address or server.getsockname())
         return bool(select.select([server], [], [], timeout_s)[0])
 
 
@@ -529,18 +529,24 @@ def test_ports_of_other_namespaces_are_not_taken():
     with pytest.raises(PermissionError):
         task_socket('second', socket.SOCK_DGRAM, ('', 8007))
     pathlib.Path('/proc/sys/net/ipv4/ip_local_reserved_ports').write_text('40005')
+    thief = task_socket('second', address=(NODE_IP, 8009))
     holder_start(agent, 'third', config, [8009], mode='none')
     with pytest.raises(PermissionError):
         task_socket('second', socket.SOCK_DGRAM, ('', 40005))
 
     # A group with its own network holds only its address, also while no rule forwards it.
     fail_unless(socket_receives(task_socket('second', address=('127.0.0.1', 8009)), 30), 'a local service receives nothing')
-    fail_unless(not socket_receives(task_socket('second', address=(NODE_IP, 8009)), 0.05), 'the thief receives a connection')
+    fail_unless(not socket_receives(thief, 0.05), 'the thief receives a connection')
+    for host in NODE_IP, '', '::', '::ffff:0.0.0.0', '::ffff:' + NODE_IP:  # Such a listener would block the next forwarding rule.
+        with pytest.raises(PermissionError):
+            task_socket('second', address=(host, 8009))
 
     # The same number at a second address gives a namespace only this address.
     holder_start(agent, 'thief-2', config, [8007], network='loopback')
     for kind in kinds:
-        check_equal([host for host in (NODE_IP, '127.0.0.2', '::1')
-                     if socket_receives(task_socket('thief-2', kind, (host, 8007)), 0.05)], [])
+        check_equal([host for host in ('127.0.0.2', '::1') if socket_receives(task_socket('thief-2', kind, (host, 8007)), 0.05)], [])
+        fail_unless(not socket_receives(task_socket('thief-2', kind, ('', 8007)), 0.05, (NODE_IP, 8007)), 'the thief receives traffic')
+        with pytest.raises(PermissionError):
+            task_socket('thief-2', kind, (NODE_IP, 8007))
         for namespace, host in ('thief-2', '127.0.0.1'), ('first', NODE_IP):
             fail_unless(socket_receives(task_socket(namespace, kind, (host, 8007)), 30), 'a holder receives nothing')
