@@ -140,7 +140,7 @@ struct endpoint_call {
     nomad_strings warnings; /* warnings of the policy, for the answer */
 
     /* order of writes to the same object (call_locks.c) */
-    struct object_lock_waiter lock;
+    struct object_lock_waiter lock, copy_lock;
     void (*turn_again)(void *arg);
 
     /* reads and blocking queries (query.c) */
@@ -457,6 +457,9 @@ struct nm_node_list_stub *endpoint_node_stub(struct endpoint_call *call,
 /* Returns true if the call can run now. Returns false if another call holds the lock of
  * the same object; `again` runs when it is this call's turn. */
 bool turn_acquire_for_call(struct endpoint_call *call, void (*again)(void *arg));
+/* Does the same for a call that copies, encodes or compares a stored job. */
+bool turn_acquire_for_copy(struct endpoint_call *call, const char *job_id,
+                           void (*again)(void *arg));
 
 /* ---- forward.c --------------------------------------------------------------------- */
 /* Forwards the call and returns true if another server is the leader. `again` runs if the

@@ -52,7 +52,9 @@ static void call_free(struct endpoint_call *call)
     nm_list_del(&call->node);
     nm_list_del(&call->paused);
     nm_list_del(&call->lock.node);
+    nm_list_del(&call->copy_lock.node);
     object_lock_release(nm_take(&call->lock.lock));
+    object_lock_release(nm_take(&call->copy_lock.lock));
     nm_arena_unref(call->arena); /* frees `call`, too */
 }
 

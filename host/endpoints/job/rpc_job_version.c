@@ -97,11 +97,27 @@ static bool versions_fit_answer(const nm_list *versions, const struct nm_job *ba
     return bytes <= NM_RPC_BODY_MAX;
 }
 
-static void version_diffs_start(struct endpoint_call *call)
+static void version_diffs_start(void *arg)
+{
+    struct endpoint_call *call = arg;
+    const struct nm_job_get_versions_response *response = call->resp;
+    struct version_diffs *diffs = NM_GET(call->arena, struct version_diffs);
+
+    *diffs = (struct version_diffs){ .call = call,
+                                     .arena = nm_arena_ref(call->arena),
+                                     .worker_arena = nm_arena_new(),
+                                     .base = call->state,
+                                     .versions = &response->versions };
+    diffs->work = (struct nm_work){ .run = version_diffs_compute,
+                                    .done = version_diffs_reply,
+                                    .arg = diffs };
+    server_env(call->server)->work(server_env(call->server), &diffs->work);
+}
+
+static void job_versions_finish(struct endpoint_call *call)
 {
     const struct nm_job_versions_request *in = call->req;
     const struct nm_job_get_versions_response *response = call->resp;
-    struct version_diffs *diffs;
 
     if (!versions_fit_answer(&response->versions, call->state)) {
         endpoint_fail_http(call, 400, "the versions exceed %u MiB: remove version tags",
@@ -112,16 +128,9 @@ static void version_diffs_start(struct endpoint_call *call)
         endpoint_reply(call);
         return;
     }
-    diffs = NM_GET(call->arena, struct version_diffs);
-    *diffs = (struct version_diffs){ .call = call,
-                                     .arena = nm_arena_ref(call->arena),
-                                     .worker_arena = nm_arena_new(),
-                                     .base = call->state,
-                                     .versions = &response->versions };
-    diffs->work = (struct nm_work){ .run = version_diffs_compute,
-                                    .done = version_diffs_reply,
-                                    .arg = diffs };
-    server_env(call->server)->work(server_env(call->server), &diffs->work);
+    call->watch_fn = NULL; /* A restore must not repeat the query during the wait. */
+    if (turn_acquire_for_copy(call, in->job_id, version_diffs_start))
+        version_diffs_start(call);
 }
 
 static int job_versions_run(struct endpoint_call *call, struct nm_error *error)
@@ -154,7 +163,7 @@ static void job_get_versions(struct endpoint_call *call)
 {
     struct nm_job_get_versions_response *response = call->resp;
 
-    call->finish_fn = version_diffs_start;
+    call->finish_fn = job_versions_finish;
     endpoint_read(call, &response->meta, job_versions_watch, job_versions_run);
 }
 

@@ -498,6 +498,93 @@ static void large_job_is_previewed_by_workers(void **state)
     world->node->env.work = env_work_real;
 }
 
+/* The question to a policy, or the work of a thread, at which a call waits. */
+static struct {
+    policy_verdict_cb *on_verdict;
+    void *arg;
+    struct nm_work *work;
+} held;
+
+static bool policy_applies(const char *operation, void *arg)
+{
+    (void)arg;
+    return nm_streq(operation, "job.register");
+}
+
+static void policy_hold(const struct policy_question *question, policy_verdict_cb *cb,
+                        void *cb_arg, void *arg)
+{
+    (void)question;
+    (void)arg;
+    assert_null(held.on_verdict);
+    held.on_verdict = cb;
+    held.arg = cb_arg;
+}
+
+static void env_work_held(struct nm_env *env, struct nm_work *work)
+{
+    (void)env;
+    assert_null(held.work);
+    held.work = work;
+}
+
+static void check_calls_take_turns(struct world *world, enum rpc_method_id id,
+                                   const void *req)
+{
+    for (int i = 0; i < 3; i++)
+        world_send(world, id, req);
+    for (int i = 0; i < 3; i++) {
+        world_advance(world, NM_SECOND);
+        assert_false(world->answered);
+        if (held.work)
+            env_work_real(&world->node->env, nm_take(&held.work));
+        else
+            nm_take (&held.on_verdict)(&(struct policy_verdict){ 0 }, held.arg);
+        assert_non_null(world_await(world));
+        world->answered = false;
+    }
+}
+
+static struct nm_job *job_new_parameterized(struct world *world, int groups)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    nm_buf_puts(&text, "{\"ID\":\"large\",\"Type\":\"batch\",\"ParameterizedJob\":{},"
+                       "\"TaskGroups\":[");
+    for (int i = 0; i < groups; i++)
+        nm_buf_printf(
+            &text,
+            "%s{\"Name\":\"g%d\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}",
+            i ? "," : "", i);
+    nm_buf_puts(&text, "]}");
+    return job_from_json(world, nm_buf_cstr(&text));
+}
+
+/* A short request can need many times the memory of the stored job while it waits. */
+static void large_job_is_copied_by_one_call_at_a_time(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_register_request *prepare = REQ(world, nm_job_register_request);
+    struct nm_job_dispatch_request *dispatch = REQ(world, nm_job_dispatch_request);
+    struct nm_job_versions_request *versions = REQ(world, nm_job_versions_request);
+    struct nm_job_plan_request *plan = REQ(world, nm_job_plan_request);
+
+    job_submit(world, job_new_parameterized(world, JOBS));
+    world_advance(world, NM_SECOND);
+    versions->job_id = dispatch->job_id = "large";
+    versions->diffs = true;
+    env_work_real = world->node->env.work;
+    world->node->env.work = env_work_held;
+    check_calls_take_turns(world, RPC_job_get_job_versions, versions);
+    world->node->env.work = env_work_real;
+    endpoints_set_policy(world->server,
+                         &(struct endpoints_policy){ policy_applies, policy_hold, NULL });
+    plan->job = prepare->job = job_new_parameterized(world, 1);
+    check_calls_take_turns(world, RPC_job_plan, plan);
+    check_calls_take_turns(world, RPC_rollout_prepare, prepare);
+    check_calls_take_turns(world, RPC_job_dispatch, dispatch);
+}
+
 static void idle_server_packs_allocs(void **state)
 {
     struct world *world = *state;
@@ -538,6 +625,7 @@ int main(void)
         WORLD_TEST(health_records_each_group_of_large_jobs),
         WORLD_TEST(large_job_is_validated_by_workers),
         WORLD_TEST(large_job_is_previewed_by_workers),
+        WORLD_TEST(large_job_is_copied_by_one_call_at_a_time),
         WORLD_TEST(forced_reschedule_is_done_in_parts),
         WORLD_TEST(purge_is_done_in_parts),
         WORLD_TEST(no_shutdown_delay_reaches_all_allocs),
