@@ -26,8 +26,10 @@ static int admission_check_region(struct server *server, const struct rpc_envelo
 {
     const struct rpc_method *method = env->method;
     bool travels = method->audience == RPC_USER || method->audience == RPC_ANY;
+    /* The requests of servers to nodes name a node instead of a region. */
+    bool is_for_node = method->audience == RPC_SERVER && method->mode == RPC_CLIENT;
 
-    if (method->local_only || method->mode == RPC_LOCAL ||
+    if (method->local_only || method->mode == RPC_LOCAL || is_for_node ||
         !strcmp(env->region, server_region(server)))
         return 0;
     if (!*env->region)

@@ -328,7 +328,6 @@ static void question_send(struct update_check *check, struct group_check *group,
     if (call->rpc->method->id == RPC_job_plan)
         alloc->allocated_resources = NULL;
     nm_list_push(call->arena, &request->alloc, alloc);
-    request->opt.region = server_region(call->server); /* Large requests need it. */
     *question =
         (struct node_question){ check, group, alloc->node_id, call->node_requests.n };
     pending =

@@ -262,7 +262,6 @@ static void client_on_validation(struct rpc_call *call, void *arg)
     struct nm_string_response *response = call->resp;
 
     story->asked++;
-    assert_string_equal(nm_s(request->opt.region), "global");
     /* This arena belongs to the caller's request, and must not contain the plan. */
     assert_in_range(nm_arena_size(nm_arena_of(request)), 0, 2 << 20);
     response->value =
