@@ -7,8 +7,9 @@
  *            -> server/deployment/rollout.c registers the job in the other regions; the
  *               call is answered when all have it
  *
- * The caller's token is checked in every region before anything changes. Later requests
- * are sent by servers with their own identity. Each region admits its own job. */
+ * The caller's token is checked in every region before anything changes; if a region has
+ * failed over, the token must be global instead. Later requests are sent by servers with
+ * their own identity. Each region admits its own job. */
 #include "base/memory/hash.h"
 #include "endpoints/job/rollout.h"
 
@@ -40,10 +41,17 @@ static nomad_strings job_get_other_regions(struct endpoint_call *call,
     return others;
 }
 
+static bool caller_is_valid_in_all_regions(const struct endpoint_call *call)
+{
+    return !server_get_options(call->server)->acl_enabled ||
+           (call->caller.token && call->caller.token->global);
+}
+
 /* Removes from `regions` each unreachable region for which the job has failed over to the
- * other regions. Such a region gets the new version when it is reachable again. */
-static void regions_remove_replaced(struct endpoint_call *call, const struct nm_job *job,
-                                    nomad_strings *regions)
+ * other regions. Such a region gets the new version when it is reachable again, and never
+ * sees the token. Returns -NM_EDENIED if it would not accept this token. */
+static int regions_remove_replaced(struct endpoint_call *call, const struct nm_job *job,
+                                   nomad_strings *regions, struct nm_error *reterr)
 {
     const struct nm_job_failover *failover =
         store_job_failover(endpoint_store(call), endpoint_ns(call), job->id);
@@ -61,6 +69,10 @@ static void regions_remove_replaced(struct endpoint_call *call, const struct nm_
             regions->v[n++] = regions->v[i];
             continue;
         }
+        if (!caller_is_valid_in_all_regions(call))
+            return nm_fail(reterr, -NM_EDENIED,
+                           "%s: the job also runs in region \"%s\". Use a global token",
+                           nm_code_text(NM_EDENIED), regions->v[i]);
         nm_strings_push(call->arena, &call->warnings,
                         nm_arena_printf(call->arena,
                                         "Region \"%s\" is unreachable. It gets this "
@@ -68,6 +80,7 @@ static void regions_remove_replaced(struct endpoint_call *call, const struct nm_
                                         regions->v[i]));
     }
     regions->n = n;
+    return 0;
 }
 
 /* ---- Register ---------------------------------------------------------------------- */
@@ -154,11 +167,11 @@ void job_register_in_all_regions(struct endpoint_call *call,
     struct multiregion_preview *preview = NM_GET(call->arena, struct multiregion_preview);
     struct nm_error error = { 0 };
 
-    if (jobspec_check_growth(in->job, &error) < 0) {
+    if (jobspec_check_growth(in->job, &error) < 0 ||
+        regions_remove_replaced(call, in->job, &others, &error) < 0) {
         endpoint_fail(call, &error);
         return;
     }
-    regions_remove_replaced(call, in->job, &others);
     preview->in = in;
     req->enforce_index = false;
     req->opt.namespace = endpoint_ns(call);

@@ -117,6 +117,10 @@ def test_another_region_runs_the_allocations():
     east.start()
     east.until(lambda: 'Region "west" is unreachable' in east.cli('job', 'plan', east.job_file(JOB % {'seconds': 2000}), code=1),
                'a plan without west')
+    local_token = east.put('/v1/acl/token', {'Type': 'management'})['SecretID']
+    without_north = re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 3000}, flags=re.S)  # North would check the token.
+    out = east.cli('job', 'run', '-detach', f'-token={local_token}', east.job_file(without_north), code=1)
+    assert 'Use a global token' in out, out
     out = east.cli('job', 'run', east.job_file(JOB % {'seconds': 2000}))
     assert 'Region "west" is unreachable' in out, out
     wait_for_running(east, 3, 2000)
