@@ -847,7 +847,9 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
 {
     const char *fault;
 
-    if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
+    /* A stopping allocation is unready even if it has worked after its deadline. */
+    if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy &&
+        !sched_alloc_server_terminal(alloc))
         return alloc_judge_fault(tally, alloc, NULL);
     fault = alloc_describe_outage(tally, alloc);
     if (!fault)
