@@ -89,7 +89,7 @@ struct group_tally {
     bool had_alloc;                /* in any version; it can have been collected */
     bool has_outdated;             /* a live allocation of an older job version */
     bool has_duplicate;            /* a live allocation that has a replacement */
-    bool is_recovering;            /* a starting allocation has run or replaces one */
+    bool has_starting;             /* a present allocation is progressing */
     bool has_record;               /* of ended sysbatch work that is not present */
     bool has_unfinished;           /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
@@ -1289,7 +1289,8 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
         group->working = group->present - census_count_pending(census, name);
         group->has_outdated = census_count_outdated(census, name) > 0;
         tally->has_working |= group->working > 0;
-        if (group->working < group->present)
+        group->has_starting = group->working < group->present;
+        if (group->has_starting)
             group->worst = VERDICT(tally, PROGRESSING, STARTING_FORMAT, name);
     }
 }
@@ -1520,9 +1521,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_working |= group->working > 0;
     if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
-    if (verdict.state == PROGRESSING && !tally->is_batch)
-        group->is_recovering |=
-            jobspec_alloc_has_started(alloc) || !nm_empty(alloc->previous_allocation);
+    group->has_starting |= verdict.state == PROGRESSING;
     verdict_merge(&group->worst, verdict);
 }
 
@@ -1939,8 +1938,8 @@ static struct health_verdict group_judge(struct health_tally *tally,
     if (verdict.state == DOWN && (group->working || group_is_unused(tally, group)))
         verdict.state = DEGRADED;
     verdict_merge(&verdict, group_judge_services(tally, group));
-    /* A restart or a replacement ends an outage only when it works. */
-    if (group->is_recovering && !group->working && job_was_down(tally))
+    /* A start ends the outage of a service only when an allocation works. */
+    if (!tally->is_batch && group->has_starting && !group->working && job_was_down(tally))
         verdict_merge(&tally->excused,
                       tally->early_fault
                           ? (struct health_verdict){ DOWN, tally->early_fault }
