@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Defines the fixed texts in nm_alloc.service_fault and nm_alloc.service_states. */
+/* Defines the fixed texts in nm_alloc.service_fault, nm_alloc.service_states and
+ * nm_job_health.reason. */
 #ifndef MODEL_SERVICE_FAULT_H
 #define MODEL_SERVICE_FAULT_H
 
@@ -12,5 +13,8 @@
 #define NM_SERVICE_PASSES "passing"
 #define NM_SERVICE_WAITS "pending" /* for the first result of a check */
 #define NM_SERVICE_FAILS "failing"
+
+/* Is part of the reason while a start continues an earlier fault. */
+#define NM_HEALTH_AFTER_FAULT " after a fault"
 
 #endif

@@ -6,6 +6,7 @@
 #include "cli/cli_internal.h"
 #include "jobspec/jobspec.h"
 #include "model/model.h"
+#include "model/service_fault.h"
 
 #define HINTED_JOBS_MAX 20
 /* The leader's verdict follows a change within this time. */
@@ -193,6 +194,12 @@ static bool health_hint_check(struct cli *cli, const json_t *health)
     return check != NULL;
 }
 
+static bool health_is_starting(const json_t *health)
+{
+    return nm_streq(json_text(health, "State"), "progressing") ||
+           strstr(json_text(health, "Reason"), NM_HEALTH_AFTER_FAULT);
+}
+
 /* Prints the health of the job's version until it is decided, for up to `wait_ns`. */
 static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
 {
@@ -218,8 +225,7 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
                    json_int(job, "SubmitTime") > nm_now_ns() - VERDICT_WAIT_NS;
         if (!is_early &&
             json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex")) {
-            is_decided =
-                !awaits_checks || !nm_streq(json_text(health, "State"), "progressing");
+            is_decided = !awaits_checks || !health_is_starting(health);
             is_notable |= nm_streq(json_text(health, "State"), "down") ||
                           nm_streq(json_text(health, "State"), "degraded") ||
                           nm_has_prefix(json_text(health, "Reason"), "Check ") ||

@@ -45,7 +45,7 @@
     64 /* with a fault; their names are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
-#define RECOVERING_FORMAT STARTING_FORMAT " after a fault"
+#define RECOVERING_FORMAT STARTING_FORMAT NM_HEALTH_AFTER_FAULT
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define PAUSED_SUFFIX ", and its deployment is paused"

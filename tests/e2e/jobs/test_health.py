@@ -556,7 +556,13 @@ def test_run_names_a_check_that_the_update_does_not_wait_for():
     check_contains(run.stderr.read(), 'Job "web" is healthy')
     check_equal(run.wait(), 0)
 
+    # The outage continues during a slow start, which says nothing about the new check.
     os.unlink('/srv/site/ok')
+    health_wait(agent, 'web', 'down')
+    prestart = 'task "p" {\n driver = "raw_exec"\n lifecycle { hook = "prestart" }\n config {\n command = "sleep"\n args = ["3"]\n }\n }\n'
+    update = job.replace('min_healthy_time = "1s"', 'max_parallel = 0').replace('"alive"', '"new"').replace('task "t"', prestart + 'task "t"')
+    check_contains(agent.cli('job', 'run', agent.job_file(update), NOMAD_CLI_SHOW_HINTS=''), 'is down: Check "new"')
+
     job = job.replace('"web"', '"standby"').replace('check {', 'on_update = "ignore"\ncheck {')
     run = subprocess.Popen([agent.bin, 'job', 'run', agent.job_file(job)], env=os.environ | agent.cli_env, stderr=subprocess.PIPE, text=True)
     hints = ''.join(itertools.takewhile(lambda line: 'Check "alive" of service "standby" fails' not in line, run.stderr))
