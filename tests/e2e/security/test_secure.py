@@ -283,8 +283,8 @@ def test_expired_certificate():
         except urllib.error.URLError as e:
             return isinstance(e.reason, ssl.SSLCertVerificationError) and 'expired' in str(e)
         return False
-    agent.until(is_rejected, 'the expired certificate is in use')
     agent.until(lambda: 'the certificate has expired' in agent.log.read_text(), 'the reason in the log')
+    agent.until(is_rejected, 'the expired certificate is in use')  # A wait keeps its connection, so it must begin after the reload.
     out = agent.cli('node', 'status', code=1)
     if 'certificate has expired' not in out:
         raise Failure(f'the reason is missing: {out}')
