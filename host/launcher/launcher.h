@@ -226,7 +226,8 @@ void launcher_create_metadata_groups(struct launcher *launcher, const int64_t *p
 /* Reports all or the changed ports of a node's allocations, in lines "<port> <namespace>
  * <address>" (executor/isolation/held_ports.c). Unless `namespace` is "", also creates
  * its control groups, below those of launcher_create_metadata_groups(). The answer
- * -ESTALE asks for a complete report. */
+ * -ESTALE asks for a complete report. With -ENOSYS, the groups exist, but the launcher is
+ * not permitted to filter their ports. */
 void launcher_set_held_ports(struct launcher *launcher, const char *node_id,
                              const char *namespace, const char *ports, launcher_cb *cb,
                              void *arg);

@@ -60,6 +60,14 @@ bool hook_metadata_refuses(const struct task_runner *task,
     return !answer_is_lost(answer) && task->alloc->client->cloud != CLOUD_NONE;
 }
 
+static void task_emit_warning(struct task_runner *task, const struct nm_error *error)
+{
+    struct nm_task_event *event = task_event_new("Task hook message");
+
+    task_event_message(event, error->what);
+    task_runner_emit(task, event);
+}
+
 static void hook_metadata_on_ready(const struct launcher_answer *answer, void *arg)
 {
     struct task_runner *task = arg;
@@ -67,12 +75,8 @@ static void hook_metadata_on_ready(const struct launcher_answer *answer, void *a
     bool fails = hook_metadata_refuses(task, answer, &error) || answer_is_lost(answer);
 
     task->denies_metadata = answer->code == 0;
-    if (answer->code < 0 && !fails) {
-        struct nm_task_event *event = task_event_new("Task hook message");
-
-        task_event_message(event, error.what);
-        task_runner_emit(task, event);
-    }
+    if (answer->code < 0 && !fails)
+        task_emit_warning(task, &error);
     task_runner_hook_end(task, fails ? &error : NULL);
     task_runner_request_end(task);
 }
@@ -95,7 +99,10 @@ static void hook_metadata_on_ports(const struct launcher_answer *answer, void *a
             "the node cannot deny the ports of other namespaces to this task: %s. The "
             "operator can allow them with the client's option \"metadata.namespaces\"",
             nm_empty(answer->error) ? nm_code_text(answer->code) : answer->error);
-    task_runner_hook_end(task, error.code ? &error : NULL);
+    /* An agent in a container can lack the permission, and must still run containers. */
+    if (error.code == -ENOSYS)
+        task_emit_warning(task, &error);
+    task_runner_hook_end(task, error.code && error.code != -ENOSYS ? &error : NULL);
     task_runner_request_end(task);
 }
 

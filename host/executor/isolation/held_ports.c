@@ -628,6 +628,7 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
     };
     struct port_filter filter = { .owner = name_hash(namespace) };
     int code = bpf_read_network_id(&filter.network_id, reterr);
+    bool is_forbidden;
 
     if (code < 0)
         baseline_clear();
@@ -636,9 +637,13 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
                        name);
     for (size_t i = 0; i < NM_COUNT(hierarchies); i++)
         groups_update_weights(&hierarchies[i], node_id, arena);
-    if (filter.network_id) {
+    if (filter.network_id)
         filter.ports = port_map =
             map_open(BPF_MAP_TYPE_LPM_TRIE, node_id, filter.network_id);
+    is_forbidden = filter.network_id && port_map == -EPERM;
+    if (is_forbidden)
+        filter.network_id = 0; /* The groups get no programs. */
+    if (filter.network_id) {
         code = port_map < 0 ? port_map : map_set_ports(port_map, node_id, ports, arena);
         if (code < 0)
             baseline_clear();
@@ -655,5 +660,8 @@ int held_ports_set(const char *node_id, const char *namespace, const char *ports
     }
     for (size_t i = 0; i < NM_COUNT(paths) && *namespace && code == 0; i++)
         code = filter_create_group(&filter, paths[i], reterr);
+    if (code == 0 && is_forbidden)
+        return nm_fail(reterr, -ENOSYS,
+                       "the launcher lacks the capability CAP_SYS_ADMIN");
     return code;
 }

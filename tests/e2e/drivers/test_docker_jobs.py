@@ -594,6 +594,7 @@ def test_agent_that_cannot_mount(engine):
     job_run('file', 'local/folder/file:/file')
     job_run('folder', 'local/folder:/folder')
     agent.wait_for_log(agent.wait_for_alloc('file', 'complete')['ID'], 'text text')
+    assert 'cannot deny the ports' in str(agent.allocs('file'))
     assert 'lacks the permission' in str(agent.wait_for_alloc('folder', 'failed')['TaskStates']['t']['Events'])
 
 
