@@ -15,7 +15,11 @@
  * cut off delays the others, and catches up when it is reachable again.
  *
  * [O3] Two registrations at the same time can get the same version in different regions.
- * The registration with the greater ID is registered again under the next version. */
+ * The registration with the greater ID is registered again under the next version.
+ *
+ * [O4] A region that has lost the job after it accepted it has purged it, and does not
+ * get it again, except to end a failover. The log does not record which regions have
+ * accepted the job, so a new leader knows this only for a stable version. */
 #include "base/backoff.h"
 #include "server/deployment/rollout.h"
 
@@ -37,6 +41,7 @@ struct rollout_peer {
     uint64_t index; /* index of the other region's last answer */
     int64_t pause;
     bool accepted;
+    bool had_job; /* the region has accepted this registration at some time [O4] */
     char status[STATUS_MAX];
     char logged[200]; /* last logged error, so that it is logged only once */
 };
@@ -239,20 +244,21 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     peer->pause = 0;
     *peer->logged = '\0';
     peer->index = response->meta.index;
-    peer->accepted = response->accepted;
+    peer->had_job |= response->accepted;
+    peer->accepted = response->accepted || (peer->had_job && !peer_is_replaced(peer));
     if (peer->accepted)
         readiness_report(rollout->watcher->server);
     snprintf(peer->status, sizeof peer->status, "%s", response->status);
     rollout_schedule_check(rollout, 0);
-    if (!response->accepted &&
+    if (!peer->accepted &&
         (!response->known || response->newest_version < rollout->version)) {
         peer_register_job(peer);
         return;
     }
-    if (!response->accepted && response->newest_version == rollout->version &&
+    if (!peer->accepted && response->newest_version == rollout->version &&
         strcmp(rollout->id, response->newest_id) > 0)
         rollout_register_after(rollout, rollout->version);
-    if (!response->accepted && response->newest_version > rollout->version &&
+    if (!peer->accepted && response->newest_version > rollout->version &&
         nm_empty(response->newest_id) && peer_missed_registration(peer))
         rollout_register_after(rollout, response->newest_version);
     peer_schedule_query(peer, 0); /* blocks until something changes */
@@ -406,7 +412,7 @@ static struct rollout_run *rollout_find(const struct rollout_watcher *watcher,
 }
 
 static void rollout_add(struct rollout_watcher *watcher, const struct nm_job *job,
-                        const struct nm_rollout *rollout)
+                        const struct nm_rollout *rollout, bool is_delivered)
 {
     const nm_list *regions = &job->multiregion->regions;
     struct nm_arena *arena = nm_arena_new();
@@ -429,13 +435,17 @@ static void rollout_add(struct rollout_watcher *watcher, const struct nm_job *jo
         x->v[i].name =
             nm_arena_str(arena, NM_AT(nm_multiregion_region, *regions, i)->name);
         x->v[i].accepted = i == x->own_region;
+        x->v[i].had_job = is_delivered && !peer_is_replaced(&x->v[i]);
         if (i != x->own_region)
             peer_schedule_query(&x->v[i], 0);
     }
     rollout_schedule_check(x, 0);
 }
 
-static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job *job)
+/* Watches the job's rollout. `is_delivered` means that all regions have accepted it if no
+ * watch exists. A watch ends only then, or if the job gets another version. */
+static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job *job,
+                           bool is_delivered)
 {
     const struct nm_rollout *rollout = store_rollout(
         server_store(watcher->server), job->namespace, job->id, job->version);
@@ -450,7 +460,7 @@ static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job 
     if (rollout && !job->stop && jobspec_is_multiregion(job) &&
         jobspec_region_at(job, server_region(watcher->server)) <
             job->multiregion->regions.n)
-        rollout_add(watcher, job, rollout);
+        rollout_add(watcher, job, rollout, is_delivered);
 }
 
 static void rollout_on_fact(struct server *server, uint64_t index,
@@ -459,14 +469,14 @@ static void rollout_on_fact(struct server *server, uint64_t index,
     struct rollout_watcher *watcher = arg;
     const struct nm_deployment *deployment = fact->obj;
     const struct nm_eval *eval = fact->obj;
+    const struct nm_job *job = fact->obj;
     struct rollout_run *rollout = NULL;
 
     (void)server;
-    (void)index;
     if (!watcher->enabled)
         return;
     if (fact->kind == FACT_JOB)
-        rollout_on_job(watcher, fact->obj);
+        rollout_on_job(watcher, job, job->job_modify_index != index);
     else if (fact->kind == FACT_DEPLOYMENT && deployment->is_multiregion)
         rollout = rollout_find(watcher, deployment->namespace, deployment->job_id);
     else if (fact->kind == FACT_EVAL && nm_map_count(watcher->all))
@@ -503,7 +513,7 @@ void rollout_repeat(struct server *server, const char *ns, const char *id)
     const struct nm_job *job = store_job(server_store(server), ns, id);
 
     if (job && server->rollouts->enabled)
-        rollout_on_job(server->rollouts, job);
+        rollout_on_job(server->rollouts, job, true);
 }
 
 /* ---- leadership -------------------------------------------------------------------- */
@@ -520,7 +530,7 @@ static void rollout_establish(struct server *server, void *arg)
             store_job(server_store(server), rollout->namespace, rollout->job_id);
 
         if (job && job->version == rollout->version)
-            rollout_on_job(watcher, job);
+            rollout_on_job(watcher, job, job->stable);
     }
 }
 
