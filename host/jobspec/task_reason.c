@@ -76,7 +76,7 @@ static bool event_is_restart_by_check(const struct nm_task_event *event)
 
 int jobspec_task_events_find_reason(const nm_list *events)
 {
-    bool has_started = false, has_data = false, must_run = false;
+    bool has_started = false, has_data = false, has_setup = false, must_run = false;
     int unhealthy = -1;
 
     for (int i = (int)events->n - 1; i >= 0; i--) {
@@ -97,6 +97,9 @@ int jobspec_task_events_find_reason(const nm_list *events)
         if (!has_started && !has_data && jobspec_task_event_is_wait(event) &&
             !events_show_run(events, i))
             return i;
+        if (!has_started && !has_setup && nm_streq(event->type, "Prefetch Failed"))
+            return i;
+        has_setup |= nm_streq(event->type, "Task Setup");
         has_data |= nm_streq(event->display_message, NM_EVENT_WAIT_ENDED);
         must_run |= nm_has_suffix(nm_s(event->type), "Restarting");
         has_started |= nm_streq(event->type, "Started");

@@ -564,6 +564,21 @@ static void prefetch_release_credentials(struct alloc_runner *alloc)
     }
 }
 
+/* Revokes reported failures, because the predecessor can need minutes to stop. */
+static void prefetch_finish(struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct task_runner *task = alloc->tasks[i];
+        const nm_list events = { .v = (void **)task->events,
+                                 .n = (uint32_t)task->events_n };
+        int reason = jobspec_task_events_find_reason(&events);
+
+        if (reason >= 0 && nm_streq(task->events[reason]->type, "Prefetch Failed"))
+            task_runner_message(task, "Task Setup", "The downloads have ended");
+    }
+    alloc_prefetch_cancel(alloc);
+}
+
 static void prefetch_retry(void *arg);
 
 /* Ends the current attempt if none of its downloads runs any more. */
@@ -581,7 +596,7 @@ static void prefetch_continue(struct alloc_runner *alloc)
                   nm_backoff_pause(prefetch->attempts++, RETRY_MIN, RETRY_MAX),
                   prefetch_retry, alloc);
     else
-        alloc_prefetch_cancel(alloc);
+        prefetch_finish(alloc);
 }
 
 static void download_finish(struct alloc_prefetch_download *download)

@@ -3,6 +3,7 @@
 import pytest
 
 from lib import Agent, cluster_start
+from lib.script_jobs import folder_serve
 
 JOB = '''
 job "%(name)s" {
@@ -94,3 +95,17 @@ def test_revert_fits_after_a_failed_download():
     agent.until(lambda: 'Killing' in agent.cli('alloc', 'status', first['ID']), 'the stop of the old allocation')
     alloc_end(agent, first)
     log_wait(agent, 'start', 'end', 'start')
+
+
+def test_failed_download_is_a_fault_until_it_succeeds():
+    agent = Agent(config=CLIENT).start()
+    first = first_alloc_start(agent)
+    job = agent.get('/v1/job/first')
+    site = agent.dir / 'site'
+    site.mkdir()
+    job['TaskGroups'][0]['Tasks'][0]['Artifacts'] = [{'GetterSource': folder_serve(site) + '/file'}]
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: 'is degraded: Task "t" fails: Prefetch Failed' in agent.cli('job', 'status', 'first', NOMAD_CLI_SHOW_HINTS=''), 'the fault')
+    (site / 'file').write_text('x')
+    agent.until(lambda: 'Killing' in agent.cli('alloc', 'status', first['ID']), 'the stop of the old allocation')
+    agent.until(lambda: agent.get('/v1/jobs/health')[0]['State'] == 'progressing', 'the end of the fault')
