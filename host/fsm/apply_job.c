@@ -3,6 +3,7 @@
  * tags. Also maintains the data that belongs to a job: submissions, scaling policies,
  * periodic launches (docs/internals/servers.md). */
 #include "base/memory/hash.h"
+#include "base/text/strings.h"
 #include "fsm/internal.h"
 #include "jobspec/jobspec.h"
 
@@ -493,6 +494,24 @@ int apply_job_register(struct fsm_tx *tx, struct nm_job_register_request *req)
 
 /* Registers a job version that several regions register with the same number. A repeated
  * command changes nothing. It is rejected if the region already has a newer version. */
+/* Ignores a rollout that was deleted or replaced meanwhile. */
+static void rollout_add_regions(struct fsm_tx *tx, const struct nm_rollout *report)
+{
+    const struct nm_rollout *old =
+        store_rollout(tx->store, report->namespace, report->job_id, report->version);
+    struct nm_rollout *rollout;
+
+    if (!old || !nm_streq(old->id, report->id))
+        return;
+    rollout = NM_COPY(NULL, nm_rollout, old);
+    for (uint32_t i = 0; i < report->accepted_by.n; i++)
+        if (!nm_strings_has(&rollout->accepted_by, report->accepted_by.v[i]))
+            nm_strings_push(nm_arena_of(rollout), &rollout->accepted_by,
+                            nm_arena_str(nm_arena_of(rollout), report->accepted_by.v[i]));
+    rollout->modify_index = tx->index;
+    tx_put_silent(tx, STORE_ROLLOUTS, rollout);
+}
+
 int apply_job_rollout(struct fsm_tx *tx, struct nm_rollout_register_request *req)
 {
     const struct nm_rollout *rollout = req->rollout, *same;
@@ -501,6 +520,10 @@ int apply_job_rollout(struct fsm_tx *tx, struct nm_rollout_register_request *req
     int code;
 
     assert(!tx->rollout);
+    if (rollout && rollout->accepted_by.n && !req->request) {
+        rollout_add_regions(tx, rollout);
+        return 0;
+    }
     if (!rollout || !req->request || !req->request->job)
         return tx_fail(tx, 0, "missing job for registration");
     old = store_job(tx->store, rollout->namespace, rollout->job_id);
@@ -521,6 +544,7 @@ int apply_job_rollout(struct fsm_tx *tx, struct nm_rollout_register_request *req
         return code;
     assert(((const struct nm_job *)tx->res->obj)->version == rollout->version);
     n = NM_COPY(NULL, nm_rollout, rollout);
+    n->accepted_by = (nomad_strings){ 0 }; /* The sender's list is for its own region. */
     n->modify_index = tx->index;
     tx_put_silent(tx, STORE_ROLLOUTS, n);
     return 0;

@@ -12,7 +12,7 @@ import sys
 PROPOSAL = re.compile(r'\bserver_propose\w*\([^;]*\bFSM_(job_register|job_rollout|host_volume_put|csi_volume_register)\b')
 WRITERS = {
     'host/server/deployment/periodic.c': 1,  # The child is a copy of the admitted periodic job.
-    'host/server/deployment/rollout.c': 1,  # The admitted job gets another version number.
+    'host/server/deployment/rollout.c': 2,  # The admitted job gets another version number. The other proposal has no job.
 }
 
 source = pathlib.Path(sys.argv[1])

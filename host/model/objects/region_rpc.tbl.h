@@ -2,7 +2,8 @@
 /* Requests and responses between regions. Nomad does not have them. */
 
 /* One registration of a job in several regions. It has the same ID in each region. It
- * contains the job as it was submitted; each region derives its own job from it. */
+ * contains the job as it was submitted; each region derives its own job from it.
+ * AcceptedBy lists the other regions in which this region has seen the registration. */
 OBJECT(nm_rollout, "Rollout", 0)
 F(nm_rollout, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_rollout, STRING, job_id, "JobID", NULL, 0, "")
@@ -10,10 +11,12 @@ F(nm_rollout, UINT, version, "Version", NULL, 0, "")
 F(nm_rollout, STRING, id, "ID", NULL, 0, "")
 F(nm_rollout, BYTES, origin, "Origin", NULL, 0, "")
 F(nm_rollout, UINT, modify_index, "ModifyIndex", NULL, 0, "")
+F(nm_rollout, STRINGS, accepted_by, "AcceptedBy", NULL, 0, "")
 END(nm_rollout)
 
 /* The Raft log command that registers a rollout. Between regions it is sent without the
- * member Request, because each region creates its own. */
+ * member Request, because each region creates its own. A command without Request adds
+ * AcceptedBy to the stored rollout. */
 OBJECT(nm_rollout_register_request, "RolloutRegisterRequest", 0)
 S(nm_rollout_register_request, BLOCK, rollout, "Rollout", NULL, nm_rollout, 0, "")
 S(nm_rollout_register_request, BLOCK, request, "Request", NULL, nm_job_register_request, 0, "")

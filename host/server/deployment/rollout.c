@@ -18,9 +18,9 @@
  * The registration with the greater ID is registered again under the next version.
  *
  * [O4] A region that has lost the job after it accepted it has purged it, and does not
- * get it again, except to end a failover. The log does not record which regions have
- * accepted the job, so a new leader knows this only for a stable version. */
+ * get it again, except to end a failover. The log records these regions. */
 #include "base/backoff.h"
+#include "base/text/strings.h"
 #include "server/deployment/rollout.h"
 
 #include "rpc/rpc.h"
@@ -228,6 +228,27 @@ static bool peer_missed_registration(const struct rollout_peer *peer)
     return peer_is_replaced(peer) && outage && job && job->submit_time >= outage->since;
 }
 
+/* Writes to the log that the region has the job [O4]. If the entry is lost with this
+ * leader, the next one writes it. */
+static void peer_record_acceptance(const struct rollout_peer *peer)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_rollout_register_request *req = NM_NEW(arena, nm_rollout_register_request);
+    const struct rollout_run *rollout = peer->rollout;
+    struct server *server = rollout->watcher->server;
+
+    if (!server_all_speak(server, SERVER_SPEAKS_ACCEPTED_BY))
+        return;
+    req->rollout = NM_NEW(arena, nm_rollout);
+    req->rollout->namespace = nm_arena_str(arena, rollout->ns);
+    req->rollout->job_id = nm_arena_str(arena, rollout->job_id);
+    req->rollout->id = nm_arena_str(arena, rollout->id);
+    req->rollout->version = rollout->version;
+    nm_strings_push(arena, &req->rollout->accepted_by, nm_arena_str(arena, peer->name));
+    server_propose_for_client(server, FSM_job_rollout,
+                              &nm_rollout_register_request_schema, req, NULL, NULL);
+}
+
 static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
 {
     const struct nm_rollout_status_response *response = resp;
@@ -244,6 +265,8 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     peer->pause = 0;
     *peer->logged = '\0';
     peer->index = response->meta.index;
+    if (response->accepted && !peer->had_job)
+        peer_record_acceptance(peer);
     peer->had_job |= response->accepted;
     peer->accepted = response->accepted || (peer->had_job && !peer_is_replaced(peer));
     if (peer->accepted)
@@ -412,7 +435,7 @@ static struct rollout_run *rollout_find(const struct rollout_watcher *watcher,
 }
 
 static void rollout_add(struct rollout_watcher *watcher, const struct nm_job *job,
-                        const struct nm_rollout *rollout, bool is_delivered)
+                        const struct nm_rollout *rollout)
 {
     const nm_list *regions = &job->multiregion->regions;
     struct nm_arena *arena = nm_arena_new();
@@ -435,17 +458,15 @@ static void rollout_add(struct rollout_watcher *watcher, const struct nm_job *jo
         x->v[i].name =
             nm_arena_str(arena, NM_AT(nm_multiregion_region, *regions, i)->name);
         x->v[i].accepted = i == x->own_region;
-        x->v[i].had_job = is_delivered && !peer_is_replaced(&x->v[i]);
+        x->v[i].had_job = nm_strings_has(&rollout->accepted_by, x->v[i].name) &&
+                          !peer_is_replaced(&x->v[i]);
         if (i != x->own_region)
             peer_schedule_query(&x->v[i], 0);
     }
     rollout_schedule_check(x, 0);
 }
 
-/* Watches the job's rollout. `is_delivered` means that all regions have accepted it if no
- * watch exists. A watch ends only then, or if the job gets another version. */
-static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job *job,
-                           bool is_delivered)
+static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job *job)
 {
     const struct nm_rollout *rollout = store_rollout(
         server_store(watcher->server), job->namespace, job->id, job->version);
@@ -460,7 +481,7 @@ static void rollout_on_job(struct rollout_watcher *watcher, const struct nm_job 
     if (rollout && !job->stop && jobspec_is_multiregion(job) &&
         jobspec_region_at(job, server_region(watcher->server)) <
             job->multiregion->regions.n)
-        rollout_add(watcher, job, rollout, is_delivered);
+        rollout_add(watcher, job, rollout);
 }
 
 static void rollout_on_fact(struct server *server, uint64_t index,
@@ -469,14 +490,14 @@ static void rollout_on_fact(struct server *server, uint64_t index,
     struct rollout_watcher *watcher = arg;
     const struct nm_deployment *deployment = fact->obj;
     const struct nm_eval *eval = fact->obj;
-    const struct nm_job *job = fact->obj;
     struct rollout_run *rollout = NULL;
 
     (void)server;
+    (void)index;
     if (!watcher->enabled)
         return;
     if (fact->kind == FACT_JOB)
-        rollout_on_job(watcher, job, job->job_modify_index != index);
+        rollout_on_job(watcher, fact->obj);
     else if (fact->kind == FACT_DEPLOYMENT && deployment->is_multiregion)
         rollout = rollout_find(watcher, deployment->namespace, deployment->job_id);
     else if (fact->kind == FACT_EVAL && nm_map_count(watcher->all))
@@ -513,7 +534,7 @@ void rollout_repeat(struct server *server, const char *ns, const char *id)
     const struct nm_job *job = store_job(server_store(server), ns, id);
 
     if (job && server->rollouts->enabled)
-        rollout_on_job(server->rollouts, job, true);
+        rollout_on_job(server->rollouts, job);
 }
 
 /* ---- leadership -------------------------------------------------------------------- */
@@ -530,7 +551,7 @@ static void rollout_establish(struct server *server, void *arg)
             store_job(server_store(server), rollout->namespace, rollout->job_id);
 
         if (job && job->version == rollout->version)
-            rollout_on_job(watcher, job, job->stable);
+            rollout_on_job(watcher, job);
     }
 }
 

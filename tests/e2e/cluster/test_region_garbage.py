@@ -73,4 +73,5 @@ def test_purged_job_stays_away():
         check_west_lacks(name)
     east.stop()
     east.start()
-    check_west_lacks('done')
+    for name in 'deploying', 'done':
+        check_west_lacks(name)
