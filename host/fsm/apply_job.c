@@ -492,8 +492,6 @@ int apply_job_register(struct fsm_tx *tx, struct nm_job_register_request *req)
     return 0;
 }
 
-/* Registers a job version that several regions register with the same number. A repeated
- * command changes nothing. It is rejected if the region already has a newer version. */
 /* Ignores a rollout that was deleted or replaced meanwhile. */
 static void rollout_add_regions(struct fsm_tx *tx, const struct nm_rollout *report)
 {
@@ -512,6 +510,8 @@ static void rollout_add_regions(struct fsm_tx *tx, const struct nm_rollout *repo
     tx_put_silent(tx, STORE_ROLLOUTS, rollout);
 }
 
+/* Registers a job version that several regions register with the same number. A repeated
+ * command changes nothing. It is rejected if the region already has a newer version. */
 int apply_job_rollout(struct fsm_tx *tx, struct nm_rollout_register_request *req)
 {
     const struct nm_rollout *rollout = req->rollout, *same;
@@ -544,7 +544,6 @@ int apply_job_rollout(struct fsm_tx *tx, struct nm_rollout_register_request *req
         return code;
     assert(((const struct nm_job *)tx->res->obj)->version == rollout->version);
     n = NM_COPY(NULL, nm_rollout, rollout);
-    n->accepted_by = (nomad_strings){ 0 }; /* The sender's list is for its own region. */
     n->modify_index = tx->index;
     tx_put_silent(tx, STORE_ROLLOUTS, n);
     return 0;

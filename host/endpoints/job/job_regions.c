@@ -232,6 +232,12 @@ static void rollout_register(struct endpoint_call *call)
         endpoint_reply(call);
         return;
     }
+    if (!server_cluster_speaks(call->server, SERVER_SPEAKS_ACCEPTED_BY)) {
+        struct nm_rollout *older = NM_SHALLOW(call->arena, nm_rollout, rollout);
+
+        older->accepted_by = (nomad_strings){ 0 };
+        rollout = older;
+    }
     req = rollout_decode_request(call, rollout, &error);
     if (req && req->job)
         job_register_in_region(call, req, rollout);

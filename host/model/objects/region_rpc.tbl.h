@@ -3,7 +3,7 @@
 
 /* One registration of a job in several regions. It has the same ID in each region. It
  * contains the job as it was submitted; each region derives its own job from it.
- * AcceptedBy lists the other regions in which this region has seen the registration. */
+ * AcceptedBy lists regions that are known to have received the registration. */
 OBJECT(nm_rollout, "Rollout", 0)
 F(nm_rollout, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_rollout, STRING, job_id, "JobID", NULL, 0, "")

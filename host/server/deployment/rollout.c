@@ -29,6 +29,7 @@
 #include "base/logging/log.h"
 
 #define RETRY (50 * NM_MILLISECOND)
+#define RECORD_RETRY (1 * NM_SECOND)
 #define PAUSE_MIN (250 * NM_MILLISECOND)
 #define PAUSE_MAX (10 * NM_SECOND)
 #define STATUS_MAX 24
@@ -191,6 +192,7 @@ static void rollout_register_after(struct rollout_run *rollout, uint64_t version
     req->rollout = NM_COPY(arena, nm_rollout, r);
     req->rollout->id = id;
     req->rollout->version = version + 1;
+    req->rollout->accepted_by = (nomad_strings){ 0 };
     req->request = NM_NEW(arena, nm_job_register_request);
     req->request->job = NM_COPY(arena, nm_job, job);
     req->request->job->version_tag = NULL;
@@ -228,27 +230,6 @@ static bool peer_missed_registration(const struct rollout_peer *peer)
     return peer_is_replaced(peer) && outage && job && job->submit_time >= outage->since;
 }
 
-/* Writes to the log that the region has the job [O4]. If the entry is lost with this
- * leader, the next one writes it. */
-static void peer_record_acceptance(const struct rollout_peer *peer)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct nm_rollout_register_request *req = NM_NEW(arena, nm_rollout_register_request);
-    const struct rollout_run *rollout = peer->rollout;
-    struct server *server = rollout->watcher->server;
-
-    if (!server_all_speak(server, SERVER_SPEAKS_ACCEPTED_BY))
-        return;
-    req->rollout = NM_NEW(arena, nm_rollout);
-    req->rollout->namespace = nm_arena_str(arena, rollout->ns);
-    req->rollout->job_id = nm_arena_str(arena, rollout->job_id);
-    req->rollout->id = nm_arena_str(arena, rollout->id);
-    req->rollout->version = rollout->version;
-    nm_strings_push(arena, &req->rollout->accepted_by, nm_arena_str(arena, peer->name));
-    server_propose_for_client(server, FSM_job_rollout,
-                              &nm_rollout_register_request_schema, req, NULL, NULL);
-}
-
 static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
 {
     const struct nm_rollout_status_response *response = resp;
@@ -265,8 +246,6 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     peer->pause = 0;
     *peer->logged = '\0';
     peer->index = response->meta.index;
-    if (response->accepted && !peer->had_job)
-        peer_record_acceptance(peer);
     peer->had_job |= response->accepted;
     peer->accepted = response->accepted || (peer->had_job && !peer_is_replaced(peer));
     if (peer->accepted)
@@ -394,6 +373,34 @@ static bool rollout_matches_job(const struct rollout_run *rollout,
     return job && job->version == rollout->version && job->create_index == rollout->born;
 }
 
+/* Returns true if the log has each region that has accepted the job [O4]. Otherwise it
+ * proposes the missing ones, unless older servers would reject this entry. */
+static bool rollout_record_regions(const struct rollout_run *rollout)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_rollout_register_request *req = NM_NEW(arena, nm_rollout_register_request);
+    struct server *server = rollout->watcher->server;
+    const struct nm_rollout *stored = store_rollout(server_store(server), rollout->ns,
+                                                    rollout->job_id, rollout->version);
+    struct nm_rollout *report = req->rollout = NM_NEW(arena, nm_rollout);
+
+    for (uint32_t i = 0; stored && i < rollout->n; i++)
+        if (rollout->v[i].had_job &&
+            !nm_strings_has(&stored->accepted_by, rollout->v[i].name))
+            nm_strings_push(arena, &report->accepted_by,
+                            nm_arena_str(arena, rollout->v[i].name));
+    if (!report->accepted_by.n)
+        return true;
+    report->namespace = nm_arena_str(arena, rollout->ns);
+    report->job_id = nm_arena_str(arena, rollout->job_id);
+    report->id = nm_arena_str(arena, rollout->id);
+    report->version = rollout->version;
+    if (server_cluster_speaks(server, SERVER_SPEAKS_ACCEPTED_BY))
+        server_propose_for_client(server, FSM_job_rollout,
+                                  &nm_rollout_register_request_schema, req, NULL, NULL);
+    return false;
+}
+
 static void rollout_check(void *arg)
 {
     struct rollout_run *rollout = arg;
@@ -402,6 +409,7 @@ static void rollout_check(void *arg)
     const struct nm_deployment *deployment =
         rollout_find_deployment(store, rollout->ns, rollout->job_id, rollout->version);
     struct rollout_peer *own = &rollout->v[rollout->own_region];
+    bool is_recorded;
 
     if (!rollout_matches_job(rollout,
                              job)) { /* the job was stopped, or has a newer version */
@@ -411,13 +419,17 @@ static void rollout_check(void *arg)
     snprintf(
         own->status, sizeof own->status, "%s",
         rollout_get_local_status(store, rollout->ns, rollout->job_id, rollout->version));
+    is_recorded = rollout_record_regions(rollout);
     if (deployment && fsm_deployment_is_active(deployment)) {
         if (!rollout_advance_deployment(rollout, job, deployment))
             rollout_schedule_check(rollout, RETRY);
-    } else if (rollout_is_accepted_everywhere(rollout) &&
+    } else if (is_recorded && rollout_is_accepted_everywhere(rollout) &&
                !nm_state_is(own->status, NM_DEPLOYMENT_PENDING)) {
         rollout_remove(rollout);
+        return;
     }
+    if (!is_recorded)
+        rollout_schedule_check(rollout, RECORD_RETRY);
 }
 
 /* ---- list of rollouts -------------------------------------------------------------- */

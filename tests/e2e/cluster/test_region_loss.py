@@ -185,6 +185,24 @@ def test_a_stopped_job_stays_stopped():
 
 
 @pytest.mark.full
+def test_late_region_restores_no_purged_job():
+    west, east, north = agents_start()
+    east.cli('job', 'run', east.job_file(JOB % {'seconds': 1000}))
+    west.until(lambda: west.get('/v1/job/web')['Stable'], 'west has seen the job in all regions')
+    west.kill()
+    wait_for_running(east, 3)
+    wait_for_running(north, 1)
+    east.cli('job', 'run', east.job_file(JOB % {'seconds': 2000}))
+    wait_for_running(north, 1, 2000)
+    north.cli('job', 'stop', '-purge', '-detach', 'web')
+    west.spawn()
+    west.until(lambda: west.get('/v1/job/web')['Version'] == 1 and west.get('/v1/nodes?region=north'), 'the new version in west')
+    later = MOVED % '    region "west" {\n    }\n    region "north" {\n    }\n'  # West sends this job after the purged one.
+    west.until(lambda: west.cli('job', 'run', '-detach', west.job_file(later)), 'another job in all regions')
+    assert [job['ID'] for job in north.get('/v1/jobs')] == ['moved']
+
+
+@pytest.mark.full
 def test_a_region_without_clients_is_replaced():
     ((west,), (client,)), ((east,), _) = regions_start(['west', 'east'])
     job = re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 1000}, flags=re.S)
