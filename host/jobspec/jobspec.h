@@ -233,6 +233,7 @@ nomad_strings jobspec_reverted_variables(const struct nm_job *job,
 /* Machines with other versions read these texts of task events, so they never change. */
 #define NM_EVENT_UNHEALTHY "Alloc Unhealthy"
 #define NM_EVENT_WAIT_ENDED "The task has the data that it waited for"
+#define NM_EVENT_UPDATE_WAITS_PREFIX "The previous allocation keeps running: "
 #define NM_EVENT_NO_VALUE_PREFIX "The template for " /* only a warning */
 /* Returns true if the event can report that the start of a task waits for data. */
 bool jobspec_task_event_is_wait(const struct nm_task_event *event);

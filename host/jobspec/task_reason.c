@@ -97,7 +97,8 @@ int jobspec_task_events_find_reason(const nm_list *events)
         if (!has_started && !has_data && jobspec_task_event_is_wait(event) &&
             !events_show_run(events, i))
             return i;
-        if (!has_started && !has_setup && nm_streq(event->type, "Prefetch Failed"))
+        if (!has_started && !has_setup && nm_streq(event->type, "Prefetch Failed") &&
+            nm_has_prefix(nm_s(event->display_message), NM_EVENT_UPDATE_WAITS_PREFIX))
             return i;
         has_setup |= nm_streq(event->type, "Task Setup");
         has_data |= nm_streq(event->display_message, NM_EVENT_WAIT_ENDED);

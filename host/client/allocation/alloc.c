@@ -457,7 +457,7 @@ static void alloc_start_prerun(struct alloc_runner *alloc)
         alloc->phase = ALLOC_AWAITS_PREVIOUS;
         return;
     }
-    alloc_prefetch_cancel(alloc);
+    alloc_prefetch_finish(alloc);
     if (alloc->prerun_step == 0 && gc_delay_alloc(alloc)) {
         alloc->phase = ALLOC_AWAITS_PREVIOUS;
         return;

@@ -525,7 +525,7 @@ static void download_fail(struct alloc_prefetch_download *download,
         return;
     }
     task->alloc->prefetch->must_repeat = true;
-    text = nm_asprintf("The previous allocation keeps running: %s", error->what);
+    text = nm_asprintf(NM_EVENT_UPDATE_WAITS_PREFIX "%s", error->what);
     task_runner_message(task, "Prefetch Failed", text);
 }
 
@@ -564,8 +564,7 @@ static void prefetch_release_credentials(struct alloc_runner *alloc)
     }
 }
 
-/* Revokes reported failures, because the predecessor can need minutes to stop. */
-static void prefetch_finish(struct alloc_runner *alloc)
+void alloc_prefetch_finish(struct alloc_runner *alloc)
 {
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct task_runner *task = alloc->tasks[i];
@@ -574,7 +573,8 @@ static void prefetch_finish(struct alloc_runner *alloc)
         int reason = jobspec_task_events_find_reason(&events);
 
         if (reason >= 0 && nm_streq(task->events[reason]->type, "Prefetch Failed"))
-            task_runner_message(task, "Task Setup", "The downloads have ended");
+            task_runner_message(task, "Task Setup",
+                                "The update no longer waits for a download");
     }
     alloc_prefetch_cancel(alloc);
 }
@@ -596,7 +596,7 @@ static void prefetch_continue(struct alloc_runner *alloc)
                   nm_backoff_pause(prefetch->attempts++, RETRY_MIN, RETRY_MAX),
                   prefetch_retry, alloc);
     else
-        prefetch_finish(alloc);
+        alloc_prefetch_finish(alloc);
 }
 
 static void download_finish(struct alloc_prefetch_download *download)
@@ -1179,7 +1179,7 @@ static void prefetch_retry(void *arg)
     if (alloc_can_keep_predecessor(alloc))
         prefetch_attempt(alloc);
     else
-        alloc_prefetch_cancel(alloc);
+        alloc_prefetch_finish(alloc);
 }
 
 static bool alloc_delays_local_predecessor(const struct alloc_runner *alloc)

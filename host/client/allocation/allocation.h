@@ -174,6 +174,8 @@ void alloc_prefetch_start(struct alloc_runner *alloc);
 void alloc_prefetch_validate(struct alloc_runner *alloc,
                              void (*done)(const char *rejection, void *arg), void *arg);
 void alloc_prefetch_cancel(struct alloc_runner *alloc);
+/* Does the same for an allocation that will start, and revokes the reported failures. */
+void alloc_prefetch_finish(struct alloc_runner *alloc);
 /* Returns true while a successor of this allocation lacks its downloads. */
 bool alloc_awaits_prefetch(const struct alloc_runner *alloc);
 
