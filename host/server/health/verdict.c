@@ -81,6 +81,7 @@ struct group_tally {
     int64_t working;  /* allocations that serve or are done */
     struct health_verdict worst;   /* of the present allocations */
     struct health_verdict excused; /* their worst fault that a start excuses */
+    struct health_verdict kept;    /* the worst fault of those that await a successor */
     const char *failure, *loss;    /* why allocations have ended without a successor */
     const char *canary_loss;       /* counts only while the deployment lacks a canary */
     const char *older_loss;        /* in an older version; see group_find_older_loss() */
@@ -1056,7 +1057,7 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     group->working += alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
     if (verdict.state >= DEGRADED && !jobspec_alloc_has_started(next))
-        verdict_merge(&group->worst, verdict);
+        verdict_merge(&group->kept, verdict);
 }
 
 /* Returns true if the replacement of a lost allocation waits for stop_on_client_after. */
@@ -1926,10 +1927,25 @@ static bool job_was_down(const struct health_tally *tally)
     return last && nm_streq(last->state, state_names[DOWN]);
 }
 
+/* If a kept allocation and its successor both fail, the reason names both faults: one
+ * explains the outage, and the other one why the update does not end it. */
+static struct health_verdict group_judge_allocs(struct health_tally *tally,
+                                                const struct group_tally *group)
+{
+    struct health_verdict verdict = group->worst, kept = group->kept;
+
+    if (verdict.state >= DEGRADED && kept.reason && !strstr(verdict.reason, kept.reason))
+        return VERDICT(tally, NM_MAX(kept.state, verdict.state), "%s. %s", kept.reason,
+                       verdict.reason);
+    verdict_merge(&verdict, kept);
+    return verdict;
+}
+
 static struct health_verdict group_judge(struct health_tally *tally,
                                          const struct group_tally *group)
 {
-    struct health_verdict verdict = group->worst, excused = group->excused;
+    struct health_verdict verdict = group_judge_allocs(tally, group);
+    struct health_verdict excused = group->excused;
 
     if (excused.state == DOWN && group->working)
         excused.state = DEGRADED;

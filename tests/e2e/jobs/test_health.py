@@ -506,9 +506,10 @@ def test_check_counts_while_the_successor_downloads():
     agent.cli('job', 'run', '-detach', '-', stdin=text)
     health_wait(agent, 'web', 'healthy')
     agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', 'task "t" {\n artifact {\n source = "http://127.0.0.1:9/a"\n}'))
-    agent.until(lambda: 'Prefetch' in json.dumps(agent.allocs('web')), 'the download')
+    health_wait(agent, 'web', 'degraded', 'Task "t" fails: Prefetch Failed')
     os.remove('/srv/site/ok')
     health_wait(agent, 'web', 'down', 'Check "alive"')
+    check_contains(agent.get('/v1/jobs/health')[0]['Reason'], 'Prefetch Failed')
 
 
 def test_batch_job_is_down_while_its_failed_task_ends():
