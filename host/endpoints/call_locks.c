@@ -1,13 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Determines which calls must run one after another, and which object they lock
- * (call_locks.tbl.h). server/object_lock.h explains why.
- *
- * A short request can need many times the memory of a stored job, and no budget counts
- * this memory. Calls that do not lock the job therefore take a second lock for their
- * copies. That lock does not delay the writes of the job. */
-#include "endpoints/job/job.h"
+ * (call_locks.tbl.h). server/object_lock.h explains why. */
+#include "endpoints/internal.h"
 
-enum kind { JOB = 1, DISPATCH, DEPLOYMENT, KEYRING, ACCESS, ONCE, NAMESPACES, COPY };
+enum kind { JOB = 1, DISPATCH, DEPLOYMENT, KEYRING, ACCESS, ONCE, NAMESPACES };
 
 static const struct call_locks_row {
     enum kind kind;
@@ -85,29 +81,9 @@ static char *turn_key_of_call(const struct endpoint_call *call)
     }
 }
 
-/* Returns the ID of the job that the method copies without its lock, or NULL. A preview
- * can also encode an earlier version. Dispatches of small jobs stay concurrent, so that
- * they share the writes of the log. */
-static const char *call_get_copied_job_id(const struct endpoint_call *call)
-{
-    const struct nm_job *job = NULL;
-
-    if (call->rpc->method->id == RPC_job_plan) {
-        job = ((const struct nm_job_plan_request *)call->req)->job;
-    } else if (call->rpc->method->id == RPC_rollout_prepare) {
-        job = ((const struct nm_job_register_request *)call->req)->job;
-    } else if (call->rpc->method->id == RPC_job_dispatch) {
-        job = store_job(endpoint_store(call), endpoint_ns(call),
-                        nm_s(request_get_text(call, "JobID")));
-        if (job && !job_is_large(job))
-            return NULL;
-    }
-    return job ? nm_s(job->id) : NULL;
-}
-
 /* ---- waiting ----------------------------------------------------------------------- */
 
-static void turn_continue(struct endpoint_call *call)
+void turn_continue(struct endpoint_call *call)
 {
     call->waiting = false;
     env_timer(server_env(call->server), &call->timer, 0, call->turn_again, call);
@@ -118,36 +94,15 @@ static void turn_on_acquired(struct object_lock_waiter *waiter)
     turn_continue(NM_CONTAINER(waiter, struct endpoint_call, lock));
 }
 
-static void turn_on_copy_acquired(struct object_lock_waiter *waiter)
-{
-    turn_continue(NM_CONTAINER(waiter, struct endpoint_call, copy_lock));
-}
-
-/* Consumes `key`. If the caller disconnects while it waits, the call leaves the queue. */
-static bool turn_acquire(struct endpoint_call *call, char *key,
-                         struct object_lock_waiter *waiter, void (*again)(void *arg))
-{
-    call->turn_again = again;
-    call->lock.acquired = turn_on_acquired;
-    call->copy_lock.acquired = turn_on_copy_acquired;
-    call->waiting = !object_lock_acquire(call->server, key, waiter);
-    return !call->waiting;
-}
-
-bool turn_acquire_for_copy(struct endpoint_call *call, const char *job_id,
-                           void (*again)(void *arg))
-{
-    return call->copy_lock.lock ||
-           turn_acquire(call, nm_asprintf("%d\n%s\n%s", COPY, endpoint_ns(call), job_id),
-                        &call->copy_lock, again);
-}
-
+/* If the caller disconnects while it waits, the call leaves the queue. */
 bool turn_acquire_for_call(struct endpoint_call *call, void (*again)(void *arg))
 {
     char *key = call->lock.lock ? NULL : turn_key_of_call(call);
-    const char *copied_id = call_get_copied_job_id(call);
 
-    if (key && !turn_acquire(call, key, &call->lock, again))
-        return false;
-    return !copied_id || turn_acquire_for_copy(call, copied_id, again);
+    if (!key)
+        return true;
+    call->turn_again = again;
+    call->lock.acquired = turn_on_acquired;
+    call->waiting = !object_lock_acquire(call->server, key, &call->lock);
+    return !call->waiting;
 }

@@ -33,6 +33,7 @@ struct endpoints_methods {
     struct digest_cache *digests;   /* owned by replicate.c */
     struct nm_map *node_loads;      /* owned by node_load.c */
     int64_t node_load_period;       /* owned by node_load.c */
+    struct nm_map *memory_queues;   /* owned by call_memory.c */
     struct node_losses *losses;     /* owned by rpc_external.c */
     struct clock_survey *clocks;    /* owned by clocks.c */
     struct access_state *access;    /* owned by access.c */
@@ -140,8 +141,15 @@ struct endpoint_call {
     nomad_strings warnings; /* warnings of the policy, for the answer */
 
     /* order of writes to the same object (call_locks.c) */
-    struct object_lock_waiter lock, copy_lock;
+    struct object_lock_waiter lock;
     void (*turn_again)(void *arg);
+
+    struct { /* owned by call_memory.c, except that query.c clears `run` */
+        struct memory_queue *queue; /* in which the call runs or waits, or NULL */
+        struct nm_list link;        /* in the queue while the call waits */
+        size_t bytes;               /* its weight */
+        struct answer_memory *run;  /* of the current run of a read, or NULL */
+    } memory;
 
     /* reads and blocking queries (query.c) */
     struct store_watch watch;
@@ -241,16 +249,6 @@ void query_free(struct server *server);
 void query_cancel(struct endpoint_call *call);
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
-/* The allocations that one answer has unpacked. The size of a namespace includes only
- * their packed form, which is far smaller. */
-struct endpoint_unpacked {
-    size_t *bytes; /* in the arena of the answer; NULL: none */
-    /* The scheduler unpacks a whole job, too. Only other answers can block its list. */
-    bool has_one_job;
-};
-/* Counts an allocation, and fails if the open answers need too much memory. */
-int endpoint_count_unpacked(struct endpoint_call *call, struct endpoint_unpacked *count,
-                            const struct nm_alloc *alloc, struct nm_error *error);
 /* The state of a request that lists objects, with pagination and a filter. The method
  * sets the iterator and the callbacks, and calls endpoint_page_run(). endpoint_page_run()
  * reads rows of a table from the iterator, and skips those that keep() or the filter
@@ -280,7 +278,6 @@ struct endpoint_page {
     /* used by pagination.c */
     struct nm_filter *filter;
     int64_t n;
-    struct endpoint_unpacked unpacked;
     bool off;
 };
 /* Fills the answer. A long list is filled in parts: endpoint_page_run() fills the first
@@ -457,9 +454,8 @@ struct nm_node_list_stub *endpoint_node_stub(struct endpoint_call *call,
 /* Returns true if the call can run now. Returns false if another call holds the lock of
  * the same object; `again` runs when it is this call's turn. */
 bool turn_acquire_for_call(struct endpoint_call *call, void (*again)(void *arg));
-/* Does the same for a call that copies, encodes or compares a stored job. */
-bool turn_acquire_for_copy(struct endpoint_call *call, const char *job_id,
-                           void (*again)(void *arg));
+/* Ends the wait of a call: its `turn_again` runs in the next loop iteration. */
+void turn_continue(struct endpoint_call *call);
 
 /* ---- forward.c --------------------------------------------------------------------- */
 /* Forwards the call and returns true if another server is the leader. `again` runs if the

@@ -4,6 +4,7 @@
  *
  *   rpc call -> leader needed? forward it, or wait for one (5 s) -> authorized?
  *            -> another call decides on the same object? wait (call_locks.c)
+ *            -> other calls work on too many large objects? wait (call_memory.c)
  *            -> the method
  *            -> endpoint_reply / endpoint_fail, now or later -> rpc_reply / rpc_fail
  *
@@ -12,6 +13,7 @@
 #include "base/logging/log.h"
 #include "endpoints/operator/health.h"
 #include "endpoints/access/admit.h"
+#include "endpoints/call_memory.h"
 #include "endpoints/job/rollout.h"
 #include "endpoints/list_budget.h"
 #include "endpoints/node/service_journal.h"
@@ -52,9 +54,8 @@ static void call_free(struct endpoint_call *call)
     nm_list_del(&call->node);
     nm_list_del(&call->paused);
     nm_list_del(&call->lock.node);
-    nm_list_del(&call->copy_lock.node);
     object_lock_release(nm_take(&call->lock.lock));
-    object_lock_release(nm_take(&call->copy_lock.lock));
+    call_memory_release(call);
     nm_arena_unref(call->arena); /* frees `call`, too */
 }
 
@@ -62,8 +63,10 @@ void endpoint_reply(struct endpoint_call *call)
 {
     assert(!call->answered);
     call->answered = true;
-    if (call->rpc)
+    if (call->rpc) {
+        call_memory_count_reply(call);
         rpc_reply(call->rpc);
+    }
     call_free(call);
 }
 
@@ -359,6 +362,7 @@ static void call_begin(void *arg)
         return;
     }
     if (turn_acquire_for_call(call, call_begin) &&
+        call_memory_reserve(call, call_begin) &&
         !policy_request_verdict(call, call_begin))
         call->row->fn(call);
 }
@@ -607,6 +611,7 @@ static void methods_init(struct server *server)
 
     methods->server = server;
     methods->node_loads = nm_map_new();
+    methods->memory_queues = nm_map_new();
     server_set_endpoints(server, methods);
     nm_list_init(&methods->calls);
     nm_list_init(&methods->paused);
@@ -698,6 +703,7 @@ static void methods_free(struct server *server)
     service_journals_free(server);
     query_free(server);
     node_loads_free(methods);
+    nm_map_free(methods->memory_queues);
     free(methods);
     server_set_endpoints(server, NULL);
 }

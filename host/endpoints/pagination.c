@@ -6,18 +6,12 @@
  * (store_iter_token). Therefore each row is listed exactly once, even if many rows were
  * written with the same log entry. */
 #include "acl/acl.h"
-#include "endpoints/internal.h"
+#include "endpoints/call_memory.h"
 
 /* longest time for building a list in one loop iteration */
 #define TURN_NS NM_MILLISECOND
 #define KEY_ERROR "failed to create result paginator: failed to read filter expression: "
 #define ROW_ERROR "failed to read result page: "
-#define UNPACKED_LIMIT_MIN_BYTES (128 << 20)
-#define UNPACKED_EXEMPT_BYTES (4u << 20) /* A page of this size is never refused. */
-
-/* The memory of the allocations that the open answers of tenants have unpacked. An answer
- * can outlive its server, and any thread can free it. */
-static _Atomic size_t unpacked_total_bytes;
 
 bool endpoint_ns_is_listed(const struct endpoint_call *call, const char *ns)
 {
@@ -92,38 +86,6 @@ static int page_match_row(struct endpoint_page *page, const struct nm_filter *fi
     return 0;
 }
 
-static void page_release_unpacked(void *bytes)
-{
-    unpacked_total_bytes -= *(size_t *)bytes;
-}
-
-int endpoint_count_unpacked(struct endpoint_call *call, struct endpoint_unpacked *count,
-                            const struct nm_alloc *alloc, struct nm_error *error)
-{
-    int64_t limit = server_get_options(call->server)->namespace_bytes_max;
-    size_t bytes, others;
-
-    if (limit <= 0 || acl_is_management(call->caller.acl))
-        return 0;
-    if (!count->bytes) {
-        count->bytes = NM_GET(call->arena, size_t);
-        nm_arena_atexit(call->arena, page_release_unpacked, count->bytes);
-    }
-    others = unpacked_total_bytes - *count->bytes;
-    bytes = count->has_one_job ? others : others + *count->bytes;
-    if (*count->bytes > UNPACKED_EXEMPT_BYTES &&
-        bytes > (size_t)NM_MAX(limit / 2, UNPACKED_LIMIT_MIN_BYTES))
-        return nm_fail_http(error, others ? 429 : 400,
-                            "the list of allocations needs too much memory: %sread "
-                            "/v1/allocations in pages (per_page and next_token), or ask "
-                            "the operator to raise server.namespace_max_size",
-                            others ? "try again, " : "");
-    bytes = nm_arena_size(nm_arena_of(alloc));
-    *count->bytes += bytes;
-    unpacked_total_bytes += bytes;
-    return 0;
-}
-
 /* Adds rows until the page is full or there are no more. Sets page->off if the time for
  * this loop iteration runs out first. */
 static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
@@ -147,7 +109,7 @@ static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
         }
         if (match) {
             if (page->it.opened && !page->counts &&
-                endpoint_count_unpacked(page->call, &page->unpacked, row, error) < 0)
+                call_memory_count_unpacked(page->call, row, false, error) < 0)
                 return error->code;
             page->add(page, row);
             page->n++;

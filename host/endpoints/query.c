@@ -19,7 +19,7 @@
  *        client that the state was replaced.
  *   [Q8] After a wait, a leader confirms that it still leads before it answers.
  *   [Q9] Reads with an index from before a restore do not block, either. */
-#include "endpoints/internal.h"
+#include "endpoints/call_memory.h"
 
 #include <inttypes.h>
 
@@ -363,8 +363,11 @@ static int query_run_once(struct endpoint_call *call, struct nm_arena *arena,
     memset(call->meta, 0, sizeof *call->meta);
     call->meta->next_token = "";
     call->arena = arena;
+    call->memory.run = NULL;
     r = call->run_fn(call, error);
     call->arena = own_arena;
+    if (r >= 0)
+        r = call_memory_count_run(call, arena, error);
     if (r < 0)
         server_schedule_packing(call->server);
     return r;
@@ -413,7 +416,7 @@ static void query_continue_page(void *arg)
     call->arena = arena;
     r = endpoint_page_continue(call->page, &error);
     call->arena = own_arena;
-    if (r < 0) {
+    if (r < 0 || call_memory_count_run(call, arena, &error) < 0) {
         endpoint_fail(call, &error);
         return;
     }

@@ -296,6 +296,27 @@ size_t nm_arena_get_used(const struct nm_arena *arena)
     return used;
 }
 
+size_t nm_arena_get_owned_size(const struct nm_arena *arena)
+{
+    size_t size = nm_arena_size(arena);
+
+    for (const struct arena_hold *hold = arena->holds; hold; hold = hold->next)
+        if (hold->arena && atomic_load(&hold->arena->refs) == 1)
+            size += nm_arena_size(hold->arena);
+    return size;
+}
+
+size_t nm_arena_get_deep_size(const struct nm_arena *arena, size_t limit)
+{
+    size_t size = nm_arena_size(arena);
+
+    for (const struct arena_hold *hold = arena->holds; hold && size < limit;
+         hold = hold->next)
+        if (hold->arena)
+            size += nm_arena_get_deep_size(hold->arena, limit - size);
+    return size;
+}
+
 struct nm_arena *nm_arena_ref(struct nm_arena *arena)
 {
     unsigned was = atomic_fetch_add_explicit(&arena->refs, 1, memory_order_relaxed);

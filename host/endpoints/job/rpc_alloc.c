@@ -4,6 +4,7 @@
  *
  * The identities of an allocation are signed by a worker thread when its node fetches it,
  * so that they do not delay the scheduler. */
+#include "endpoints/call_memory.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
 
@@ -55,7 +56,6 @@ struct nm_alloc_list_stub *endpoint_alloc_stub(struct endpoint_call *call,
 int endpoint_alloc_stubs(struct endpoint_call *call, const struct nm_job *job,
                          struct store_iter of, nm_list *ret, struct nm_error *error)
 {
-    struct endpoint_unpacked unpacked = { .has_one_job = true };
     const struct store_alloc *row;
 
     *ret = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
@@ -68,7 +68,7 @@ int endpoint_alloc_stubs(struct endpoint_call *call, const struct nm_job *job,
             (job && row->job && row->job->create_index != job->create_index))
             continue;
         alloc = store_alloc_open(row);
-        if (was_packed && endpoint_count_unpacked(call, &unpacked, alloc, error) < 0)
+        if (was_packed && call_memory_count_unpacked(call, alloc, true, error) < 0)
             return error->code;
         nm_list_push(call->arena, ret, endpoint_alloc_stub(call, alloc, false, true));
     }

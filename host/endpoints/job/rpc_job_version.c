@@ -2,6 +2,7 @@
 /* Implements the RPC methods Job.* that list, compare, revert and tag job versions, mark
  * them stable, and return their submitted source (docs/internals/servers.md,
  * "Deployments"). */
+#include "endpoints/call_memory.h"
 #include "endpoints/job/rollout.h"
 #include "endpoints/list_budget.h"
 #include "jobspec/jobspec.h"
@@ -129,7 +130,8 @@ static void job_versions_finish(struct endpoint_call *call)
         return;
     }
     call->watch_fn = NULL; /* A restore must not repeat the query during the wait. */
-    if (turn_acquire_for_copy(call, in->job_id, version_diffs_start))
+    if (call_memory_reserve_diffs(call, &response->versions, call->state,
+                                  version_diffs_start))
         version_diffs_start(call);
 }
 

@@ -197,7 +197,7 @@ struct recommendation_request {
     uint32_t next;      /* in the list `apply` of the request */
     nomad_strings done; /* recommendations to delete */
     nomad_strings now;  /* recommendations of the job that is being registered */
-    const struct nm_job *job;
+    const char *namespace, *job_id; /* of that job */
     uint64_t index;
 };
 
@@ -215,8 +215,8 @@ static void apply_on_registered(const struct nm_error *error, void *resp, void *
         struct nm_recommendation_apply_error *apply_error =
             NM_NEW(call->arena, nm_recommendation_apply_error);
 
-        apply_error->namespace = request->job->namespace;
-        apply_error->job_id = request->job->id;
+        apply_error->namespace = request->namespace;
+        apply_error->job_id = request->job_id;
         apply_error->recommendations = request->now;
         apply_error->error = nm_arena_str(call->arena, error->what);
         nm_list_push(call->arena, &out->errors, apply_error);
@@ -224,8 +224,8 @@ static void apply_on_registered(const struct nm_error *error, void *resp, void *
         struct nm_recommendation_apply_result *result =
             NM_NEW(call->arena, nm_recommendation_apply_result);
 
-        result->namespace = request->job->namespace;
-        result->job_id = request->job->id;
+        result->namespace = request->namespace;
+        result->job_id = request->job_id;
         result->job_modify_index = response->job_modify_index;
         result->eval_id = nm_arena_str(call->arena, response->eval_id);
         result->eval_create_index = response->eval_create_index;
@@ -264,10 +264,10 @@ static bool apply_was_handled(const struct recommendation_request *request,
 /* Returns a copy of the job with all of the request's recommendations for this job
  * applied. */
 static struct nm_job *apply_make_job(struct recommendation_request *request,
-                                     const struct nm_job *old)
+                                     const struct nm_job *old, struct nm_arena *arena)
 {
     const struct nm_recommendation_apply_request *in = request->call->req;
-    struct nm_job *job = NM_COPY(request->call->arena, nm_job, old);
+    struct nm_job *job = NM_COPY(arena, nm_job, old);
 
     request->now = (nomad_strings){ 0 };
     for (uint32_t i = 0; i < in->apply.n; i++) {
@@ -316,10 +316,9 @@ static void apply_next_job(struct recommendation_request *request)
         return;
     }
     req = NM_MAKE(nm_job_register_request);
-    request->job = req->job =
-        NM_COPY(nm_arena_of(req), nm_job, apply_make_job(request, old));
-    /* the response points to strings of this job */
-    nm_arena_keep(request->call->arena, nm_arena_of(req));
+    req->job = apply_make_job(request, old, nm_arena_of(req));
+    request->namespace = nm_arena_str(request->call->arena, old->namespace);
+    request->job_id = nm_arena_str(request->call->arena, old->id);
     source = store_submission(endpoint_store(request->call), old->namespace, old->id,
                               old->version);
     if (source)

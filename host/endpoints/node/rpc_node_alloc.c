@@ -8,6 +8,7 @@
  * in several batches. The call is answered after all of them, and fails if one fails. */
 #include "acl/acl.h"
 #include "base/text/strings.h"
+#include "endpoints/call_memory.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
 #include "endpoints/node_load.h"
@@ -24,7 +25,7 @@
  */
 #define REPORT_SERVICE_BYTES 384u
 #define REPORT_SERVICES_MAX 512u /* of a group (jobspec/validate/bounds.tbl.h) */
-#define REPORT_TEXT_BYTES 4096u /* the size of a task's result */
+#define REPORT_TEXT_BYTES 4096u  /* the size of a task's result */
 #define REPORT_TEXT_BYTES_MIN 64u
 #define LISTED_JOBS_BYTES_MAX (64u << 20) /* in one answer of GetAllocs */
 /* Limits for the allocations that one node reports after a restore. */
@@ -753,7 +754,6 @@ static int node_allocs_run(struct endpoint_call *call, struct nm_error *error)
     struct nm_node_allocs_response *response = call->resp;
     struct store_iter it = store_allocs_by_node(endpoint_store(call), in->node_id);
     const struct nm_alloc *alloc;
-    struct endpoint_unpacked unpacked = { 0 };
 
     response->allocs = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
     store_iter_set_transient(&it);
@@ -761,7 +761,7 @@ static int node_allocs_run(struct endpoint_call *call, struct nm_error *error)
         endpoint_set_index(call, alloc->modify_index);
         if (!endpoint_may(call, alloc->namespace, ACL_BIT(ACL_NS_READ_JOB)))
             continue;
-        if (it.opened && endpoint_count_unpacked(call, &unpacked, alloc, error) < 0)
+        if (it.opened && call_memory_count_unpacked(call, alloc, false, error) < 0)
             return error->code;
         nm_list_push(call->arena, &response->allocs,
                      endpoint_alloc_view(call->server, call->arena, alloc));

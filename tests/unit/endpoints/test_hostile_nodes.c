@@ -1426,9 +1426,9 @@ static void history_is_unpacked_within_a_limit(void **state)
     assert_null(world_await(world));
     assert_non_null(strstr(world->e.what, "per_page"));
 
-    world_send(world, RPC_node_get_allocs,
-               request_from_json(world, RPC_node_get_allocs, reader, "{'NodeID':'%s'}",
-                                 owner));
+    world_send(
+        world, RPC_node_get_allocs,
+        request_from_json(world, RPC_node_get_allocs, reader, "{'NodeID':'%s'}", owner));
     assert_null(world_await(world));
     assert_non_null(strstr(world->e.what, "per_page"));
 
@@ -1439,22 +1439,30 @@ static void history_is_unpacked_within_a_limit(void **state)
                request_from_json(world, RPC_job_allocations, tenant, "{'JobID':'long'}"));
     assert_null(world_await(world));
     assert_non_null(strstr(world->e.what, "try again"));
-    world_send(world, RPC_eval_allocations,
-               request_from_json(world, RPC_eval_allocations, reader, "{'EvalID':'%s'}",
-                                 owner));
+    world_send(
+        world, RPC_eval_allocations,
+        request_from_json(world, RPC_eval_allocations, reader, "{'EvalID':'%s'}", owner));
     assert_null(world_await(world));
     assert_non_null(strstr(world->e.what, "try again"));
     allocs_pack(store);
     world_release(world, kept);
 
-    /* Open answers share the limit, except for short pages. */
+    /* Open answers share the limit, except for short pages of other addresses. */
     request->opt.per_page = COUNT / 2;
     world_call(world, RPC_alloc_list, request);
     world_send(world, RPC_alloc_list, request);
     assert_null(world_await(world));
     request->opt.per_page = 3;
-    for (int i = 0; i < COUNT / 5; i++)
-        world_call(world, RPC_alloc_list, request);
+    for (int i = 0; i < COUNT / 5; i++) {
+        _cleanup_free_ char *origin = nm_asprintf("10.0.0.%d:1", i);
+
+        world->answered = false;
+        rpc_local_for(origin, world->rpc, RPC_alloc_list, request, on_answer, world);
+        assert_non_null(world_await(world));
+    }
+    world_send(world, RPC_alloc_list, request);
+    assert_null(world_await(world));
+    assert_int_equal(nm_error_http(&world->e), 429);
     world_release(world, kept);
     request->opt.per_page = COUNT / 2;
     world_call(world, RPC_alloc_list, request);

@@ -528,11 +528,19 @@ static void env_work_held(struct nm_env *env, struct nm_work *work)
     held.work = work;
 }
 
+/* Sends three calls, of which only one at a time must reach the policy or the thread. */
 static void check_calls_take_turns(struct world *world, enum rpc_method_id id,
-                                   const void *req)
+                                   const void *const requests[3])
 {
-    for (int i = 0; i < 3; i++)
-        world_send(world, id, req);
+    /* A caller that disconnects while it waits takes no turn. */
+    struct rpc_local *canceled;
+
+    world_send(world, id, requests[0]);
+    canceled = rpc_local(world->rpc, id, requests[1], on_answer, world);
+    for (int i = 1; i < 3; i++)
+        world_send(world, id, requests[i]);
+    world_advance(world, NM_SECOND);
+    rpc_local_cancel(canceled);
     for (int i = 0; i < 3; i++) {
         world_advance(world, NM_SECOND);
         assert_false(world->answered);
@@ -545,44 +553,79 @@ static void check_calls_take_turns(struct world *world, enum rpc_method_id id,
     }
 }
 
-static struct nm_job *job_new_parameterized(struct world *world, int groups)
+static struct nm_job *job_new_parameterized(struct world *world, const char *id,
+                                            int text_bytes)
 {
-    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    _cleanup_free_ char *text =
+        nm_asprintf("{\"ID\":\"%s\",\"Type\":\"batch\",\"ParameterizedJob\":{},"
+                    "\"TaskGroups\":[{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\","
+                    "\"Driver\":\"mock\",\"Config\":{\"a\":\"%*s\"}}]}]}",
+                    id, text_bytes, "");
 
-    nm_buf_puts(&text, "{\"ID\":\"large\",\"Type\":\"batch\",\"ParameterizedJob\":{},"
-                       "\"TaskGroups\":[");
-    for (int i = 0; i < groups; i++)
-        nm_buf_printf(
-            &text,
-            "%s{\"Name\":\"g%d\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}",
-            i ? "," : "", i);
-    nm_buf_puts(&text, "]}");
-    return job_from_json(world, nm_buf_cstr(&text));
+    return job_from_json(world, text);
+}
+
+/* A change of the status stores such a copy, whose own arena is small. */
+static void job_store_shallow_copy(struct world *world, const char *id)
+{
+    struct store *store = world->server->store;
+    _cleanup_unref_ struct nm_job *job =
+        NM_SHALLOW(NULL, nm_job, store_job_version(store, "default", id, 0));
+
+    store_begin(store, store_latest_index(store));
+    store_put(store, STORE_JOB_VERSIONS, job);
+    store_end(store);
 }
 
 /* A short request can need many times the memory of the stored job while it waits. */
-static void large_job_is_copied_by_one_call_at_a_time(void **state)
+static void large_jobs_are_copied_by_one_call_at_a_time(void **state)
 {
+    static const char *const ids[] = { "a", "b", "c" };
+    const void *dispatches[3], *diffs[3], *plans[3], *updates[3];
+    struct nm_job_validate_request *light;
+    struct nm_job_deregister_request *stop;
     struct world *world = *state;
-    struct nm_job_register_request *prepare = REQ(world, nm_job_register_request);
-    struct nm_job_dispatch_request *dispatch = REQ(world, nm_job_dispatch_request);
-    struct nm_job_versions_request *versions = REQ(world, nm_job_versions_request);
-    struct nm_job_plan_request *plan = REQ(world, nm_job_plan_request);
 
-    job_submit(world, job_new_parameterized(world, JOBS));
+    for (int i = 0; i < 3; i++) {
+        struct nm_job_register_request *update = REQ(world, nm_job_register_request);
+        struct nm_job_dispatch_request *dispatch = REQ(world, nm_job_dispatch_request);
+        struct nm_job_versions_request *versions = REQ(world, nm_job_versions_request);
+        struct nm_job_plan_request *plan = REQ(world, nm_job_plan_request);
+
+        job_submit(world, job_new_parameterized(world, ids[i], 4 << 20));
+        job_store_shallow_copy(world, ids[i]);
+        versions->job_id = dispatch->job_id = ids[i];
+        versions->diffs = true;
+        plan->job = update->job = job_new_parameterized(world, ids[i], 1);
+        updates[i] = update;
+        dispatches[i] = dispatch;
+        diffs[i] = versions;
+        plans[i] = plan;
+    }
     world_advance(world, NM_SECOND);
-    versions->job_id = dispatch->job_id = "large";
-    versions->diffs = true;
     env_work_real = world->node->env.work;
     world->node->env.work = env_work_held;
-    check_calls_take_turns(world, RPC_job_get_job_versions, versions);
+    check_calls_take_turns(world, RPC_job_get_job_versions, diffs);
     world->node->env.work = env_work_real;
     endpoints_set_policy(world->server,
                          &(struct endpoints_policy){ policy_applies, policy_hold, NULL });
-    plan->job = prepare->job = job_new_parameterized(world, 1);
-    check_calls_take_turns(world, RPC_job_plan, plan);
-    check_calls_take_turns(world, RPC_rollout_prepare, prepare);
-    check_calls_take_turns(world, RPC_job_dispatch, dispatch);
+    check_calls_take_turns(world, RPC_job_plan, plans);
+    check_calls_take_turns(world, RPC_rollout_prepare, updates);
+    check_calls_take_turns(world, RPC_job_dispatch, dispatches);
+    check_calls_take_turns(world, RPC_job_register, updates);
+
+    /* A plan of a large job delays neither writes nor small jobs. */
+    world_send(world, RPC_job_plan, plans[0]);
+    world_advance(world, NM_SECOND);
+    light = REQ(world, nm_job_validate_request);
+    light->job = job_new_parameterized(world, "light", 1);
+    world_call(world, RPC_job_validate, light);
+    stop = REQ(world, nm_job_deregister_request);
+    stop->job_id = "a";
+    world_call(world, RPC_job_deregister, stop);
+    world->answered = false;
+    nm_take (&held.on_verdict)(&(struct policy_verdict){ 0 }, held.arg);
+    assert_non_null(world_await(world));
 }
 
 static void idle_server_packs_allocs(void **state)
@@ -625,7 +668,7 @@ int main(void)
         WORLD_TEST(health_records_each_group_of_large_jobs),
         WORLD_TEST(large_job_is_validated_by_workers),
         WORLD_TEST(large_job_is_previewed_by_workers),
-        WORLD_TEST(large_job_is_copied_by_one_call_at_a_time),
+        WORLD_TEST(large_jobs_are_copied_by_one_call_at_a_time),
         WORLD_TEST(forced_reschedule_is_done_in_parts),
         WORLD_TEST(purge_is_done_in_parts),
         WORLD_TEST(no_shutdown_delay_reaches_all_allocs),
