@@ -9,6 +9,7 @@
  * which runs next. */
 #include "sched/ctx.h"
 #include "sched/node/devices.h"
+#include "sched/node/select.h"
 #include "sched/quota.h"
 
 static const struct nm_deployment *
@@ -128,6 +129,24 @@ static bool list_has_exclusive(const struct sched_context *context, const nm_lis
     return false;
 }
 
+/* Returns true if a new allocation shares a port that another namespace does not share.
+ */
+static bool list_has_foreign_port(const struct sched_context *context,
+                                  const struct view_node *node, const nm_list *planned)
+{
+    for (uint32_t i = 0; i < planned->n; i++) {
+        const struct nm_alloc *alloc = planned->v[i];
+        const struct nm_job *job = alloc->job ? alloc->job : context->job;
+
+        if (!alloc->create_index && alloc->allocated_resources &&
+            offer_check_shared_ports(node, alloc->namespace,
+                                     sched_group(job, alloc->task_group),
+                                     alloc->allocated_resources, context->arena))
+            return true;
+    }
+    return false;
+}
+
 static const char *stale_check_node(const struct sched_context *context,
                                     const char *node_id, const nm_list *planned)
 {
@@ -150,6 +169,8 @@ static const char *stale_check_node(const struct sched_context *context,
     if (!reason && (node->ports_error || list_has_exclusive(context, planned)))
         reason = node_find_conflict(node);
     view_show_allocs(context->v, slot, hidden);
+    if (!reason && list_has_foreign_port(context, node, planned))
+        reason = "ports";
     return reason ? nm_arena_printf(context->arena, "has no more %s", reason) : NULL;
 }
 

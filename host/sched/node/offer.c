@@ -185,27 +185,27 @@ static int alloc_find_exclusive_port(const struct store_alloc *held,
     return -1;
 }
 
-/* Refuses a port that another namespace holds without ignore_collision. The job would
- * block the replacement of the holder, and then receive its connections. */
-static const char *offer_check_shared_ports(struct offer_state *state)
+const char *offer_check_shared_ports(const struct view_node *node, const char *ns,
+                                     const struct nm_task_group *group,
+                                     const struct nm_allocated_resources *resources,
+                                     struct nm_arena *arena)
 {
-    const struct group_request *request = &state->selector->request;
-    struct node_ports wanted = { .arena = state->arena };
+    struct node_ports wanted = { .arena = arena };
     int port = -1;
 
-    if (!group_list_static_ports(request->tg, state->arena).shared.n)
+    if (!group_list_static_ports(group, arena).shared.n)
         return NULL;
-    ports_mark_used(&wanted, state->out);
-    for (uint32_t i = 0; port < 0 && i < state->vn->n; i++) {
-        const struct store_alloc *held = state->vn->allocs[i];
+    ports_mark_used(&wanted, resources);
+    for (uint32_t i = 0; port < 0 && i < node->n; i++) {
+        const struct store_alloc *held = node->allocs[i];
 
-        if (held->is_exclusive && !nm_streq(held->namespace, request->job->namespace))
+        if (held->is_exclusive && !nm_streq(held->namespace, ns))
             port = alloc_find_exclusive_port(held, &wanted);
     }
     if (port < 0)
         return NULL;
     return nm_arena_printf(
-        state->arena,
+        arena,
         "network: a job of another namespace uses port %d without ignore_collision",
         port);
 }
@@ -451,7 +451,10 @@ static const char *offer_assign_exclusive(struct offer_state *state, uint32_t sl
         reason = offer_add_group_network(state);
     for (uint32_t i = 0; i < tg->tasks.n && !reason; i++)
         reason = offer_add_task(state, NM_AT(nm_task, tg->tasks, i));
-    return reason ? reason : offer_check_shared_ports(state);
+    if (reason)
+        return reason;
+    return offer_check_shared_ports(state->vn, state->selector->request.job->namespace,
+                                    tg, state->out, state->arena);
 }
 
 static const char *offer_find_exhausted(const struct node_selector *selector,

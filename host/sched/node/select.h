@@ -202,6 +202,13 @@ const char *offer_make(struct node_selector *selector, uint32_t slot,
  * and takes no random numbers of the evaluation. */
 bool offer_is_possible(struct node_selector *selector, uint32_t slot,
                        struct nm_arena *arena);
+/* Returns a reason if the resources of the group have a port that another namespace holds
+ * without ignore_collision, else NULL. The job would block the replacement of the holder,
+ * and then receive its connections. */
+const char *offer_check_shared_ports(const struct view_node *node, const char *ns,
+                                     const struct nm_task_group *group,
+                                     const struct nm_allocated_resources *resources,
+                                     struct nm_arena *arena);
 /* Returns true if the ports, cores and devices for the group are free on the node. */
 bool offer_finds_exclusive(struct node_selector *selector, uint32_t slot);
 /* Returns true if the group gets the same resources on every node. */

@@ -172,6 +172,67 @@ static void other_namespace_cannot_wait_for_a_port(void **state)
     }
 }
 
+struct late_alloc {
+    struct world *world;
+    /* These are stored at the last pause. An end changes the order on the node. */
+    struct nm_alloc *alloc, *ended;
+    int pauses;
+};
+
+static bool pause_and_store_alloc(void *arg)
+{
+    struct late_alloc *late = arg;
+
+    if (--late->pauses == 0) {
+        world_put_alloc(late->world, nm_take(&late->alloc));
+        world_put_alloc(late->world, nm_take(&late->ended));
+    }
+    return world_pause(late->world);
+}
+
+static void paused_evaluation_shares_no_port_of_another_namespace(void **state)
+{
+    struct world *world = *state;
+    int stale_count = 0;
+
+    for (int pauses = 1;; pauses++) {
+        _cleanup_unref_ struct nm_eval *eval =
+            world_new_eval(world, "service", "job-register");
+        struct late_alloc late = { .world = world, .pauses = pauses };
+        const struct sched_pace pace = { pause_and_store_alloc, &late, 1 };
+        const struct sched_input in = { .eval = eval,
+                                        .now_ns = world->now,
+                                        .rng = &world->rng,
+                                        .pace = &pace,
+                                        .inflight = true };
+        struct nm_job *job = job_new_with_port("default", "owner", pauses, false, false);
+        struct nm_alloc *ended;
+
+        assert_int_equal(world_run_job(world, job), 1);
+        ended = world_copy_alloc(world, NM_AT(nm_alloc, world->out.placed, 0)->id);
+        late.alloc = world_copy_alloc(world, ended->id);
+        ended->client_status = "complete";
+        world_put_alloc(world, ended);
+        world_run_job(world, job_new_with_port("other", "short", 999 + pauses, 0, 0));
+        late.ended = world_copy_alloc(world, NM_AT(nm_alloc, world->out.placed, 0)->id);
+        late.ended->client_status = "complete";
+        job = job_new_with_port("other", "stranger", pauses, false, true);
+        eval->namespace = job->namespace;
+        eval->job_id = job->id;
+        world_put_job(world, job);
+        assert_int_equal(
+            sched_process(world->sched, &in, world->arena, &world->out, NM_UNREAD), 0);
+        if (late.alloc) {
+            nm_unref(late.alloc);
+            nm_unref(late.ended);
+            break;
+        }
+        assert_false(world->out.inflight && world->out.placed.n);
+        stale_count += world->out.stale != NULL;
+    }
+    assert_true(stale_count > 0);
+}
+
 static void update_in_place_changes_who_shares_a_port(void **state)
 {
     struct world *world = *state;
@@ -199,6 +260,7 @@ int main(void)
         WORLD_TEST(stopping_alloc_of_a_disconnected_node_is_lost),
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
+        WORLD_TEST(paused_evaluation_shares_no_port_of_another_namespace),
         WORLD_TEST(update_in_place_changes_who_shares_a_port),
     };
 
