@@ -16,6 +16,7 @@
 #include "pods.h"
 
 #define NAME_SIZE 256
+#define INSTANCES_MAX 20000
 
 static int kubernetes_apply(struct nomad_instance *in,
                             const struct nomad_changes *changes)
@@ -82,6 +83,20 @@ static void endpoint_report(struct nomad_found *out, const char *ns, const char 
     snprintf(id, sizeof id, "%s/%s/%s:%lld", ns, name, service.address,
              (long long)service.port);
     out->service(out->ref, &service);
+}
+
+/* Each address is an instance for each port. A job can choose both numbers with its
+ * manifest, so a small object can describe millions of instances. */
+static size_t endpoints_count_instances(const json_t *endpoints)
+{
+    size_t i, count = 0;
+    json_t *set;
+
+    json_array_foreach (json_object_get(endpoints, "subsets"), i, set)
+        count += (json_array_size(json_object_get(set, "addresses")) +
+                  json_array_size(json_object_get(set, "notReadyAddresses"))) *
+                 json_array_size(json_object_get(set, "ports"));
+    return count;
 }
 
 static void service_report_endpoints(struct nomad_found *out, const char *ns,
@@ -151,6 +166,7 @@ static int service_find_endpoints(struct nomad_instance *in, const char *ns,
 {
     char name[NAME_SIZE];
     struct http_answer answer;
+    const json_t *endpoints;
     int r;
 
     snprintf(name, sizeof name, "%.*s", (int)strcspn(query->name, "."), query->name);
@@ -171,11 +187,14 @@ static int service_find_endpoints(struct nomad_instance *in, const char *ns,
         r = nomad_fail(in, -EACCES,
                        "addresses of the cluster's services cannot be read: %s",
                        answer.message);
+    endpoints = json_array_get(json_object_get(answer.json, "items"), 0);
+    if (endpoints_count_instances(endpoints) > INSTANCES_MAX)
+        r = nomad_fail(in, -E2BIG,
+                       "the service '%s' has more than %d pairs of address and port: use "
+                       "a service with fewer ports",
+                       name, INSTANCES_MAX);
     if (r == 0) {
-        const json_t *items = json_object_get(answer.json, "items");
-
-        service_report_endpoints(out, ns, name, json_array_get(items, 0),
-                                 query->passing_only);
+        service_report_endpoints(out, ns, name, endpoints, query->passing_only);
         out->index(out->ref, strtoull(json_text(json_object_get(answer.json, "metadata"),
                                                 "resourceVersion"),
                                       NULL, 10));

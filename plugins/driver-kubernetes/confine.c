@@ -281,8 +281,15 @@ static int reference_check(const struct kubernetes_confinement *limits, const ch
                       limits->subject, kind, name, limits->plan->namespace);
 }
 
-/* By the convention of Kubernetes, annotations for controllers have a prefix [C5]. They
- * can select cloud roles, networks, addresses, DNS names and security profiles. */
+/* Returns true for the prefix of a controller, as in "iam.amazonaws.com/role", and for
+ * the domain of a container runtime, as in "org.systemd.property.ExecStartPre". */
+static bool annotation_has_prefix(const char *name)
+{
+    return strchr(name, '/') || strchr(name, '.') != strrchr(name, '.');
+}
+
+/* By convention, annotations for controllers and runtimes have a prefix [C5]. They can
+ * select cloud roles, networks, DNS names, security profiles and programs of the node. */
 static int annotations_check(const struct kubernetes_confinement *limits,
                              json_t *annotations)
 {
@@ -294,7 +301,7 @@ static int annotations_check(const struct kubernetes_confinement *limits,
     json_t *value;
 
     json_object_foreach (annotations, name, value) {
-        if (strchr(name, '/') && !words_contain(harmless, name) &&
+        if (annotation_has_prefix(name) && !words_contain(harmless, name) &&
             !settings->allow_privileged &&
             !patterns_match(&settings->allowed_annotations, name))
             return nomad_fail(limits->task, -EPERM,

@@ -22,6 +22,10 @@
 #define PING_INTERVAL_NS (10 * SECOND)
 #define UNANSWERED_PINGS_MAX 5
 #define PROBE_TIMEOUT_NS (5 * SECOND)
+/* Time for all attempts to send one signal. The job chooses the programs that send it. A
+ * stop can wait for an earlier signal and for its own, and must then still delete the pod
+ * within the minute that the host adds to the kill timeout. */
+#define SIGNAL_TIMEOUT_NS (20 * SECOND)
 enum channel { C_IN, C_OUT, C_ERR, C_STATUS, C_RESIZE, C_CLOSE = 255 };
 
 struct kubernetes_session {
@@ -413,7 +417,7 @@ int kube_signal(struct nomad_task *task, const char *signal)
     const char *program[] = { "kill", "-s", name, "1" },
                *shell[] = { "/bin/sh", "-c", line };
     const nomad_strings ways[] = { { 4, program }, { 3, shell } };
-    int64_t code;
+    int64_t code, until_ns = watch_now_ns() + SIGNAL_TIMEOUT_NS;
     int r = 0;
 
     if (strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+-") != strlen(name) ||
@@ -421,7 +425,12 @@ int kube_signal(struct nomad_task *task, const char *signal)
         return nomad_fail(task, -EINVAL, "'%s' is not a signal", signal);
     snprintf(line, sizeof line, "kill -s %s 1", name);
     for (size_t i = 0; i < 2; i++) {
-        r = kube_run(task, &ways[i], 30 * SECOND, &code);
+        int64_t remaining_ns = until_ns - watch_now_ns();
+
+        if (remaining_ns <= 0)
+            return nomad_fail(task, -ETIMEDOUT,
+                              "the command that signals the pod did not finish in time");
+        r = kube_run(task, &ways[i], remaining_ns, &code);
         if (r == -ESRCH || (r == 0 && code == 0))
             return r;
     }

@@ -10,8 +10,9 @@
 /* seconds to wait, after a pod's grace period, for its node to confirm the termination */
 #define CONFIRM_S 30
 /* Longest waits for the kubelet to update changed files. The host allows a command only
- * one minute more than its timeout. */
-#define SIGNAL_FILES_WAIT_S 90
+ * one minute more than its timeout, and a signal two minutes. These times also cover the
+ * last check of the files, and the command that sends the signal. */
+#define SIGNAL_FILES_WAIT_S 85
 #define EXEC_FILES_WAIT_S 30
 /* Interval in seconds of the search for pods of this node that no task owns. The search
  * is needed because a task whose state was never saved cannot report its pod. */

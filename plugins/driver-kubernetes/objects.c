@@ -261,6 +261,15 @@ static int object_apply(struct nomad_task *task, const json_t *given, json_t *re
     return r < 0 ? r : object_add_owner(task, reference, anchor);
 }
 
+/* A manifest can have thousands of objects. If a stop had to wait for all of them, the
+ * host would restart the driver, which also serves other jobs. */
+static int task_check_wanted(struct nomad_task *task)
+{
+    if (!task->host->driver->unwanted(task))
+        return 0;
+    return nomad_fail(task, -ECANCELED, "the task was stopped before its pod started");
+}
+
 int objects_apply(struct nomad_task *task, const char *namespace, const json_t *objects,
                   json_t *made)
 {
@@ -271,11 +280,11 @@ int objects_apply(struct nomad_task *task, const char *namespace, const json_t *
     /* Check all objects first. Otherwise a deployment could mount a secret of the
      * operator before the manifest's object with the same name is refused ([C3] in
      * confine.c). */
-    for (size_t i = 0; r == 0 && i < count; i++)
+    for (size_t i = 0; r == 0 && i < count && (r = task_check_wanted(task)) == 0; i++)
         r = object_check(task, namespace, json_array_get(objects, i), made);
     if (r == 0 && count)
         r = anchor_apply(task, namespace, made, &anchor);
-    for (size_t i = 0; r == 0 && i < count; i++)
+    for (size_t i = 0; r == 0 && i < count && (r = task_check_wanted(task)) == 0; i++)
         r = object_apply(task, json_array_get(objects, i), json_array_get(made, i),
                          &anchor);
     if (r == 0)
@@ -308,16 +317,19 @@ void objects_own(const struct pod *pod, const json_t *made)
 {
     struct kubernetes_owner owner = { .kind = "Pod" };
     json_t *references = secrets_list(pod), *reference;
-    size_t i;
+    size_t i, secret_count = json_array_size(references);
 
     snprintf(owner.name, sizeof owner.name, "%s", pod->name);
     snprintf(owner.uid, sizeof owner.uid, "%s", pod->uid);
     json_array_foreach (made, i, reference)
         json_array_append(references, reference);
-    json_array_foreach (references, i, reference)
+    json_array_foreach (references, i, reference) {
+        if (i >= secret_count && pod->task->host->driver->unwanted(pod->task))
+            break; /* The anchor owns the objects of the manifest, too. */
         if (object_add_owner(pod->task, reference, &owner) < 0)
             nomad_warn(pod->task, "cannot make the pod an owner of %s",
                        json_text(reference, "path"));
+    }
     json_decref(references);
 }
 

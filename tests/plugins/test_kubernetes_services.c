@@ -105,9 +105,48 @@ static void null_character_hides_no_response(void **state)
     nomad_mock_free(mock);
 }
 
+/* Answers with a service that has 200 addresses and 200 ports. */
+static int cluster_send_endpoints(void *arg, const struct nomad_http_request *request,
+                                  struct nomad_http_response *response)
+{
+    json_t *list = json_array(), *body;
+    char *text;
+
+    (void)arg;
+    (void)request;
+    for (int i = 0; i < 200; i++)
+        json_array_append_new(list, json_object());
+    body = json_pack("{s:[{s:[{s:O,s:o}]}]}", "items", "subsets", "addresses", list,
+                     "ports", list);
+    text = json_dumps(body, 0);
+    response->status = 200;
+    nomad_mock_body(response, text);
+    free(text);
+    json_decref(body);
+    return 0;
+}
+
+static void ports_do_not_multiply_the_answer(void **state)
+{
+    const struct nomad_discovery *discovery = nomad_plugin.ops;
+    const struct nomad_query query = { .lookup = NOMAD_FIND_SERVICE, .name = "web" };
+    struct kube_settings settings = { 0 };
+    struct nomad_mock *mock;
+
+    (void)state;
+    object_set_empty_texts(&kube_settings_schema, &settings);
+    settings.server = "https://kube";
+    settings.token = "token";
+    mock = nomad_mock_new(&nomad_plugin, &settings);
+    nomad_mock_http(mock, cluster_send_endpoints, NULL);
+    assert_int_equal(discovery->ask(nomad_mock_instance(mock), &query, NULL), -E2BIG);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ports_do_not_multiply_the_answer),
         cmocka_unit_test(templates_stay_in_their_namespaces),
         cmocka_unit_test(null_character_hides_no_response),
     };

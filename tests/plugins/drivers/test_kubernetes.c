@@ -535,6 +535,10 @@ static void objects_without_a_rule_are_rejected(void **state)
           "allowed_annotations" },
         { "{metadata: {annotations: {iam.amazonaws.com/role: a}}, spec: {}}", "",
           "allowed_annotations" },
+        { "{metadata: {annotations: {org.systemd.property.ExecStartPre: a}}, spec: {}}",
+          "", "allowed_annotations" },
+        { "{metadata: {annotations: {cpu-quota.crio.io: disable}}, spec: {}}", "",
+          "allowed_annotations" },
         { "{metadata: {annotations: {team.test/a: a, b: b}}, spec: {}}", "", NULL },
         { "{metadata: {labels: {team.test/a: a}}, spec: {}}", "", "allowed_labels" },
         { "{metadata: {labels: {aadpodidbinding: a}}, spec: {}}", "", "allowed_labels" },
@@ -581,6 +585,26 @@ static void manifest_with_a_foreign_object_creates_nothing(void **state)
     (void)state;
     nomad_mock_http(mock, cluster_count_writes, &write_count);
     assert_int_equal(objects_apply(task, "jobs", objects, created_objects), -EEXIST);
+    assert_int_equal(write_count, 0);
+    json_decref(objects);
+    json_decref(created_objects);
+    nomad_mock_free(mock);
+}
+
+static void stop_does_not_wait_for_the_manifest(void **state)
+{
+    static const char manifest[] = "{apiVersion: v1, kind: Service, metadata: {name: a}}";
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    char reason[200];
+    json_t *objects = yaml_json(manifest, strlen(manifest), reason, sizeof reason);
+    json_t *created_objects = json_array();
+    int write_count = 0;
+
+    (void)state;
+    nomad_mock_http(mock, cluster_count_writes, &write_count);
+    nomad_mock_unwanted(task);
+    assert_int_equal(objects_apply(task, "jobs", objects, created_objects), -ECANCELED);
     assert_int_equal(write_count, 0);
     json_decref(objects);
     json_decref(created_objects);
@@ -846,6 +870,34 @@ static void unread_input_is_not_a_lost_connection(void **state)
     nomad_mock_free(mock);
 }
 
+/* Lets each command use its whole timeout, and adds the timeouts to `total_ns`. */
+static int cluster_hang_command(void *total_ns, const struct nomad_http_request *request,
+                                struct nomad_http_response *response)
+{
+    (void)response;
+    *(int64_t *)total_ns += request->timeout.ns;
+    stalled.skipped_ns += request->timeout.ns;
+    return -ETIMEDOUT;
+}
+
+/* After an earlier signal and its own, a stop must have time to delete the pod. */
+static void hanging_signal_leaves_time_for_the_stop(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    struct pod pod = { .lock = PTHREAD_MUTEX_INITIALIZER, .now.life = POD_RUNS };
+    int64_t total_ns = 0;
+
+    (void)state;
+    task->user_data = &pod;
+    nomad_mock_http(mock, cluster_hang_command, &total_ns);
+    assert_true(kube_signal(task, "SIGINT") < 0);
+    stalled.skipped_ns = 0;
+    assert_true(total_ns <= 20 * SECOND);
+    task->user_data = NULL;
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -864,12 +916,14 @@ int main(void)
         cmocka_unit_test(objects_without_a_rule_are_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
         cmocka_unit_test(manifest_with_a_foreign_object_creates_nothing),
+        cmocka_unit_test(stop_does_not_wait_for_the_manifest),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
         cmocka_unit_test_teardown(pods_stay_in_the_namespaces_of_their_job,
                                   settings_reset),
         cmocka_unit_test(exit_before_the_response_is_reported),
         cmocka_unit_test(output_is_read_after_a_failed_send),
         cmocka_unit_test(unread_input_is_not_a_lost_connection),
+        cmocka_unit_test(hanging_signal_leaves_time_for_the_stop),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
