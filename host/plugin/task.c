@@ -17,13 +17,18 @@
  *
  * [T5] A driver gets one call at a time for a task, and its stop takes up to the kill
  * timeout. Signals and statistics do not wait for the stop: if the task is a process
- * under a supervisor, the supervisor answers them. */
+ * under a supervisor, the supervisor answers them.
+ *
+ * [T6] The worker gets one signal at a time for a task. A deadline includes the time in
+ * the worker's queue, so many slow signals of one job would restart the worker. */
 #include "base/logging/log.h"
 #include "executor/executor.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/driver.h"
 #include "plugin/kinds/request.h"
 #include "plugin/task_memory.h"
+
+#define WAITING_SIGNALS_MAX 128
 
 /* A pending call of the client. */
 struct plugin_driver_call {
@@ -33,6 +38,7 @@ struct plugin_driver_call {
     struct proc_query *direct;      /* query to the supervisor [T5], or NULL */
     bool stops;                     /* this call stops the task */
     bool prefetches, signals;
+    char *signal;          /* name of a signal for the worker [T6], or NULL */
     bool may_have_started; /* a worker has received a start request */
     bool is_state_corrupt; /* the driver searches for the task by its ID */
     driver_cb *cb;
@@ -55,6 +61,7 @@ static void tcall_free(struct plugin_driver_call *call)
         proc_query_drop(call->direct);
     env_timer_cancel(call->task->plugin->all->env, &call->retry);
     env_timer_cancel(call->task->plugin->all->env, &call->slow);
+    free(call->signal);
     free(call);
 }
 
@@ -660,7 +667,8 @@ static bool task_query_supervisor(struct driver_task *task, int signum, driver_c
 {
     struct plugin_driver_call *call;
 
-    if (signum < 0 || !task_is_stopping(task) ||
+    /* For a driver made for Nomad, the supervised process only carries the output. */
+    if (signum < 0 || !task_is_stopping(task) || task->plugin->image.foreign ||
         !driver_has(task->plugin, cb ? "signal" : "stats"))
         return false;
     call = tcall_new(task, arg);
@@ -701,12 +709,58 @@ void driver_task_stop(struct driver_task *task, nomad_duration timeout,
     stop->request = plugin_driver_stop(task->plugin, &request, tcall_on_response, stop);
 }
 
+static void task_send_signal(struct driver_task *task);
+
+static void tcall_on_signaled(const struct nm_error *error,
+                              const struct plugin_nothing *response, void *arg)
+{
+    struct plugin_driver_call *call = arg;
+
+    free(nm_take(&call->signal));
+    task_send_signal(call->task);
+    tcall_on_response(error, response, call);
+}
+
+/* Sends the oldest signal of the task, unless the worker already has it [T6]. */
+static void task_send_signal(struct driver_task *task)
+{
+    NM_LIST_EACH (it, &task->calls) {
+        struct plugin_driver_call *call =
+            NM_CONTAINER(it, struct plugin_driver_call, item);
+        struct driver_signal_request request = { task->m.id, task_get_call_timeout(task),
+                                                 call->signal };
+
+        if (!call->signal)
+            continue;
+        if (!call->request)
+            call->request =
+                plugin_driver_signal(task->plugin, &request, tcall_on_signaled, call);
+        return;
+    }
+}
+
+static size_t task_count_signals(const struct driver_task *task)
+{
+    size_t count = 0;
+
+    NM_LIST_EACH (it, &task->calls) {
+        count += NM_CONTAINER(it, struct plugin_driver_call, item)->signal != NULL;
+    }
+    return count;
+}
+
+static void tcall_refuse_signal(void *call)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -EAGAIN, "too many signals wait for the task; try again later");
+    tcall_on_response(&error, NULL, call);
+}
+
 void driver_task_signal(struct driver_task *task, const char *signal, driver_cb *cb,
                         void *arg)
 {
-    struct driver_signal_request request = { task->m.id, task_get_call_timeout(task),
-                                             nm_s(signal) };
-    int signum = exec_signal_number(request.signal);
+    int signum = exec_signal_number(nm_s(signal));
     struct plugin_driver_call *call;
 
     if (signum && plugin_driver_flags(task->plugin) & NOMAD_CAN_SIGNAL &&
@@ -715,7 +769,12 @@ void driver_task_signal(struct driver_task *task, const char *signal, driver_cb 
     call = tcall_new(task, arg);
     call->cb = cb;
     call->signals = true;
-    call->request = plugin_driver_signal(task->plugin, &request, tcall_on_response, call);
+    if (task_count_signals(task) >= WAITING_SIGNALS_MAX) {
+        env_timer(task->plugin->all->env, &call->retry, 0, tcall_refuse_signal, call);
+        return;
+    }
+    call->signal = nm_strdup(nm_s(signal));
+    task_send_signal(task);
 }
 
 static void tcall_on_stats(const struct nm_error *error, const struct pw_stats *response,

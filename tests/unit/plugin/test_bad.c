@@ -204,6 +204,37 @@ static void hung_command_fails_alone(void **state)
     world_done(&world);
 }
 
+/* The deadline of a signal must not include the time of earlier signals. */
+static void worker_gets_one_signal_at_a_time(void **state)
+{
+    static struct task_record signals[129];
+    struct world world;
+    struct task_record record;
+    struct driver_task *task;
+    int sent_count = 0;
+
+    (void)state;
+    world_init(&world);
+    world_add(&world, NM_BUILD_DIR "/tests/plugins/driver-bad-hang.so", "driver-bad.so");
+    world_start(&world, NULL, 0);
+    task = task_new(&record, &world, "bad", "t1", "{}");
+    driver_task_start(task, on_start, &record);
+    wait_done(&record);
+    for (size_t i = 0; i < NM_COUNT(signals); i++)
+        driver_task_signal(task, "SIGHUP", on_done, &signals[i]);
+    NM_LIST_EACH (it, &task->plugin->calls) {
+        sent_count +=
+            nm_streq(NM_CONTAINER(it, struct plugin_pending_call, item)->name, "signal");
+    }
+    assert_int_equal(sent_count, 1);
+    for (size_t i = 0; i < NM_COUNT(signals); i++) {
+        world_until(&world, &signals[i].done);
+        assert_int_equal(signals[i].e.code, i < 128 ? -ENOTSUP : -EAGAIN);
+    }
+    driver_task_free(task);
+    world_done(&world);
+}
+
 /* All events of a task arrive, but their rate is limited. */
 static void rate_of_events_is_limited(void **state)
 {
@@ -452,6 +483,7 @@ int main(void)
         cmocka_unit_test(hung_worker_is_stopped),
         cmocka_unit_test(worker_above_its_memory_limit_is_restarted),
         cmocka_unit_test(hung_command_fails_alone),
+        cmocka_unit_test(worker_gets_one_signal_at_a_time),
         cmocka_unit_test(rate_of_events_is_limited),
         cmocka_unit_test(files_that_are_no_plugins_are_reported),
         cmocka_unit_test(plugin_folder_must_not_be_writable_by_all),
