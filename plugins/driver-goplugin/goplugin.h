@@ -33,6 +33,8 @@
 #define SECOND 1000000000LL
 #define TYPE_DRIVER 2
 #define TYPE_DEVICE 3
+#define NETWORK_GROUP 1
+#define NETWORK_NONE 3
 #define BASE "/hashicorp.nomad.plugins.base.proto.BasePlugin/"
 #define DRIVER "/hashicorp.nomad.plugins.drivers.proto.Driver/"
 

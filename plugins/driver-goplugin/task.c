@@ -235,6 +235,21 @@ static int task_protect_mounts(struct nomad_task *task, Go__Task *message)
     return 0;
 }
 
+/* A driver without support for the network of a group ignores it. The task would then run
+ * in the network of the node, which the job's namespace can forbid. */
+static int task_check_network(struct nomad_task *task)
+{
+    if (!task->network->netns || !*task->network->netns)
+        return 0;
+    for (size_t i = 0; i < peer.can->n_network_modes; i++)
+        if (peer.can->network_modes[i] == NETWORK_GROUP)
+            return 0;
+    return nomad_fail(task, -ENOTSUP,
+                      "the driver does not support the network mode \"%s\": use the mode "
+                      "\"host\", or another driver",
+                      task->network->mode);
+}
+
 int task_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct grpc_call call =
@@ -246,7 +261,9 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
     int r;
 
     running_new(task);
-    r = metadata_report_gap(task, "drivers made for Nomad do not support this");
+    r = task_check_network(task);
+    if (r == 0)
+        r = metadata_report_gap(task, "drivers made for Nomad do not support this");
     if (r == 0)
         r = output_start(task);
     if (r < 0)

@@ -4,9 +4,6 @@
 #include "goplugin.h"
 
 #define MIB (1 << 20)
-#define NETWORK_HOST 0
-#define NETWORK_GROUP 1
-#define NETWORK_NONE 3
 
 static void *memory_allocate(size_t n)
 {

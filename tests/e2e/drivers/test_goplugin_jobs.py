@@ -185,6 +185,36 @@ def test_link_does_not_replace_source_of_mount():
     agent.close()
 
 
+@pytest.mark.parametrize('mode', ['bridge', 'none'])
+def test_task_does_not_leave_the_network_of_its_group(mode):
+    """A driver that supports only the network of the node would ignore that of the group."""
+    agent = Agent(config='plugin "nomad-driver-host" {\n config {\n prefix = "host"\n }\n}')
+    driver_install(agent.etc / 'plugins/nomad-driver-host')
+    agent.start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'batch', 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'Mode': mode}], 'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False},
+        'Tasks': [{'Name': 't', 'Driver': 'script', 'Config': {'script': 'true'}, 'Resources': {'CPU': 10, 'MemoryMB': 32}}]}]}})
+    alloc, = agent.until(lambda: agent.allocs('j', 'failed') or agent.allocs('j', 'complete'), 'the end of the task')
+    check_contains(str(task_events(agent, alloc)), f'does not support the network mode "{mode}"')
+    agent.close()
+
+
+def test_signal_during_a_stop_does_not_end_the_carrier():
+    """The exit of the carrier would count as that of the task."""
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'trap "echo stopping" TERM; echo ready; until [ -e end ]; do sleep 0.1; done; exit 7', task='kill_timeout = "30s"')
+    alloc = agent.wait_for_alloc('j')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.wait_for_log(alloc['ID'], 'stopping')
+    with subprocess.Popen([agent.bin, 'alloc', 'signal', '-s', 'SIGUSR1', alloc['ID']], env=os.environ | agent.cli_env):
+        agent.until(lambda: 'SIGUSR1' in str(agent.get(f'/v1/allocation/{alloc["ID"]}')['TaskStates']), 'the request for the signal')
+        (agent.data / 'alloc' / alloc['ID'] / 't/end').touch()
+    assert 'Signal: 10' not in str(task_events(agent, agent.wait_for_alloc('j', 'complete')))
+    agent.close()
+
+
 def test_plugins_pass_conformance():
     """The driver and the device plugin pass the conformance test through the bridge."""
     folder = tempfile.mkdtemp()

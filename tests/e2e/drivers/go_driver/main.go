@@ -383,7 +383,8 @@ var base = map[string]unary{
 var driver = map[string]unary{
 	"TaskConfigSchema": {"Nothing", "Schema", constant(taskSpec)},
 	"Capabilities": {"Nothing", "CapabilitiesAnswer", constant(object{"capabilities": object{
-		"sendSignals": true, "exec": true, "mustCreateNetwork": true, "fsIsolation": isolation()}})},
+		"sendSignals": true, "exec": true, "mustCreateNetwork": !hasOnlyHostNetwork,
+		"networkModes": networkModes(), "fsIsolation": isolation()}})},
 	"StartTask":      {"Start", "Started", start},
 	"RecoverTask":    {"Recover", "Nothing", recoverTask},
 	"WaitTask":       {"TaskRef", "Waited", wait},
@@ -403,6 +404,15 @@ func isolation() int {
 		return 2
 	}
 	return 0
+}
+
+var hasOnlyHostNetwork = strings.HasSuffix(os.Args[0], "-host")
+
+func networkModes() []int {
+	if hasOnlyHostNetwork {
+		return []int{0}
+	}
+	return []int{0, 1}
 }
 
 var isDevice = strings.Contains(filepath.Base(os.Args[0]), "device")
