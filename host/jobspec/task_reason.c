@@ -7,7 +7,6 @@
 
 /* Types of events that state the reason of a failure. Others are only consequences. */
 static const char *const reason_types[] = { "Driver Failure", "Setup Failure",
-                                            "Failed Validation",
                                             "Failed Artifact Download",
                                             "Task hook failed" };
 
@@ -16,6 +15,15 @@ bool jobspec_task_event_is_wait(const struct nm_task_event *event)
     if (nm_streq(event->type, "Template"))
         return !nm_has_prefix(nm_s(event->display_message), NM_EVENT_NO_VALUE_PREFIX);
     return nm_streq(event->type, "Vault") || nm_streq(event->type, "Login");
+}
+
+/* Returns true if the event can keep the predecessor of an update running. A later "Task
+ * Setup" revokes it. */
+static bool event_can_delay_update(const struct nm_task_event *event)
+{
+    return nm_streq(event->type, "Failed Validation") ||
+           (nm_streq(event->type, "Prefetch Failed") &&
+            nm_has_prefix(nm_s(event->display_message), NM_EVENT_UPDATE_WAITS_PREFIX));
 }
 
 /* Returns true if the task is known to have run during the event at `position`. */
@@ -97,8 +105,7 @@ int jobspec_task_events_find_reason(const nm_list *events)
         if (!has_started && !has_data && jobspec_task_event_is_wait(event) &&
             !events_show_run(events, i))
             return i;
-        if (!has_started && !has_setup && nm_streq(event->type, "Prefetch Failed") &&
-            nm_has_prefix(nm_s(event->display_message), NM_EVENT_UPDATE_WAITS_PREFIX))
+        if (!has_started && !has_setup && event_can_delay_update(event))
             return i;
         has_setup |= nm_streq(event->type, "Task Setup");
         has_data |= nm_streq(event->display_message, NM_EVENT_WAIT_ENDED);

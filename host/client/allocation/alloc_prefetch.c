@@ -69,6 +69,7 @@ struct alloc_prefetch_download {
     bool is_partial;         /* `handle` has only the known values of the config */
     bool needs_credentials;  /* decided before the first attempt has read any */
     bool awaits_credentials; /* counts as one running download */
+    bool is_faultless;       /* the last attempt has not failed for this task */
 };
 
 /* A request to the launcher. Its answer frees it. */
@@ -525,6 +526,7 @@ static void download_fail(struct alloc_prefetch_download *download,
         return;
     }
     task->alloc->prefetch->must_repeat = true;
+    download->is_faultless = false;
     text = nm_asprintf(NM_EVENT_UPDATE_WAITS_PREFIX "%s", error->what);
     task_runner_message(task, "Prefetch Failed", text);
 }
@@ -539,6 +541,7 @@ static void prefetch_reject(struct task_runner *task, const struct nm_error *err
     if (!alloc_can_keep_predecessor(task->alloc))
         return; /* The start of the task reports the error. */
     task->alloc->prefetch->must_repeat = task->alloc->prefetch->is_rejected = true;
+    task->alloc->prefetch->v[task->index].is_faultless = false;
     task_runner_report_invalid(task, error);
 }
 
@@ -564,18 +567,27 @@ static void prefetch_release_credentials(struct alloc_runner *alloc)
     }
 }
 
+/* Reports that an earlier failure of a download or check no longer applies. */
+static void task_revoke_failure(struct task_runner *task)
+{
+    const nm_list events = { .v = (void **)task->events, .n = (uint32_t)task->events_n };
+    int reason = jobspec_task_events_find_reason(&events);
+    const char *type = reason < 0 ? "" : task->events[reason]->type;
+
+    /* The failure still explains why a stopped allocation has never started. */
+    if (task->alloc->ending ||
+        (!nm_streq(type, "Prefetch Failed") && !nm_streq(type, "Failed Validation")))
+        return;
+    task_runner_message(task, "Task Setup", "The update no longer waits for this task");
+    /* The report is urgent. If the servers saw the stop of the predecessor first, the job
+     * would be down. */
+    task->alloc->reported_status = NULL;
+}
+
 void alloc_prefetch_finish(struct alloc_runner *alloc)
 {
-    for (size_t i = 0; i < alloc->tasks_n; i++) {
-        struct task_runner *task = alloc->tasks[i];
-        const nm_list events = { .v = (void **)task->events,
-                                 .n = (uint32_t)task->events_n };
-        int reason = jobspec_task_events_find_reason(&events);
-
-        if (reason >= 0 && nm_streq(task->events[reason]->type, "Prefetch Failed"))
-            task_runner_message(task, "Task Setup",
-                                "The update no longer waits for a download");
-    }
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        task_revoke_failure(alloc->tasks[i]);
     alloc_prefetch_cancel(alloc);
 }
 
@@ -589,6 +601,9 @@ static void prefetch_continue(struct alloc_runner *alloc)
     if (prefetch->running)
         return;
     prefetch_release_credentials(alloc);
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (prefetch->v[i].is_faultless)
+            task_revoke_failure(alloc->tasks[i]);
     if (prefetch->validated)
         validation_end(alloc);
     else if (prefetch->must_repeat)
@@ -1166,6 +1181,8 @@ static void prefetch_attempt(struct alloc_runner *alloc)
         if (!prefetch->deadline.armed && deadline_ns > 0)
             env_timer(alloc->client->env, &prefetch->deadline, deadline_ns,
                       prefetch_on_deadline, alloc);
+        for (size_t i = 0; i < alloc->tasks_n; i++)
+            prefetch->v[i].is_faultless = true;
         prefetch_check_network(alloc);
         prefetch_start_downloads(alloc);
     }

@@ -5,6 +5,12 @@
 #define CLIENT_TEST_FAKE_UNSUPPORTED_H
 
 static bool fake_prefetch_hangs; /* the driver accepts downloads, and never ends them */
+/* The last two downloads, so that a test can end them. */
+static struct fake_download {
+    driver_cb *done;
+    void *arg;
+} fake_downloads[2];
+static size_t fake_download_count;
 
 bool plugin_driver_prefetches(const struct plugin *plugin)
 {
@@ -15,9 +21,8 @@ bool plugin_driver_prefetches(const struct plugin *plugin)
 void driver_task_prefetch(struct driver_task *task, driver_cb *cb, void *arg)
 {
     (void)task;
-    (void)cb;
-    (void)arg;
     assert_true(fake_prefetch_hangs);
+    fake_downloads[fake_download_count++ % 2] = (struct fake_download){ cb, arg };
 }
 
 bool plugin_catalog_has_one_writer(const struct plugin *plugin)

@@ -2,6 +2,7 @@
 /* Tests when a failed download keeps the old allocation of an update. The node has no
  * fetcher, so every download fails. */
 #include "client/allocation/allocation.h"
+#include "jobspec/jobspec.h"
 #include "world.h"
 
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
@@ -37,6 +38,7 @@ static struct nm_alloc *world_put_version(struct world *world, size_t version,
 static void world_run_first(struct world *world)
 {
     fake_prefetch_hangs = false;
+    fake_download_count = 0;
     world_speed_up(world, 50);
     world_start_client(world);
     world_put_tasks(world, ids[0], "service", task_json("t", "{}", ""));
@@ -84,6 +86,7 @@ static void old_task_stops_with_its_job(void **state)
     world_set_desired_status(world, ids[1], "stop");
     UNTIL(world, alloc_has_status(world, ids[0], "complete") &&
                      alloc_has_status(world, ids[1], "complete"));
+    assert_null(strstr(task_event_types(world, ids[1], "t"), "Task Setup"));
 }
 
 static void world_stop_first(struct world *world)
@@ -156,6 +159,51 @@ static void operator_does_not_wait_for_a_download(void **state)
     world_stop_first(world);
     UNTIL(world, fake_started == 2);
     assert_null(client_alloc(world->client, ids[1])->prefetch);
+}
+
+/* Waits for the download with this number, which counts from 0, and ends it. */
+static void download_end(struct world *world, size_t number, int code)
+{
+    struct nm_error error = { 0 };
+
+    UNTIL(world, fake_download_count > number);
+    nm_fail(&error, -EIO, "no image");
+    fake_downloads[number % 2].done(code ? &error : NULL, fake_downloads[number % 2].arg);
+}
+
+static bool task_reports_failure(struct world *world, const char *name)
+{
+    const struct nm_task_state *task = task_last_state(world, ids[1], name);
+
+    return task && jobspec_task_events_find_reason(&task->events) >= 0;
+}
+
+static void failure_ends_for_each_task_and_before_the_stop(void **state)
+{
+    struct world *world = *state;
+    struct nm_task_group *group;
+    struct nm_task *second;
+
+    world_run_first(world);
+    fake_prefetch_hangs = true;
+    group = world_put_version(world, 1, "")->job->task_groups.v[0];
+    group->update->healthy_deadline.ns = 10000 * NM_MINUTE;
+    second = NM_COPY(nm_arena_of(group), nm_task, group->tasks.v[0]);
+    second->name = "u";
+    nm_list_push(nm_arena_of(group), &group->tasks, second);
+    download_end(world, 0, -EIO);
+    download_end(world, 1, -EIO);
+    UNTIL(world, task_reports_failure(world, "t"));
+    download_end(world, 2, 0);
+    download_end(world, 3, -EIO);
+    UNTIL(world, !task_reports_failure(world, "t"));
+    download_end(world, 4, 0);
+    assert_true(task_reports_failure(world, "u"));
+    /* An event of the driver has just been reported, which delays the next report. */
+    client_alloc(world->client, ids[1])->reported_ns += 10000 * NM_MINUTE;
+    download_end(world, 5, 0);
+    UNTIL(world, strstr(task_event_types(world, ids[0], "t"), "Killing"));
+    assert_false(task_reports_failure(world, "u"));
 }
 
 static void world_undo_updates(struct world *world, size_t updates)
@@ -320,6 +368,7 @@ int main(void)
         WORLD_TEST(explicit_prefetch_also_waits_for_a_later_task),
         WORLD_TEST(deadline_ends_a_download_that_hangs),
         WORLD_TEST(operator_does_not_wait_for_a_download),
+        WORLD_TEST(failure_ends_for_each_task_and_before_the_stop),
         WORLD_TEST(restore_keeps_the_old_task),
         WORLD_TEST(restore_removes_all_successors),
         WORLD_TEST(restore_between_two_failed_updates_and_back),
