@@ -41,7 +41,8 @@ struct health_job {
     int64_t removal_ns;  /* Unix time of the last removal of a service instance, or 0 */
     int64_t healthy_ns;  /* Unix time at which the last healthy tally began, or 0 */
     struct nm_timer rest, expiry;
-    struct census census; /* A job with settled allocations is not forgotten. */
+    struct census census;   /* A job with settled allocations is not forgotten. */
+    struct nm_map *outages; /* of the last tally, or NULL; also keeps the job */
 };
 
 /* A log entry that is not applied yet. It can outlive the watcher. */
@@ -115,6 +116,7 @@ static void health_job_free(struct health_job *job)
         nm_list_del(&job->link);
     nm_map_del(job->watcher->jobs, job->key);
     census_done(&job->census);
+    nm_map_free(job->outages);
     free(job->key);
     free(job->namespace);
     free(job);
@@ -127,7 +129,7 @@ static void health_job_on_rested(void *arg)
     job->phase = JOB_IDLE;
     if (job->has_changed)
         health_job_set_due(job);
-    else if (!job->expiry.armed && !census_has_settled(&job->census))
+    else if (!job->expiry.armed && !census_has_settled(&job->census) && !job->outages)
         health_job_free(job);
 }
 
@@ -328,6 +330,7 @@ static void health_begin_job(struct health_watcher *watcher)
     health_tally_set_passing(watcher->current.tally, watcher->passing);
     health_tally_set_removal_time(watcher->current.tally, job->removal_ns);
     health_tally_set_healthy_time(watcher->current.tally, job->healthy_ns);
+    health_tally_set_outages(watcher->current.tally, job->outages);
     health_tally_set_launch_failure(watcher->current.tally,
                                     periodic_get_failure(watcher->server, stored));
 }
@@ -391,6 +394,8 @@ static void health_finish_job(struct health_watcher *watcher)
     struct nm_job_health *health = health_tally_judge(
         watcher->current.tally, nm_map_get(watcher->routes.by_job, job->key), &valid_ns);
 
+    nm_map_free(job->outages);
+    job->outages = health_tally_list_outages(watcher->current.tally);
     if (health_is_healthy(health))
         job->healthy_ns = watcher->current.start_ns;
     if (health->absent_node_ids.n &&

@@ -208,7 +208,8 @@ static void passing_add_external(struct passing_index *index,
         if (nm_streq(states->v[i], NM_SERVICE_PASSES) ||
             nm_streq(states->v[i], NM_SERVICE_WAITS))
             passing_add(index, alloc, states->v[i], states->k[i]);
-    if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready)
+    if (states->n || !group || !nm_empty(alloc->service_fault) || alloc->unready ||
+        sched_alloc_terminal(alloc))
         return;
     /* Without states, nothing is registered, or the client is older or Nomad's. */
     arena = nm_arena_new();
@@ -243,7 +244,7 @@ static void passing_read_alloc(void *arg, const void *row)
         if (health_instance_is_passing(store, instance))
             passing_add(index, alloc, NM_SERVICE_PASSES, name);
     }
-    if (alloc->job && !sched_alloc_terminal(alloc))
+    if (alloc->job) /* A stopped allocation can still run for its successor. */
         passing_add_external(index, alloc);
 }
 

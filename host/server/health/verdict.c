@@ -108,8 +108,10 @@ struct group_tally {
     int64_t reached; /* the highest count that a recent placement proves */
     /* int64_t: the name indexes of further instances in this pass, with repetitions */
     nm_list indexes;
-    int64_t ended;      /* recent placements that have ended, and are still wanted */
-    bool has_unscanned; /* an allocation is newer than the last pass over all of them */
+    int64_t ended;        /* recent placements that have ended, and are still wanted */
+    bool has_unscanned;   /* an allocation is newer than the last pass over all of them */
+    bool was_established; /* at the last verdict */
+    bool has_outage;      /* the group is down, or has not worked since it was down */
 };
 
 struct health_tally {
@@ -132,6 +134,8 @@ struct health_tally {
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
     struct health_verdict excused; /* the worst fault that a start excuses */
+    const struct nm_map *outages;  /* see health_tally_set_outages() */
+    bool has_removed_group;        /* that was established at the last verdict */
 };
 
 #define VERDICT(tally, state, ...)                                                       \
@@ -241,8 +245,11 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
     for (uint32_t i = 0; last && !job->stop && i < last->established.n; i++) {
         struct group_tally *group = tally_find_group(tally, last->established.k[i]);
 
-        if (group)
-            group->established = last->established.v[i];
+        tally->has_removed_group |= !group;
+        if (!group)
+            continue;
+        group->established = last->established.v[i];
+        group->was_established = true;
     }
     return tally;
 }
@@ -341,6 +348,26 @@ static bool task_is_in_crash_loop(const struct nm_task_state *task)
     return true;
 }
 
+/* Returns the state of a task that has ended, but has no result yet. */
+static enum health_state task_judge_overdue_exit(const struct health_tally *tally,
+                                                 const struct nm_alloc *alloc,
+                                                 const char *name)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+
+    if (tally->is_batch)
+        return DEGRADED; /* The work can have succeeded, and its start has no deadline. */
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        /* The end of such a task is a step of the start. */
+        if (nm_streq(task->name, name) && task->lifecycle && !task->lifecycle->sidecar &&
+            nm_streq(task->lifecycle->hook, "prestart"))
+            return PROGRESSING;
+    }
+    return DOWN;
+}
+
 static struct health_verdict task_judge(struct health_tally *tally,
                                         const struct nm_alloc *alloc, const char *name,
                                         const struct nm_task_state *task)
@@ -350,9 +377,8 @@ static struct health_verdict task_judge(struct health_tally *tally,
 
     if (task_is_paused(task))
         return VERDICT(tally, HEALTHY, "Task \"%s\" is paused", name);
-    /* Batch work can have succeeded. */
     if (is_running && jobspec_task_events_find_overdue_exit(&task->events) >= 0)
-        return VERDICT(tally, tally->is_batch ? DEGRADED : DOWN,
+        return VERDICT(tally, task_judge_overdue_exit(tally, alloc, name),
                        "Task \"%s\" has ended, but its driver on node \"%s\" has no "
                        "result yet",
                        name, nm_s(alloc->node_name));
@@ -897,12 +923,17 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         if (alloc->task_states.v[i])
             verdict_merge(&tasks, task_judge(tally, alloc, alloc->task_states.k[i],
                                              alloc->task_states.v[i]));
+    if (tasks.state == PROGRESSING && !alloc_has_service_fault(alloc)) {
+        struct health_verdict start = alloc_judge_start(tally, alloc);
+
+        return start.state == PROGRESSING ? tasks : start;
+    }
     if (tasks.state == DOWN ||
         (tasks.state != HEALTHY && !alloc_has_service_fault(alloc)))
         return alloc_judge_fault(tally, alloc, tasks.reason);
     if (alloc_has_service_fault(alloc))
         return VERDICT(tally,
-                       tasks.state == HEALTHY && alloc_is_in_grace(tally, alloc)
+                       tasks.state <= PROGRESSING && alloc_is_in_grace(tally, alloc)
                            ? PROGRESSING
                            : DOWN,
                        "%.*s", REASON_BYTES_MAX, alloc->service_fault);
@@ -1036,6 +1067,12 @@ static bool alloc_stops_orderly(const struct nm_alloc *alloc)
     return is_stopping;
 }
 
+static void group_add_instances(struct health_tally *tally, struct group_tally *group,
+                                const struct nm_alloc *alloc,
+                                struct health_verdict verdict);
+static void group_add_absence(struct health_tally *tally, struct group_tally *group,
+                              const struct nm_alloc *alloc, bool can_settle);
+
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -1050,13 +1087,19 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
         return;
     next = store_alloc(tally->store, alloc->next_allocation);
     node = store_node(tally->store, alloc->node_id);
-    if (!next || (!alloc->awaits_successor && !nm_streq(next->node_id, alloc->node_id)) ||
+    /* A successor that was replaced before its start can have been collected. */
+    if ((next && !alloc->awaits_successor && !nm_streq(next->node_id, alloc->node_id)) ||
         !node || !nm_state_is(node->status, NM_NODE_READY))
         return;
     verdict = alloc_judge(tally, alloc);
     group->working += alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
-    if (verdict.state >= DEGRADED && !jobspec_alloc_has_started(next))
+    if (next && jobspec_alloc_has_started(next))
+        return;
+    group_add_instances(tally, group, alloc, verdict);
+    if (absences_get_presence(tally->absences, alloc->node_id) == NODE_ABSENT)
+        group_add_absence(tally, group, alloc, false);
+    if (verdict.state >= DEGRADED)
         verdict_merge(&group->kept, verdict);
 }
 
@@ -1198,15 +1241,23 @@ static void group_add_instance(struct health_tally *tally, struct group_tally *g
         service->best = NM_MIN(service->best, best);
 }
 
+/* Counts the instances of a working allocation if its group has an ignored check. */
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
-                                const struct nm_alloc *alloc, enum health_state state)
+                                const struct nm_alloc *alloc,
+                                struct health_verdict verdict)
 {
-    struct store_iter instances = store_services_by_alloc(tally->store, alloc->id);
-    enum health_state failing =
-        state <= PROGRESSING && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
     const nomad_map *states = &alloc->service_states;
+    enum health_state failing = DOWN;
+    struct store_iter instances;
 
+    if (!group->has_ignored_check || !alloc_works(tally, alloc, verdict) ||
+        alloc_has_paused_service(group->group, alloc) ||
+        alloc_has_finished_service(tally, group->group, alloc))
+        return;
+    if (verdict.state <= PROGRESSING && alloc_has_new_task(tally, alloc))
+        failing = PROGRESSING;
+    instances = store_services_by_alloc(tally->store, alloc->id);
     for (uint32_t i = 0; i < states->n; i++) {
         _cleanup_free_ char *key = nm_strdup(states->k[i]);
         char *name = key;
@@ -1476,10 +1527,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             (void)alloc_has_new_task(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
             verdict = alloc_judge_fault(tally, alloc, NULL);
-        if (group->has_ignored_check && alloc_works(tally, alloc, verdict) &&
-            !alloc_has_paused_service(group->group, alloc) &&
-            !alloc_has_finished_service(tally, group->group, alloc))
-            group_add_instances(tally, group, alloc, verdict.state);
+        group_add_instances(tally, group, alloc, verdict);
         group->has_outdated |= alloc->job->version != tally->job->version;
         tally->has_outdated |= group->has_outdated;
         group->has_duplicate |= is_duplicate;
@@ -1941,11 +1989,24 @@ static struct health_verdict group_judge_allocs(struct health_tally *tally,
     return verdict;
 }
 
+/* Returns true if the group was part of the job's outage at the last verdict. A first
+ * start continues no outage, unless the group can be a renamed one. */
+static bool group_was_down(const struct health_tally *tally,
+                           const struct group_tally *group)
+{
+    if (tally->is_batch || !job_was_down(tally))
+        return false;
+    if (!group->was_established)
+        return tally->has_removed_group;
+    return !tally->outages || nm_map_get(tally->outages, group->group->name);
+}
+
 static struct health_verdict group_judge(struct health_tally *tally,
-                                         const struct group_tally *group)
+                                         struct group_tally *group)
 {
     struct health_verdict verdict = group_judge_allocs(tally, group);
     struct health_verdict excused = group->excused;
+    bool stays_down = !group->working && group_was_down(tally, group);
 
     if (excused.state == DOWN && group->working)
         excused.state = DEGRADED;
@@ -1955,7 +2016,8 @@ static struct health_verdict group_judge(struct health_tally *tally,
         verdict.state = DEGRADED;
     verdict_merge(&verdict, group_judge_services(tally, group));
     /* A start ends the outage of a service only when an allocation works. */
-    if (!tally->is_batch && group->has_starting && !group->working && job_was_down(tally))
+    group->has_outage = stays_down || verdict.state == DOWN;
+    if (stays_down && group->has_starting)
         verdict_merge(&tally->excused,
                       tally->early_fault
                           ? (struct health_verdict){ DOWN, tally->early_fault }
@@ -2080,6 +2142,25 @@ void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_n
 void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns)
 {
     tally->healthy_ns = healthy_ns;
+}
+
+void health_tally_set_outages(struct health_tally *tally, const struct nm_map *groups)
+{
+    tally->outages = groups;
+}
+
+struct nm_map *health_tally_list_outages(const struct health_tally *tally)
+{
+    struct nm_map *groups = NULL;
+
+    for (uint32_t i = 0; !tally->is_batch && i < tally->job->task_groups.n; i++) {
+        if (!tally->groups[i].has_outage)
+            continue;
+        if (!groups)
+            groups = nm_map_new();
+        nm_map_put(groups, tally->groups[i].group->name, groups);
+    }
+    return groups;
 }
 
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure)
@@ -2217,7 +2298,7 @@ static struct health_verdict job_judge(struct health_tally *tally,
     if (!tally->is_batch)
         tally_count_established(tally);
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
-        const struct group_tally *group = &tally->groups[i];
+        struct group_tally *group = &tally->groups[i];
 
         verdict_merge(group_is_held(group) ? &held : &verdict, group_judge(tally, group));
     }

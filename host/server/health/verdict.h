@@ -38,6 +38,12 @@ void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_n
 /* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their
  * start. While this time can matter, each verdict has a limited validity. */
 void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns);
+/* Sets the last result of health_tally_list_outages(), which must outlive the tally. With
+ * NULL, as under a new leader, an outage of the job applies to all its groups. */
+void health_tally_set_outages(struct health_tally *tally, const struct nm_map *groups);
+/* Returns the set of the groups that health_tally_judge() has found in an outage, or NULL
+ * if there are none. The caller frees the set. */
+struct nm_map *health_tally_list_outages(const struct health_tally *tally);
 /* Returns false after a pass if the result can depend on a settled allocation. The caller
  * must then discard the tally, call census_done(), and start again. */
 bool health_tally_is_complete(const struct health_tally *tally);

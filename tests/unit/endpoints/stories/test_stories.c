@@ -189,6 +189,8 @@ static const char *client_get_status(const struct story *story,
 
     if (result)
         return result;
+    if (nm_streq(story->held, "both"))
+        return alloc->client_status;
     if (fsm_alloc_is_server_terminal(alloc) && !nm_streq(story->held, "stops"))
         return "complete";
     if (nm_streq(alloc->client_status, "pending") && nm_streq(story->held, "starts"))
@@ -594,7 +596,7 @@ static const struct step {
     { "cut", step_cut, true },       /* N: the node misses its heartbeats */
     { "back", step_back, true },     /* N...: the nodes report again */
     { "exit", step_exit, true },     /* ALLOC complete|failed */
-    { "hold", step_hold, true },     /* starts|health|stops|nothing: delays reports */
+    { "hold", step_hold, true },     /* reports of starts|stops|both|health|nothing */
     { "wait", step_wait, false },    /* DURATION */
     { "minute", step_minute, true }, /* waits for the next full minute */
     { "group", step_group, false },  /* FIELDS: adds a changed copy of the first group */
