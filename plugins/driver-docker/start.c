@@ -99,7 +99,8 @@ static int container_check_created(struct nomad_task *task, struct previous_star
     const json_t *now = json_object_get(answer.json, "State");
 
     free(name);
-    if (r < 0 || (answer.status >= 300 && !answer_is_not_found(&answer))) {
+    if ((r < 0 && r != -EFBIG) ||
+        (answer.status >= 300 && !answer_is_not_found(&answer))) {
         r = nomad_fail(task, -EAGAIN,
                        "cannot check whether the task's container exists: %s",
                        answer.message);
@@ -191,6 +192,8 @@ static int container_may_have_run(struct nomad_task *task,
             r = 1;
     }
     answer_done(&answer);
+    if (r == -EFBIG) /* Only the program can have changed so many files. */
+        return 1;
     return r < 0 ? -EAGAIN : r;
 }
 
@@ -592,6 +595,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
         r = volumes_populate(task, body);
     if (r == 0)
         r = container_create(task, config, body, start->id, sizeof start->id);
+    if (r == 0)
+        r = engine_check_description(task, start->id);
     if (r == 0 && config->require_mounts)
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);
@@ -700,11 +705,14 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret)
  * and the engine can be killed before it answers them. */
 static void container_find_id(struct nomad_task *task, struct previous_start *start)
 {
+    /* The ID contains the name of the task, which can have quotation marks. */
+    json_t *object = json_pack("{s:[s+]}", "label", TASK_LABEL "=", task->id);
+    char *filters = json_dumps(object, JSON_COMPACT);
     struct http_answer answer;
-    char *filters;
 
-    if (asprintf(&filters, "{\"label\":[\"" TASK_LABEL "=%s\"]}", task->id) < 0)
-        abort();
+    json_decref(object);
+    if (!filters)
+        return;
     if (engine_request(task, task->instance, "GET", NULL, &answer,
                        "/containers/json?all=1&filters=%s", filters) == 0 &&
         answer.status < 300)

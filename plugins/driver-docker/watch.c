@@ -172,8 +172,9 @@ static int engine_find_event_before(struct nomad_task *task, int64_t time_ns, bo
                                   time_ns / SECOND_NS, time_ns % SECOND_NS,
                                   "{\"event\":[\"create\",\"exec_create\"]}");
 
-    code = request_check(code, response.status);
-    *ret = response.status == 200 && response.body_n;
+    /* Each event repeats the labels of its container, which any job can enlarge. */
+    *ret = code == -EFBIG || (response.status == 200 && response.body_n);
+    code = code == -EFBIG ? 0 : request_check(code, response.status);
     task->host->http_free(&response);
     return code;
 }

@@ -474,6 +474,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
                                      &joins_task);
     if (r == 0)
         r = container_create(task, body, id, size);
+    if (r == 0)
+        r = engine_check_description(task, id);
     if (r == 0 && images_are_confined(task))
         r = container_check_annotations(task, id);
     st->output.out_mark = task->host->driver->output_mark(task, NOMAD_STDOUT);
@@ -501,7 +503,7 @@ static int start_find_container(struct nomad_task *task, char *id, size_t size)
 
     labels = json_object_get(json_object_get(answer.json, "Config"), "Labels");
     state = json_object_get(answer.json, "State");
-    if (r < 0 || (answer.status >= 300 && !answer_is_not_found(&answer)))
+    if ((r < 0 && r != -EFBIG) || (answer.status >= 300 && !answer_is_not_found(&answer)))
         r = nomad_fail(task, -EAGAIN, "Podman does not answer");
     else if (answer.status >= 300 ||
              strcmp(json_text(labels, TASK_LABEL), task->id) != 0 ||

@@ -8,6 +8,8 @@
 #include "common/text/linux_options.h"
 
 #define CPU_PERIOD_MAX_US 1000000
+/* The host accepts responses of 16 MiB, and a description grows after the start. */
+#define DESCRIPTION_MAX (12 << 20)
 /* Arguments and variables get a quarter of the stack, within these stack sizes. */
 #define STACK_BYTES_MIN (512 << 10)
 #define STACK_BYTES_MAX (24 << 20)
@@ -408,7 +410,26 @@ bool engine_result_is_loss(int code, const char *path)
 {
     bool is_download = strstr(path, "/images/create?") || strstr(path, "/images/pull?");
 
-    return code < 0 && code != -ECANCELED && !(code == -ETIMEDOUT && is_download);
+    return code < 0 && code != -ECANCELED && code != -EFBIG &&
+           !(code == -ETIMEDOUT && is_download);
+}
+
+int engine_check_description(struct nomad_task *task, const char *container)
+{
+    struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { ENGINE_TIMEOUT_NS },
+                                          .max = DESCRIPTION_MAX };
+    struct nomad_http_response response = { 0 };
+    int code = engine_request_raw(task, task->instance, &request, &response,
+                                  "/containers/%s/json", container);
+
+    task->host->http_free(&response);
+    if (code != -EFBIG)
+        return code;
+    return nomad_fail(task, -EINVAL,
+                      "the engine's description of the container exceeds %d MiB: shorten "
+                      "the labels, arguments and variables of the task and its image",
+                      DESCRIPTION_MAX >> 20);
 }
 
 bool engine_is_port(const char *text)

@@ -34,7 +34,7 @@
 /* ---- requests ---------------------------------------------------------------------- */
 /* Returns true if the result `code` of a request for `path` shows that the engine does
  * not respond. A download that exceeds its time limit is a failure of the registry
- * instead. */
+ * instead, and a job can make a response too large (-EFBIG). */
 bool engine_result_is_loss(int code, const char *path);
 /* Implemented by the plugin: adds the engine's address and the prefix of its API to the
  * path ("/containers/json"), and sends the request through the host. */
@@ -86,6 +86,10 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
                          const json_t *command, const nomad_map *limits);
 int engine_check_hostname(struct nomad_task *task, const char *name);
+/* Fails if the description of a created container is so large that the driver could not
+ * read its exit. Call it before each start: -EFBIG then shows that a container has never
+ * run. */
+int engine_check_description(struct nomad_task *task, const char *container);
 /* Starts and removes a helper container that has the ulimits of the task. Fails only if
  * the runtime cannot set them. The maximum depends on the rights and the limits of the
  * engine's process, which the engine does not report. */

@@ -91,7 +91,8 @@ int image_describe(struct nomad_task *task, const char *name, struct http_answer
 
 /* ---- unfinished pulls -------------------------------------------------------------- */
 /* Describes the image that the name of a pull has gained. *ret is empty if there is none.
- * Returns false if the engine does not answer. */
+ * Returns false if the engine does not answer. An image whose description is too large
+ * counts as none, because no task can use it. */
 static bool pull_find_image(struct nomad_task *task, const json_t *pull,
                             struct http_answer *ret)
 {
@@ -100,7 +101,7 @@ static bool pull_find_image(struct nomad_task *task, const json_t *pull,
 
     if (!strcmp(json_text(ret->json, "Id"), json_text(pull, "old_id")))
         json_object_clear(ret->json);
-    return code == 0;
+    return code == 0 || code == -EFBIG;
 }
 
 /* Makes the result of an ended pull private. An image without a digest is not from a

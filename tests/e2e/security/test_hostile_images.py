@@ -338,6 +338,20 @@ def test_private_image_is_withheld_after_a_crash(driver):
     check_contains(node.run(image, namespace='other'), 'Failed to pull')
 
 
+@pytest.mark.parametrize('driver', ENGINES)
+def test_huge_labels_block_no_stop_and_no_image(driver):
+    """The engine writes six bytes for each of these characters, so its answers exceed the limit of the driver."""
+    registry, node, image = Registry(is_private=True), Node(driver), 'localhost/web:1'
+    node.agent.cli('namespace', 'apply', 'other')
+    node.engine.create_image(image)
+    variable = 'env {\n A = "%s"\n}' % ('\\u0001' * 30000)
+    check_contains(node.run(image, shell('true') + '\n labels = { a = "%s" }' % ('${A}' * 100), task=variable), 'exceeds 12 MiB')
+    check_equal(node.engine.run_client('ps', '-aq'), '')
+    label = ('<' if driver == 'podman' else '\1') * 3000000  # Podman reads only 4 MB of a configuration.
+    check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN), 'is larger than')
+    check_contains(node.run(image, namespace='other'), SUCCESS)
+
+
 def test_long_registry_does_not_end_the_driver():
     check_contains(Node('podman', registries=[]).run('1' * 20000 + '.example/app'), 'the name of the image is longer')
 

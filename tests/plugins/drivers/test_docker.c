@@ -465,6 +465,44 @@ static void slow_download_fails_the_start(void **state)
     nomad_mock_free(mock);
 }
 
+/* Has only a container whose description is too large. Stores the URL of a list. */
+static int huge_container_answer(void *arg, const struct nomad_http_request *rq,
+                                 struct nomad_http_response *rs)
+{
+    bool is_list = strstr(rq->url, "/containers/json");
+
+    (void)arg;
+    if (is_list)
+        snprintf(registry.asked, sizeof registry.asked, "%s", rq->url);
+    else if (strstr(rq->url, "/containers/"))
+        return -EFBIG;
+    rs->status = 200;
+    nomad_mock_body(rs, is_list ? "[]" : "{\"ApiVersion\":\"1.44\"}");
+    return 0;
+}
+
+/* With a second member "label", the driver would find the container of another task. */
+static void recovery_escapes_the_task_and_skips_a_huge_container(void **state)
+{
+    const struct nomad_driver *driver = nomad_plugin.ops;
+    struct settings settings = { 0 };
+    struct config config = { 0 };
+    struct nomad_mock *mock;
+    struct nomad_task *task = task_new_for_images(&settings, &config, &mock);
+    char *query = text_url_format("filters=%s", "{\"label\":[\"" TASK_LABEL
+                                                "=a\\\"],\\\"label\\\":[\\\"b\"]}");
+    int code;
+
+    (void)state;
+    task->id = "a\"],\"label\":[\"b";
+    nomad_mock_http(mock, huge_container_answer, NULL);
+    code = driver->recover(task);
+    assert_non_null(strstr(registry.asked, query));
+    assert_int_equal(code, -ENOENT);
+    free(query);
+    nomad_mock_free(mock);
+}
+
 /* The image on the node may have been pulled with the credentials of another job. This
  * job may use it only if the registry cannot be reached, not if the registry rejects the
  * request. */
@@ -692,7 +730,7 @@ static struct {
     /* The next request whose URL contains this text fails; status 0: without answer. */
     const char *failing;
     int failing_status;
-    bool runs; /* until the driver waits for the container */
+    bool runs;      /* until the driver waits for the container */
     bool is_pruned; /* as soon as it has exited */
 } end;
 
@@ -727,6 +765,8 @@ static int end_answer(void *arg, const struct nomad_http_request *rq,
         snprintf(text, sizeof text, "{\"StatusCode\":%d}", end.code);
     if (!strstr(rq->url, "/events"))
         nomad_mock_body(rs, text);
+    else if (end.events && !strcmp(end.events, "huge"))
+        return -EFBIG;
     else if (end.events)
         nomad_mock_body(rs, end.events);
     return 0;
@@ -815,6 +855,7 @@ static void only_answers_show_a_restart_of_the_engine(void **state)
         { before, NULL, "/networks/", 500, false, 0 },
         { before, NULL, "/wait", 0, true, 0 },
         { NULL, "{}", "/events", 0, false, 0 },
+        { NULL, "huge", NULL, 0, false, 0 },
         { NULL, NULL, NULL, 0, true, 0 },
         { NULL, NULL, NULL, 0, false, -1 },
         { after, NULL, "/info", 0, false, -1 },
@@ -987,6 +1028,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(exit_known_to_the_shim_is_reported),
         cmocka_unit_test(unconfirmed_success_is_unknown),
         cmocka_unit_test(slow_download_fails_the_start),
+        cmocka_unit_test(recovery_escapes_the_task_and_skips_a_huge_container),
         cmocka_unit_test(rejected_pull_does_not_use_the_local_image),
         cmocka_unit_test(password_is_sent_only_to_its_registry),
         cmocka_unit_test(image_archive_is_loaded_once),
