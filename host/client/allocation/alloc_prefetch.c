@@ -84,9 +84,10 @@ struct alloc_prefetch {
     unsigned attempts;
     struct nm_timer retry, deadline;
     /* Only a validation sets these members. */
-    void (*validated)(const char *rejection, void *arg);
+    alloc_validated_cb *validated;
     void *validated_arg;
     char *rejection;
+    bool is_incomplete; /* a driver has not judged its task */
     struct alloc_prefetch_download v[]; /* one for each task */
 };
 
@@ -483,7 +484,8 @@ static void validation_report(void *arg)
 {
     struct alloc_prefetch *prefetch = arg;
 
-    prefetch->validated(prefetch->rejection, prefetch->validated_arg);
+    prefetch->validated(prefetch->rejection, !prefetch->is_incomplete,
+                        prefetch->validated_arg);
 }
 
 static void validation_end(struct alloc_runner *alloc)
@@ -517,6 +519,8 @@ static void download_fail(struct alloc_prefetch_download *download,
     _cleanup_free_ char *text = NULL;
 
     if (task->alloc->prefetch->validated) {
+        if (error->code == -EAGAIN || error->code == -E2BIG)
+            task->alloc->prefetch->is_incomplete = true;
         if (prevents_update && error->code != -EAGAIN)
             validation_reject(task, error);
         return;
@@ -1242,8 +1246,8 @@ static void validation_check_schema(struct task_runner *task)
         validation_reject(task, &error);
 }
 
-void alloc_prefetch_validate(struct alloc_runner *alloc,
-                             void (*done)(const char *rejection, void *arg), void *arg)
+void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *done,
+                             void *arg)
 {
     /* All checks but that of the schema can depend on the ports and on the node. */
     bool is_placed = alloc->alloc->allocated_resources != NULL;
@@ -1255,6 +1259,8 @@ void alloc_prefetch_validate(struct alloc_runner *alloc,
     if (is_placed)
         prefetch_check_network(alloc);
     for (size_t i = 0; i < alloc->tasks_n && !alloc->prefetch->rejection; i++) {
+        if (!task_driver(alloc->tasks[i]))
+            alloc->prefetch->is_incomplete = true;
         if (is_placed) {
             download_start_image(&alloc->prefetch->v[i]);
             download_check_metadata(&alloc->prefetch->v[i]);

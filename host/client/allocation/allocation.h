@@ -169,10 +169,12 @@ int64_t alloc_order_get_report_time(const struct alloc_runner *alloc);
 /* Starts to download the images of an allocation whose predecessor still runs, if its
  * group requests it. */
 void alloc_prefetch_start(struct alloc_runner *alloc);
-/* Runs only the checks, for a detached allocation. `done` receives the first rejection or
- * NULL, unless alloc_prefetch_cancel() is called earlier. */
-void alloc_prefetch_validate(struct alloc_runner *alloc,
-                             void (*done)(const char *rejection, void *arg), void *arg);
+/* `rejection` is the first one, or NULL. `is_complete` is false if a check was omitted. */
+typedef void alloc_validated_cb(const char *rejection, bool is_complete, void *arg);
+/* Runs only the checks, for a detached allocation. Calls `done`, unless
+ * alloc_prefetch_cancel() is called earlier. */
+void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *done,
+                             void *arg);
 void alloc_prefetch_cancel(struct alloc_runner *alloc);
 /* Does the same for an allocation that will start, and revokes the reported failures. */
 void alloc_prefetch_finish(struct alloc_runner *alloc);

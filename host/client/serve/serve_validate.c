@@ -18,24 +18,38 @@ struct alloc_validation {
     struct rpc_call *call;
     struct alloc_runner *alloc;
     struct nm_timer timer;
+    bool is_above_limit; /* only the schema is checked, although the server asks for more */
 };
 
-static void validation_finish(const char *rejection, void *arg)
+static void validation_abstain(struct rpc_call *call)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -EAGAIN, "the node cannot check this allocation");
+    rpc_fail(call, &error);
+}
+
+/* A consent overrules the rejections of other nodes, so it needs all checks. */
+static void validation_finish(const char *rejection, bool is_complete, void *arg)
 {
     struct alloc_validation *validation = arg;
     struct nm_string_response *response = validation->call->resp;
+    bool can_judge = rejection || (is_complete && !validation->is_above_limit);
 
     response->value = nm_arena_str(validation->call->arena, nm_s(rejection));
     nm_list_del(&validation->item);
     env_timer_cancel(validation->alloc->client->env, &validation->timer);
     alloc_prefetch_cancel(validation->alloc);
     alloc_runner_unref(validation->alloc);
-    rpc_reply(validation->call);
+    if (can_judge)
+        rpc_reply(validation->call);
+    else
+        validation_abstain(validation->call);
 }
 
-static void validation_accept(void *arg)
+static void validation_on_timeout(void *arg)
 {
-    validation_finish(NULL, arg);
+    validation_finish(NULL, true, arg);
 }
 
 static bool client_has_room(struct client *client, const struct nm_alloc *alloc)
@@ -58,15 +72,17 @@ static bool client_has_room(struct client *client, const struct nm_alloc *alloc)
 }
 
 /* Above the limits, the allocation gets no resources, so only its schema is checked. */
-static struct alloc_runner *validation_create_runner(struct client *client,
-                                                     struct nm_arena *arena,
-                                                     const struct nm_alloc *planned)
+static void validation_create_runner(struct alloc_validation *validation,
+                                     struct client *client,
+                                     const struct nm_alloc *planned)
 {
-    struct nm_alloc *alloc = NM_SHALLOW(arena, nm_alloc, planned);
+    struct nm_alloc *alloc = NM_SHALLOW(validation->call->arena, nm_alloc, planned);
 
-    if (!client_has_room(client, alloc))
+    validation->is_above_limit =
+        alloc->allocated_resources && !client_has_room(client, alloc);
+    if (validation->is_above_limit)
         alloc->allocated_resources = NULL;
-    return alloc_runner_new_detached(client, alloc);
+    validation->alloc = alloc_runner_new_detached(client, alloc);
 }
 
 void serve_alloc_validate(struct rpc_call *call, void *arg)
@@ -74,19 +90,16 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
     const struct nm_alloc_update_request *request = call->req;
     struct alloc_validation *validation = NM_GET(call->arena, struct alloc_validation);
     struct client *client = arg;
-    struct nm_error error = { 0 };
 
+    validation->call = call;
     if (request->alloc.n == 1 && client->restored && client->node.desc)
-        validation->alloc =
-            validation_create_runner(client, call->arena, request->alloc.v[0]);
+        validation_create_runner(validation, client, request->alloc.v[0]);
     if (!validation->alloc) {
-        nm_fail(&error, -EAGAIN, "the node cannot check this allocation");
-        rpc_fail(call, &error);
+        validation_abstain(call);
         return;
     }
-    validation->call = call;
     nm_list_add(&client->validations, &validation->item);
-    env_timer(client->env, &validation->timer, REJECTION_WAIT_NS, validation_accept,
+    env_timer(client->env, &validation->timer, REJECTION_WAIT_NS, validation_on_timeout,
               validation);
     alloc_prefetch_validate(validation->alloc, validation_finish, validation);
 }
@@ -94,5 +107,5 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
 void serve_validations_stop(struct client *client)
 {
     NM_LIST_EACH_SAFE (item, &client->validations)
-        validation_accept(NM_CONTAINER(item, struct alloc_validation, item));
+        validation_finish(NULL, false, NM_CONTAINER(item, struct alloc_validation, item));
 }
