@@ -275,8 +275,9 @@ static void check_finish(void *arg)
         endpoint_fail_http(
             call, 400,
             "the update would stop running allocations, but group \"%.64s\" cannot "
-            "start: %s. To send the update anyway, stop the job first%s",
+            "start: %s%s To send the update anyway, stop the job first%s",
             group->group->name, group->rejection,
+            strchr(".?!", group->rejection[strlen(group->rejection) - 1]) ? "" : ".",
             nm_has_suffix(check->job->type, "batch")
                 ? ""
                 : ", or write update { prefetch = false }");
