@@ -707,6 +707,10 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     *ret_id = NULL;
     if (reference_parse(config->image, &ref) < 0)
         return nomad_fail(task, -EINVAL, "image name required for docker driver");
+    if (!*ref.tag) /* The Engine would pull all tags of the repository. */
+        return nomad_fail(task, -EINVAL,
+                          "the image \"%s\" has an empty tag; write registry/name:tag",
+                          config->image);
     latest = !strcmp(ref.tag, "latest");
     if (*config->load) {
         r = rights_check_archive(task, settings->hardened, &settings->archive_namespaces);

@@ -40,7 +40,9 @@ V(ERROR, "task.config.image", CONTAINER, "^$", ALWAYS,
   "The image is empty. Write a name such as \"nginx:1.27\".")
 V(ERROR, "task.config.image", "^docker$", "^http://", ALWAYS,
   "An image is not a URL. Write registry/name:tag.")
-V(WARNING, "task.config.image", CONTAINER, "^[^$]*(\\s|:$)|^([^$]*/)?[a-z0-9_-]*[A-Z][\\w-]*(:[^/]*)?$", ALWAYS,
+V(ERROR, "task.config.image", CONTAINER, "[:@]$", ALWAYS,
+  "The image has an empty tag. Write a tag after the colon, or give its variable a value.")
+V(WARNING, "task.config.image", CONTAINER, "^[^$]*\\s|^([^$]*/)?[a-z0-9_-]*[A-Z][\\w-]*(:[^/]*)?$", ALWAYS,
   "This is not a valid name of an image. Write registry/name:tag, with the name in lower case and without spaces.")
 V(ERROR, "task.config.command", PROGRAM, "^$", ALWAYS,
   "The command is empty. Write the path of a program.")
