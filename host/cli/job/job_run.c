@@ -486,6 +486,24 @@ static int job_validate_locally(struct cli *cli, json_t *job)
     return 0;
 }
 
+/* Returns true if the servers would refuse the job as an update, because its nodes reject
+ * it. Only a plan asks the nodes. Its other errors do not make a job file invalid. */
+static bool job_update_is_refused(struct cli *cli, json_t *job)
+{
+    const char *id = cli_esc(cli, json_text(job, "ID"));
+    json_t *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
+    json_t *stored = NULL, *plan = NULL;
+    bool is_refused = !cli_flag(cli, "allow-invalid-tasks") &&
+                      cli_get(cli, &stored, "/v1/job/%s", id) == 0 &&
+                      cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0 &&
+                      strstr(cli->err.what, "the update would stop running allocations");
+
+    json_decref(plan);
+    json_decref(stored);
+    json_decref(body);
+    return is_refused;
+}
+
 int cli_job_validate(struct cli *cli)
 {
     json_t *job, *body, *answer = NULL;
@@ -507,6 +525,9 @@ int cli_job_validate(struct cli *cli)
     if (*json_text(answer, "Error")) {
         r = cli_fail("Job validation errors:\n%s", json_text(answer, "Error"));
         nm_fail(&cli->err, -EINVAL, "%s", json_text(answer, "Error")); /* for the hint */
+        job_explain_rejection(cli, job);
+    } else if (job_update_is_refused(cli, job)) {
+        r = cli_fail("Job validation errors:\n%s", cli->err.what);
         job_explain_rejection(cli, job);
     } else {
         warnings_print(cli, json_text(answer, "Warnings"));

@@ -23,7 +23,8 @@
  *
  * A validation runs the checks once for an allocation that is only planned. It has no
  * events, credentials, artifacts or devices. A failed download is a rejection if it would
- * keep a predecessor, unless the driver reports a temporary failure.
+ * keep a predecessor, unless the driver reports a temporary failure. If the allocation
+ * lacks is_prefetching, the driver does not receive the image, and so downloads nothing.
  *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor is stopped, or reports the end of is_prefetching. */
@@ -325,12 +326,19 @@ static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
                    strlen(name), HOST_NAME_MAX, name);
 }
 
+/* Returns true if the task has an image that its validation must not download. */
+static bool task_withholds_image(const struct task_runner *task)
+{
+    return task->alloc->prefetch->validated && !task->alloc->alloc->is_prefetching &&
+           nm_value_get(task->task->config, "image");
+}
+
 /* Returns true if no hook of the task can change its image or the credentials for it. */
 static bool task_image_is_known(struct task_runner *task)
 {
     const struct nm_value *config = task->task->config;
 
-    return config && nm_value_get(config, "image") &&
+    return nm_value_get(config, "image") && !task_withholds_image(task) &&
            task_value_is_known(task, nm_value_get(config, "image")) &&
            task_value_is_known(task, nm_value_get(config, "auth"));
 }
@@ -971,11 +979,14 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         return;
     }
     download->is_partial =
-        can_be_partial && !task_value_is_known(task, config) &&
+        can_be_partial &&
+        (task_withholds_image(task) || !task_value_is_known(task, config)) &&
         task_prefetch_options(task, task_select_known_config(task, arena), arena,
                               &partial, NM_UNREAD) == 0;
     if (download->is_partial) {
         options = partial;
+    } else if (task_withholds_image(task)) {
+        return;
     } else if (code < 0) {
         if (nm_value_get(config, "image"))
             download_fail(download, &error, false);

@@ -8,8 +8,10 @@
  * group fails if the plan updates all running allocations in place.
  *
  * If the plan lacks a group, the pool must have its drivers, and the present nodes of the
- * job check only the schema of each config. Job.Plan also asks only for this check,
- * because the full one can download an image. Only nodes of the job's pool are asked. */
+ * job check only the schema of each config. Job.Plan downloads no image. The full check
+ * can create containers, so a caller that cannot register the job gets only that of the
+ * schema. Only nodes of the job's pool are asked. */
+#include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
@@ -326,7 +328,10 @@ static void question_send(struct update_check *check, struct group_check *group,
     alloc->job = NM_SHALLOW(call->arena, nm_job, check->job);
     alloc->job->task_groups = (nm_list){ 0 };
     nm_list_push(call->arena, &alloc->job->task_groups, group->group);
-    if (call->rpc->method->id == RPC_job_plan)
+    alloc->is_prefetching = call->rpc->method->id != RPC_job_plan;
+    if (call->rpc->method->id == RPC_job_plan &&
+        !endpoint_may(call, check->job->namespace,
+                      ACL_BIT(ACL_NS_SUBMIT_JOB) | ACL_BIT(ACL_NS_REGISTER_JOB)))
         alloc->allocated_resources = NULL;
     nm_list_push(call->arena, &request->alloc, alloc);
     *question =

@@ -390,8 +390,19 @@ def test_driver_checks_its_rules_before_the_stop(driver):
         version = agent.get('/v1/job/j')['Version']
         return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
 
+    def check_renamed(command, change, code):
+        job = agent.get('/v1/job/j')
+        job['TaskGroups'][0]['Name'] = 'h'
+        job['TaskGroups'][0]['Tasks'][0]['Config'] |= change
+        return agent.cli('job', command, '-json', '-', stdin=json.dumps({'Job': job}), code=code)
+
     old = submit({}, {})
     wait_for_deployment(agent, 'j', 0, 'successful')
+    forbidden, _, reason = DRIVER_UPDATES[driver][0]
+    check_contains(check_renamed('validate', forbidden, 1), 'would stop running', reason)
+    check_contains(check_renamed('plan', forbidden, 255), 'would stop running', reason)
+    if driver != 'exec':  # A plan downloads nothing, so it cannot miss an image.
+        check_renamed('plan', {'image': 'localhost/missing:1'}, 1)
     for change, members, reason in DRIVER_UPDATES[driver]:
         check_contains(wait_for_event(agent, submit(change, members), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
