@@ -88,7 +88,7 @@ struct alloc_prefetch {
     alloc_validated_cb *validated;
     void *validated_arg;
     char *rejection;
-    bool is_incomplete; /* a driver has not judged its task */
+    bool is_incomplete;                 /* a driver has not judged its task */
     struct alloc_prefetch_download v[]; /* one for each task */
 };
 

@@ -169,7 +169,7 @@ int64_t alloc_order_get_report_time(const struct alloc_runner *alloc);
 /* Starts to download the images of an allocation whose predecessor still runs, if its
  * group requests it. */
 void alloc_prefetch_start(struct alloc_runner *alloc);
-/* `rejection` is the first one, or NULL. `is_complete` is false if a check was omitted. */
+/* `rejection` can be NULL. `is_complete` is false if a check was omitted. */
 typedef void alloc_validated_cb(const char *rejection, bool is_complete, void *arg);
 /* Runs only the checks, for a detached allocation. Calls `done`, unless
  * alloc_prefetch_cancel() is called earlier. */

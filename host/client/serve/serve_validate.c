@@ -18,7 +18,7 @@ struct alloc_validation {
     struct rpc_call *call;
     struct alloc_runner *alloc;
     struct nm_timer timer;
-    bool is_above_limit; /* only the schema is checked, although the server asks for more */
+    bool is_above_limit; /* The node has reduced a full check to the schema. */
 };
 
 static void validation_abstain(struct rpc_call *call)

@@ -88,6 +88,10 @@ int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
  * Otherwise calls `done`, possibly before it returns. (job_drivers.c) */
 void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call));
+/* Adds a warning to the call's admission if the scheduler's `output` stops running
+ * allocations and finds no nodes for their successors. (job_drivers.c) */
+void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,
+                       const struct sched_output *output);
 /* Checks that the stored job (NULL: none) can be updated to `job`. */
 int job_check_update(const struct nm_job *old, const struct nm_job *job,
                      struct nm_error *error);

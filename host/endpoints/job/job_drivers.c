@@ -260,6 +260,52 @@ static const char *group_check_drivers(const struct update_check *check,
     return NULL;
 }
 
+/* ---- stops without a successor ----------------------------------------------------- */
+
+static int64_t plan_count_running_stops(const struct nm_plan *plan)
+{
+    int64_t count = 0;
+
+    for (uint32_t i = 0; i < plan->node_update.n; i++)
+        for (uint32_t k = 0; k < plan->node_update.v[i].n; k++)
+            count +=
+                nm_state_is(NM_AT(nm_alloc, plan->node_update.v[i], k)->client_status,
+                            NM_ALLOC_RUNNING);
+    return count;
+}
+
+/* Returns true if a system or sysbatch job asks for allocations, and would lose all. The
+ * scheduler reports no failure if the datacenters of such a job have no nodes. */
+static bool job_leaves_all_nodes(const struct store *store, const struct nm_job *job,
+                                 const struct sched_output *output)
+{
+    bool has_count = false;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        has_count |= NM_AT(nm_task_group, job->task_groups, i)->count > 0;
+    return has_count && nm_has_prefix(job->type, "sys") && !output->order &&
+           !output->placed.n &&
+           plan_count_running_stops(output->plan) >= job_count_running(store, job);
+}
+
+void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,
+                       const struct sched_output *output)
+{
+    int64_t stop_count = output->plan ? plan_count_running_stops(output->plan) : 0;
+
+    if (job->stop || stop_count <= (int64_t)output->placed.n ||
+        (!output->eval->failed_tg_allocs.n &&
+         !job_leaves_all_nodes(endpoint_store(call), job, output)))
+        return;
+    nm_strings_push(
+        call->arena, &call->job_admission->warnings,
+        nm_arena_printf(call->arena,
+                        "the update stops running allocations (%lld) although new ones "
+                        "find no node; check datacenters, node_pool, constraints and "
+                        "resources",
+                        (long long)stop_count));
+}
+
 /* ---- questions and answers --------------------------------------------------------- */
 
 static void check_finish(void *arg)
@@ -401,8 +447,11 @@ static void check_on_scheduled(struct fiber_task *task)
     struct endpoint_call *call = check->call;
 
     /* The call is already answered if the server has stopped meanwhile. */
-    if (!call->answered)
+    if (!call->answered) {
+        if (call->rpc->method->id != RPC_job_plan) /* Job.Plan uses its own plan. */
+            job_warn_of_stops(call, check->job, &check->output);
         check_ask_nodes(check);
+    }
     nm_arena_unref(nm_take(&check->plan_arena));
     if (check->unanswered)
         env_timer(server_env(call->server), &call->timer, ANSWER_WAIT_NS, check_finish,

@@ -241,6 +241,8 @@ static void plan_fill_response(struct plan_request *request)
     const struct nm_job_plan_request *in = call->req;
     struct nm_job_plan_response *response = call->resp;
 
+    job_warn_of_stops(call, request->job, &request->out);
+    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
     if (request->out.plan)
         plan_add_preempted_allocs(call, request->out.plan);
     response->annotations = request->out.plan ? request->out.plan->annotations : NULL;
@@ -348,7 +350,6 @@ static void plan_on_checked(struct endpoint_call *call)
                         "the plan omits the differences, because they show the "
                         "registered job; use a token with the capability read-job");
     }
-    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
     if (old)
         response->job_modify_index = response->meta.index = old->job_modify_index;
     request = NM_GET(call->arena, struct plan_request);

@@ -396,8 +396,6 @@ static bool registration_build_request(struct endpoint_call *call)
     registration->req->job = job;
     registration->req->submission =
         job_copy_submission(call, in->submission, &registration->admission.warnings);
-    registration->resp->warnings =
-        job_format_warnings(call->arena, &registration->admission.warnings);
     if (job_has_allocations_of_its_own(job)) {
         registration->eval =
             endpoint_new_eval(call, job->namespace, job->type,
@@ -443,6 +441,8 @@ static bool registration_propose(struct endpoint_call *call)
         registration->old ? SERVER_GROWTH_UPDATE : SERVER_GROWTH_NEW;
     struct nm_error error = { 0 };
 
+    registration->resp->warnings =
+        job_format_warnings(call->arena, &registration->admission.warnings);
     /* Other requests can have used the space since the admission. */
     if (server_check_namespace_size(call->server, registration->req->job->namespace,
                                     growth, &error) < 0) {
