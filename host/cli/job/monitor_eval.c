@@ -262,6 +262,26 @@ static int eval_monitor_replacements(struct cli *cli, const json_t *eval)
     return code;
 }
 
+/* Returns the ID of the evaluation's deployment, or "". If a version of a system job has
+ * no deployment, the success of an earlier one must not count as its result. */
+static const char *eval_get_deployment(struct cli *cli, const json_t *eval)
+{
+    const char *id = json_text(eval, "DeploymentID");
+    json_t *deployment = NULL, *job = NULL;
+    bool is_earlier =
+        *id && nm_streq(json_text(eval, "Type"), "system") &&
+        nm_streq(json_text(eval, "TriggeredBy"), "job-register") &&
+        cli_get(cli, &deployment, "/v1/deployment/%s", id) == 0 &&
+        nm_state_is(json_text(deployment, "Status"), NM_DEPLOYMENT_SUCCESSFUL) &&
+        cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, json_text(eval, "JobID"))) == 0 &&
+        json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex") &&
+        json_int(deployment, "JobVersion") < json_int(job, "Version");
+
+    json_decref(deployment);
+    json_decref(job);
+    return is_earlier ? "" : nm_arena_str(cli->arena, id);
+}
+
 static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployment)
 {
     struct seen_allocs allocs = { .allocs = nm_map_new(), .status = "pending" };
@@ -289,7 +309,7 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
             code = eval_print_result(cli, eval);
             if (with_deployment && code != 1)
                 update_code = eval_monitor_replacements(cli, eval);
-            deployment = nm_arena_str(cli->arena, json_text(eval, "DeploymentID"));
+            deployment = eval_get_deployment(cli, eval);
             if (*json_text(eval, "NextEval"))
                 next = nm_arena_str(cli->arena, json_text(eval, "NextEval"));
             json_decref(eval);

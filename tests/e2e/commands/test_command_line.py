@@ -823,6 +823,9 @@ def test_system_job_without_nodes(agent):
     output = agent.cli('job', 'plan', agent.job_file(JOB % ('other', 'system', nowhere, '', LIVE)), code=None)
     if '${meta.role}' not in output:
         raise Failure(f'the output does not name the constraint: {output}')
+    output = agent.cli('job', 'run', agent.job_file(JOB % ('edge', 'system', 'datacenters = ["typo"]', '', LIVE)))
+    if 'completed successfully' in output:
+        raise Failure(f'the output shows the deployment of the earlier version: {output}')
 
 
 def test_job_with_failed_deployment(agent):
