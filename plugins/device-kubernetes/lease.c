@@ -8,6 +8,7 @@
 #include "lease.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <time.h>
 
 #include "common/kubernetes/tenant.h"
@@ -16,6 +17,12 @@
 #define LEASES "/apis/coordination.k8s.io/v1/namespaces/%s/leases"
 #define LEASE_NAME "nomad-gpus"
 #define LEASE_DURATION_S 100 /* three fingerprints */
+
+static void holder_on_pod(void *may_use, const json_t *meta)
+{
+    (void)meta;
+    *(bool *)may_use = true;
+}
 
 /* Returns true unless it is certain that the node has no pod with GPUs. */
 static bool holder_may_use_gpus(struct nomad_instance *in,
@@ -28,14 +35,14 @@ static bool holder_may_use_gpus(struct nomad_instance *in,
 
     json_object_foreach (namespaces, name, unused) {
         struct http_answer answer;
+        char *path = text_url_format(
+            "/api/v1/namespaces/%s/pods?labelSelector=" KUBE_DEVICES_LABEL "%%3D%s", name,
+            node_id);
 
-        kube_request(in, in, "GET", NULL, &answer,
-                     "/api/v1/namespaces/%s/pods?labelSelector=" KUBE_DEVICES_LABEL
-                     "%%3D%s",
-                     name, node_id);
+        kube_list_metadata(in, path, holder_on_pod, &may_use, &answer);
+        free(path);
         /* The driver cannot run pods in a namespace that is forbidden. */
-        if ((answer.status != 200 && answer.status != 403) ||
-            json_array_size(json_object_get(answer.json, "items")))
+        if (answer.status != 200 && answer.status != 403)
             may_use = true;
         answer_done(&answer);
     }

@@ -10,11 +10,11 @@
 #include "common/text/text.h"
 #include "kube.h"
 
-#define PAGE_SIZE_MAX 500 /* objects in one response */
 #define LIST_FAILURES_MAX 30
 
-static void external_report(struct nomad_external_list *out, const json_t *meta)
+static void external_report(void *arg, const json_t *meta)
 {
+    struct nomad_external_list *out = arg;
     const json_t *labels = json_object_get(meta, "labels");
     const json_t *notes = json_object_get(meta, "annotations");
     const char *namespace = json_text(meta, "namespace"), *name = json_text(meta, "name");
@@ -40,23 +40,12 @@ static int external_list_namespace(struct nomad_instance *in, const char *namesp
 {
     const char *query = out->add_for_job ? "configmaps?labelSelector=" ANCHOR_LABEL
                                          : "pods?labelSelector=" ALLOC_LABEL;
-    struct http_answer page = { 0 };
-    const char *next = "";
-    json_t *object;
-    size_t i;
+    char *path = text_url_format("/api/v1/namespaces/%s/%-s", namespace, query);
+    struct http_answer page;
     int r = 0;
 
-    do {
-        struct http_answer previous = page; /* owns `next` */
-
-        kube_request(in, in, "GET", NULL, &page,
-                     "/api/v1/namespaces/%s/%-s&limit=%d&continue=%s", namespace, query,
-                     PAGE_SIZE_MAX, next);
-        answer_done(&previous);
-        json_array_foreach (json_object_get(page.json, "items"), i, object)
-            external_report(out, json_object_get(object, "metadata"));
-        next = json_text(json_object_get(page.json, "metadata"), "continue");
-    } while (*next);
+    kube_list_metadata(in, path, external_report, out, &page);
+    free(path);
     /* A missing right in one namespace must not prevent the cleanup of the others. */
     if (page.status == 403)
         nomad_warn(in, "cannot search for abandoned objects: %s", page.message);

@@ -145,33 +145,36 @@ static bool pod_is_known(struct plugin_state *state, const char *namespace,
     return pod != NULL;
 }
 
+static void pod_remove_if_dangling(void *arg, const json_t *meta)
+{
+    const char *namespace = json_text(meta, "namespace"), *name = json_text(meta, "name");
+    struct nomad_instance *in = arg;
+    struct http_answer answer;
+    int64_t s = 0, ns;
+    size_t n;
+    char stamp[64];
+
+    snprintf(stamp, sizeof stamp, "%s ", json_text(meta, "creationTimestamp"));
+    if (pod_is_known(in->state, namespace, name) ||
+        !text_parse_stamp(stamp, strlen(stamp), &s, &ns, &n) ||
+        time(NULL) - s < ORPHAN_SEARCH_S)
+        return;
+    nomad_info(in, "pod %s belongs to no task of this node; it is removed", name);
+    kube_request(in, in, "DELETE", NULL, &answer, "/api/v1/namespaces/%s/pods/%s",
+                 namespace, name);
+    answer_done(&answer);
+}
+
 static void dangling_pod_remove(struct nomad_instance *in, const char *namespace)
 {
-    struct http_answer answer, gone;
-    json_t *value;
-    size_t i;
+    char *path =
+        text_url_format("/api/v1/namespaces/%s/pods?labelSelector=" NODE_LABEL "%%3D%s",
+                        namespace, in->node_id);
+    struct http_answer answer;
 
-    if (kube_request(in, in, "GET", NULL, &answer,
-                     "/api/v1/namespaces/%s/pods?labelSelector=" NODE_LABEL "%%3D%s",
-                     namespace, in->node_id) == 0)
-        json_array_foreach (json_object_get(answer.json, "items"), i, value) {
-            const json_t *meta = json_object_get(value, "metadata");
-            int64_t s = 0, ns;
-            size_t n;
-            char stamp[64];
-
-            snprintf(stamp, sizeof stamp, "%s ", json_text(meta, "creationTimestamp"));
-            if (pod_is_known(in->state, namespace, json_text(meta, "name")) ||
-                !text_parse_stamp(stamp, strlen(stamp), &s, &ns, &n) ||
-                time(NULL) - s < ORPHAN_SEARCH_S)
-                continue;
-            nomad_info(in, "pod %s belongs to no task of this node; it is removed",
-                       json_text(meta, "name"));
-            kube_request(in, in, "DELETE", NULL, &gone, "/api/v1/namespaces/%s/pods/%s",
-                         namespace, json_text(meta, "name"));
-            answer_done(&gone);
-        }
+    kube_list_metadata(in, path, pod_remove_if_dangling, in, &answer);
     answer_done(&answer);
+    free(path);
 }
 
 /* Removes pods of this node that belong to no task. Such pods remain after a crash during

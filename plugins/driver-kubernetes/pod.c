@@ -12,6 +12,8 @@
 #include "common/text/yaml_json.h"
 #include "kube.h"
 
+#define GRACE_FIELD "terminationGracePeriodSeconds"
+
 /* ---- names ------------------------------------------------------------------------- */
 /* Converts text to a valid name of an object: lower case letters, digits and dashes, at
  * most max characters. */
@@ -508,15 +510,42 @@ static void pod_set_metadata(struct nomad_task *task, const struct config *confi
     json_put_text(notes, MARK_NOTE, mark);
 }
 
+static void containers_limit_grace(json_t *containers, int64_t grace_s)
+{
+    static const char *const probes[] = { "livenessProbe", "startupProbe" };
+    json_t *container;
+    size_t i;
+
+    json_array_foreach (containers, i, container)
+        for (size_t k = 0; k < sizeof probes / sizeof *probes; k++) {
+            json_t *probe = json_object_get(container, probes[k]);
+
+            if (json_number_value(json_object_get(probe, GRACE_FIELD)) > (double)grace_s)
+                json_object_set_new(probe, GRACE_FIELD, json_integer(grace_s));
+        }
+}
+
+/* Sets the grace period for deletions that name none, such as those by other clients.
+ * The operator limits the kill timeout, but not the numbers in pod_spec. With a period of
+ * 0, the cluster would remove the pod while it still runs. */
+static void pod_set_grace(const struct nomad_task *task, json_t *spec)
+{
+    int64_t grace_s = (task->kill_timeout.ns + SECOND - 1) / SECOND;
+
+    if (grace_s < 1)
+        grace_s = 1;
+    json_object_set_new(spec, GRACE_FIELD, json_integer(grace_s));
+    containers_limit_grace(json_object_get(spec, "containers"), grace_s);
+    containers_limit_grace(json_object_get(spec, "initContainers"), grace_s);
+}
+
 static void pod_set_scheduling(struct nomad_task *task, const struct config *config,
                                json_t *spec)
 {
     json_t *list;
 
     json_object_set_new(spec, "restartPolicy", json_string("Never"));
-    if (!json_object_get(spec, "terminationGracePeriodSeconds"))
-        json_object_set_new(spec, "terminationGracePeriodSeconds",
-                            json_integer((task->kill_timeout.ns + SECOND - 1) / SECOND));
+    pod_set_grace(task, spec);
     json_put_text(spec, "serviceAccountName", config->service_account);
     put_map(spec, "nodeSelector", &config->node_selector);
     list = config->image_pull_secrets.n ? json_get_or_add(spec, "imagePullSecrets", true)

@@ -16,6 +16,12 @@
 
 #define API_TIMEOUT_S 60
 #define BUSY_TRIES 5
+#define PAGE_OBJECTS_MAX 500
+/* This size holds the largest object of a cluster, also if JSON escapes each byte. */
+#define PAGE_BYTES_MAX (16u << 20)
+/* Kubernetes API concepts, "Metadata-only fetches". */
+#define ACCEPT_METADATA                                                                  \
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
 
 /* Reads the error message of a response, which is an object of kind Status. */
 void kube_read_error(struct http_answer *answer, const void *body, size_t size)
@@ -114,6 +120,8 @@ int kube_request_raw(const void *ref, struct nomad_instance *in,
 
 static const char *api_content_type(const char **method)
 {
+    if (!strcmp(*method, "LIST"))
+        *method = "GET";
     if (!strcmp(*method, "APPLY")) {
         *method = "PATCH";
         return "application/apply-patch+yaml";
@@ -154,13 +162,15 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
                  json_t *body, struct http_answer *ret, const char *fmt, ...)
 {
     static const char *keys[] = { "Accept", "Content-Type" };
-    const char *values[] = { "application/json", api_content_type(&method) };
+    const bool is_page = !strcmp(method, "LIST");
+    const char *values[] = { is_page ? ACCEPT_METADATA : "application/json",
+                             api_content_type(&method) };
     struct nomad_http_request rq = {
         .method = method,
         .timeout = { API_TIMEOUT_S * SECOND },
         .headers = { body ? 2 : 1, keys, values },
         .secret = true,
-        .max = 256u << 20,
+        .max = is_page ? PAGE_BYTES_MAX : 256u << 20,
     };
     struct nomad_http_response rs = { 0 };
     char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
@@ -191,4 +201,33 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
         ret->json = json_parse_lossy(rs.body, rs.body_n);
     in->host->http_free(&rs);
     return 0;
+}
+
+void kube_list_metadata(struct nomad_instance *in, const char *path,
+                        void (*visit)(void *arg, const json_t *meta), void *arg,
+                        struct http_answer *ret)
+{
+    struct http_answer previous = { 0 }; /* owns `next` */
+    int limit = PAGE_OBJECTS_MAX;
+    const char *next = "";
+    json_t *object;
+    size_t i;
+
+    for (;;) {
+        int code = kube_request(in, in, "LIST", NULL, ret, "%-s&limit=%d&continue=%s",
+                                path, limit, next);
+
+        /* Jobs choose labels and annotations, so the metadata can be huge, too. */
+        if (code == -EFBIG && limit > 1) {
+            limit = (limit + 3) / 4;
+            continue;
+        }
+        answer_done(&previous);
+        json_array_foreach (json_object_get(ret->json, "items"), i, object)
+            visit(arg, json_object_get(object, "metadata"));
+        next = json_text(json_object_get(ret->json, "metadata"), "continue");
+        if (!*next)
+            return;
+        previous = *ret;
+    }
 }

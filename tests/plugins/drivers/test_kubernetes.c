@@ -392,6 +392,35 @@ static void number_of_files_is_limited(void **state)
     nomad_mock_free(mock);
 }
 
+/* Other clients and the cluster delete a pod with the grace period of its spec. */
+static void kill_timeout_limits_the_grace_period(void **state)
+{
+#define GRACE "terminationGracePeriodSeconds"
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct config c = config;
+    struct nomad_task *task = nomad_mock_task(mock, &c);
+    struct kubernetes_plan plan;
+    int of_pod, longer, shorter, of_sidecar;
+
+    (void)state;
+    c.pod_spec = "{" GRACE ": 999999999, containers: [{livenessProbe: {" GRACE ": 8}, "
+                 "startupProbe: {" GRACE ": 2}}], "
+                 "initContainers: [{startupProbe: {" GRACE ": 1.0e+9}}]}";
+    task->ns = nomad_namespace;
+    task->kill_timeout.ns = 7 * SECOND;
+    assert_int_equal(plan_make(task, &plan), 0);
+    assert_int_equal(json_unpack(plan.pod,
+                                 "{s:{s:i,s:[{s:{s:i},s:{s:i}}],s:[{s:{s:i}}]}}", "spec",
+                                 GRACE, &of_pod, "containers", "livenessProbe", GRACE,
+                                 &longer, "startupProbe", GRACE, &shorter,
+                                 "initContainers", "startupProbe", GRACE, &of_sidecar),
+                     0);
+    assert_true(of_pod == 7 && longer == 7 && shorter == 2 && of_sidecar == 7);
+    plan_done(&plan);
+    nomad_mock_free(mock);
+#undef GRACE
+}
+
 static void privileged_pod_is_rejected(void **state)
 {
     static const struct {
@@ -898,6 +927,57 @@ static void hanging_signal_leaves_time_for_the_stop(void **state)
     nomad_mock_free(mock);
 }
 
+#define HUGE_POD_COUNT 40
+
+/* Lists pods of which only three fit into a response. The token is the next number. */
+static int cluster_list_huge_pods(void *arg, const struct nomad_http_request *request,
+                                  struct nomad_http_response *response)
+{
+    int first = atoi(strstr(request->url, "continue=") + strlen("continue="));
+    int end = first + atoi(strstr(request->url, "limit=") + strlen("limit="));
+    char *text, next[16] = "";
+    json_t *items, *page;
+
+    (void)arg;
+    if (end - first > 3)
+        return -EFBIG;
+    assert_non_null(strstr(text_map_get(&request->headers, "Accept"), "Metadata"));
+    items = json_array();
+    for (int i = first; i < end && i < HUGE_POD_COUNT; i++)
+        json_array_append_new(
+            items, json_pack("{s:{s:o}}", "metadata", "name", json_sprintf("%d", i)));
+    if (end < HUGE_POD_COUNT)
+        snprintf(next, sizeof next, "%d", end);
+    page = json_pack("{s:o,s:{s:s}}", "items", items, "metadata", "continue", next);
+    text = json_dumps(page, 0);
+    response->status = 200;
+    nomad_mock_body(response, text);
+    free(text);
+    json_decref(page);
+    return 0;
+}
+
+static void external_count(void *count, const char *node_id, const char *alloc_id,
+                           const char *key)
+{
+    (void)node_id;
+    (void)alloc_id;
+    assert_int_equal(atoi(key + strlen("pods")), (*(int *)count)++);
+}
+
+static void huge_pods_do_not_block_the_cleanup(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    int count = 0;
+    struct nomad_external_list list = { sizeof list, &count, external_count, NULL };
+
+    (void)state;
+    nomad_mock_http(mock, cluster_list_huge_pods, NULL);
+    assert_int_equal(kube_list_external(nomad_mock_instance(mock), &list), 0);
+    assert_int_equal(count, HUGE_POD_COUNT);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -912,6 +992,8 @@ int main(void)
         cmocka_unit_test(pod_follows_the_config),
         cmocka_unit_test(reserved_devices_become_limits),
         cmocka_unit_test(number_of_files_is_limited),
+        cmocka_unit_test(kill_timeout_limits_the_grace_period),
+        cmocka_unit_test(huge_pods_do_not_block_the_cleanup),
         cmocka_unit_test(privileged_pod_is_rejected),
         cmocka_unit_test(objects_without_a_rule_are_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
