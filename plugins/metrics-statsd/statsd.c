@@ -146,6 +146,8 @@ static size_t line_format(char *to, const struct statsd_target *target,
     at = name_append_part(to, at, value, "");
     if (target->tags)
         at = line_add_tags(to, at, metric, tags);
+    if (at + 1 >= LINE) /* A cut line would have no end, and damage the next metric. */
+        return 0;
     return name_append_part(to, at, "\n", "");
 }
 
