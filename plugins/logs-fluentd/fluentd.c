@@ -443,7 +443,8 @@ static int sink_send_batch(struct nomad_instance *in, const struct nomad_log_bat
     int r;
 
     (void)ret_after;
-    pthread_mutex_lock(&sink->lock);
+    if (channel_lock(in, &sink->lock) < 0)
+        return -EAGAIN;
     r = sink_send_all(in, batch);
     if (r < 0)
         sink_disconnect(sink);

@@ -306,7 +306,8 @@ static int sink_send_batch(struct nomad_instance *in, const struct nomad_log_bat
     int r;
 
     (void)ret_after;
-    pthread_mutex_lock(&sink->lock); /* all tasks share one connection */
+    if (channel_lock(in, &sink->lock) < 0)
+        return -EAGAIN;
     r = sink_send_all(in, batch);
     pthread_mutex_unlock(&sink->lock);
     return r;

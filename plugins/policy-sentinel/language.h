@@ -12,11 +12,15 @@
 #include <stdlib.h>
 
 struct sentinel_limits {
-    uint64_t steps;  /* expressions and comparisons */
-    size_t memory;   /* bytes, including the objects of the request */
-    size_t stack;    /* bytes of the calling thread's stack */
-    size_t report_n; /* bytes of the report */
+    uint64_t steps;   /* expressions and comparisons */
+    size_t memory;    /* bytes, including the objects of the request */
+    size_t stack;     /* bytes of the calling thread's stack */
+    size_t report_n;  /* bytes of the report */
+    int64_t until_ns; /* a time of sentinel_now_ns(); 0: no deadline */
 };
+
+/* Returns the monotonic time. */
+int64_t sentinel_now_ns(void);
 
 struct sentinel_policy {
     const char *name, *text; /* the name occurs in positions, such as "exec-only:2:1" */

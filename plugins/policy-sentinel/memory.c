@@ -3,10 +3,12 @@
  * on errors. */
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
 
 #include "internal.h"
 
 #define BLOCK_SIZE 65536
+#define STEPS_PER_TIME_CHECK 4096
 
 struct sentinel_block {
     struct sentinel_block *next;
@@ -74,6 +76,14 @@ struct sentinel_value run_string(struct sentinel_run *run, const char *text,
     return (struct sentinel_value){ STRING, { .text = run_text(run, text, length) } };
 }
 
+int64_t sentinel_now_ns(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
+
 void run_step(struct sentinel_run *run, const struct sentinel_node *at, size_t n)
 {
     const char *here = __builtin_frame_address(0);
@@ -84,6 +94,9 @@ void run_step(struct sentinel_run *run, const struct sentinel_node *at, size_t n
     if (n >= run->steps_left)
         run_fail(run, at, "the policy takes too long: it needs more than %llu steps",
                  (unsigned long long)run->policy->limits.steps);
+    if (n > run->steps_left % STEPS_PER_TIME_CHECK && run->policy->limits.until_ns &&
+        sentinel_now_ns() > run->policy->limits.until_ns)
+        run_fail(run, at, "the policy takes too long: the server is busy; try again");
     run->steps_left -= n;
 }
 

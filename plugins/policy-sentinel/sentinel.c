@@ -8,6 +8,10 @@
 #include "language.h"
 #include "nomad/policy.h"
 
+/* Concurrent runs share the processors. After 5 seconds, the host would restart this
+ * plugin, and refuse the requests of all namespaces. */
+#define RUN_TIMEOUT_NS 3000000000LL
+
 /* Removes trailing empty lines, which would separate the report from the text that
  * follows it. */
 static void report_trim(char *report)
@@ -35,6 +39,7 @@ static int sentinel_decide(struct nomad_instance *in,
 
     if (!rq->policy_name) /* the plugin has no rules of its own */
         return 0;
+    sentinel_policy.limits.until_ns = sentinel_now_ns() + RUN_TIMEOUT_NS;
     sentinel_policy.n = strlen(rq->policy_text);
     if (!strcmp(rq->operation, "policy.check")) {
         result = sentinel_check(&sentinel_policy, &report);

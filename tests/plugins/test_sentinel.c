@@ -150,6 +150,22 @@ static void limits_end_a_policy(void **state)
     free(deep);
 }
 
+static void deadline_ends_a_policy(void **state)
+{
+    static const char text[] = "main = rule { all range(10000) as i { i >= 0 } }";
+    struct sentinel_policy policy = { "p", text, strlen(text), NOW,
+                                      sentinel_default_limits() };
+    json_t *globals = json_object();
+    char *report;
+
+    (void)state;
+    policy.limits.until_ns = sentinel_now_ns() - 1;
+    assert_int_equal(sentinel_evaluate(&policy, globals, &report), SENTINEL_ERROR);
+    assert_non_null(strstr(report, "the server is busy"));
+    free(report);
+    json_decref(globals);
+}
+
 static void syntax_errors_have_a_position(void **state)
 {
     struct sentinel_policy policy = { "p", "main = rule {\n  1 +\n}\n", 22, NOW,
@@ -168,6 +184,7 @@ int main(void)
         cmocka_unit_test(expressions_have_their_documented_value),
         cmocka_unit_test(report_shows_rules_and_conditions),
         cmocka_unit_test(limits_end_a_policy),
+        cmocka_unit_test(deadline_ends_a_policy),
         cmocka_unit_test(syntax_errors_have_a_position),
     };
 

@@ -64,7 +64,8 @@ struct plugin_fetch *plugin_fetch(struct plugin *plugin,
                                            plugin_fact(plugin, FACT_METADATA_SETTING),
                                        .max_bytes = rq->max_bytes,
                                        .timeout = rq->timeout,
-                                       .idle_timeout = rq->idle_timeout };
+                                       .idle_timeout = rq->idle_timeout,
+                                       .cancel_grace = { plugin->all->call_ns * 2 / 3 } };
     struct plugin_fetch *fetch = nm_alloc(sizeof *fetch);
 
     *fetch = (struct plugin_fetch){ .plugin = plugin, .cb = cb, .arg = arg };
@@ -73,7 +74,7 @@ struct plugin_fetch *plugin_fetch(struct plugin *plugin,
 }
 
 /* Cancels a fetch. The fetcher notices the cancellation at its next progress report. If
- * it does not respond in time, its worker is restarted. */
+ * it does not end in time, the worker kills its process. */
 void plugin_fetch_cancel(struct plugin_fetch *fetch)
 {
     if (fetch->cancelled)

@@ -21,6 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/confine.h"
 #include "base/artifact_filter.h"
 #include "base/destination.h"
@@ -35,8 +36,6 @@
 #define RESULT_NAME "file"
 /* Programs create sockets below TMPDIR, and the path of a socket must be short. */
 #define TMPDIR_LENGTH_MAX 26
-/* The time in which a canceled download can delete its files. */
-#define CANCEL_GRACE_MS 30000
 
 /* Memory that the worker and the child share. */
 struct fetch_shared {
@@ -294,25 +293,41 @@ static int fetch_create_folders(struct fetch_process *process)
     return 0;
 }
 
+/* Returns true if an event occurs before the monotonic time `until_ns`. */
+static bool events_wait(struct pollfd *events, nfds_t count, int64_t until_ns)
+{
+    for (int64_t left_ns; (left_ns = until_ns - nm_mono_ns()) > 0;)
+        if (poll(events, count, (int)(NM_MIN(left_ns, NM_HOUR) / NM_MILLISECOND + 1)) > 0)
+            return true;
+    return false;
+}
+
 /* Waits for the end of the child, and passes a cancellation on. Kills the programs that
- * it has left, which could change the result after its verification. */
-static void fetch_wait(const struct fetch_process *process, pid_t child,
+ * it has left, which could change the result after its verification.
+ *
+ * Kills a late child, and then returns false. The agent would otherwise restart the
+ * worker, which also runs the downloads of other jobs. */
+static bool fetch_wait(const struct fetch_process *process, pid_t child,
                        struct worker_stream *stream)
 {
     _cleanup_close_ int end = (int)syscall(SYS_pidfd_open, child, 0);
     struct pollfd events[] = { { .fd = end, .events = POLLIN },
                                { .fd = stream->event_fd, .events = POLLIN } };
+    int64_t until_ns = thread_get_deadline() ? thread_get_deadline() : INT64_MAX;
+    bool is_in_time = end < 0 || events_wait(events, NM_COUNT(events), until_ns);
 
-    while (end >= 0 && poll(events, NM_COUNT(events), -1) < 0 && errno == EINTR)
-        ;
-    if (events[1].revents) /* a download has no input, so this is a cancellation */
+    if (events[1].revents) { /* a download has no input, so this is a cancellation */
         atomic_store(&process->shared->is_canceled, true);
-    while (end >= 0 && poll(events, 1, CANCEL_GRACE_MS) < 0 && errno == EINTR)
-        ;
+        is_in_time =
+            events_wait(events, 1, nm_mono_ns() + process->download->cancel_grace.ns);
+    }
+    if (!is_in_time) /* The child leads a process group only if it is isolated. */
+        (void)kill(child, SIGKILL);
     if (end >= 0)
         (void)kill(-child, SIGKILL);
     while (waitpid(child, NULL, 0) < 0 && errno == EINTR)
         ;
+    return is_in_time;
 }
 
 /* Moves the result to the destination, and gives it to the worker's user. */
@@ -342,7 +357,8 @@ static int fetch_run_child(struct fetch_process *process, struct worker_stream *
     }
     if (child < 0)
         return fetch_fail(-errno, "cannot create a process", nm_code_text(-errno));
-    fetch_wait(process, child, stream);
+    if (!fetch_wait(process, child, stream))
+        return reason_set(-ETIMEDOUT, "the download did not finish in time");
     if (!shared->has_returned)
         return reason_set(-EPIPE, "the process of the download has crashed");
     code = fetch_move_result(process);

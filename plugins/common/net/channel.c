@@ -14,10 +14,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "common/net/dial.h"
 
+#define LOCK_WAIT_S 20  /* a third of the deadline of a batch */
 #define SCHEME_LENGTH 6 /* of "tcp://", "tls://" and "udp://" */
 /* time in which a server with TLS 1.3 can still refuse the client's certificate */
 #define REFUSAL_WAIT_MS 1000
@@ -228,6 +230,17 @@ int channel_open(struct nomad_instance *in, const char *address,
         return -EAGAIN;
     }
     return 0;
+}
+
+int channel_lock(struct nomad_instance *in, pthread_mutex_t *lock)
+{
+    struct timespec until;
+
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += LOCK_WAIT_S;
+    if (pthread_mutex_timedlock(lock, &until) == 0)
+        return 0;
+    return nomad_fail(in, -EAGAIN, "the server is busy with the logs of other tasks");
 }
 
 int channel_send(struct net_channel *channel, const void *data, size_t size)

@@ -6,6 +6,7 @@
 #ifndef PLUGINS_CHANNEL_H
 #define PLUGINS_CHANNEL_H
 
+#include <pthread.h>
 #include <stddef.h>
 #include <sys/types.h>
 
@@ -41,6 +42,9 @@ struct net_channel {
  * -EINVAL after nomad_fail. */
 int channel_check(struct nomad_instance *in, const char *address,
                   const struct channel_tls *tls);
+/* Locks the channel that all tasks share. The wait has a limit, because the host restarts
+ * a plugin whose batch is late. Returns 0, or -EAGAIN after nomad_fail. */
+int channel_lock(struct nomad_instance *in, pthread_mutex_t *lock);
 /* Connects to "tcp://host:port", "tls://host:port", "udp://host:port" or "unix:///path".
  * Reads the files of `tls` again, so that renewed certificates are used. Every operation
  * on the socket takes at most `seconds`. Returns 0, or -EAGAIN after nomad_fail. */

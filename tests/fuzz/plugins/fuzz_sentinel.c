@@ -34,7 +34,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (split)
         *split = '\0';
     policy.n = strlen(text);
-    policy.limits = (struct sentinel_limits){ 200000, 8 << 20, 256 << 10, 4096 };
+    policy.limits = (struct sentinel_limits){ 200000, 8 << 20, 256 << 10, 4096, 0 };
     result = sentinel_check(&policy, &report);
     if ((result == SENTINEL_PASSED) != !report)
         abort();

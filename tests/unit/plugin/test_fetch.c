@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 
 #include "plugin/internal.h"
+#include "plugin/kinds/fetch.h"
 
 struct server {
     int fd, port;
@@ -241,6 +242,75 @@ static void oversized_request_does_not_end_the_worker(void **state)
     world_done(&world);
 }
 
+static void on_answered(const struct nm_error *error, const uint8_t *body, size_t size,
+                        void *result)
+{
+    (void)body;
+    (void)size;
+    on_fetched(error, NULL, result);
+}
+
+/* Waits until a process reads the pipe. Returns the end for writing. */
+static int pipe_wait_for_reader(struct world *world, const char *path)
+{
+    int fd = -1;
+
+    world->looks = 0;
+    for (world_guard(world); fd < 0 && !world->timed_out;
+         fd = open(path, O_WRONLY | O_NONBLOCK | O_CLOEXEC))
+        net_loop_run_once(world->loop);
+    assert_true(fd >= 0);
+    return fd;
+}
+
+/* The worker must end a hanging download before the agent restarts the worker. These
+ * downloads hang because their file of certificates is a pipe. */
+static void hanging_download_fails_alone(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_value *config = nm_value_map(arena);
+    struct nomad_fetch_request request = { .size = sizeof request };
+    struct fetch_result canceled = { 0 }, late = { 0 };
+    struct plugin_pending_call *call;
+    struct plugin_fetch *fetch;
+    struct plugin *plugin;
+    struct server server;
+    struct world world;
+    const char *path;
+    int writer;
+
+    (void)state;
+    world_init(&world);
+    server_init(&server);
+    path = nm_arena_printf(arena, "%s/ca.pem", world.dir);
+    assert_int_equal(mkfifo(path, 0644), 0);
+    nm_value_put(arena, config, "ca_file", nm_value_str(arena, path));
+    world_add(&world, NM_BUILD_DIR "/plugins/fetch-http.so", "fetch-http.so");
+    world_start(&world, &(struct plugin_settings){ .name = "http", .config = config }, 1);
+    plugin = plugins_fetcher(world.plugins, "http");
+    request.url = nm_arena_printf(arena, "https://127.0.0.1:%d/", server.port);
+    request.dest = nm_arena_printf(arena, "%s/got", world.alloc);
+
+    world.plugins->call_ns = NM_SECOND; /* shortens only the time in the worker */
+    fetch = plugin_fetch(plugin, &request, FETCH_METADATA_OPEN, on_fetched, &canceled);
+    world.plugins->call_ns = NM_HOUR;
+    writer = pipe_wait_for_reader(&world, path);
+    plugin_fetch_cancel(fetch);
+    world_until(&world, &canceled.done);
+    assert_int_equal(canceled.e.code, -ECANCELED);
+
+    call =
+        plugin_call(plugin, PW_TABLE_FIRST, &fetch_download_schema,
+                    &(struct fetch_download){ .url = request.url, .dest = request.dest },
+                    NM_SECOND / 2, on_answered, &late);
+    call_set_deadline(call, NM_HOUR);
+    world_until(&world, &late.done);
+    assert_int_equal(late.e.code, -ETIMEDOUT);
+    close(writer);
+    server_done(&server);
+    world_done(&world);
+}
+
 struct rendered {
     bool done;
     char type[64], body[4096];
@@ -357,6 +427,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(http_download_follows_the_rules),
         cmocka_unit_test(oversized_request_does_not_end_the_worker),
+        cmocka_unit_test(hanging_download_fails_alone),
         cmocka_unit_test(inline_downloads_need_disabled_isolation),
         cmocka_unit_test(metrics_have_the_prometheus_format),
     };
