@@ -531,10 +531,12 @@ static void containers_limit_grace(json_t *containers, int64_t grace_s)
 static void pod_set_grace(const struct nomad_task *task, json_t *spec)
 {
     int64_t grace_s = (task->kill_timeout.ns + SECOND - 1) / SECOND;
+    double given_s = json_number_value(json_object_get(spec, GRACE_FIELD));
 
     if (grace_s < 1)
         grace_s = 1;
-    json_object_set_new(spec, GRACE_FIELD, json_integer(grace_s));
+    if (given_s < 1 || given_s > (double)grace_s)
+        json_object_set_new(spec, GRACE_FIELD, json_integer(grace_s));
     containers_limit_grace(json_object_get(spec, "containers"), grace_s);
     containers_limit_grace(json_object_get(spec, "initContainers"), grace_s);
 }

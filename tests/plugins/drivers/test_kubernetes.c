@@ -417,6 +417,11 @@ static void kill_timeout_limits_the_grace_period(void **state)
                      0);
     assert_true(of_pod == 7 && longer == 7 && shorter == 2 && of_sidecar == 7);
     plan_done(&plan);
+    c.pod_spec = "{" GRACE ": 3, containers: [{}]}";
+    assert_int_equal(plan_make(task, &plan), 0);
+    assert_int_equal(json_unpack(plan.pod, "{s:{s:i}}", "spec", GRACE, &of_pod), 0);
+    assert_int_equal(of_pod, 3);
+    plan_done(&plan);
     nomad_mock_free(mock);
 #undef GRACE
 }
