@@ -32,6 +32,8 @@ struct top_row {
     int64_t requested_ns; /* time of the last request for its usage, monotonic ns */
     bool asking;
     bool is_wanted; /* the servers want the allocation, or one of the job, to run */
+    /* The allocation, or one of the job, is wanted and pending, but not paused. */
+    bool is_starting;
     /* only for allocations */
     const char *job, *ns, *group, *node, *node_name;
     const char *reason; /* only for jobs: why the job is not healthy, or NULL */

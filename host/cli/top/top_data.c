@@ -82,8 +82,11 @@ static void fill_alloc(struct top *top, struct top_row *row, const json_t *a)
     row->is_wanted = nm_state_is(json_text(a, "DesiredStatus"), NM_DESIRED_RUN);
     row->since = json_int(a, "CreateTime");
     row->restarts = 0;
-    json_object_foreach (json_member(a, "TaskStates"), key, value)
+    row->is_starting = row->is_wanted && nm_state_is(row->status, NM_ALLOC_PENDING);
+    json_object_foreach (json_member(a, "TaskStates"), key, value) {
         row->restarts += (uint32_t)json_int(value, "Restarts");
+        row->is_starting &= !nm_has_suffix(json_text(value, "Paused"), "_pause");
+    }
     if (!json_object_size(json_member(json_member(a, "AllocatedResources"), "Tasks")))
         return;
     row->use.cpu_want = row->use.mem_want = 0;
@@ -528,9 +531,10 @@ static void top_update_totals(struct top *top)
         row_add_alloc(job, row);
         job->status = job->waiting ? "pending" : "running";
         job->is_wanted |= row->is_wanted;
+        job->is_starting |= row->is_starting; /* The health can be older than a start. */
         if (!job->is_wanted)
             job->status = "stopping";
-        else if (top->knows_health && !job->waiting)
+        else if (top->knows_health && !job->is_starting)
             job->status = "healthy";
         if ((node = nm_map_get(top->rows[TOP_NODES], row->node)))
             row_add_alloc(node, row);

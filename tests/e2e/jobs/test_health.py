@@ -333,6 +333,16 @@ def test_stopped_job_is_not_healthy_in_top():
     agent.kill()
 
 
+def test_paused_job_is_healthy_in_top():
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900'))
+    health_wait(agent, 'web', 'healthy')
+    agent.cli('alloc', 'pause', '-state=pause', agent.allocs('web')[0]['ID'], 't')
+    agent.wait_for_alloc('web', 'pending')
+    health_wait(agent, 'web', 'healthy', 'Task "t" is paused')
+    check_contains(agent.cli('top', 'jobs'), ' healthy ')
+
+
 def test_paused_task_hides_no_waiting_task():
     agent = Agent().start()
     tasks = '''task "other" {\n driver = "raw_exec"\n config {\n command = "/bin/sleep"\n args = ["900"]\n}\n}
