@@ -291,12 +291,17 @@ static const char *task_describe_failure(struct health_tally *tally, const char 
 {
     int position = jobspec_task_events_find_reason(&task->events);
     const struct nm_task_event *event = position < 0 ? NULL : task->events.v[position];
+    const char *message;
 
     if (!event || nm_streq(event->type, NM_EVENT_UNHEALTHY))
         return task->failed ? nm_arena_printf(tally->arena, "Task \"%s\" fails", name)
                             : NULL;
+    message = nm_s(event->display_message);
+    /* The task's node does not know whether a predecessor on another node still works. */
+    if (nm_has_prefix(message, NM_EVENT_UPDATE_WAITS_PREFIX))
+        message += strlen(NM_EVENT_UPDATE_WAITS_PREFIX);
     return nm_arena_printf(tally->arena, "Task \"%s\" fails: %s: %.*s", name, event->type,
-                           REASON_BYTES_MAX, nm_s(event->display_message));
+                           REASON_BYTES_MAX, message);
 }
 
 static bool task_is_paused(const struct nm_task_state *task)
@@ -819,6 +824,32 @@ static bool alloc_lacks_instance(const struct store *store, const struct nm_allo
     return count > 0 && alloc_runs_steadily(alloc, group);
 }
 
+/* Returns a service of the group that DNS and routes omit because the task that it names
+ * has ended, or NULL. Only batch work can finish in this way. */
+static const struct nm_service *
+alloc_find_abandoned_service(const struct health_tally *tally,
+                             const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+
+    for (uint32_t i = 0; !tally->is_batch && group && i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+        const struct nm_task_state *task =
+            nm_dict_get(&alloc->task_states, nm_s(service->task_name));
+        const struct nm_service_registration *instance;
+        struct store_iter instances;
+
+        if (!task || !nm_state_is(task->state, NM_TASK_DEAD) ||
+            !nm_streq(service->provider, "nomad") || !alloc_runs_steadily(alloc, group))
+            continue;
+        instances = store_services_by_alloc(tally->store, alloc->id);
+        while ((instance = store_next(&instances)) != NULL)
+            if (instance->unhealthy)
+                return service;
+    }
+    return NULL;
+}
+
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
 static bool task_is_helper(const struct nm_task_group *group, const struct nm_task *task)
 {
@@ -853,7 +884,8 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     /* If no task explains `unready`, a check has no result yet. */
     return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
            nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
-           !alloc_find_unregistered(tally->store, alloc);
+           !alloc_find_unregistered(tally->store, alloc) &&
+           !alloc_find_abandoned_service(tally, alloc);
 }
 
 /* Judges an allocation that has a fault. `reason` is NULL for a missed deadline. */
@@ -915,6 +947,7 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
     struct health_verdict tasks = { HEALTHY, NULL };
+    const struct nm_service *abandoned;
     const char *failure, *service;
 
     if (client_description_is_timeout(alloc->client_description))
@@ -945,6 +978,12 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
          (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
         return alloc_judge_start(tally, alloc);
+    abandoned = alloc_find_abandoned_service(tally, alloc);
+    if (abandoned)
+        return VERDICT(tally, DOWN,
+                       "Service \"%.100s\" gets no requests, because its task \"%s\" has "
+                       "ended",
+                       abandoned->name, abandoned->task_name);
     service = alloc_find_unregistered(tally->store, alloc);
     if (service)
         return alloc_judge_unregistered(
@@ -1073,6 +1112,23 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
 static void group_add_absence(struct health_tally *tally, struct group_tally *group,
                               const struct nm_alloc *alloc, bool can_settle);
 
+/* Returns the next allocation, or NULL. If that one was replaced and then collected,
+ * returns the live allocation with the same name on the same node. */
+static const struct nm_alloc *alloc_find_successor(const struct store *store,
+                                                   const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *next = store_alloc(store, alloc->next_allocation);
+    struct store_iter allocs = store_allocs_by_node(store, alloc->node_id);
+    const struct store_alloc *row;
+
+    while (!next && (row = store_next_alloc(&allocs)) != NULL)
+        if (!row->is_terminal && nm_streq(row->job_id, alloc->job_id) &&
+            nm_streq(row->namespace, alloc->namespace) &&
+            nm_streq(store_alloc_open(row)->name, alloc->name))
+            next = store_alloc_open(row);
+    return next;
+}
+
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -1085,10 +1141,9 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc) ||
         alloc_stops_orderly(alloc))
         return;
-    next = store_alloc(tally->store, alloc->next_allocation);
+    next = alloc_find_successor(tally->store, alloc);
     node = store_node(tally->store, alloc->node_id);
-    /* A successor that was replaced before its start can have been collected. */
-    if ((next && !alloc->awaits_successor && !nm_streq(next->node_id, alloc->node_id)) ||
+    if (!(alloc->awaits_successor || (next && nm_streq(next->node_id, alloc->node_id))) ||
         !node || !nm_state_is(node->status, NM_NODE_READY))
         return;
     verdict = alloc_judge(tally, alloc);
