@@ -193,6 +193,8 @@ void route_answer(struct route_call *call, const void *resp)
         char key[64];
 
         *text = (struct answer_text){ call->row, call->method, nm_ref_(resp) };
+        /* A response that a server has sent is a decoded copy in its own arena. */
+        http_count_answer(call->request, nm_arena_size(nm_arena_of(resp)));
         if (!shared) {
             http_reply_async(call->request, answer_on_write, answer_on_done, text);
             return;

@@ -144,6 +144,8 @@ struct nm_arena *http_arena(struct http_request *request); /* freed with the req
 /* Charges the request's current memory to its sender (net/charge.h). Call it after the
  * body is decoded, while no other thread uses the arena. */
 void http_count_memory(struct http_request *request);
+/* Adds the memory of the objects from which a thread will generate the response. */
+void http_count_answer(struct http_request *request, size_t bytes);
 
 /* ---- the response ------------------------------------------------------------------ */
 /* Sets a header of the response; replaces one with the same name. */

@@ -75,6 +75,7 @@ struct http_request {
     size_t parameters_n;
     struct nm_buf body;
     struct net_charge charge; /* set while the request outlives its connection */
+    size_t answer_bytes;      /* from http_count_answer() */
     const struct http_route *route;
     const char *params[8][2];
     size_t params_n;

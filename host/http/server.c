@@ -74,8 +74,17 @@ void http_count_memory(struct http_request *request)
     if (!conn)
         return;
     conn->request_bytes = nm_arena_size(request->arena) + request->body.n +
-                          conn->url.cap + conn->field.cap + conn->value.cap;
+                          request->answer_bytes + conn->url.cap + conn->field.cap +
+                          conn->value.cap;
     conn_update_charge(conn);
+}
+
+void http_count_answer(struct http_request *request, size_t bytes)
+{
+    /* One answer alone must not exceed the budget. */
+    request->answer_bytes =
+        NM_MIN(bytes, net_get_buffer_limit(request->server->loop) / 2);
+    http_count_memory(request);
 }
 
 static void conn_restart_timer(struct http_conn *conn);

@@ -260,6 +260,7 @@ struct rpc_server *rpc_server_new(struct nm_env *env)
     nm_list_init(&server->calls);
     nm_list_init(&server->streams);
     nm_list_init(&server->sessions);
+    nm_list_init(&server->waiting_answers);
     nm_list_init(&server->paced_queues);
     server->nodes = nm_map_new();
     server->long_answers = nm_map_new();

@@ -13,6 +13,7 @@ struct rpc_server {
         rpc_handler *fn;
         rpc_stream_handler *stream;
         void *arg;
+        size_t queued_bytes; /* payloads that have not reached the callers (stream.c) */
     } handlers[RPC_METHODS_N];
     struct net_tls *tls;
     bool tls_required;
@@ -28,8 +29,10 @@ struct rpc_server {
     size_t encoding;  /* long responses that are being encoded or sent */
     size_t undecoded; /* bytes of requests that are still arriving or wait for a thread */
     struct nm_list calls, streams;
-    struct nm_map *long_answers; /* those that more callers can join (serve.c) */
-    struct nm_list paced_queues; /* struct paced_queue (serve.c) */
+    struct nm_map *long_answers;    /* those that more callers can join (serve.c) */
+    struct nm_list waiting_answers; /* those that are not paced, and wait for a thread */
+    size_t encoded_count;           /* those that are not paced, and wait no longer */
+    struct nm_list paced_queues;    /* struct paced_queue (serve.c) */
     /* network */
     struct net_loop *loop;
     struct net_listener *listeners[4];

@@ -11,7 +11,9 @@
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
- * NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget. */
+ * NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget.
+ * [I5] The response to a call that a server forwards is charged to the call's origin,
+ *      until that server has read it and ends the channel. */
 #include <inttypes.h>
 
 #include "base/memory/hash.h"
@@ -47,7 +49,8 @@ struct rpc_connection {
     size_t consumed; /* bytes at the front of `in` that were processed */
     size_t counted;  /* share of server->undecoded, in bytes */
     struct net_charge charge;
-    size_t request_bytes; /* memory of the active call or stream */
+    struct net_charge answer_charge; /* [I5] */
+    size_t request_bytes; /* memory of the active call or stream, or of its response */
     struct wire_scan scan;
     uint64_t seq; /* from the header of the call */
     char *name;   /* method name from the header; NULL before the first header */
@@ -121,6 +124,39 @@ static int serve_fail_charge(struct nm_error *error)
     return nm_fail_http(error, 429, NET_CHARGE_TEXT); /* Nodes retry after 429. */
 }
 
+static bool serve_is_forwarded(const struct rpc_connection *connection)
+{
+    const struct wire_session *session = connection->session;
+
+    return (session->server_id || *session->region) && connection->origin;
+}
+
+/* Returns true if the call has no effect, so that an error can replace its response. */
+static bool serve_is_read(const struct rpc_connection *connection)
+{
+    return connection->method->mode == RPC_READ ||
+           connection->method->mode == RPC_BLOCKING;
+}
+
+/* Fails if the origin of a forwarded read has no space for its response ([I5]). */
+static int serve_check_answer(const struct rpc_connection *connection,
+                              struct nm_error *reterr)
+{
+    if (serve_is_forwarded(connection) && serve_is_read(connection) &&
+        !net_charge_admits(connection->session->loop, connection->origin))
+        return serve_fail_charge(reterr);
+    return 0;
+}
+
+static void serve_write_answer(struct rpc_connection *connection,
+                               const struct nm_buf *answer)
+{
+    chan_write(&connection->ch, answer->p, answer->n);
+    if (serve_is_forwarded(connection))
+        net_charge_set(connection->session->loop, &connection->answer_charge,
+                       connection->origin, answer->n);
+}
+
 static struct paced_queue *paced_queue_get(struct rpc_server *server, uint64_t hash)
 {
     struct paced_queue *queue;
@@ -167,6 +203,7 @@ static void serve_free_if_done(struct rpc_connection *connection)
         return;
     serve_release_paced(connection);
     net_charge_release(&connection->charge);
+    net_charge_release(&connection->answer_charge);
     nm_buf_done(&connection->in);
     connection->consumed = 0;
     serve_count_input(connection);
@@ -202,7 +239,7 @@ static void serve_send_answer(struct rpc_connection *connection,
         nm_msgpack_put_map(&out, 0);
     else
         wire_answer_write(&out, connection->method, resp);
-    chan_write(&connection->ch, out.p, out.n);
+    serve_write_answer(connection, &out);
     nm_buf_done(&out);
 }
 
@@ -215,6 +252,9 @@ static void serve_send_answer(struct rpc_connection *connection,
  * one encoding, which has the LastContact of the first of them. */
 #define LONG_ROWS 200
 #define LONG_ALLOCS 4
+/* Limit for the answers that are not paced. Threads can encode faster than a busy loop
+ * sends, so further answers wait unencoded. */
+#define ENCODED_MAX 8
 #define SEND_BATCH_BYTES (2u << 20) /* approximate limit for one loop iteration */
 
 /* One change answers the templates of all nodes at once. Their large answers are paced:
@@ -231,7 +271,8 @@ struct long_answer {
     struct nm_work work;
     struct nm_timer next_batch;
     struct paced_queue *queue; /* NULL if the answer is not paced */
-    struct nm_list paced;      /* in the list of its turn */
+    struct nm_list item; /* in the list of its turn, or in server->waiting_answers */
+    bool is_started;     /* a thread has got the answer */
     struct rpc_server *server;
     struct nm_list readers; /* struct rpc_connection */
     char *key;              /* in server->long_answers, or NULL */
@@ -332,13 +373,16 @@ static void long_answer_send_to(const struct long_answer *answer,
 {
     struct wire_header header = { connection->seq, connection->name, "", NULL };
     _cleanup_(nm_buf_done) struct nm_buf head = { 0 };
+    struct nm_error error = { 0 };
 
     nm_list_del(&connection->reader);
     connection->busy = false;
-    if (!connection->ended) {
+    if (!connection->ended && serve_check_answer(connection, &error) < 0) {
+        serve_send_answer(connection, &error, NULL);
+    } else if (!connection->ended) {
         wire_header_write(&head, &header, true);
         chan_write(&connection->ch, head.p, head.n);
-        chan_write(&connection->ch, answer->out.p, answer->out.n);
+        serve_write_answer(connection, &answer->out);
         if (answer->queue)
             serve_count_paced(connection, answer->queue, answer->out.n);
     }
@@ -350,11 +394,9 @@ static void long_answer_send_to(const struct long_answer *answer,
 static uint64_t paced_queue_take_turn(struct paced_queue *queue,
                                       const struct rpc_connection *connection)
 {
-    const struct wire_session *session = connection->session;
-    bool is_forwarded = (session->server_id || *session->region) && connection->origin;
-    _cleanup_free_ char *key =
-        nm_asprintf("%" PRIu64, net_lane_tenant("", is_forwarded ? connection->origin
-                                                                 : session->peer));
+    const char *peer =
+        serve_is_forwarded(connection) ? connection->origin : connection->session->peer;
+    _cleanup_free_ char *key = nm_asprintf("%" PRIu64, net_lane_tenant("", peer));
     uint64_t *ticket = nm_map_get(queue->tickets, key);
 
     if (!ticket) {
@@ -393,18 +435,33 @@ static bool paced_queue_advance(struct paced_queue *queue)
     return true;
 }
 
-static void paced_queue_continue(struct paced_queue *queue, struct rpc_server *server)
+static void long_answer_start_work(struct long_answer *answer)
+{
+    answer->is_started = true;
+    answer->server->env->work(answer->server->env, &answer->work);
+}
+
+static void waiting_answers_continue(struct rpc_server *server)
 {
     struct long_answer *first;
 
+    if (server->encoded_count >= ENCODED_MAX || nm_list_empty(&server->waiting_answers))
+        return;
+    first = NM_CONTAINER(server->waiting_answers.next, struct long_answer, item);
+    nm_list_del(&first->item);
+    server->encoded_count++;
+    long_answer_start_work(first);
+}
+
+static void paced_queue_continue(struct paced_queue *queue)
+{
     while (nm_list_empty(&queue->answers)) {
         if (!paced_queue_advance(queue)) {
             paced_queue_free_if_unused(queue);
             return;
         }
     }
-    first = NM_CONTAINER(queue->answers.next, struct long_answer, paced);
-    server->env->work(server->env, &first->work);
+    long_answer_start_work(NM_CONTAINER(queue->answers.next, struct long_answer, item));
 }
 
 static void long_answer_free(struct long_answer *answer)
@@ -436,9 +493,13 @@ static void long_answer_send(void *arg)
         long_answer_send_to(
             answer, NM_CONTAINER(answer->readers.next, struct rpc_connection, reader));
     }
-    nm_list_del(&answer->paced);
-    if (answer->queue)
-        paced_queue_continue(answer->queue, answer->server);
+    nm_list_del(&answer->item);
+    if (answer->queue) {
+        paced_queue_continue(answer->queue);
+    } else {
+        answer->server->encoded_count--;
+        waiting_answers_continue(answer->server);
+    }
     long_answer_free(answer);
 }
 
@@ -448,10 +509,9 @@ static void long_answer_remove_reader(struct rpc_connection *connection)
     struct long_answer *answer = connection->reader.next ? connection->answer : NULL;
 
     nm_list_del(&connection->reader);
-    if (!answer || !answer->queue || !nm_list_empty(&answer->readers) ||
-        answer->queue->answers.next == &answer->paced)
+    if (!answer || answer->is_started || !nm_list_empty(&answer->readers))
         return;
-    nm_list_del(&answer->paced);
+    nm_list_del(&answer->item);
     long_answer_free(answer);
 }
 
@@ -505,9 +565,15 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
     _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
     struct long_answer *answer, *earlier;
     struct paced_queue *queue = NULL;
-    struct nm_list *answers = NULL;
+    struct nm_list *answers = &server->waiting_answers;
 
     connection->busy = true;
+    /* A response that another server has sent is a decoded copy in its own arena.
+     * One response alone must not exceed the budget. */
+    connection->request_bytes +=
+        NM_MIN(nm_arena_size(nm_arena_of(resp)),
+               net_get_buffer_limit(connection->session->loop) / 2);
+    serve_update_charge(connection);
     if (method_is_paced(connection->method)) {
         uint64_t turn;
 
@@ -538,17 +604,21 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
                                      .arg = answer };
     server->encoding++;
     answer->queue = queue;
-    if (queue)
-        nm_list_add(answers, &answer->paced);
-    if (!answer->queue || answer->queue->answers.next == &answer->paced)
-        server->env->work(server->env, &answer->work);
+    nm_list_add(answers, &answer->item);
+    if (!queue)
+        waiting_answers_continue(server);
+    else if (queue->answers.next == &answer->item)
+        long_answer_start_work(answer);
 }
 
 static void serve_on_answer(const struct nm_error *error, void *resp, void *arg)
 {
     struct rpc_connection *connection = arg;
+    struct nm_error refusal = { 0 };
 
     connection->call = NULL;
+    if (!error && !connection->ended && serve_check_answer(connection, &refusal) < 0)
+        error = &refusal;
     if (!error && !connection->ended && answer_is_long(connection->method, resp)) {
         long_answer_start(connection, resp);
         return;
@@ -877,6 +947,7 @@ static bool serve_read_header(struct rpc_connection *connection, const uint8_t *
     connection->origin = *header.origin ? nm_strdup(header.origin) : NULL;
     connection->seq = header.seq;
     net_charge_release(&connection->charge); /* The origin can have changed. */
+    net_charge_release(&connection->answer_charge);
     return true;
 }
 
@@ -943,9 +1014,7 @@ static void serve_on_charge_end(struct net_charge *charge)
     serve_fail_charge(&error);
     if (!connection->ended && (connection->stream || connection->state == AT_STREAM_BODY))
         serve_stream_send_error(connection, &error);
-    if (!connection->ended && connection->call &&
-        (connection->method->mode == RPC_READ ||
-         connection->method->mode == RPC_BLOCKING))
+    if (!connection->ended && connection->call && serve_is_read(connection))
         serve_send_answer(connection, &error, NULL);
     serve_abort(connection);
 }

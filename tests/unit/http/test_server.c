@@ -773,6 +773,23 @@ static void handle_held(struct http_request *request, void *arg)
     *(struct http_request **)arg = request;
 }
 
+static void waiting_answer_is_charged(void **state)
+{
+    static const char ask[] = "GET /a/held HTTP/1.1\r\nHost: h\r\n\r\n";
+    struct http_request *request = NULL;
+    int fd = client_connect();
+
+    (void)state;
+    http_route(server, NULL, "/a/held", handle_held, &request);
+    client_send(fd, ask, strlen(ask), "one");
+    http_count_answer(request, 2 * BALLAST_BYTES);
+    http_count_memory(request); /* as after further input */
+    net_charge_set_limit(loop, BALLAST_BYTES);
+    assert_false(net_charge_admits(loop, "127.0.0.1:1"));
+    http_end(request);
+    close(fd);
+}
+
 /* A request stays charged until its handler has finished, even without a connection. */
 static void budget_ends_streams_and_websockets(void **state)
 {
@@ -805,6 +822,8 @@ static void budget_ends_streams_and_websockets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(waiting_answer_is_charged, setup_small,
+                                        http_tear_down),
         cmocka_unit_test_setup_teardown(budget_ends_streams_and_websockets, setup_small,
                                         http_tear_down),
         cmocka_unit_test_setup_teardown(memory_of_open_requests_is_limited, setup_small,

@@ -253,6 +253,67 @@ static void server_forwards_more_calls_than_one_sender_can_open(void **state)
     sides_close(&a, &b, loop);
 }
 
+/* Answers with `*arg` rows, which have 4 MiB together. */
+static void on_large_list(struct rpc_call *call, void *arg)
+{
+    struct nm_job_list_response *response = call->resp;
+    size_t rows = *(size_t *)arg;
+    struct nm_job_list_stub *row = NM_NEW(call->arena, nm_job_list_stub);
+
+    row->name = nm_arena_printf(call->arena, "%*s", (int)((4u << 20) / rows), "");
+    for (size_t i = 0; i < rows; i++)
+        nm_list_push(call->arena, &response->jobs, row);
+    rpc_reply(call);
+}
+
+static void link_call_on_status(const struct nm_error *error, void *resp, void *arg)
+{
+    (void)resp;
+    *(int *)arg = error ? nm_error_http(error) : 200;
+}
+
+/* Replaces the threads, so that their speed has no effect. */
+static void env_work_at_once(struct nm_env *env, struct nm_work *work)
+{
+    work->run(work->arg);
+    env->defer(env, work->done, work->arg);
+}
+
+/* Sessions between servers have no limit of their own for unsent answers. */
+static void forwarded_answers_are_charged_to_their_origin(void **state)
+{
+    enum { FLOOD = 24 };
+    struct net_loop *loop = net_loop_new();
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    void *req = nm_new_(rpc_method(RPC_job_list)->req, arena);
+    struct side a, b;
+    size_t rows;
+
+    (void)state;
+    sides_connect(&a, &b, loop, "global", NULL, NULL, true);
+    net_loop_env(loop)->work = env_work_at_once;
+    rpc_handle(b.rpc, RPC_job_list, on_large_list, &rows);
+    for (rows = 1; rows <= 256; rows *= 256) { /* encoded on the loop, then by threads */
+        int statuses[FLOOD + 1] = { 0 }, refused = 0;
+
+        net_charge_set_limit(loop, 8u << 20);
+        for (size_t i = 0; i <= FLOOD; i++)
+            rpc_call_for(i < FLOOD ? "192.0.2.1:1" : "192.0.2.2:1",
+                         rpc_link_caller(a.rpc, b.address), RPC_job_list, req,
+                         link_call_on_status, &statuses[i]);
+        for (size_t i = 0; i <= FLOOD; i++) {
+            while (!statuses[i])
+                net_loop_run_once(loop);
+            refused += statuses[i] == 429;
+        }
+        assert_in_range(refused, 1, FLOOD - 4);
+        assert_int_equal(statuses[FLOOD], 200);
+        while (ballast_is_peer_charged(loop, "192.0.2.1:1"))
+            ballast_poll(loop);
+    }
+    sides_close(&a, &b, loop);
+}
+
 static void only_servers_can_call_internal_methods(void **state)
 {
     struct net_loop *loop = net_loop_new();
@@ -487,6 +548,66 @@ static void hold_case_run(const struct hold_case *test, struct side *side,
         ballast_poll(side->loop);
 }
 
+static struct {
+    struct nm_work *v[32];
+    size_t n;
+} encoders;
+
+static void encoders_on_work(struct nm_env *env, struct nm_work *work)
+{
+    (void)env;
+    encoders.v[encoders.n++] = work;
+}
+
+/* Answers with a large arena, such as that of a decoded answer of the leader. */
+static void on_decoded_list(struct rpc_call *call, void *arg)
+{
+    struct nm_job_list_response *response = call->resp;
+
+    nm_arena_get(call->arena, 1u << 20);
+    for (int i = 0; i < 256; i++)
+        nm_list_push(call->arena, &response->jobs, NM_NEW(call->arena, nm_job_list_stub));
+    ++*(size_t *)arg;
+    rpc_reply(call);
+}
+
+/* Only a few answers are encoded at a time. The others count as open requests. */
+static void long_answers_wait_unencoded(void **state)
+{
+    struct net_loop *loop = net_loop_new();
+    struct nm_env *env = net_loop_env(loop), saved = *env;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    void *req = nm_new_(rpc_method(RPC_job_list)->req, arena);
+    int statuses[NM_COUNT(encoders.v)] = { 0 };
+    size_t handled = 0;
+    struct side a, b;
+
+    (void)state;
+    sides_connect(&a, &b, loop, "global", NULL, NULL, true);
+    rpc_handle(b.rpc, RPC_job_list, on_decoded_list, &handled);
+    for (size_t i = 0; i < NM_COUNT(statuses); i++)
+        rpc_call_for("192.0.2.1:1", rpc_link_caller(a.rpc, b.address), RPC_job_list, req,
+                     link_call_on_status, &statuses[i]);
+    env->work = encoders_on_work;
+    while (handled < NM_COUNT(statuses))
+        ballast_poll(loop);
+    for (size_t i = 0; i < NM_COUNT(statuses); i++) /* delivers the last responses */
+        ballast_poll(loop);
+    env->work = saved.work;
+    assert_int_equal(encoders.n, 8);
+    net_charge_set_limit(loop, 1);
+    assert_false(net_charge_admits(loop, "192.0.2.1:1"));
+    net_charge_set_limit(loop, NET_CHARGE_DEFAULT_BYTES);
+    for (size_t i = 0; i < encoders.n; i++)
+        env->work(env, encoders.v[i]);
+    for (size_t i = 0; i < NM_COUNT(statuses); i++) {
+        while (!statuses[i])
+            net_loop_run_once(loop);
+        assert_int_equal(statuses[i], 200);
+    }
+    sides_close(&a, &b, loop);
+}
+
 static void budget_ends_each_kind_of_request(void **state)
 {
     static const struct hold_case cases[] = {
@@ -525,6 +646,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(budget_ends_each_kind_of_request),
+        cmocka_unit_test(forwarded_answers_are_charged_to_their_origin),
+        cmocka_unit_test(long_answers_wait_unencoded),
         cmocka_unit_test(messages_arrive),
         cmocka_unit_test(server_forwards_more_calls_than_one_sender_can_open),
         cmocka_unit_test(server_must_prove_its_identity),
