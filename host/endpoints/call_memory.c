@@ -10,7 +10,8 @@
  * [M2] A call waits while the running calls of its queue weigh QUEUE_BYTES or more.
  * [M3] Each namespace has its own queues: for each service, such as "Job", for reads and
  *      writes, and for light and heavy calls. So a call never waits for a call that it
- *      makes itself, and a stop waits neither for plans nor for volumes.
+ *      makes itself, and a stop waits neither for plans nor for volumes. A stop in
+ *      several regions calls its own method, so it leaves its queue before.
  * [M4] An answer counts until it is encoded. If all answers exceed their limit, an
  *      address with more than ADDRESS_MIN_BYTES gets no further long ones. */
 #include "endpoints/call_memory.h"
@@ -31,8 +32,8 @@
 struct call_weight {
     const struct store *store;
     size_t bytes;
-    /* The namespace of the last stored object. The caller has a right in it, whereas some
-     * methods accept any namespace in their request. NULL: no object is stored. */
+    /* The namespace of the last stored object, because some methods accept any namespace
+     * in their request. NULL: no object is stored. */
     const char *namespace;
 };
 
@@ -64,6 +65,8 @@ static void weight_add_named(struct call_weight *weight, const char *member,
     const struct nm_deployment *deployment;
     const struct nm_csi_volume *volume;
 
+    if (weight->bytes >= QUEUE_BYTES)
+        return;
     if (nm_streq(member, "JobID")) {
         weight_add_job(weight, ns, id);
     } else if (nm_streq(member, "DeploymentID")) {
@@ -279,8 +282,10 @@ static bool call_enter_queue(struct endpoint_call *call, const char *ns, size_t 
         endpoint_fail(call, &error);
         return false;
     }
-    if (call->memory.queue)
+    /* The objects can have grown while the call has waited. */
+    if (call->memory.queue && bytes <= 2 * call->memory.bytes)
         return true;
+    call_memory_release(call);
     queue = call->memory.queue = memory_queue_get(call, ns, bytes);
     call->memory.bytes = bytes;
     if (queue->running_bytes < QUEUE_BYTES) {
@@ -303,8 +308,12 @@ bool call_memory_reserve(struct endpoint_call *call, void (*again)(void *arg))
         call->caller.node)
         return true;
     weight_add_object(&weight, method->req, call->req, endpoint_ns(call));
-    return !weight.namespace ||
-           call_enter_queue(call, weight.namespace,
+    if (!weight.namespace)
+        return true;
+    /* A member that the method ignores can name an object of another namespace. */
+    if (call->need->kind == ACL_NEED_NS && !endpoint_may_see(call, weight.namespace))
+        weight.namespace = "";
+    return call_enter_queue(call, weight.namespace,
                             weight.bytes + object_get_size(call->req), again);
 }
 

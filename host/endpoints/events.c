@@ -10,19 +10,25 @@
  * at the beginning and every 30 s to keep the connection alive.
  *
  *   [V1] The ring has references to objects. The text of an event is encoded when the
- *        first subscriber needs it, and then cached.
+ *        first subscriber needs it, and then cached, up to TEXTS_MAX_BYTES.
  *   [V2] A subscriber whose next batch was already dropped from the ring is disconnected,
  *        so that it knows that it missed events.
  *   [V3] The subscriber's rights are checked before each transmission: a stream ends when
  *        its token expires.
  *   [V4] A snapshot from the leader or from a backup changes the state without events. It
- *        disconnects all subscribers and empties the ring, which is then outdated. */
+ *        disconnects all subscribers and empties the ring, which is then outdated.
+ *   [V5] Each subscriber gets a copy of the text. The limits of the connections count it
+ *        only in a later loop iteration, so subscribers wait in turn for earlier copies.
+ *   [V6] The ring keeps purged jobs alive. It has fewer batches if its jobs are large. */
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
 #include "jobspec/jobspec.h"
 
 #define HEARTBEAT (30 * NM_SECOND)
+#define TEXTS_MAX_BYTES (64u << 20)
+#define QUEUED_MAX_BYTES (32u << 20)     /* [V5] */
+#define JOBS_LIMIT_MIN_BYTES (128 << 20) /* [V6] */
 #define RESUBSCRIBE_TEXT "subscription closed by server, client should resubscribe"
 
 struct stream_event {
@@ -39,6 +45,7 @@ struct events_batch {
     bool closed; /* later events of this index start a new frame */
     struct stream_event *v;
     size_t n, cap;
+    size_t text_bytes, job_bytes; /* shares of the broker's sums */
 };
 
 struct event_broker {
@@ -47,8 +54,10 @@ struct event_broker {
     size_t size; /* capacity of the ring */
     /* sequence number of the first batch, and one past the last batch */
     uint64_t first, end;
+    size_t text_bytes, job_bytes; /* [V1], [V6] */
     struct nm_list subs;
     struct nm_timer flush;
+    bool is_congested;        /* all subscribers wait for `flush` [V5] */
     struct store_watch watch; /* [V4] */
     uint64_t generation;      /* of the state that the ring describes */
 };
@@ -375,8 +384,8 @@ static void put_member(struct nm_buf *buffer, const char *name, const char *val)
     nm_buf_putc(buffer, ',');
 }
 
-static const char *event_text(struct server *server, struct stream_event *event,
-                              uint64_t index)
+static const char *event_text(struct event_broker *ev, struct events_batch *batch,
+                              struct stream_event *event)
 {
     struct nm_buf buffer = { 0 };
     struct nm_arena *arena;
@@ -395,22 +404,33 @@ static const char *event_text(struct server *server, struct stream_event *event,
         nm_json_string(&buffer, event->filter[i], strlen(event->filter[i]));
     }
     nm_buf_puts(&buffer, event->filter[0] ? "]" : "null");
-    nm_buf_printf(&buffer, ",\"Index\":%llu,\"Payload\":", (unsigned long long)index);
-    event_write_payload(server, &buffer, arena, event);
+    nm_buf_printf(&buffer,
+                  ",\"Index\":%llu,\"Payload\":", (unsigned long long)batch->index);
+    event_write_payload(ev->server, &buffer, arena, event);
     nm_buf_putc(&buffer, '}');
     nm_arena_unref(arena);
+    batch->text_bytes += buffer.n;
+    ev->text_bytes += buffer.n;
     event->text = nm_buf_steal(&buffer);
     return event->text;
 }
 
 /* ---- the ring ---------------------------------------------------------------------- */
 
-static void batch_clear(struct events_batch *batch)
+static void batch_free_texts(struct event_broker *ev, struct events_batch *batch)
 {
-    for (size_t i = 0; i < batch->n; i++) {
+    for (size_t i = 0; batch->text_bytes && i < batch->n; i++)
+        free(nm_take(&batch->v[i].text));
+    ev->text_bytes -= batch->text_bytes;
+    batch->text_bytes = 0;
+}
+
+static void batch_clear(struct event_broker *ev, struct events_batch *batch)
+{
+    batch_free_texts(ev, batch);
+    for (size_t i = 0; i < batch->n; i++)
         nm_unref(batch->v[i].obj);
-        free(batch->v[i].text);
-    }
+    ev->job_bytes -= batch->job_bytes;
     free(batch->v);
     *batch = (struct events_batch){ 0 };
 }
@@ -420,13 +440,30 @@ static struct events_batch *batch_at(struct event_broker *ev, uint64_t seq)
     return &ev->ring[seq % ev->size];
 }
 
+/* Frees the oldest texts that exceed the limit, except those of `kept` [V1]. */
+static void events_limit_texts(struct event_broker *ev, const struct events_batch *kept)
+{
+    for (uint64_t seq = ev->first;
+         seq < ev->end && ev->text_bytes - kept->text_bytes > TEXTS_MAX_BYTES; seq++)
+        if (batch_at(ev, seq) != kept)
+            batch_free_texts(ev, batch_at(ev, seq));
+}
+
+static bool events_ring_is_full(const struct event_broker *ev)
+{
+    int64_t limit = server_get_options(ev->server)->namespace_bytes_max;
+
+    return ev->end - ev->first == ev->size ||
+           (limit > 0 && ev->job_bytes > (size_t)NM_MAX(limit / 2, JOBS_LIMIT_MIN_BYTES));
+}
+
 static struct events_batch *batch_get_for_index(struct event_broker *ev, uint64_t index)
 {
     if (ev->end > ev->first && batch_at(ev, ev->end - 1)->index == index &&
         !batch_at(ev, ev->end - 1)->closed)
         return batch_at(ev, ev->end - 1);
-    if (ev->end - ev->first == ev->size)
-        batch_clear(batch_at(ev, ev->first++));
+    while (events_ring_is_full(ev))
+        batch_clear(ev, batch_at(ev, ev->first++));
     batch_at(ev, ev->end)->index = index;
     return batch_at(ev, ev->end++);
 }
@@ -444,6 +481,12 @@ static void events_add(struct event_broker *ev, uint64_t index,
     }
     nm_ref_(event->obj);
     batch->v[batch->n++] = *event;
+    if (event->kind == FACT_JOB || event->kind == FACT_JOB_DELETED) { /* [V6] */
+        size_t bytes = nm_arena_size(nm_arena_of(event->obj));
+
+        batch->job_bytes += bytes;
+        ev->job_bytes += bytes;
+    }
 }
 
 /* Adds an event for the node of an allocation that a client has reported, because the
@@ -607,6 +650,7 @@ static void subscriber_send_batch(struct event_subscriber *sub,
 {
     struct nm_buf line = { 0 };
 
+    events_limit_texts(sub->ev, batch);
     for (size_t i = 0; i < batch->n; i++) {
         if (!subscriber_wants_event(sub, &batch->v[i]))
             continue;
@@ -615,7 +659,7 @@ static void subscriber_send_batch(struct event_subscriber *sub,
         else
             nm_buf_printf(&line, "{\"Index\":%llu,\"Events\":[",
                           (unsigned long long)batch->index);
-        nm_buf_puts(&line, event_text(sub->ev->server, &batch->v[i], batch->index));
+        nm_buf_puts(&line, event_text(sub->ev, batch, &batch->v[i]));
     }
     if (line.n) {
         nm_buf_puts(&line, "]}\n");
@@ -636,16 +680,29 @@ static void subscriber_send_pending(struct event_subscriber *sub)
         subscriber_end(sub, &error);
         return;
     }
-    while (!sub->full && sub->next < ev->end)
-        subscriber_send_batch(sub, batch_at(ev, sub->next++));
+    while (!ev->is_congested && !sub->full && sub->next < ev->end) {
+        ev->is_congested = rpc_stream_count_queued(sub->st) >= QUEUED_MAX_BYTES;
+        if (!ev->is_congested)
+            subscriber_send_batch(sub, batch_at(ev, sub->next++));
+        else if (!ev->flush.armed)
+            env_timer(server_env(ev->server), &ev->flush, 0, events_send_to_subscribers,
+                      ev);
+    }
 }
 
 static void events_send_to_subscribers(void *arg)
 {
     struct event_broker *ev = arg;
 
-    NM_LIST_EACH_SAFE (it, &ev->subs)
+    ev->is_congested = false;
+    NM_LIST_EACH_SAFE (it, &ev->subs) {
         subscriber_send_pending(NM_CONTAINER(it, struct event_subscriber, node));
+        if (ev->is_congested) { /* The next round begins with this subscriber [V5]. */
+            nm_list_del(&ev->subs);
+            nm_list_add(it, &ev->subs);
+            return;
+        }
+    }
 }
 
 static void subscriber_send_heartbeat(void *arg)
@@ -730,7 +787,7 @@ static void events_clear(struct event_broker *ev, const struct nm_error *error)
     NM_LIST_EACH_SAFE (it, &ev->subs)
         subscriber_end(NM_CONTAINER(it, struct event_subscriber, node), error);
     while (ev->first < ev->end)
-        batch_clear(batch_at(ev, ev->first++));
+        batch_clear(ev, batch_at(ev, ev->first++));
 }
 
 /* Implements [V4]. A new state fires all watches, so any quiet table is sufficient. */

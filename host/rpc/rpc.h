@@ -229,6 +229,9 @@ void rpc_handle_stream(struct rpc_server *server, enum rpc_method_id id,
  * should wait for on_drain(). */
 #define RPC_STREAM_HIGH (256u << 10)
 size_t rpc_stream_send(struct rpc_stream *st, const void *data, size_t size);
+/* Returns the bytes that all streams of this method have sent, but not passed to their
+ * callers yet. The next loop iterations pass them, even if the callers do not read. */
+size_t rpc_stream_count_queued(const struct rpc_stream *st);
 /* Ends the stream, with an error for the caller or NULL. The stream is freed afterwards.
  */
 void rpc_stream_end(struct rpc_stream *st, const struct nm_error *error);

@@ -42,6 +42,7 @@ struct stream_frame {
 struct stream_queue {
     struct stream_frame *head, **tail;
     size_t bytes;
+    size_t *total_bytes; /* a sum that includes `bytes`, or NULL */
 };
 
 struct rpc_stream_call {
@@ -83,6 +84,8 @@ static void queue_push(struct stream_queue *queue, const void *data, size_t size
     *queue->tail = frame;
     queue->tail = &frame->next;
     queue->bytes += size;
+    if (queue->total_bytes)
+        *queue->total_bytes += size;
 }
 
 static struct stream_frame *queue_pop(struct stream_queue *queue)
@@ -92,6 +95,8 @@ static struct stream_frame *queue_pop(struct stream_queue *queue)
     if (frame) {
         queue->head = frame->next;
         queue->bytes -= frame->n;
+        if (queue->total_bytes)
+            *queue->total_bytes -= frame->n;
     }
     return frame;
 }
@@ -364,6 +369,7 @@ struct rpc_stream_call *rpc_dispatch_stream(struct rpc_server *server,
     call->pub.peer.machine_id = call->pub.peer.node_pool = NULL;
     call->pub.impl = call;
     call->server = server;
+    call->to_caller.total_bytes = &server->handlers[method->id].queued_bytes;
     call->ev = *ev;
     call->arg = arg;
     nm_list_add(&server->streams, &call->item);
@@ -455,6 +461,13 @@ size_t rpc_stream_send(struct rpc_stream *st, const void *data, size_t size)
     backlog = call->to_caller.bytes + call->backlog;
     call->high = call->high || backlog >= RPC_STREAM_HIGH;
     return backlog;
+}
+
+size_t rpc_stream_count_queued(const struct rpc_stream *st)
+{
+    const struct rpc_stream_call *call = st->impl;
+
+    return *call->to_caller.total_bytes;
 }
 
 void rpc_stream_end(struct rpc_stream *st, const struct nm_error *error)

@@ -11,6 +11,7 @@
  * failed over, the token must be global instead. Later requests are sent by servers with
  * their own identity. Each region admits its own job. */
 #include "base/memory/hash.h"
+#include "endpoints/call_memory.h"
 #include "endpoints/job/rollout.h"
 
 /* ---- regions of a job -------------------------------------------------------------- */
@@ -307,6 +308,8 @@ void job_stop_in_other_regions(struct endpoint_call *call, const struct nm_job *
 
     request->go = go;
     req->global = false;
+    /* Otherwise, stops of different jobs in two regions would wait for each other. */
+    call_memory_release(call);
     if (others.n)
         endpoint_call_regions(call, &others, RPC_job_deregister, req,
                               multiregion_on_stopped);

@@ -1380,6 +1380,66 @@ static void large_jobs_are_delivered_in_parts(void **state)
     assert_int_equal(answer->allocs.n, 4);
 }
 
+static bool policy_applies_to_jobs(const char *operation, void *arg)
+{
+    (void)arg;
+    return nm_streq(operation, "job.register");
+}
+
+struct held_question {
+    policy_verdict_cb *on_verdict;
+    void *arg;
+};
+
+static void policy_hold(const struct policy_question *question, policy_verdict_cb *cb,
+                        void *cb_arg, void *held)
+{
+    (void)question;
+    *(struct held_question *)held = (struct held_question){ cb, cb_arg };
+}
+
+/* A registration ignores its member Eval, which names a deployment of the victim. */
+static void foreign_deployment_takes_no_turn_of_its_namespace(void **state)
+{
+    static const char members[] = "'Name':'a','Type':'batch','TaskGroups':[{'Name':'g',"
+                                  "'Tasks':[{'Name':'t','Driver':'mock'}]}]";
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    _cleanup_free_ char *stranger = token_create_client(
+        world, "stranger", "namespace \"other\" { policy = \"write\" }");
+    _cleanup_unref_ struct nm_deployment *deployment = NM_MAKE(nm_deployment);
+    _cleanup_free_ char *owner = token_create_client(
+        world, "owner", "namespace \"default\" { policy = \"write\" }");
+    struct held_question held = { 0 };
+    void *request;
+
+    SEND(world, RPC_namespace_upsert, tokens.text[TOKEN_MANAGEMENT],
+         "{'Namespaces':[{'Name':'other'}]}");
+    SEND(world, RPC_job_register, owner, "{'Job':{'ID':'victim',%s}}", members);
+    world_advance(world, NM_SECOND);
+    nm_arena_get(nm_arena_of(store_job_version(store, "default", "victim", 0)), 4 << 20);
+    deployment->id = "72000000-0000-4000-8000-000000000000";
+    deployment->namespace = "default";
+    deployment->job_id = "victim";
+    deployment->status = "successful";
+    store_begin(store, store_latest_index(store));
+    store_put(store, STORE_DEPLOYMENTS, deployment);
+    store_end(store);
+    endpoints_set_policy(world->server, &(struct endpoints_policy){
+                                            policy_applies_to_jobs, policy_hold, &held });
+    request = request_from_json(
+        world, RPC_job_register, stranger,
+        "{'Eval':{'DeploymentID':'%s'},'Job':{'ID':'a','Namespace':'other',%s}}",
+        deployment->id, members);
+    request_set_namespace(rpc_method(RPC_job_register), request, "other");
+    world_send(world, RPC_job_register, request);
+    world_advance(world, NM_SECOND);
+    assert_non_null(held.on_verdict);
+    SEND(world, RPC_job_deregister, owner, "{'JobID':'victim'}");
+    held.on_verdict(&(struct policy_verdict){ 0 }, held.arg);
+    world_advance(world, NM_SECOND);
+}
+
 static void allocs_pack(struct store *store)
 {
     struct store_iter it = store_allocs(store, NULL);
@@ -1521,6 +1581,7 @@ int main(void)
         HOSTILE_TEST(large_jobs_are_delivered_in_parts),
         HOSTILE_TEST(finished_allocation_gets_no_service),
         HOSTILE_TEST(history_is_unpacked_within_a_limit),
+        HOSTILE_TEST(foreign_deployment_takes_no_turn_of_its_namespace),
         HOSTILE_TEST(deletion_of_an_unknown_id_stays_out_of_the_log),
     };
 

@@ -577,6 +577,13 @@ static void job_store_shallow_copy(struct world *world, const char *id)
     store_end(store);
 }
 
+static void job_store_grown(struct world *world, const char *id)
+{
+    job_store_shallow_copy(world, id);
+    nm_arena_get(nm_arena_of(store_job_version(world->server->store, "default", id, 0)),
+                 4 << 20);
+}
+
 /* A short request can need many times the memory of the stored job while it waits. */
 static void large_jobs_are_copied_by_one_call_at_a_time(void **state)
 {
@@ -628,6 +635,136 @@ static void large_jobs_are_copied_by_one_call_at_a_time(void **state)
     assert_non_null(world_await(world));
 }
 
+/* A job that grows while small plans wait does not let them all start. */
+static void waiting_calls_are_weighed_again(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_plan_request *plan = REQ(world, nm_job_plan_request);
+    struct nm_job_plan_request *other = REQ(world, nm_job_plan_request);
+
+    job_submit(world, job_new_parameterized(world, "first", 4 << 20));
+    job_submit(world, job_new_parameterized(world, "grows", 300 << 10));
+    other->job = job_new_parameterized(world, "first", 1);
+    plan->job = job_new_parameterized(world, "grows", 1);
+    endpoints_set_policy(world->server,
+                         &(struct endpoints_policy){ policy_applies, policy_hold, NULL });
+    world_send(world, RPC_job_plan, other);
+    for (int i = 0; i < 2; i++)
+        world_send(world, RPC_job_plan, plan);
+    world_advance(world, NM_SECOND);
+    job_store_grown(world, "grows");
+    for (int i = 0; i < 3; i++) {
+        world->answered = false;
+        assert_non_null(held.on_verdict);
+        nm_take (&held.on_verdict)(&(struct policy_verdict){ 0 }, held.arg);
+        assert_non_null(world_await(world));
+        world_advance(world, NM_SECOND);
+    }
+}
+
+/* The other region can wait for the same queue with a stop of its own. */
+static void stop_in_all_regions_delays_no_other_stop(void **state)
+{
+    static const char *const ids[] = { "everywhere", "here" };
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    struct nm_multiregion_region *region;
+    struct nm_arena *arena;
+    struct nm_job *job;
+
+    for (int i = 0; i < 2; i++)
+        job_submit(world, job_new_parameterized(world, ids[i], 4 << 20));
+    job = (void *)(uintptr_t)store_job(store, "default", ids[0]);
+    arena = nm_arena_of(job);
+    region = NM_NEW(arena, nm_multiregion_region);
+    region->name = "other";
+    job->multiregion = NM_NEW(arena, nm_multiregion);
+    nm_list_push(arena, &job->multiregion->regions, region);
+    for (int i = 0; i < 2; i++) {
+        struct nm_job_deregister_request *stop = REQ(world, nm_job_deregister_request);
+
+        stop->job_id = ids[i];
+        stop->global = i == 0;
+        world_send(world, RPC_job_deregister, stop);
+    }
+    world_advance(world, NM_SECOND);
+    assert_true(store_job(store, "default", ids[0])->stop);
+    assert_true(store_job(store, "default", ids[1])->stop);
+    assert_true(store_job(store, "default", ids[1])->job_modify_index <
+                store_job(store, "default", ids[0])->job_modify_index);
+}
+
+struct subscriber {
+    struct rpc_stream_call *stream;
+    size_t bytes;
+};
+
+static size_t subscribers_most_bytes;
+
+static size_t subscriber_on_data(const void *data, size_t size, void *arg)
+{
+    struct subscriber *subscriber = arg;
+    /* A local call begins with the handler's struct. */
+    size_t queued_bytes = rpc_stream_count_queued((const void *)subscriber->stream);
+
+    (void)data;
+    subscriber->bytes += size;
+    subscribers_most_bytes = NM_MAX(subscribers_most_bytes, queued_bytes);
+    return 0;
+}
+
+static void subscriber_start(struct world *world, struct subscriber *subscriber)
+{
+    static const struct rpc_stream_events events = { .data = subscriber_on_data };
+
+    *subscriber = (struct subscriber){ 0 };
+    subscriber->stream =
+        rpc_stream_local(world->rpc, RPC_event_stream,
+                         REQ(world, nm_event_stream_request), &events, subscriber);
+}
+
+/* The second half of the subscribers reads the event from the ring. */
+static void large_event_is_copied_for_few_subscribers_at_a_time(void **state)
+{
+    enum { COUNT = 100 };
+    struct world *world = *state;
+    struct subscriber subscribers[COUNT];
+
+    for (int i = 0; i < COUNT; i++) {
+        if (i == COUNT / 2)
+            job_submit(world, job_new_parameterized(world, "large", 1 << 20));
+        subscriber_start(world, &subscribers[i]);
+    }
+    world_advance(world, NM_SECOND);
+    for (int i = 0; i < COUNT; i++) {
+        assert_true(subscribers[i].bytes > 1 << 20);
+        rpc_stream_cancel(subscribers[i].stream);
+    }
+    world_advance(world, NM_SECOND);
+    assert_in_range(subscribers_most_bytes, 1, 34 << 20);
+}
+
+static void event_ring_keeps_few_large_jobs(void **state)
+{
+    struct world *world = *state;
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+    struct nm_job_deregister_request *purge = REQ(world, nm_job_deregister_request);
+    struct subscriber subscriber;
+
+    options->namespace_bytes_max = 256 << 20;
+    purge->job_id = "large";
+    purge->purge = true;
+    for (int i = 0; i < 10; i++) {
+        job_submit(world, job_new_parameterized(world, "large", 8 << 20));
+        world_call(world, RPC_job_deregister, purge);
+    }
+    subscriber_start(world, &subscriber);
+    world_advance(world, NM_SECOND);
+    rpc_stream_cancel(subscriber.stream);
+    world_advance(world, NM_SECOND);
+    assert_in_range(subscriber.bytes, 64 << 20, 140 << 20);
+}
+
 static void idle_server_packs_allocs(void **state)
 {
     struct world *world = *state;
@@ -669,6 +806,10 @@ int main(void)
         WORLD_TEST(large_job_is_validated_by_workers),
         WORLD_TEST(large_job_is_previewed_by_workers),
         WORLD_TEST(large_jobs_are_copied_by_one_call_at_a_time),
+        WORLD_TEST(waiting_calls_are_weighed_again),
+        WORLD_TEST(stop_in_all_regions_delays_no_other_stop),
+        WORLD_TEST(large_event_is_copied_for_few_subscribers_at_a_time),
+        WORLD_TEST(event_ring_keeps_few_large_jobs),
         WORLD_TEST(forced_reschedule_is_done_in_parts),
         WORLD_TEST(purge_is_done_in_parts),
         WORLD_TEST(no_shutdown_delay_reaches_all_allocs),
