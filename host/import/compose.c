@@ -245,6 +245,7 @@ static void service_read_dependencies(struct compose_service *service)
         char *link = nm_arena_str(service->import->arena, input_text(item, ""));
 
         service_add_dependency(service, item, strsep(&link, ":"));
+        input_report(item, DIFFERENCE_LINK_RESTART); /* a link implies `restart: true` */
     }
 }
 

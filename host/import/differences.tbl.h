@@ -27,6 +27,7 @@
 #define NO_DISK_LIMIT "These limits would not apply, so the containers could fill the disk of the node."
 #define NOT_USED "No converted container uses these values."
 #define NOT_PLACED "These rules for the placement are not converted. Add a constraint, an affinity or a spread."
+#define KEEPS_RUNNING "A service does not restart when its dependency is updated."
 #define NO_SETTING "The driver has no such setting."
 #define NOT_RESTRICTED "These restrictions would not apply."
 
@@ -73,13 +74,14 @@ FOUND(SUPPLIED_VALUE, DATA, "If you have set this secret only in the cluster, th
 FOUND(VALUES_INVALID, INVALID, "The values of the earlier import are unreadable. Write them as items { NAME = \"VALUE\" } in the file")
 FOUND(VALUES_DROPPED, CHANGED, "The variable is full, so the oldest values of earlier imports are deleted. Job versions that use them cannot start again.")
 FOUND(VALUES_DISPLACED, DATA, "The variable has no space for both the new and the previous values, so the previous job could not restart or be restored. Mount large files from the node.")
-FOUND(VALUE_NORMALIZED, DATA, "HCL converts text to the Unicode form NFC, which changes the bytes of a value. Write it in this form, or mount it as a file from outside of the project:")
+FOUND(VALUE_NORMALIZED, DATA, "HCL converts text to the Unicode form NFC, which changes the bytes of a value, name or path. Write it in this form, or mount a value as a file from outside of the project:")
 FOUND(VALUES_TOO_LARGE, INVALID, "The values and files of a job exceed the 64 KiB of a variable. Divide the file, or mount large files from the node.")
 FOUND(PERMISSION, SETUP, "The plugin \"docker\" of the node must allow this with")
 FOUND(KILL_TIMEOUT, DATA, "A node would kill these containers after 30 seconds, while they save their data. Raise max_kill_timeout in its block client, and accept this risk.")
 FOUND(SECRET_MISSING, SETUP, "The value of a secret is not in the input, so a later change creates no job version, and does not reach the environment of running containers. In the file that ends with .nv.hcl, set the item")
 FOUND(CHECK_RESULT, CHANGED, "Checks begin without a delay, and each result changes the health at once. Intervals and timeouts are at least one second. A check that never passes fails the deployment.")
-FOUND(SHARED_NETWORK, CHANGED, "These containers start after the container whose network they use, and end with it. A restart of that container replaces the whole group; in a pod, this empties each emptyDir and repeats the init containers. The containers share /alloc, which contains their logs.")
+FOUND(SHARED_NETWORK, CHANGED, "These containers start after the container whose network they use, and end with it. A restart of that container replaces the whole group, as does an update of any member; in a pod, this empties each emptyDir and repeats the init containers. The containers share /alloc, which contains their logs.")
+FOUND(SHARED_RESTART, CHANGED, "Other containers use the network of these containers, so a restart needs a new allocation. The delay grows from 30 seconds to one hour. If the deployment has failed, even because of another group, they can stay down. Then run 'nomad job eval -force-reschedule JOB'.")
 FOUND(SHARED_WORK, DATA, "These containers lose their network when the first container of the batch job ends, even if their work is unfinished. Combine the containers into one.")
 FOUND(ROUTE, SETUP, "These routes need a proxy: run the example ingress.nomad.hcl. The proxy sends plain HTTP, and a path /a matches /a and /a/b, but not /ab.")
 FOUND(PUBLIC_ROUTE, ACCESS, "These routes would admit everyone: a login, address list or TLS in the settings of the former proxy would not apply. A port of the node also leads to the container, without the proxy. Remove the routes that are not public, and close the dynamic ports with a firewall.")
@@ -117,7 +119,7 @@ FOUND(PROFILE, CHANGED, "These services are omitted. To convert them, name their
 FOUND(BUILD, SETUP, "Build the image on the node:")
 FOUND(BUILD_AGAIN, CHANGED, "A new build with the same tag does not update the job. After a change, write a new tag, such as image: NAME:2, and repeat the import and the build.")
 FOUND(BUILD_RULES, ACCESS, "A build could copy the secrets of the job into its image. Add the line **/*.nv.hcl at the end of its file .dockerignore.")
-FOUND(NO_RESTART, CHANGED, "These services are not restarted, as in Compose, but each exit counts as a failure, and can fail the deployment. If the exit code is not 0, services that still wait then do not start. An update starts only changed services again. For a server, write restart: always. For work that ends, use service_completed_successfully in each service that waits for it. If none waits, write restart: \"no\", without ports, labels and healthcheck.")
+FOUND(NO_RESTART, CHANGED, "These services are not restarted, as in Compose, but each exit counts as a failure, and can fail the deployment. Other replicas then keep their old version, and services of later jobs can fail to start. If the exit code is not 0, services that still wait then do not start. An update starts only changed services again, unless it repeats a failed deployment. A service that has ended can also start again at any time after the garbage collection, which takes one hour by default. For a server, write restart: always. For work that ends, use service_completed_successfully in each service that waits for it. If none waits, write restart: \"no\", without ports, labels and healthcheck.")
 FOUND(RESTART_ON_SUCCESS, CHANGED, "These services also restart after the exit code 0.")
 FOUND(ENDLESS_WORK, DATA, "These services would restart after a success, and so repeat their work without end. For a server, write restart: always. For work, wait for it with service_completed_successfully, in a network of its own.")
 FOUND(BATCH, CHANGED, "These services become batch jobs. After a success, 'nomad job run' repeats them only if they have changed or were garbage collected.")
@@ -128,6 +130,7 @@ FOUND(GUEST_ORDER, CHANGED, "Services in the network of the same other service s
 FOUND(GUEST_EXIT, CHANGED, "When one of these services ends, all services that share its network stop. Write restart: always.")
 FOUND(GUEST_DEPENDENCY, CHANGED, "These dependencies apply to all services that share the network of the waiting or the awaited service.")
 FOUND(LINKS, SETUP, "The names of these links do not resolve. Remove network_mode from both services.")
+FOUND(LINK_RESTART, CHANGED, KEEPS_RUNNING)
 FOUND(ALIASES, CHANGED, "These aliases resolve for all containers in all networks of their service.")
 FOUND(NETWORK_ORDER, CHANGED, "The networks of these services can have another order. The order decides which one has the interface eth0, the mac_address of the service and the default route.")
 FOUND(NETWORK_OPTIONS, CHANGED, "A network that exists keeps its options. If you have changed them, stop the job, remove the network, and create it again.")
@@ -153,7 +156,7 @@ UNREAD("service.expose", NULL, CHANGED, "Other containers still reach these port
 UNREAD("service.deploy.mode|placement|update_config|rollback_config|endpoint_mode|labels", NULL, SAME, "Only Docker Swarm uses these fields.")
 UNREAD("compose.include", NULL, INVALID, "Files and services are not merged. " USE_COMPOSE_CONFIG)
 UNREAD("service.extends|label_file", NULL, INVALID, "Files and services are not merged. " USE_COMPOSE_CONFIG)
-UNREAD("service.depends_on.*.restart", NULL, CHANGED, "A service does not restart when its dependency is updated.")
+UNREAD("service.depends_on.*.restart", NULL, CHANGED, KEEPS_RUNNING)
 UNREAD("service.healthcheck", NULL, CHANGED, "A check needs a test in this file, and has one interval.")
 UNREAD("service.restart", NULL, CHANGED, "A service has the restart policy of the service whose network it uses.")
 UNREAD_RISK(START_ORDER, "service.depends_on.*.condition", NULL, DATA, "The service would not wait. A service in the network of another one supports only service_started.")
@@ -174,7 +177,7 @@ UNREAD_RISK(FIXED_ADDRESS, "service.networks.*.ipv4_address|ipv6_address|mac_add
 UNREAD_RISK(DEFAULT_ROUTE, "service.networks.*.priority|gw_priority", NULL, ACCESS, "Traffic could leave through another network, and so bypass a VPN or firewall. Make the other networks internal, and remove the field.")
 UNREAD("service.secrets|configs.*.uid|gid|mode", NULL, SAME, "As in Compose, a file keeps its owner and mode.")
 UNREAD_RISK(STORAGE, "service.volumes_from", NULL, DATA, "The container would not get these volumes. List them in its own volumes.")
-UNREAD_RISK(STORAGE, "service.volumes", NULL, DATA, "The container would not get this storage. Use a whole named volume, or a path.")
+UNREAD_RISK(STORAGE, "service.volumes", NULL, DATA, "The container would not get this storage. It could get a new folder, or a whole volume instead of its subpath. Use a whole named volume, or a path.")
 UNREAD_RISK(HOOKS, "service.post_start|pre_stop", NULL, DATA, "These hooks would not run. Move them into the command of the container.")
 UNREAD_RISK(LIMITS, "service.blkio_config|cpu_*|cgroup_parent", NULL, ACCESS, "These limits would not apply. Use cpus and mem_limit.")
 
@@ -318,6 +321,7 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 #undef NO_DISK_LIMIT
 #undef NOT_USED
 #undef NOT_PLACED
+#undef KEEPS_RUNNING
 #undef NO_SETTING
 #undef NOT_RESTRICTED
 /* clang-format on */

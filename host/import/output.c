@@ -200,12 +200,13 @@ static void writer_put_item(struct output_writer *writer, const struct output *n
         output_text(output_map(secret->parent, "meta"), item, "check");
 }
 
-/* Returns a value as a reader of HCL gets it, and reports if this changes the value. */
+/* Returns a text as a reader of HCL gets it, and reports if this changes the text. */
 static const char *output_normalize(const struct output *node, const char *name,
                                     const char *value)
 {
     struct nm_arena *arena = node->import->arena;
-    struct output *template = output_find_ancestor(node, "template");
+    struct output *template = output_find_ancestor(node, "template"),
+                  *group = output_find_ancestor(node, "group");
     size_t length;
     const char *normal = unicode_nfc(arena, value, strlen(value), &length);
 
@@ -213,9 +214,9 @@ static const char *output_normalize(const struct output *node, const char *name,
         return value;
     if (template)
         name = output_block(template, "destination", NULL)->text;
-    import_report(node->import, NULL, DIFFERENCE_VALUE_NORMALIZED,
-                  nm_arena_printf(arena, "%s of %s", name,
-                                  output_find_ancestor(node, "group")->text));
+    if (group)
+        name = nm_arena_printf(arena, "%s of %s", name, group->text);
+    import_report(node->import, NULL, DIFFERENCE_VALUE_NORMALIZED, name);
     return nm_arena_strn(arena, normal, length);
 }
 
@@ -225,14 +226,13 @@ static void writer_put_part(struct output_writer *writer, const struct output *n
 {
     const char *name = node->name ? node->name : node->parent->name;
 
+    part = output_normalize(node, name, part);
     if (node->kind != OUTPUT_VALUE ||
         !secret_is_possible(part, !node->name || nm_streq(node->name, "command"))) {
         writer_put_escaped(writer, part, output_find_ancestor(node, "config") ? 2 : 1);
         return;
     }
-    writer_put_item(
-        writer, node,
-        variable_add(&writer->variable, name, output_normalize(node, name, part)));
+    writer_put_item(writer, node, variable_add(&writer->variable, name, part));
     /* A running task must not fail when a later import drops the item. */
     if (output_find_ancestor(node, "template"))
         output_flag(node->parent, "once", true);
@@ -269,7 +269,7 @@ static void writer_put_body(struct output_writer *writer, const struct output *b
 static void writer_put_attribute(struct output_writer *writer, const struct output *node)
 {
     if (node->parent->kind == OUTPUT_MAP)
-        writer_put_quoted(writer, node->name);
+        writer_put_quoted(writer, output_normalize(node, node->parent->name, node->name));
     else
         nm_buf_puts(&writer->out, node->name);
     nm_buf_puts(&writer->out, " = ");

@@ -70,6 +70,8 @@ void task_join_network(struct import_task *task, struct import_task *owner)
     input_report(task->origin, DIFFERENCE_SHARED_NETWORK);
     if (is_batch)
         input_report(task->origin, DIFFERENCE_SHARED_WORK);
+    else if (task->group->restart_count)
+        input_report(owner->origin, DIFFERENCE_SHARED_RESTART);
 }
 
 void task_set_env(struct import_task *task, struct input *origin, const char *name,
