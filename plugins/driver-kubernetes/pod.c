@@ -13,6 +13,10 @@
 #include "kube.h"
 
 #define GRACE_FIELD "terminationGracePeriodSeconds"
+/* The driver reads all pods of a node at once. In memory, a value needs hundreds of
+ * bytes, even if it is as short as "{}". */
+#define POD_BYTES_MAX (256 << 10)
+#define POD_VALUES_MAX 10000
 
 /* ---- names ------------------------------------------------------------------------- */
 /* Converts text to a valid name of an object: lower case letters, digits and dashes, at
@@ -601,6 +605,32 @@ static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan, bool 
     return plan->files ? 0 : -EINVAL;
 }
 
+static size_t json_count_values(json_t *value)
+{
+    size_t count = 1, i;
+    const char *key;
+    json_t *child;
+
+    json_array_foreach (value, i, child)
+        count += json_count_values(child);
+    json_object_foreach (value, key, child)
+        count += json_count_values(child);
+    return count;
+}
+
+static int pod_check_size(struct nomad_task *task, json_t *pod)
+{
+    size_t bytes = json_dumpb(pod, NULL, 0, JSON_COMPACT), count = json_count_values(pod);
+
+    if (bytes <= POD_BYTES_MAX && count <= POD_VALUES_MAX)
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "the pod is too large: it has %zu bytes and %zu values, and the "
+                      "limits are %d and %d. Move long texts to templates, and numerous "
+                      "files to the image or a volume",
+                      bytes, count, POD_BYTES_MAX, POD_VALUES_MAX);
+}
+
 static int plan_build(struct nomad_task *task, struct kubernetes_plan *ret, bool is_early)
 {
     const struct config *config = task->config;
@@ -612,6 +642,8 @@ static int plan_build(struct nomad_task *task, struct kubernetes_plan *ret, bool
     pod_name(task, ret->name);
     ret->pod = pod_create_base(task, task->config, ret->objects);
     r = ret->pod ? pod_fill(task, ret, is_early) : -EINVAL;
+    if (r == 0)
+        r = pod_check_size(task, ret->pod);
     if (r == 0 && !lacks_rights) {
         json_put_text(ret->pod, "apiVersion", "v1");
         json_put_text(ret->pod, "kind", "Pod");

@@ -392,6 +392,46 @@ static void number_of_files_is_limited(void **state)
     nomad_mock_free(mock);
 }
 
+/* Returns the result of a plan whose pod has `count` copies of a toleration. */
+static int plan_make_with_tolerations(const char *toleration, int count)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct config large = config;
+    struct nomad_task *task = nomad_mock_task(mock, &large);
+    struct kubernetes_plan plan;
+    char *text;
+    size_t size;
+    FILE *file = open_memstream(&text, &size);
+    int code;
+
+    fputs("{containers: [{}], tolerations: [", file);
+    for (int i = 0; i < count; i++)
+        fprintf(file, "%s, ", toleration);
+    fputs("]}", file);
+    assert_int_equal(fclose(file), 0);
+    large.pod_spec = text;
+    task->ns = nomad_namespace;
+    code = plan_make(task, &plan);
+    if (code < 0)
+        assert_non_null(strstr(nomad_mock_reason(mock), "the pod is too large"));
+    plan_done(&plan);
+    nomad_mock_free(mock);
+    free(text);
+    return code;
+}
+
+static void size_of_a_pod_is_limited(void **state)
+{
+    char toleration[1024];
+
+    (void)state;
+    snprintf(toleration, sizeof toleration, "{value: x%01000d}", 0);
+    assert_int_equal(plan_make_with_tolerations(toleration, 250), 0);
+    assert_int_equal(plan_make_with_tolerations(toleration, 270), -EINVAL);
+    assert_int_equal(plan_make_with_tolerations("{}", 9000), 0);
+    assert_int_equal(plan_make_with_tolerations("{}", 10000), -EINVAL);
+}
+
 /* Other clients and the cluster delete a pod with the grace period of its spec. */
 static void kill_timeout_limits_the_grace_period(void **state)
 {
@@ -997,6 +1037,7 @@ int main(void)
         cmocka_unit_test(pod_follows_the_config),
         cmocka_unit_test(reserved_devices_become_limits),
         cmocka_unit_test(number_of_files_is_limited),
+        cmocka_unit_test(size_of_a_pod_is_limited),
         cmocka_unit_test(kill_timeout_limits_the_grace_period),
         cmocka_unit_test(huge_pods_do_not_block_the_cleanup),
         cmocka_unit_test(privileged_pod_is_rejected),
