@@ -20,7 +20,10 @@
 #include "protobuf.h"
 
 #define PATH "/v1/metrics"
-#define POINTS_MAX 2000 /* data points in a request; services limit its size to 1 MB */
+/* Services limit the size of a request to 1 MB. Jobs choose the length of labels. */
+#define POINTS_BYTES_MAX 900000
+#define POINT_BYTES 160 /* the most for a point without its name and labels */
+#define LABEL_BYTES 16  /* the most for a label without its texts */
 #define HEADERS_MAX 32
 #define REST_S 5 /* seconds until the next request, if the response names no time */
 #define REST_MAX_S 300
@@ -457,6 +460,24 @@ static int metrics_send(struct nomad_instance *in, const struct protobuf *protob
     return r;
 }
 
+/* Returns the end of the metrics that fit into a request that begins at `start`. */
+static uint32_t request_find_end(const struct nomad_metrics_set *set, uint32_t start)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = start; i < set->n; i++) {
+        const struct nomad_metric *metric = metric_at(set, i);
+        const nomad_map *labels = &metric->labels;
+
+        bytes += POINT_BYTES + strlen(metric->name);
+        for (uint32_t k = 0; k < labels->n; k++)
+            bytes += LABEL_BYTES + strlen(labels->k[k]) + strlen(labels->v[k]);
+        if (bytes > POINTS_BYTES_MAX && i > start)
+            return i;
+    }
+    return set->n;
+}
+
 static int otlp_push(struct nomad_instance *in, const struct nomad_metrics_set *set)
 {
     const struct otlp_exporter *exporter = in->state;
@@ -466,10 +487,10 @@ static int otlp_push(struct nomad_instance *in, const struct nomad_metrics_set *
         return nomad_fail(in, -EDESTADDRREQ, "no endpoint is configured");
     if (time(NULL) < exporter->quiet_until_s)
         return 0; /* the counters are cumulative, so the next interval includes them */
-    for (uint32_t i = 0; r == 0 && i < set->n; i += POINTS_MAX) {
+    for (uint32_t i = 0, end; r == 0 && i < set->n; i = end) {
         struct protobuf protobuf = { 0 };
-        uint32_t end = set->n - i > POINTS_MAX ? i + POINTS_MAX : set->n;
 
+        end = request_find_end(set, i);
         request_write(in, &protobuf, set, i, end);
         r = protobuf.failed ? nomad_fail(in, -ENOMEM,
                                          "not enough memory for %u "

@@ -45,7 +45,7 @@ static struct {
     char url[200], headers[500], body[4000];
     int count, status;
     const char *answer;
-    size_t answer_n;
+    size_t answer_n, total_bytes;
 } received;
 
 static int collector_on_request(void *arg, const struct nomad_http_request *rq,
@@ -53,6 +53,8 @@ static int collector_on_request(void *arg, const struct nomad_http_request *rq,
 {
     (void)arg;
     received.count++;
+    received.total_bytes += rq->body_n;
+    assert_true(rq->body_n <= 1000000); /* the limit of Azure Monitor */
     snprintf(received.url, sizeof received.url, "%s", rq->url);
     received.headers[0] = '\0';
     for (uint32_t i = 0; i < rq->headers.n; i++)
@@ -217,6 +219,28 @@ static void errors_name_the_remedy(void **state)
     assert_null(nomad_mock_new(&nomad_plugin, &settings));
 }
 
+static void long_labels_do_not_enlarge_a_request(void **state)
+{
+    enum { COUNT = 2000, LENGTH = 1000 };
+    static char name[LENGTH + 1];
+    static const char *keys[] = { "job" }, *values[] = { name };
+    static struct nomad_metric metrics[COUNT];
+    const struct nomad_metrics_set set = { sizeof set, 1, 1, COUNT, metrics };
+    const struct nomad_metrics *ops = nomad_plugin.ops;
+    struct settings settings = settings_new();
+    struct nomad_mock *mock = otlp_mock_new(&settings);
+
+    (void)state;
+    memset(name, 'x', LENGTH);
+    for (size_t i = 0; i < COUNT; i++)
+        metrics[i] = (struct nomad_metric){ .size = sizeof *metrics,
+                                            .name = "x",
+                                            .labels = { 1, keys, values } };
+    assert_int_equal(ops->push(nomad_mock_instance(mock), &set), 0);
+    assert_in_range(received.total_bytes, COUNT * LENGTH, COUNT * (LENGTH + 50));
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -224,6 +248,7 @@ int main(void)
         cmocka_unit_test(environment_variables_are_used),
         cmocka_unit_test(azure_gets_a_token),
         cmocka_unit_test(errors_name_the_remedy),
+        cmocka_unit_test(long_labels_do_not_enlarge_a_request),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

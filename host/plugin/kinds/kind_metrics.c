@@ -10,6 +10,7 @@
 #include "plugin/worker/worker.h"
 
 #define MEMORY_LARGE (1ull << 30)
+#define PAGE_BYTES_MAX (PW_FRAME_MAX / 2)
 
 #define SAMPLE(X)                                                                        \
     X(value)                                                                             \
@@ -208,6 +209,7 @@ struct text_out {
     struct nm_arena *arena;
     struct nm_buf b;
     const char *type;
+    bool is_too_long;
 };
 
 static void metrics_set_type(void *ref, const char *type)
@@ -221,8 +223,36 @@ static void metrics_write(void *ref, const void *data, size_t size)
 {
     struct text_out *text_out = ref;
 
-    if (text_out->b.n + size < PW_FRAME_MAX / 2)
+    text_out->is_too_long |= text_out->b.n + size >= PAGE_BYTES_MAX;
+    if (!text_out->is_too_long)
         nm_buf_put(&text_out->b, data, size);
+}
+
+static size_t metric_count_label_bytes(const struct nomad_metric *metric)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < metric->labels.n; i++)
+        bytes += strlen(metric->labels.k[i]) + strlen(nm_s(metric->labels.v[i]));
+    return bytes;
+}
+
+/* Removes the metrics whose labels have more than 3/4 of the length of the longest ones.
+ * Returns false if no metric has labels. */
+static bool metrics_remove_longest(struct nomad_metrics_set *set, struct nm_arena *arena)
+{
+    struct nomad_metric *kept = NM_GET_N(arena, set->n + 1, struct nomad_metric);
+    uint32_t kept_count = 0;
+    size_t longest = 0;
+
+    for (uint32_t i = 0; i < set->n; i++)
+        longest = NM_MAX(longest, metric_count_label_bytes(&set->v[i]));
+    for (uint32_t i = 0; i < set->n; i++)
+        if (metric_count_label_bytes(&set->v[i]) <= longest * 3 / 4)
+            kept[kept_count++] = set->v[i];
+    set->v = kept;
+    set->n = kept_count;
+    return longest > 0;
 }
 
 static int metrics_run_render(struct worker_job *job, const struct nomad_metrics *ops,
@@ -235,7 +265,19 @@ static int metrics_run_render(struct worker_job *job, const struct nomad_metrics
     int result;
 
     metrics_unpack(job->arena, &set, request);
-    result = ops->render(&job->worker->instance, &set, &out);
+    /* Jobs choose labels, and a collector rejects a cut page with all its metrics. */
+    do {
+        nm_buf_clear(&text.b);
+        text.is_too_long = false;
+        result = ops->render(&job->worker->instance, &set, &out);
+    } while (result >= 0 && text.is_too_long && metrics_remove_longest(&set, job->arena));
+    if (result >= 0 && text.is_too_long)
+        result = reason_set(-EMSGSIZE, "the metrics are too long for one response");
+    else if (set.n < request->points.n)
+        nomad_warn(&job->worker->instance,
+                   "the metrics exceed %u MiB; the %u with the longest labels are "
+                   "omitted. Shorten the names and the metadata of jobs",
+                   PAGE_BYTES_MAX >> 20, request->points.n - set.n);
     response->type = text.type;
     if (text.b.n)
         response->body = (nm_bytes){ (uint32_t)text.b.n,

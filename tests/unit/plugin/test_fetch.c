@@ -402,6 +402,35 @@ static void metrics_have_the_prometheus_format(void **state)
     world_done(&world);
 }
 
+/* The escaped labels of one job are longer than a response can be. */
+static void long_labels_do_not_damage_other_metrics(void **state)
+{
+    enum { COUNT = 9000 };
+    static char quotes[1000];
+    static const char *keys[] = { "job" }, *hostile[] = { quotes }, *other[] = { "web" };
+    static struct nomad_metric metrics[COUNT];
+    const struct nomad_metrics_set set = { sizeof set, 1, 1, COUNT, metrics };
+    struct rendered rendered = { 0 };
+    struct world world;
+
+    (void)state;
+    memset(quotes, '"', sizeof quotes - 1);
+    for (size_t i = 0; i < COUNT; i++)
+        metrics[i] = (struct nomad_metric){ .size = sizeof *metrics,
+                                            .name = "x",
+                                            .labels = { 1, keys, hostile } };
+    metrics[COUNT - 1].labels.v = other;
+    world_init(&world);
+    world_add(&world, NM_BUILD_DIR "/plugins/metrics-prometheus.so",
+              "metrics-prometheus.so");
+    world_start(&world, NULL, 0);
+    plugin_render(plugins_metrics(world.plugins, "prometheus"), &set, on_rendered,
+                  &rendered);
+    world_until(&world, &rendered.done);
+    assert_string_equal(rendered.body, "# HELP x x\n# TYPE x gauge\nx{job=\"web\"} 0\n");
+    world_done(&world);
+}
+
 static void inline_downloads_need_disabled_isolation(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -430,6 +459,7 @@ int main(void)
         cmocka_unit_test(hanging_download_fails_alone),
         cmocka_unit_test(inline_downloads_need_disabled_isolation),
         cmocka_unit_test(metrics_have_the_prometheus_format),
+        cmocka_unit_test(long_labels_do_not_damage_other_metrics),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
