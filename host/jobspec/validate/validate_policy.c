@@ -287,6 +287,18 @@ void disconnect_strategy_validate(const struct nm_disconnect_strategy *strategy,
 /* An autoscaler reads the targets of all namespaces in one response of limited size, and
  * puts the job's ID into URLs. */
 #define SCALING_NAME_BYTES_MAX 512
+/* One autoscaler parses the policies of all namespaces, and sends their queries to the
+ * leader in each round. */
+#define SCALING_POLICY_KIB_MAX 256
+
+static bool scaling_policy_is_too_long(const struct nm_value *policy)
+{
+    _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+
+    if (policy)
+        nm_value_to_json(policy, &json);
+    return json.n > SCALING_POLICY_KIB_MAX << 10;
+}
 
 void scaling_validate(const struct nm_scaling_policy *policy,
                       const struct nm_task_group *tg, struct validation_faults *faults)
@@ -299,6 +311,9 @@ void scaling_validate(const struct nm_scaling_policy *policy,
                        SCALING
                        "the name of the target's %s has more than %d bytes: shorten it",
                        policy->target.k[i], SCALING_NAME_BYTES_MAX);
+    if (scaling_policy_is_too_long(policy->policy))
+        faults_add(faults, SCALING "the policy has more than %d KiB as JSON: shorten it",
+                   SCALING_POLICY_KIB_MAX);
     if (!nm_streq(policy->type, "horizontal"))
         faults_add(faults, SCALING "scaling policy type %s is not valid",
                    nm_quoted(faults->arena, policy->type));

@@ -183,11 +183,13 @@ def test_invalid_policy_is_reported():
 
 
 def test_long_names_are_refused():
-    """Jobs with huge names would make the list of all policies too large for the autoscaler."""
+    """Jobs with huge names would make the list of all policies too large for the autoscaler. Huge policies would fill its memory."""
     with agent_start() as a:
         for name in '"web"', '"g"':
             text = (JOB % ('web', 1, '0s', '')).replace(name, f'"{"x" * 513}"')
             check_contains(a.cli('job', 'run', '-detach', a.job_file(text), code=1), 'more than 512 bytes')
+        text = JOB % ('web', 1, '0s', CHECK % ('c', 'nomad-apm', '\\u0001' * 50000, 'fixed-value', 'value = 1'))
+        check_contains(a.cli('job', 'run', '-detach', a.job_file(text), code=1), 'more than 256 KiB')
 
 
 def test_launches_of_periodic_job():
