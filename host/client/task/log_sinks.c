@@ -33,7 +33,8 @@
 #define SAVE_AFTER (2 * NM_SECOND)
 #define LINES_MAX 5000
 #define BYTES_MAX (256u << 10)
-#define LABELS_BYTES_MAX (4u << 20) /* of all lines of a batch */
+/* The labels of all lines of a batch. In JSON, they can be six times as long. */
+#define LABELS_BYTES_MAX (1u << 20)
 #define LINE_MAX_BYTES (32u << 10)
 #define FILES_PER_READ 4 /* maximum number of completed log files in one read */
 #define PLACES "logs"

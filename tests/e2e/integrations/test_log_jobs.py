@@ -194,7 +194,7 @@ def test_long_metadata_shortens_batches():
     with World('fluentd', peer, address=f'"{peer.address}"', meta='["team"]') as w:
         w.job_submit('long', 'seq 300', f'team = "{"x" * 100000}"')
         w.wait_for_lines([str(number) for number in range(1, 301)])
-        assert peer.largest_batch < 50
+        assert peer.largest_batch < 12  # JSON can make each byte six times as long
 
 
 @pytest.mark.full
