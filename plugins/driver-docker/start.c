@@ -596,12 +596,12 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
     if (r == 0)
         r = container_create(task, config, body, start->id, sizeof start->id);
     if (r == 0)
+        r = container_connect(task, config, start->id);
+    if (r == 0)
         r = engine_check_description(task, start->id);
     if (r == 0 && config->require_mounts)
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);
-    if (r == 0)
-        r = container_connect(task, config, start->id);
     if (r == 0)
         r = container_run(task, start);
     if (r < 0) {

@@ -8,8 +8,9 @@
 #include "common/text/linux_options.h"
 
 #define CPU_PERIOD_MAX_US 1000000
-/* The host accepts responses of 16 MiB, and a description grows after the start. */
-#define DESCRIPTION_MAX (12 << 20)
+/* The host accepts responses of 16 MiB. A start can double a description, because Docker
+ * then repeats the exposed ports, and since version 25 also the aliases. */
+#define DESCRIPTION_MAX (6 << 20)
 /* Arguments and variables get a quarter of the stack, within these stack sizes. */
 #define STACK_BYTES_MIN (512 << 10)
 #define STACK_BYTES_MAX (24 << 20)
@@ -420,15 +421,21 @@ int engine_check_description(struct nomad_task *task, const char *container)
                                           .timeout = { ENGINE_TIMEOUT_NS },
                                           .max = DESCRIPTION_MAX };
     struct nomad_http_response response = { 0 };
+    char message[1024];
     int code = engine_request_raw(task, task->instance, &request, &response,
                                   "/containers/%s/json", container);
 
+    if (code == 0 && response.status >= 300) {
+        engine_read_error(response.body, response.body_n, message, sizeof message);
+        code = nomad_fail(task, -EIO, "Failed to inspect the container: %s", message);
+    }
     task->host->http_free(&response);
     if (code != -EFBIG)
         return code;
     return nomad_fail(task, -EINVAL,
                       "the engine's description of the container exceeds %d MiB: shorten "
-                      "the labels, arguments and variables of the task and its image",
+                      "the labels, aliases, arguments and variables of the task and its "
+                      "image",
                       DESCRIPTION_MAX >> 20);
 }
 

@@ -87,8 +87,8 @@ int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
                          const json_t *command, const nomad_map *limits);
 int engine_check_hostname(struct nomad_task *task, const char *name);
 /* Fails if the description of a created container is so large that the driver could not
- * read its exit. Call it before each start: -EFBIG then shows that a container has never
- * run. */
+ * read its exit. Call it before each start, after the last change of the container:
+ * -EFBIG then shows that a container has never run. */
 int engine_check_description(struct nomad_task *task, const char *container);
 /* Starts and removes a helper container that has the ulimits of the task. Fails only if
  * the runtime cannot set them. The maximum depends on the rights and the limits of the

@@ -345,11 +345,25 @@ def test_huge_labels_block_no_stop_and_no_image(driver):
     node.agent.cli('namespace', 'apply', 'other')
     node.engine.create_image(image)
     variable = 'env {\n A = "%s"\n}' % ('\\u0001' * 30000)
-    check_contains(node.run(image, shell('true') + '\n labels = { a = "%s" }' % ('${A}' * 100), task=variable), 'exceeds 12 MiB')
+    check_contains(node.run(image, shell('true') + '\n labels = { a = "%s" }' % ('${A}' * 100), task=variable), 'exceeds 6 MiB')
     check_equal(node.engine.run_client('ps', '-aq'), '')
     label = ('<' if driver == 'podman' else '\1') * 3000000  # Podman reads only 4 MB of a configuration.
     check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN), 'is larger than')
     check_contains(node.run(image, namespace='other'), SUCCESS)
+
+
+def test_huge_aliases_block_no_stop():
+    """The engine repeats the aliases for each network that the created container joins."""
+    networks, image = list('abcde'), 'localhost/web:1'
+    node = Node('docker', f'allow_networks = {json.dumps([f"default/{name}" for name in networks])}')
+    node.engine.create_image(image)
+    for name in networks:
+        node.engine.run_client('network', 'create', name)
+    aliases = json.dumps([f'{i}${{A}}' for i in range(20)])
+    config = f'image = "{image}"\n network_mode = "a"\n extra_networks = {json.dumps(networks[1:])}\n network_aliases = {aliases}\n'
+    job_submit(node.agent, 'job', config + shell('true'), driver='docker', task='env {\n A = "%s"\n}' % ('\\u0001' * 30000))
+    check_contains(job_events(node.agent, 'job'), 'exceeds 6 MiB')
+    check_equal(node.engine.run_client('ps', '-aq'), '')
 
 
 def test_long_registry_does_not_end_the_driver():
