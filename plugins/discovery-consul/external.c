@@ -7,16 +7,21 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "common/text/json.h"
 #include "common/text/text.h"
 #include "consul.h"
+
+/* The search by names ends after this time, so that the call meets its deadline. */
+#define NAMES_BUDGET_S 25
 
 struct external_search {
     struct nomad_instance *in;
     struct nomad_external_list *out;
     const struct consul_cluster *cluster;
     const char *ns;
+    time_t names_deadline_s;
 };
 
 static int search_get(const struct external_search *search, const char *path,
@@ -42,6 +47,17 @@ static void search_report(const struct external_search *search, const char *node
     json_decref(request_take);
 }
 
+static void search_report_instance(const struct external_search *search, const char *node,
+                                   const char *id, const json_t *meta)
+{
+    char alloc_id[37] = "";
+
+    (void)sscanf(id, "_nomad-task-%36s", alloc_id);
+    search_report(search, json_text(meta, CONSUL_NODE_KEY), alloc_id,
+                  json_pack("{s:s,s:s,s:{s:s,s:s}}", "method", "PUT", "path",
+                            "catalog/deregister", "body", "Node", node, "ServiceID", id));
+}
+
 static int search_list_instances(const struct external_search *search, const char *name)
 {
     char *path = text_url_format("catalog/service/%s", name);
@@ -49,19 +65,59 @@ static int search_list_instances(const struct external_search *search, const cha
     int code = search_get(search, path, &instances);
     size_t i;
 
-    json_array_foreach (instances, i, instance) {
-        const char *id = json_text(instance, "ServiceID");
-        char alloc_id[37] = "";
-
-        (void)sscanf(id, "_nomad-task-%36s", alloc_id);
-        search_report(
-            search, json_text(json_object_get(instance, "ServiceMeta"), CONSUL_NODE_KEY),
-            alloc_id,
-            json_pack("{s:s,s:s,s:{s:s,s:s}}", "method", "PUT", "path",
-                      "catalog/deregister", "body", "Node", json_text(instance, "Node"),
-                      "ServiceID", id));
-    }
+    json_array_foreach (instances, i, instance)
+        search_report_instance(search, json_text(instance, "Node"),
+                               json_text(instance, "ServiceID"),
+                               json_object_get(instance, "ServiceMeta"));
     json_decref(instances);
+    free(path);
+    return code;
+}
+
+static int search_list_names(const struct external_search *search)
+{
+    json_t *names = NULL, *tags;
+    int code = search_get(search, "catalog/services", &names);
+    const char *name;
+
+    /* A name that Consul rejects in a URL must not stop the cleanup of the others. */
+    json_object_foreach (names, name, tags)
+        if (code == 0 && (time(NULL) > search->names_deadline_s ||
+                          search_list_instances(search, name) == -EAGAIN))
+            code = -EAGAIN;
+    json_decref(names);
+    return code;
+}
+
+static int search_list_node(const struct external_search *search, const char *node)
+{
+    char *path = text_url_format("catalog/node-services/%s", node);
+    json_t *answer = NULL, *service;
+    int code = search_get(search, path, &answer);
+    size_t i;
+
+    json_array_foreach (json_object_get(answer, "Services"), i, service)
+        search_report_instance(search, node, json_text(service, "ID"),
+                               json_object_get(service, "Meta"));
+    json_decref(answer);
+    free(path);
+    return code;
+}
+
+/* Lists only the services of nodes whose Consul agent has failed. The client limits the
+ * services of one node, but nothing limits the lists of the whole catalog. */
+static int search_list_failed_nodes(const struct external_search *search)
+{
+    char *path =
+        text_url_format("health/state/critical?filter=%s", "CheckID == serfHealth");
+    json_t *checks = NULL, *check;
+    int code = search_get(search, path, &checks);
+    size_t i;
+
+    json_array_foreach (checks, i, check)
+        if (code == 0)
+            code = search_list_node(search, json_text(check, "Node"));
+    json_decref(checks);
     free(path);
     return code;
 }
@@ -97,29 +153,21 @@ static int search_list_tokens(const struct external_search *search)
 
 static int search_list_namespace(const struct external_search *search)
 {
-    json_t *names = NULL, *tags;
-    int code = search_get(search, "catalog/services", &names);
-    const char *name;
+    int code = search_list_names(search);
 
-    json_object_foreach (names, name, tags) {
-        int result = search_list_instances(search, name);
-
-        /* A name that Consul rejects in a URL must not stop the cleanup of the others. */
-        if (result == -EAGAIN) {
-            code = result;
-            break;
-        }
-    }
-    json_decref(names);
+    /* One job can make the lists of names too large or too slow. */
+    if (code == -EAGAIN)
+        code = search_list_failed_nodes(search);
     return code < 0 ? code : search_list_tokens(search);
 }
 
 int consul_list_external(struct nomad_instance *in, struct nomad_external_list *out)
 {
+    time_t deadline_s = time(NULL) + NAMES_BUDGET_S;
     int code = 0;
 
     for (uint32_t i = 0; code == 0 && cluster_at(in, i); i++) {
-        struct external_search search = { in, out, cluster_at(in, i), "" };
+        struct external_search search = { in, out, cluster_at(in, i), "", deadline_s };
         json_t *namespaces = NULL;
 
         if (search_get(&search, "namespaces", &namespaces) <

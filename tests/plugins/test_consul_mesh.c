@@ -543,6 +543,61 @@ static void failing_service_does_not_block_others(void **state)
     nomad_mock_free(mock);
 }
 
+/* ---- lost nodes -------------------------------------------------------------------- */
+/* The answer for the URL that contains `arg` is too large. */
+static int large_catalog_on_request(void *arg, const struct nomad_http_request *rq,
+                                    struct nomad_http_response *rs)
+{
+    static const char *const answers[][2] = {
+        { "catalog/services", "{\"huge\":[],\"web\":[]}" },
+        { "health/state/critical", "[{\"Node\":\"failed\"}]" },
+        { "catalog/node-services/failed",
+          "{\"Services\":[{\"ID\":\"a\\\" 9223372036854775808\","
+          "\"Proxy\":{\"Config\":{\"a\":[9223372036854775808,-10000000000000000000,"
+          "10000000000000000000.5]}},\"Meta\":{\"nomad-node\":\"lost\"}}]}" },
+        { "acl/tokens", "[]" },
+    };
+
+    if (strstr(rq->url, arg))
+        return -EFBIG;
+    rs->status = 404;
+    for (size_t i = 0; i < sizeof answers / sizeof *answers; i++)
+        if (strstr(rq->url, answers[i][0])) {
+            rs->status = 200;
+            nomad_mock_body(rs, answers[i][1]);
+        }
+    return 0;
+}
+
+static void on_external(void *ref, const char *node_id, const char *alloc_id,
+                        const char *key)
+{
+    (void)alloc_id;
+    assert_string_equal(node_id, "lost");
+    assert_non_null(
+        strstr(key, "{\"Node\":\"failed\",\"ServiceID\":\"a\\\" 9223372036854775808\"}"));
+    ++*(int *)ref;
+}
+
+static void large_catalog_hides_no_lost_node(void **state)
+{
+    struct nomad_mock *mock = consul_mock_new("", "");
+    struct nomad_instance *instance = nomad_mock_instance(mock);
+    char names[] = "catalog/services", instances[] = "service/huge", all[] = "/v1/";
+    int count = 0;
+    struct nomad_external_list list = { sizeof list, &count, on_external, NULL };
+
+    (void)state;
+    nomad_mock_http(mock, large_catalog_on_request, names);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), 0);
+    nomad_mock_http(mock, large_catalog_on_request, instances);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), 0);
+    assert_int_equal(count, 2);
+    nomad_mock_http(mock, large_catalog_on_request, all);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), -EAGAIN);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -557,6 +612,7 @@ int main(void)
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),
         cmocka_unit_test(proxy_uses_tls_and_settings),
         cmocka_unit_test(key_of_node_needs_a_listed_namespace),
+        cmocka_unit_test(large_catalog_hides_no_lost_node),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -190,6 +190,37 @@ def test_sidecars():
     agent.close()
 
 
+def test_huge_number_blocks_no_other_service():
+    """Consul rounds the number up, so its lists contain an integer that does not fit into 64 bits."""
+    consul = Consul(mesh=True).start()
+    agent = agent_start(consul, '/bin/false')
+    group = '''group "g" {
+      update { min_healthy_time = "0s" }
+      restart { delay = "10m" }
+      network { mode = "bridge" }
+      service {
+        name = "%s"
+        port = "%d"
+        %s
+      }
+      task "t" {
+        driver = "raw_exec"
+        config {
+          command = "/bin/sleep"
+          args    = ["600"]
+        }
+      }
+    }\n'''
+    job_run(agent, 'huge', group % ('huge', 80, 'connect {\nsidecar_service {\nproxy {\nconfig { a = %d }\n}\n}\n}' % (2**63 - 1)))
+    proxy = consul.until(lambda: consul.call('GET', 'health/connect/huge')[0]['Service']['Proxy'], 'the proxy')
+    assert proxy['Config']['a'] >= 2**63
+    # The client learns the result of this check only from a list.
+    check = 'address = "127.0.0.1"\ncheck {\ntype = "tcp"\ninterval = "1s"\ntimeout = "30s"\n}'
+    job_run(agent, 'other', group % ('other', consul.port, check))
+    agent.until(lambda: agent.get('/v1/job/other/deployment')['Status'] == 'successful', 'the deployment of the other job')
+    agent.close()
+
+
 @pytest.mark.full
 def test_health_follows_the_proxy():
     """The proxy runs, but does not listen on its port, so Consul gives it no connections."""
