@@ -39,6 +39,11 @@
 #define NAMESPACE_BYTES_MAX ((size_t)8 << 20)
 #define LIST_BYTES_MAX (3 * NAMESPACE_BYTES_MAX)
 #define BATCH_BYTES_MAX LIST_BYTES_MAX
+/* Each change costs a request, and Consul's agent then visits all of its services. So the
+ * budget also limits the number of services, and other namespaces wait for few changes.
+ */
+#define SERVICE_BYTES_MIN ((size_t)4 << 10)
+#define NAMESPACE_CHANGES_MAX 128 /* in one batch */
 
 static void catalog_run(void *arg);
 
@@ -90,6 +95,8 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
                                         .dirty = true,
                                         .refusal_logged = was && was->refusal_logged,
                                         .registered = was && was->registered };
+    if (!plugin_catalog_has_one_writer(catalog->plugin))
+        desired->bytes = NM_MAX(desired->bytes, SERVICE_BYTES_MIN);
     if (was && !was->remove) {
         desired->conflict = was->conflict;
         desired->lasting_conflict = was->lasting_conflict;
@@ -578,7 +585,8 @@ static void catalog_apply_budgets(struct service_catalog *catalog, struct nm_are
                 catalog, wish,
                 nm_arena_printf(arena,
                                 "the services of its namespace exceed %.3g MiB on this "
-                                "node: use fewer checks, or shorter tags and metadata",
+                                "node: use fewer services or checks, or shorter tags and "
+                                "metadata",
                                 (double)budget / (1 << 20)));
             continue;
         }
@@ -600,6 +608,7 @@ static void catalog_apply_budgets(struct service_catalog *catalog, struct nm_are
  */
 static bool catalog_apply_changes(struct service_catalog *catalog)
 {
+    _cleanup_(nm_map_freep) struct nm_map *change_counts = nm_map_new();
     struct nm_arena *arena = nm_arena_new();
     size_t n = nm_map_count(catalog->wishes);
     struct catalog_change *v = NM_GET_N(arena, n + 1, struct catalog_change);
@@ -618,7 +627,8 @@ static bool catalog_apply_changes(struct service_catalog *catalog)
         if (!desired->dirty || desired->refused ||
             !catalog_get_credential(catalog, desired, &rights))
             continue;
-        if (batch_bytes + desired->bytes > catalog_get_batch_limit(catalog))
+        if (batch_bytes + desired->bytes > catalog_get_batch_limit(catalog) ||
+            ++*wish_get_usage(desired, change_counts, arena) > NAMESPACE_CHANGES_MAX)
             continue;
         batch_bytes += desired->bytes;
         nm_strings_push(arena, &catalog->ids, nm_arena_str(arena, desired->service->id));

@@ -12,7 +12,7 @@ struct catalog_desired_state {
     /* NULL: the service has ended, or an earlier run registered it */
     struct services_registration *registration;
     uint64_t version;
-    size_t bytes; /* catalog_service_size() of `service` */
+    size_t bytes; /* at least catalog_service_size() of `service` */
     size_t
         charged_bytes; /* its part of the namespace's budget; can be of an older wish */
     bool remove, dirty, seen;

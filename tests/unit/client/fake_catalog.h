@@ -5,6 +5,7 @@
 #define CLIENT_TEST_FAKE_CATALOG_H
 
 #define FAKE_SERVICES 8
+#define FAKE_CHANGES 256 /* in one batch */
 
 struct fake_service {
     char id[200], name[32], address[32], tag[32], node[40], alloc[40], check[100];
@@ -69,8 +70,8 @@ static void fake_catalog_answer(void *arg)
 {
     struct fake_call *call = arg;
     struct nm_error error = { 0 };
-    int codes[FAKE_SERVICES] = { 0 };
-    const char *why[FAKE_SERVICES] = { 0 };
+    int codes[FAKE_CHANGES] = { 0 };
+    const char *why[FAKE_CHANGES] = { 0 };
     struct nomad_service s[FAKE_SERVICES] = { 0 };
     struct nomad_owner o[FAKE_SERVICES] = { 0 };
     struct nomad_check c[FAKE_SERVICES] = { 0 };
@@ -253,6 +254,7 @@ void plugin_catalog_apply(struct plugin *plugin, const struct catalog_change *v,
                           uint32_t n, catalog_applied *cb, void *arg)
 {
     (void)plugin;
+    assert_true(n <= FAKE_CHANGES);
     fake_catalog.applied++;
     fake_catalog.changes += (int)n;
     for (uint32_t i = 0;

@@ -113,6 +113,46 @@ static void several_namespaces_cannot_fill_the_catalog(void **state)
     assert_int_equal(fake_catalog.n, NM_COUNT(ids) + 1);
 }
 
+static size_t catalog_count_refused(struct world *world, bool within_budget)
+{
+    const struct service_catalog *catalog = nm_map_get(world->client->catalogs, "consul");
+    size_t count = 0;
+
+    for (struct nm_map_iter iter = { 0 };
+         catalog && nm_map_next(catalog->wishes, &iter);) {
+        const struct catalog_desired_state *wish = iter.val;
+
+        count += wish->refused && (wish->charged_bytes > 0) == within_budget;
+    }
+    return count;
+}
+
+/* The catalog refuses each change, because the fake can store only a few services. */
+static void many_services_are_limited_and_sent_in_parts(void **state)
+{
+    struct world *world = *state;
+
+    fake_catalog.refuse = -EACCES;
+    world_start_client(world);
+    for (int i = 0; i < 5; i++) {
+        struct nm_alloc *alloc = alloc_new_with_service("");
+        struct nm_task_group *group = alloc->job->task_groups.v[0];
+        struct nm_arena *arena = nm_arena_of(alloc);
+
+        for (int k = 1; k < 500; k++) {
+            struct nm_service *service = NM_COPY(arena, nm_service, group->services.v[0]);
+
+            service->name = nm_arena_printf(arena, "web%d", k);
+            nm_list_push(arena, &group->services, service);
+        }
+        alloc->id = nm_arena_printf(arena, "%d%s", i, &ALLOC_1[1]);
+        world_put_alloc(world, alloc);
+    }
+    UNTIL(world, catalog_count_refused(world, true) == 2048 &&
+                     catalog_count_refused(world, false) == 2500 - 2048);
+    assert_true(fake_catalog.changes <= 128 * fake_catalog.applied);
+}
+
 /* Services stay registered while the agent restarts, and are not registered again.
  * Services of unknown allocations are removed. */
 static void restart_keeps_registered_services(void **state)
@@ -761,6 +801,7 @@ int main(void)
         WORLD_TEST(service_is_registered_while_its_task_runs),
         WORLD_TEST(namespace_cannot_fill_the_catalog),
         WORLD_TEST(several_namespaces_cannot_fill_the_catalog),
+        WORLD_TEST(many_services_are_limited_and_sent_in_parts),
         WORLD_TEST(waiting_login_is_reported),
         WORLD_TEST(renamed_service_replaces_the_old_one_when_registered),
         WORLD_TEST(restart_keeps_registered_services),
