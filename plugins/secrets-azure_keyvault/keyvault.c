@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "common/cloud/azure_page.h"
 #include "common/cloud/azure_token.h"
@@ -30,6 +31,8 @@
 #define API "api-version=7.4"
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-"
 #define NAME_BYTES_MAX 127
+/* A job can list a vault of its own, and the host restarts a plugin after 60 seconds. */
+#define LIST_BUDGET_S 30
 #define ITERATIONS_MAX 2000000 /* of all key derivations of one PKCS #12 file */
 
 struct azure_keyvault_settings {
@@ -596,7 +599,7 @@ static int secret_list_names(struct nomad_instance *in, struct secret_location *
                              struct nomad_secrets_answer *out)
 {
     json_t *names = json_array(), *a = NULL, *item;
-    struct azure_pages pages = { 0 };
+    struct azure_pages pages = { .deadline_s = time(NULL) + LIST_BUDGET_S };
     int r = 0;
 
     snprintf(pages.url, sizeof pages.url, "%s/%.*s?" API "&maxresults=25",

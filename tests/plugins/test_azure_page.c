@@ -7,6 +7,8 @@
 
 #include <cmocka.h>
 
+#include <errno.h>
+
 #include "common/cloud/azure_page.h"
 
 static int host_fail(const void *ref, int code, const char *format, ...)
@@ -39,9 +41,24 @@ static void links_stay_on_the_endpoint(void **state)
     link_check("", "");
 }
 
+static void list_ends_at_its_deadline(void **state)
+{
+    static const struct nomad_host host = { .fail = host_fail };
+    struct nomad_instance instance = { .host = &host };
+    struct azure_pages pages = { .url = "https://a.test/first", .deadline_s = 1 };
+    json_t *page = json_pack("{s:[],s:s}", "value", "nextLink", "https://a.test/next");
+
+    (void)state;
+    assert_int_equal(azure_pages_advance(&instance, &pages, page), -EAGAIN);
+    json_object_del(page, "nextLink");
+    assert_int_equal(azure_pages_advance(&instance, &pages, page), 0);
+    json_decref(page);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(links_stay_on_the_endpoint) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(links_stay_on_the_endpoint),
+                                        cmocka_unit_test(list_ends_at_its_deadline) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "common/net/origin.h"
 #include "common/net/peer.h"
@@ -27,6 +28,8 @@ int azure_pages_advance(struct nomad_instance *in, struct azure_pages *pages,
     if (pages->count == PAGES_MAX)
         return nomad_fail(in, -E2BIG, "the list of Azure has more than %d pages",
                           PAGES_MAX);
+    if (pages->deadline_s && time(NULL) > pages->deadline_s)
+        return nomad_fail(in, -EAGAIN, "the list of Azure is too long to read in time");
     if (!origin_parse(pages->url, &current) || !origin_parse(next, &link) ||
         strcmp(current.text, link.text) != 0)
         return nomad_fail(in, -EINVAL,

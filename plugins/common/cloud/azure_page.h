@@ -10,6 +10,8 @@
 struct azure_pages {
     char url[8192]; /* of the next page; "" after the last one */
     int count;      /* pages that were read */
+    /* No further page is requested after this Unix time. 0: no limit. */
+    int64_t deadline_s;
 };
 
 /* Replaces pages->url by the link in its response `page`. Fails after nomad_fail() if the
