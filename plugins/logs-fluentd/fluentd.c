@@ -355,6 +355,10 @@ static void batch_encode(msgpack_packer *p, const struct fluentd_settings *setti
 
     snprintf(tag, sizeof tag, "%s.%s.%s", settings->tag, batch->source->job_id,
              batch->source->task);
+    /* Servers use the tag as the name of a file, and write it into lines of text. */
+    for (size_t i = strnlen(settings->tag, sizeof tag - 1); tag[i]; i++)
+        if (tag[i] == '/' || (unsigned char)tag[i] < ' ')
+            tag[i] = '_';
     msgpack_pack_array(p, 3);
     put_word(p, tag);
     msgpack_pack_array(p, batch->n);

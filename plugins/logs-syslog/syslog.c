@@ -235,6 +235,10 @@ static int sink_send_piece(struct syslog_sink *sink, const struct syslog_headers
     memcpy(all, count, (size_t)c);
     memcpy(all + c, head, (size_t)a);
     memcpy(all + c + a, text, length);
+    /* After a null character, a task could begin a message with a header of its own. */
+    for (size_t i = 0; headers->local && i < length; i++)
+        if (!text[i])
+            all[c + a + i] = ' ';
     all[c + a + (int)length] = '\n'; /* separates messages on a local stream */
     r = channel_send(&sink->to, all,
                      (size_t)(c + a) + length +

@@ -170,6 +170,9 @@ def test_fluentd_acknowledges_lines():
         w.wait_for_lines(['one', 'two', 'three'])
         x = peer.lines[0]
         fail_unless(x.labels['tag'] == 'nomad.fl.t' and x.labels['meta.owner'] == 'ops' and len(x.at) == 8, f'{x}')
+        w.job_submit('a/b', 'echo named')  # Servers use the tag as the name of a file.
+        x = w.agent.until(lambda: [x for x in peer.lines if x.text == 'named'], 'the line of a job with a slash')[0]
+        assert (x.labels['tag'], x.labels['job']) == ('nomad.a_b.t', 'a/b')
 
 
 def test_false_fluentd_gets_no_lines():
@@ -267,6 +270,19 @@ def test_fluentd_with_tls():
         sink_configure(w.agent, 'fluentd', 'configuration reloaded', **settings | {'ca_file': server[0]})
         w.wait_for_lines(['one', 'two'])
         sink_configure(w.agent, 'fluentd', 'need an address tls://HOST:PORT', **settings | {'address': 'tcp://127.0.0.1:1'})
+
+
+def test_null_character_starts_no_syslog_message():
+    """On a local stream, servers such as syslog-ng end a message at a null character."""
+    folder = pathlib.Path(tempfile.mkdtemp())
+    server = socket.socket(socket.AF_UNIX)
+    server.bind(str(folder / 'log'))
+    server.listen()
+    for path in folder, folder / 'log':
+        path.chmod(0o777)
+    with World('syslog', server, address=f'"unix://{folder}/log"') as w:
+        w.job_submit('sys', r"printf 'a\000<38>sshd[1]: b\n'")
+        assert server.accept()[0].makefile('rb').readline().endswith(b': a <38>sshd[1]: b\n')
 
 
 def test_syslog_receives_logs():
