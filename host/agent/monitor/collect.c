@@ -193,27 +193,61 @@ static int64_t collector_count_ready_nodes(struct agent *ag)
     return collector->ready_nodes;
 }
 
-/* Reports the health of the jobs without a parent that has changed since `min_index`. The
- * worst jobs come first, so that the limit hides no outage. */
+/* Returns the health of the dispatched jobs that are periodic. No parent shows their
+ * faults. Only the table of launches lists them without all other dispatched jobs. */
+static nm_list health_list_periodic_children(const struct store *store,
+                                             struct nm_arena *arena)
+{
+    struct store_iter launches =
+        store_scan(store, STORE_BY_PERIODIC_LAUNCHES, 0, NULL, NULL, NULL);
+    const struct nm_periodic_launch *launch;
+    nm_list children = { 0 };
+
+    while (children.n < SUMMARY_GROUPS_MAX && (launch = store_next(&launches)) != NULL) {
+        const struct nm_job_health *health =
+            child_find_infix(launch->id)
+                ? store_job_health(store, launch->namespace, launch->id)
+                : NULL;
+
+        if (health && !nm_empty(health->parent_id))
+            nm_list_push(arena, &children, NM_COPY(arena, nm_job_health, health));
+    }
+    return children;
+}
+
+static void health_measure_job(struct nm_env *env, struct nm_arena *arena,
+                               const struct nm_job_health *health, double value)
+{
+    struct nm_labels labels = { 0 };
+
+    (void)nm_labels_add_job(&labels, arena, health->namespace, health->job_id);
+    env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, value);
+}
+
+/* Reports the health of the jobs that are no single run of a parent, if it has changed
+ * since `min_index`. The worst jobs come first, so that the limit hides no outage. */
 static void health_measure(struct nm_env *env, const struct store *store,
                            uint64_t min_index)
 {
     static const char *const states[] = { NM_HEALTH_STOPPED, NM_HEALTH_STATES };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_list children = health_list_periodic_children(store, arena);
     const struct nm_job_health *health;
     size_t job_count = 0;
 
     for (size_t i = NM_COUNT(states); i-- > 0;) {
         struct store_iter it =
             store_scan(store, STORE_JOB_HEALTH_BY_STATE, 2, states[i], "", NULL);
+        double value = i ? (double)(i - 1) : 0;
 
-        while ((health = store_next(&it)) != NULL && job_count++ < SUMMARY_GROUPS_MAX) {
-            struct nm_labels labels = { 0 };
-
-            if (health->modify_index < min_index)
-                continue;
-            (void)nm_labels_add_job(&labels, arena, health->namespace, health->job_id);
-            env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, i ? (double)(i - 1) : 0);
+        while ((health = store_next(&it)) != NULL && job_count++ < SUMMARY_GROUPS_MAX)
+            if (health->modify_index >= min_index)
+                health_measure_job(env, arena, health, value);
+        for (uint32_t k = 0; k < children.n; k++) {
+            health = children.v[k];
+            if (nm_streq(health->state, states[i]) && job_count++ < SUMMARY_GROUPS_MAX &&
+                health->modify_index >= min_index)
+                health_measure_job(env, arena, health, value);
         }
     }
 }

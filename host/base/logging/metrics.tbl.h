@@ -82,7 +82,7 @@ N(PLAN_WAIT, SAMPLE, "nomad.nomad.plan.wait_for_index", "ms", "", "Time until th
 
 /* the cluster's state */
 N(JOB_STATUS, GAUGE, "nomad.nomad.job_status.*", "", "", "Jobs, by status.")
-N(JOB_HEALTH, GAUGE, "nomad.nomad.job_health", "", "job, namespace", "Health of a job: 0 healthy or stopped, 1 progressing, 2 degraded, 3 down. Only the 2000 worst jobs have it, and no child jobs.")
+N(JOB_HEALTH, GAUGE, "nomad.nomad.job_health", "", "job, namespace", "Health of a job: 0 healthy or stopped, 1 progressing, 2 degraded, 3 down. Only the 2000 worst jobs have it, and child jobs only if they are periodic themselves.")
 N(JOB_SUMMARY, GAUGE, "nomad.nomad.job_summary.*", "", "job, namespace, task_group", "Allocations of a group, by status, for the first 2000 groups of the cluster.")
 N(HEARTBEAT_ACTIVE, GAUGE, "nomad.nomad.heartbeat.active", "", "", "Nodes that send heartbeats.")
 N(LOCKS, GAUGE, "nomad.variables.locks.ttl_timer.num", "", "", "Locked variables.")

@@ -322,6 +322,18 @@ def test_deletion_counts_if_names_differ_only_in_variables():
     health_wait(agent, 'a', 'degraded', 'A service of group "g" is not registered')
 
 
+def test_dispatched_periodic_job_has_a_metric():
+    """Neither its parent nor its runs have a metric that shows its faults."""
+    agent = Agent().start()
+    text = JOB % dict(name='report', node='nowhere', service='', script='true')
+    text = re.sub(r'update {.*?}', 'type = "batch"\n parameterized {}\n periodic {\n crons = ["@yearly"]\n }', text, 1, re.S)
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    child = agent.put('/v1/job/report/dispatch')['DispatchedJobID']
+    agent.cli('job', 'periodic', 'force', '-detach', child)
+    agent.until(lambda: {gauge['Labels']['job']: gauge['Value'] for gauge in agent.get('/v1/metrics')['Gauges']
+                         if gauge['Name'] == 'nomad.nomad.job_health'} == {'report': 0, child: 2}, 'the metric')
+
+
 def test_stopped_job_is_not_healthy_in_top():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
