@@ -132,7 +132,7 @@ export function jobState(job) {
   if (job.Stop) return ['off', 'stopped'];
   if (!job.Health || job.Health.State === 'stopped') return ['off', job.Status === 'dead' ? 'ended' : job.Status];
   const { State, Reason, Ended } = job.Health;
-  if (State !== 'healthy') return [tone(State), Ended && isBatch(job) ? 'failed' : State, Reason];
+  if (State !== 'healthy') return [tone(State), Ended && isBatch(job) && State === 'down' ? 'failed' : State, Reason];
   if (Ended) return ['off', isBatch(job) ? 'complete' : 'ended', Reason];
   if (Reason && (isPeriodic(job) || isParameterized(job))) return ['off', 'inactive', Reason];
   if (isPeriodic(job)) return ['off', 'scheduled'];

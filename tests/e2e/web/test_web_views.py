@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from lib import PROGRAM, ROOT, Agent, check_contains, fail_unless
+from lib import PROGRAM, ROOT, Agent, check_contains, check_equal, fail_unless
 from web_lib import (EDITOR, JOB, LOG_LINES, PICTURES, ROW_IS, TICKS, browser_start, check_accessibility, check_page, check_width,
                      editor_set, expect_equal, page_navigate)
 
@@ -453,6 +453,8 @@ def test_failed_allocations_come_first():
 
     page_navigate(browser, 'jobs')
     browser.until(ROW_IS, 'the failed pipeline', 'pipe', 'bad', 'failed')
+    check_equal(browser.js('''return import(new URL("format.js", document.querySelector("script[src]").src)).then(({ jobState }) =>
+        ["degraded", "down"].map((State) => jobState({ Type: "sysbatch", Health: { State, Ended: true } })[1]))'''), ['degraded', 'failed'])
     browser.until(ROW_IS, 'the crash loop', 'crash', 'bad', r'down\s+Task "tick" fails')
     browser.until(f'{FIRST_CELLS}[3] == "clock"', 'the failed jobs before the running one')
     browser.click('pipe')
