@@ -38,7 +38,7 @@ struct health_job {
     enum { JOB_IDLE, JOB_DUE, JOB_JUDGED, JOB_RESTING } phase;
     bool has_changed;    /* since its last tally began */
     struct nm_list link; /* in health_watcher.due during JOB_DUE */
-    int64_t removal_ns;  /* Unix time of the last removal of a service instance, or 0 */
+    int64_t removal_ns;  /* Unix time of the last removal or failure of an instance */
     int64_t healthy_ns;  /* Unix time at which the last healthy tally began, or 0 */
     struct nm_timer rest, expiry;
     struct census census;   /* A job with settled allocations is not forgotten. */
@@ -209,7 +209,7 @@ static void health_add_route(struct health_watcher *watcher,
     }
     watcher->routes.object_count += 1 + route->endpoints.n;
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
-    /* The allocations explain why a route has no instance. */
+    /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
     if (nm_streq(fault, "ready") || nm_streq(fault, "no instance"))
         fault = NULL;
     if (!fault || nm_streq(fault, INGRESS_PROXY_OUTDATED)) {
@@ -589,7 +589,8 @@ static void health_touch_service(struct health_watcher *watcher,
         health_touch_alloc(watcher, row);
     else
         health_touch(watcher, service->namespace, service->job_id);
-    if (row && is_removed)
+    if (row && (is_removed || service->unhealthy ||
+                (service->ingress && nm_streq(service->ingress->health, "failing"))))
         health_find_job(watcher, row->namespace, row->job_id)->removal_ns =
             server_now(watcher->server);
 }

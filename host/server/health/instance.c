@@ -44,7 +44,8 @@ bool health_instance_outlives_task(const struct nm_service_registration *service
 /* Only the node knows the values of variables, so only the text before the first and
  * after the last one is compared. */
 bool health_instance_exists(const struct store *store, const struct nm_alloc *alloc,
-                            const struct nm_task *task, const struct nm_service *service)
+                            const struct nm_task *task, const struct nm_service *service,
+                            bool (*counts)(const struct nm_service_registration *))
 {
     _cleanup_free_ char *id = nm_asprintf(
         "_nomad-task-%s-%s%s-%s-%s", alloc->id, task ? "" : "group-",
@@ -56,12 +57,15 @@ bool health_instance_exists(const struct store *store, const struct nm_alloc *al
     const struct nm_service_registration *instance;
     struct store_iter instances;
 
-    if (!id[length])
-        return store_service(store, alloc->namespace, id) != NULL;
+    if (!id[length]) {
+        instance = store_service(store, alloc->namespace, id);
+        return instance && (!counts || counts(instance));
+    }
     id[length] = '\0';
     instances = store_scan(store, STORE_BY_SERVICES, 1, alloc->namespace, NULL, id);
     for (int i = 0; (instance = store_next(&instances)) != NULL; i++)
-        if (i == IDS_COMPARED_MAX || nm_has_suffix(instance->id, suffix))
+        if (i == IDS_COMPARED_MAX ||
+            (nm_has_suffix(instance->id, suffix) && (!counts || counts(instance))))
             return true;
     return false;
 }

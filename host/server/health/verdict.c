@@ -13,6 +13,8 @@
  * [V1] Of the allocations of a group on absent nodes, the one with the lowest ID gives
  * the reason. The first ones stay open as witnesses; further ones are settled and marked.
  *      A pass is only valid if it finds a witness whose ID is not above the mark.
+ * [V2] An allocation of a service is healthy only if DNS and routes use its instances.
+ *      If no other rule knows a cause, the omission itself is the fault.
  */
 #include "server/health/verdict.h"
 
@@ -23,6 +25,7 @@
 #include "model/service_fault.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
+#include "server/state/ingress.h"
 #include "server/watchers.h"
 
 /* A new task has this time to pass its checks before their failure is a fault. */
@@ -54,6 +57,10 @@
     "No known instance of service \"%s\" passes its checks, but the service may work. "  \
     "A service name with variables is known only to its client. Write the name "         \
     "without variables, or upgrade that client"
+#define ROUTE_OMISSION_FORMAT "The routes of service \"%.100s\" omit an instance"
+#define FOREIGN_ADDRESS_SUFFIX                                                           \
+    ", because its group has an address that is no longer allowed. Run `nomad job "      \
+    "validate`"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
@@ -757,7 +764,7 @@ static const char *services_find_unregistered(const struct store *store,
 
         if (nm_streq(service->provider, "nomad") &&
             service_is_due(alloc, task, service) &&
-            !health_instance_exists(store, alloc, task, service))
+            !health_instance_exists(store, alloc, task, service, NULL))
             return service->name;
     }
     return NULL;
@@ -795,7 +802,7 @@ static int64_t services_count_instances(const struct store *store,
 
         count += nm_streq(service->provider, "nomad") &&
                  (service_is_due(alloc, task, service) ||
-                  (!task && health_instance_exists(store, alloc, NULL, service)));
+                  (!task && health_instance_exists(store, alloc, NULL, service, NULL)));
     }
     return count;
 }
@@ -850,6 +857,71 @@ alloc_find_abandoned_service(const struct health_tally *tally,
     return NULL;
 }
 
+/* Returns true if DNS omits a service of the group because its task is paused. */
+static bool alloc_has_paused_service(const struct nm_task_group *group,
+                                     const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++)
+        if (alloc->task_states.v[i] && task_is_paused(alloc->task_states.v[i]) &&
+            group_services_name_task(group, alloc->task_states.k[i]))
+            return true;
+    return false;
+}
+
+/* Returns a reason if a route lacks an instance that the allocation should have. */
+static const char *alloc_describe_route_omission(struct health_tally *tally,
+                                                 const struct nm_task_group *group,
+                                                 const struct nm_alloc *alloc)
+{
+    bool owns_addresses = jobspec_group_owns_ingress_addresses(group);
+
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+
+        if (!service->ingress.n || !service_is_due(alloc, NULL, service) ||
+            (owns_addresses && health_instance_exists(tally->store, alloc, NULL, service,
+                                                      ingress_instance_is_usable)))
+            continue;
+        return nm_arena_printf(tally->arena, ROUTE_OMISSION_FORMAT "%s", service->name,
+                               owns_addresses ? "" : FOREIGN_ADDRESS_SUFFIX);
+    }
+    return NULL;
+}
+
+/* Returns a reason if DNS omits an instance of the allocation. A group with standbys has
+ * its own rule in group_judge_services(). */
+static const char *alloc_describe_dns_omission(struct health_tally *tally,
+                                               const struct nm_task_group *group,
+                                               const struct nm_alloc *alloc)
+{
+    struct store_iter instances = store_services_by_alloc(tally->store, alloc->id);
+    const struct nm_service_registration *instance;
+
+    do
+        instance = alloc_next_instance(alloc, &instances);
+    while (instance && health_instance_is_passing(tally->store, instance));
+    if (!instance || health_group_has_ignored_check(group) ||
+        alloc_has_paused_service(group, alloc))
+        return NULL;
+    return nm_arena_printf(tally->arena, "DNS omits an instance of service \"%.100s\"",
+                           instance->service_name);
+}
+
+/* Returns a reason if the tasks run, but requests do not reach them [V2], else NULL. */
+static const char *alloc_describe_omission(struct health_tally *tally,
+                                           const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    const char *reason;
+
+    if (tally->is_batch || !group || sched_alloc_terminal(alloc))
+        return NULL;
+    reason = alloc_describe_route_omission(tally, group, alloc);
+    if (!reason)
+        reason = alloc_describe_dns_omission(tally, group, alloc);
+    return reason && alloc_runs_steadily(alloc, group) ? reason : NULL;
+}
+
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
 static bool task_is_helper(const struct nm_task_group *group, const struct nm_task *task)
 {
@@ -885,7 +957,8 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
            nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
            !alloc_find_unregistered(tally->store, alloc) &&
-           !alloc_find_abandoned_service(tally, alloc);
+           !alloc_find_abandoned_service(tally, alloc) &&
+           !alloc_describe_omission(tally, alloc);
 }
 
 /* Judges an allocation that has a fault. `reason` is NULL for a missed deadline. */
@@ -918,10 +991,11 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
-/* Judges an allocation that lacks an instance. Returns `fault` after a grace period. */
-static struct health_verdict alloc_judge_unregistered(struct health_tally *tally,
-                                                      const struct nm_alloc *alloc,
-                                                      struct health_verdict fault)
+/* Returns true, and records the fault as excused, while the node can still report the
+ * missing instance or its cause. */
+static bool alloc_excuse_instance(struct health_tally *tally,
+                                  const struct nm_alloc *alloc,
+                                  struct health_verdict fault)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
@@ -930,10 +1004,19 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
     if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)
         age_ns = NM_MAX(age_ns, 0) - NM_MAX(group->shutdown_delay.ns, 0);
     if (age_ns >= REGISTRATION_GRACE_NS)
-        return fault;
+        return false;
     verdict_merge(&tally_find_group(tally, alloc->task_group)->excused, fault);
     tally_limit_validity(tally, REGISTRATION_GRACE_NS - NM_MAX(age_ns, 0));
-    return alloc_judge_start(tally, alloc);
+    return true;
+}
+
+/* Judges an allocation that lacks an instance. Returns `fault` after a grace period. */
+static struct health_verdict alloc_judge_unregistered(struct health_tally *tally,
+                                                      const struct nm_alloc *alloc,
+                                                      struct health_verdict fault)
+{
+    return alloc_excuse_instance(tally, alloc, fault) ? alloc_judge_start(tally, alloc)
+                                                      : fault;
 }
 
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
@@ -946,7 +1029,7 @@ static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
-    struct health_verdict tasks = { HEALTHY, NULL };
+    struct health_verdict tasks = { HEALTHY, NULL }, omission;
     const struct nm_service *abandoned;
     const char *failure, *service;
 
@@ -997,6 +1080,11 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                     "A service of group \"%.100s\" is not registered, or has the name "
                     "and port of another one",
                     alloc->task_group));
+    omission = (struct health_verdict){ DOWN, alloc_describe_omission(tally, alloc) };
+    if (omission.reason && !alloc_excuse_instance(tally, alloc, omission))
+        return (struct health_verdict){ alloc_is_in_grace(tally, alloc) ? PROGRESSING
+                                                                        : DOWN,
+                                        omission.reason };
     failure = alloc_describe_recent_failure(tally, alloc);
     if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
         return (struct health_verdict){ DEGRADED, failure };
@@ -1045,7 +1133,7 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
 
     if (tally->is_batch || !group ||
         (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-         !alloc_has_waiting_task(alloc) &&
+         !alloc_has_waiting_task(alloc) && !alloc_awaits_check(tally, alloc) &&
          !(alloc->unready && !alloc_has_service_fault(alloc))))
         return false;
     if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
@@ -1254,17 +1342,6 @@ static struct service_tally *group_get_service(struct health_tally *tally,
                                        nm_arena_str(tally->arena, name), DOWN };
     nm_list_push(tally->arena, &group->services, service);
     return service;
-}
-
-/* Returns true if DNS omits a service of the group because its task is paused. */
-static bool alloc_has_paused_service(const struct nm_task_group *group,
-                                     const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; i < alloc->task_states.n; i++)
-        if (alloc->task_states.v[i] && task_is_paused(alloc->task_states.v[i]) &&
-            group_services_name_task(group, alloc->task_states.k[i]))
-            return true;
-    return false;
 }
 
 /* Converts a state of model/service_fault.h. */
@@ -1555,7 +1632,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     enum node_presence presence = absences_get_presence(tally->absences, alloc->node_id);
     struct group_tally *group = tally_find_group(tally, alloc->task_group);
     struct health_verdict verdict = { HEALTHY, NULL };
-    bool is_surplus;
+    bool is_surplus, is_omitted = false;
 
     /* An absent node cannot remove the instances of a stopped allocation either. */
     if (presence == NODE_ABSENT)
@@ -1586,8 +1663,11 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         group->has_outdated |= alloc->job->version != tally->job->version;
         tally->has_outdated |= group->has_outdated;
         group->has_duplicate |= is_duplicate;
+        /* While an omission is excused, the verdict does not show it [V2]. */
+        is_omitted = group->excused.reason && alloc_describe_omission(tally, alloc);
         can_settle = alloc_verdict_is_plain(alloc, verdict) && !is_duplicate &&
-                     !group->has_ignored_check && !is_canary && !is_surplus;
+                     !group->has_ignored_check && !is_canary && !is_surplus &&
+                     !is_omitted;
         if (presence == NODE_ABSENT)
             group_add_absence(tally, group, alloc, can_settle);
         else if ((fault = alloc_describe_driver_fault(tally, alloc)) != NULL)
@@ -1621,7 +1701,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_present = true;
     group->present++;
     group->surplus += is_surplus;
-    group->working += alloc_works(tally, alloc, verdict);
+    group->working += !is_omitted && alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
     if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
@@ -2329,12 +2409,15 @@ static void tally_write_established(struct health_tally *tally, nm_int_map *coun
 /* Returns the excused fault, with at most the state of the last verdict. */
 static struct health_verdict job_judge_excused(const struct health_tally *tally)
 {
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
     struct health_verdict fault = tally->excused;
 
-    if (!health_has_fault(job_find_last_health(tally->store, tally->job)))
+    if (last && health_is_healthy(last))
         return (struct health_verdict){ HEALTHY, NULL };
-    if (fault.state == DOWN && !job_was_down(tally))
-        fault.state = DEGRADED;
+    if (!health_has_fault(last))
+        fault.state = NM_MIN(fault.state, PROGRESSING);
+    else if (!job_was_down(tally))
+        fault.state = NM_MIN(fault.state, DEGRADED);
     return fault;
 }
 

@@ -33,7 +33,7 @@ bool health_group_has_ignored_check(const struct nm_task_group *group);
 /* Sets the index, which must be ready if the job has such a group. */
 void health_tally_set_passing(struct health_tally *tally,
                               const struct passing_index *passing);
-/* Sets the Unix time at which the catalog last lost an instance of the job. */
+/* Sets the Unix time of the last removal or failure of an instance of the job. */
 void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns);
 /* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their
  * start. While this time can matter, each verdict has a limited validity. */
@@ -60,8 +60,10 @@ bool health_has_fault(const struct nm_job_health *health);
 bool health_instance_outlives_task(const struct nm_service_registration *service,
                                    const struct nm_alloc *alloc);
 /* Returns true if the servers' catalog has the allocation's instance of the service.
- * `task` is NULL for a service of the group. */
+ * `task` is NULL for a service of the group. With `counts`, the instance must also pass
+ * this filter. */
 bool health_instance_exists(const struct store *store, const struct nm_alloc *alloc,
-                            const struct nm_task *task, const struct nm_service *service);
+                            const struct nm_task *task, const struct nm_service *service,
+                            bool (*counts)(const struct nm_service_registration *));
 
 #endif

@@ -315,6 +315,17 @@ static bool instance_is_backend(const struct nm_service_registration *instance)
     return nm_streq(instance->ingress_role, NM_INGRESS_BACKEND) && instance->ingress;
 }
 
+/* The health of jobs relies on this function, so it must reject each instance that
+ * reader_add_instance() omits. */
+bool ingress_instance_is_usable(const struct nm_service_registration *instance)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    return instance_is_backend(instance) && instance->ingress->rules.n &&
+           instance_get_rank(instance) != RANK_UNUSABLE &&
+           !jobspec_ingress_find_fault(&instance->ingress->rules, arena);
+}
+
 /* Returns the entry, and creates it if necessary. Hosts and paths contain no spaces. */
 static struct ingress_entry *reader_get_entry(struct ingress_reader *reader,
                                               const char *host, const char *path,

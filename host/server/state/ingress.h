@@ -33,6 +33,9 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
 #define INGRESS_OVER_LIMIT "over limit"
 /* Returns false if the route has one of these statuses, so that no proxy may get it. */
 bool ingress_route_is_served(const struct nm_ingress_route *route);
+/* Returns true if routes can send requests to the instance, provided that its group owns
+ * its addresses (jobspec_group_owns_ingress_addresses()). */
+bool ingress_instance_is_usable(const struct nm_service_registration *instance);
 
 /* Caches what each job contributes to the routes. The owner sets `server`, and passes
  * ingress_cache_on_change() to store_on_change(). */

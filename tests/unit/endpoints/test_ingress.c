@@ -415,6 +415,31 @@ static void best_instances_get_the_requests(void **state)
     assert_view(world, req, "a.test: 10.0.0.1 10.0.0.4");
 }
 
+/* Reports the task and the instance of the job "old" as a client does. */
+static void old_job_report(struct world *world, const struct nm_ingress_view_request *on)
+{
+    struct store_iter allocs =
+        store_allocs_by_job(world->server->store, "default", "old");
+    const struct nm_alloc *stored = store_next(&allocs);
+    struct nm_alloc_update_request *report = REQ(world, nm_alloc_update_request);
+    struct nm_service_registration_upsert_request *upsert =
+        instance_new(world, on, "a.test", "10.0.0.1", "passing", false);
+    struct nm_service_registration *instance = upsert->services.v[0];
+    struct nm_arena *arena = nm_arena_of(report);
+    struct nm_task_state *task = NM_NEW(arena, nm_task_state);
+    struct nm_alloc *alloc = NM_NEW(arena, nm_alloc);
+
+    instance->alloc_id = alloc->id = nm_arena_str(arena, stored->id);
+    instance->id = nm_arena_printf(arena, "_nomad-task-%s-group-g-web-http", alloc->id);
+    instance->job_id = "old";
+    alloc->client_status = task->state = "running";
+    nm_dict_put(arena, &alloc->task_states, "t", task);
+    nm_list_push(arena, &report->alloc, alloc);
+    report->opt.auth_token = on->opt.auth_token;
+    world_call(world, RPC_node_update_alloc, report);
+    world_call(world, RPC_service_upsert, upsert);
+}
+
 static void stored_job_gets_no_route_to_a_bridge_address(void **state)
 {
     struct world *world = *state;
@@ -437,6 +462,11 @@ static void stored_job_gets_no_route_to_a_bridge_address(void **state)
     }
     instances_register(world, view, req->job, 1, false);
     assert_view(world, view, "a.test:");
+    old_job_report(world, view);
+    world_advance(world, 7 * NM_SECOND);
+    assert_non_null(
+        strstr(store_job_health(world->server->store, "default", "old")->reason,
+               "an address that is no longer allowed"));
 }
 
 static void rules_of_canaries_wait_for_the_promotion(void **state)
