@@ -230,6 +230,10 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info);
  * the message begins with `failure`. */
 int helper_create(struct nomad_task *task, json_t *body, const char *failure,
                   char ret_id[HELPER_ID_SIZE]);
+/* populate.c: works like helper_create(), but returns a refusal as the engine's answer,
+ * with an empty ID. The caller frees the answer. */
+int helper_try_create(struct nomad_task *task, json_t *body, struct http_answer *ret,
+                      char ret_id[HELPER_ID_SIZE]);
 /* populate.c: applies the option populate_volumes. `task_body` is the request for the
  * task's container. A dry run only checks. Returns 0, or a code after nomad_fail. */
 int volumes_populate(struct nomad_task *task, const json_t *task_body);

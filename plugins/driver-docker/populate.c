@@ -90,23 +90,30 @@ static json_t *copier_host_config(const json_t *task_body)
     return host;
 }
 
-int helper_create(struct nomad_task *task, json_t *body, const char *failure,
-                  char ret_id[HELPER_ID_SIZE])
+int helper_try_create(struct nomad_task *task, json_t *body, struct http_answer *ret,
+                      char ret_id[HELPER_ID_SIZE])
 {
-    struct http_answer answer = { 0 };
     int code;
 
     /* With these labels, the driver finds the container if its removal is interrupted. */
     json_object_set_new(body, "Labels",
                         json_pack("{s:s,s:s,s:s}", NODE_LABEL, task->node_id,
                                   KEEPER_LABEL, "", TASK_LABEL, ""));
-    code =
-        engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
+    code = engine_request(task, task->instance, "POST", body, ret, "/containers/create");
+    snprintf(ret_id, HELPER_ID_SIZE, "%s", json_text(ret->json, "Id"));
+    json_decref(body);
+    return code;
+}
+
+int helper_create(struct nomad_task *task, json_t *body, const char *failure,
+                  char ret_id[HELPER_ID_SIZE])
+{
+    struct http_answer answer = { 0 };
+    int code = helper_try_create(task, body, &answer, ret_id);
+
     if (code == 0 && answer.status >= 300)
         code = nomad_fail(task, -EIO, "%s: %s", failure, answer.message);
-    snprintf(ret_id, HELPER_ID_SIZE, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
-    json_decref(body);
     return code;
 }
 

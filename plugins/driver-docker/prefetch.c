@@ -218,23 +218,73 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
                       name);
 }
 
-/* Fails if the ulimits exceed the maximum of the node. Without arguments, the keeper
- * exits at once. */
+/* Returns the request for a container without rights that exits at once. Takes over
+ * `options`, the members of HostConfig that the probe tests. */
+static json_t *probe_json(const char *keeper_image, json_t *options)
+{
+    json_t *host = json_pack("{s:s,s:[s],s:{s:s}}", "NetworkMode", "none", "CapDrop",
+                             "ALL", "LogConfig", "Type", "none");
+
+    json_object_update(host, options);
+    json_decref(options);
+    return json_pack("{s:s,s:[s],s:o}", "Image", keeper_image, "Cmd", "/keeper",
+                     "HostConfig", host);
+}
+
+/* Fails if the ulimits exceed the maximum of the node. */
 static int ulimits_check(struct nomad_task *task, const json_t *host)
 {
-    json_t *limits = json_object_get(host, "Ulimits"), *body;
+    json_t *limits = json_object_get(host, "Ulimits"), *options;
     char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
 
     if (!json_array_size(limits) || keeper_get_image(task, image) < 0)
         return 0;
-    body = json_pack("{s:s,s:[s],s:{s:s,s:[s],s:s,s:s,s:{s:s},s:O}}", "Image", image,
-                     "Cmd", "/keeper", "HostConfig", "NetworkMode", "none", "CapDrop",
-                     "ALL", "Runtime", json_text(host, "Runtime"), "UsernsMode",
-                     json_text(host, "UsernsMode"), "LogConfig", "Type", "none",
-                     "Ulimits", limits);
-    if (helper_create(task, body, "cannot check the ulimits", id) < 0)
+    options = json_pack("{s:s,s:s,s:O}", "Runtime", json_text(host, "Runtime"),
+                        "UsernsMode", json_text(host, "UsernsMode"), "Ulimits", limits);
+    if (helper_create(task, probe_json(image, options), "cannot check the ulimits", id) <
+        0)
         return 0;
     return engine_probe_ulimits(task, id);
+}
+
+/* Fails if the engine rejects the logging block. The engine checks most values only at
+ * the start of a container. The probe starts only if its log driver contacts no server.
+ */
+static int logging_check(struct nomad_task *task, const json_t *host)
+{
+    const struct config *config = task->config;
+    json_t *logging = json_object_get(host, "LogConfig");
+    const char *type = json_text(logging, "Type");
+    bool is_local = !strcmp(type, "json-file") || !strcmp(type, "local"), is_invalid;
+    char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
+    struct http_answer answer = { 0 };
+    int code = 0;
+
+    if (!config->logging || keeper_get_image(task, image) < 0)
+        return 0;
+    helper_try_create(task, probe_json(image, json_pack("{s:O}", "LogConfig", logging)),
+                      &answer, id);
+    is_invalid = answer.status == 400;
+    if (*id && is_local) {
+        answer_done(&answer);
+        engine_request(task, task->instance, "POST", NULL, &answer,
+                       "/containers/%s/start", id);
+        /* An error of the log file has the ID in its path, and can be temporary. */
+        is_invalid =
+            strstr(answer.message, "logging driver") && !strstr(answer.message, id);
+    }
+    if (*id)
+        engine_remove(task, id);
+    /* Other log drivers can need a plugin or a socket that an earlier task provides. */
+    if (is_invalid)
+        code = nomad_fail(
+            task, is_local ? -EINVAL : -EIO,
+            "the logging block is invalid; correct its %s. The engine reports: %s",
+            is_local ? "config, as in max-size = \"10m\" and max-file = \"3\""
+                     : "type or config",
+            answer.message);
+    answer_done(&answer);
+    return code;
 }
 
 /* Fails if a seccomp profile of the node is invalid. A template or an artifact can still
@@ -291,6 +341,8 @@ int image_prefetch(struct nomad_task *task)
         code = -EINVAL; /* The client repeats other failures as downloads. */
     else
         code = request_probe(task, config, json_object_get(request, "HostConfig"));
+    if (code == 0)
+        code = logging_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && !option_is_unknown(config->image) && !*config->load)
         code = image_get(task, config, &id); /* An archive is not downloaded yet. */
     if (code == 0 && id) {
