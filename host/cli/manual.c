@@ -61,7 +61,8 @@ static void print_roff(void)
     puts(".SH EXIT STATUS\n"
          "0 for success, 1 for a failure or wrong usage, 2 if a job was placed only in "
          "part,\n"
-         "255 if a plan failed. exec returns the exit code of the command in the task.");
+         "255 if a plan failed, and 1 if it would create or stop allocations.\n"
+         "exec returns the exit code of the command in the task.");
 }
 
 /* ---- the page in Markdown ---------------------------------------------------------- */
@@ -187,7 +188,8 @@ static void print_markdown(void)
     markdown_options(common, common_n);
     puts(
         "\n**Exit codes:** 0 for success, 1 for a failure or wrong usage, 2 if a job was "
-        "placed only in part, 255 if `job plan` failed. `alloc exec` returns the exit "
+        "placed only in part, 255 if `job plan` failed, and 1 if it would create or "
+        "stop allocations. `alloc exec` returns the exit "
         "code of the command in the task.");
     markdown_shared_options(cmds, n);
     for (size_t i = 0; i < n; i++) {

@@ -262,6 +262,23 @@ static int plan_get_exit_code(const json_t *job, const json_t *plan)
     return 0;
 }
 
+/* Returns true if a system or sysbatch job would have no allocation. The scheduler
+ * reports no failure if the datacenters of such a job have no nodes. */
+static bool plan_uses_no_node(const json_t *job, const json_t *plan)
+{
+    static const char *const keys[] = { "Place", "Ignore", "InPlaceUpdate", "Canary",
+                                        "DestructiveUpdate" };
+    const char *name;
+    json_t *updates;
+
+    json_object_foreach (
+        json_member(json_member(plan, "Annotations"), "DesiredTGUpdates"), name, updates)
+        for (size_t i = 0; i < NM_COUNT(keys); i++)
+            if (json_int(updates, keys[i]) > 0)
+                return false;
+    return nm_has_prefix(json_text(job, "Type"), "sys");
+}
+
 static void plan_print_dry_run(const json_t *job, const json_t *plan)
 {
     json_t *e;
@@ -276,6 +293,8 @@ static void plan_print_dry_run(const json_t *job, const json_t *plan)
         cli_print_failures(plan, "", "  ", true);
     } else if (json_bool(json_member(plan, "Order"), "Pending")) {
         puts("- Some tasks are allocated later: see the start order.");
+    } else if (plan_uses_no_node(job, plan) && !cli_hints_disabled()) {
+        puts("- No task is allocated: check datacenters, node_pool and constraints.");
     } else {
         puts("- All tasks successfully allocated.");
     }
@@ -461,11 +480,10 @@ static int job_validate_locally(struct cli *cli, json_t *job)
     if (nm_json_decode(&nm_job_schema, j, text, strlen(text), NM_JSON_CLIENT, cli->arena,
                        &cli->err) < 0)
         return cli_fail("Error validating job: %s", cli->err.what);
-    if (!cli_hints_disabled())
-        puts("The agent cannot be reached: the job was checked only on this machine.\n");
-    else
-        puts("The agent cannot be reached: the configuration of the task drivers was not "
-             "checked.\n");
+    printf("The agent %s: %s.\n\n",
+           cli->status ? "has returned an error" : "cannot be reached",
+           cli_hints_disabled() ? "the configuration of the task drivers was not checked"
+                                : "the job was checked only on this machine");
     if (cli->status)
         cli_warn("The agent returned: %s\n", reason);
     if (strstr(reason, "No path to region"))
@@ -488,7 +506,7 @@ static int job_validate_locally(struct cli *cli, json_t *job)
 
 /* Returns true if the servers would refuse the job as an update, because its nodes reject
  * it. Only a plan asks the nodes. Its other errors do not make a job file invalid. */
-static bool job_update_is_refused(struct cli *cli, json_t *job)
+static bool region_refuses_update(struct cli *cli, json_t *job)
 {
     const char *id = cli_esc(cli, json_text(job, "ID"));
     json_t *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
@@ -502,6 +520,23 @@ static bool job_update_is_refused(struct cli *cli, json_t *job)
     json_decref(stored);
     json_decref(body);
     return is_refused;
+}
+
+static bool job_update_is_refused(struct cli *cli, json_t *job)
+{
+    const char *own_region = cli->region;
+    json_t *region;
+    size_t i;
+
+    json_array_foreach (job_regions(job), i, region) {
+        cli->region = nm_arena_str(cli->arena, json_text(region, "Name"));
+        if (region_refuses_update(cli, job)) {
+            cli_warn("Region \"%s\" refuses the update.\n", cli->region);
+            return true;
+        }
+    }
+    cli->region = own_region;
+    return !json_array_size(job_regions(job)) && region_refuses_update(cli, job);
 }
 
 int cli_job_validate(struct cli *cli)

@@ -262,17 +262,16 @@ static int eval_monitor_replacements(struct cli *cli, const json_t *eval)
     return code;
 }
 
-/* Returns the ID of the evaluation's deployment, or "". If a version of a system job has
- * no deployment, the success of an earlier one must not count as its result. */
+/* Returns the ID of the evaluation's deployment, or "". If a new version of a job has no
+ * deployment, its evaluation names an earlier one, which must not count as its result. */
 static const char *eval_get_deployment(struct cli *cli, const json_t *eval)
 {
     const char *id = json_text(eval, "DeploymentID");
+    const char *trigger = json_text(eval, "TriggeredBy");
     json_t *deployment = NULL, *job = NULL;
     bool is_earlier =
-        *id && nm_streq(json_text(eval, "Type"), "system") &&
-        nm_streq(json_text(eval, "TriggeredBy"), "job-register") &&
+        *id && (nm_streq(trigger, "job-register") || nm_streq(trigger, "job-scaling")) &&
         cli_get(cli, &deployment, "/v1/deployment/%s", id) == 0 &&
-        nm_state_is(json_text(deployment, "Status"), NM_DEPLOYMENT_SUCCESSFUL) &&
         cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, json_text(eval, "JobID"))) == 0 &&
         json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex") &&
         json_int(deployment, "JobVersion") < json_int(job, "Version");

@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from lib import BUILD, Failure, PlainAgent
+from lib import BUILD, Failure, PlainAgent, check_contains
 from lib.installed import cluster_wait_until_ready, regions_connect, regions_create
 
 THREE_SERVERS = pytest.param(3, marks=pytest.mark.full)
@@ -532,3 +532,23 @@ def test_under_trouble(chance):
     job.wait_for_deployments('successful', 'successful')
     assert len(job.job_versions()) == 1, job.job_versions()
     job.wait_for_output('calm')
+
+
+def test_validation_asks_each_region():
+    w = World(1).join_regions()
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}
+    group = {'Name': 'g', 'Count': 0, 'Tasks': [task]}
+    regions = [{'Name': 'west', 'Count': 0}, {'Name': 'east', 'Count': 1}]
+    job = {'Job': {'ID': 'j', 'Multiregion': {'Regions': regions}, 'TaskGroups': [group]}}
+
+    def validate(code, *options):
+        return w.west.server.cli('job', 'validate', *options, '-json', '-', stdin=json.dumps(job), code=code)
+
+    w.west.server.put('/v1/jobs', job)
+    w.east.server.until(lambda: w.east.server.get('/v1/job/j/summary')['Summary']['g']['Running'], 'the allocation in the east')
+    group['Name'] = 'h'
+    validate(0)
+    task['User'] = 'missing'
+    check_contains(validate(1), 'Region "east" refuses', 'would stop running')
+    del job['Job']['Multiregion']
+    check_contains(validate(0, '-region=north'), 'The agent has returned an error')

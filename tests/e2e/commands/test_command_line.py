@@ -823,7 +823,11 @@ def test_system_job_without_nodes(agent):
     output = agent.cli('job', 'plan', agent.job_file(JOB % ('other', 'system', nowhere, '', LIVE)), code=None)
     if '${meta.role}' not in output:
         raise Failure(f'the output does not name the constraint: {output}')
-    output = agent.cli('job', 'run', agent.job_file(JOB % ('edge', 'system', 'datacenters = ["typo"]', '', LIVE)))
+    mistyped = agent.job_file(JOB % ('edge', 'system', 'datacenters = ["typo"]', '', LIVE))
+    output = cli_with_hints(agent, 'job', 'plan', mistyped)
+    if 'No task is allocated' not in output:
+        raise Failure(f'the plan does not show that no task runs: {output}')
+    output = agent.cli('job', 'run', mistyped)
     if 'completed successfully' in output:
         raise Failure(f'the output shows the deployment of the earlier version: {output}')
 

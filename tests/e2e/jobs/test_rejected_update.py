@@ -567,6 +567,50 @@ def test_engine_checks_storage_options_before_the_stop():
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 
+def test_engine_checks_log_options_before_the_stop():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    agent = Agent().start()
+
+    def submit(kind, options):
+        config = {'image': 'web:1', 'network_mode': 'none', 'args': ['sh', '-c', 'echo up; sleep 600'],
+                  'logging': [{'type': kind, 'config': [options]}]}
+        return update_submit(agent, {'Driver': 'docker', 'Config': config})
+
+    def wait_for_verdict(alloc):
+        def find():
+            events = agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Events']
+            return next(e for e in events if 'Fail' in e['Type'])['DisplayMessage']
+        return agent.until(find, 'the failure of the update')
+
+    old = submit('json-file', {})
+    wait_for_event(agent, old, 'Started')
+    for kind, options, reason in (('json-file', {'max-size': '10 megs'}, '10 megs'), ('json-file', {'max-file': '0'}, 'less than 1'),
+                                  ('local', {'max-file': '2.5'}, '2.5'), ('json-file', {'mode': 'fast'}, 'fast'),
+                                  ('syslog', {'max-size': '1m'}, 'unknown log opt')):
+        check_contains(wait_for_verdict(submit(kind, options)), 'logging block is invalid', reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit('json-file', {'max-size': '1.5MB', 'max-file': '3', 'compress': 'true'}), 'up')
+    agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
+
+
+def test_earlier_deployment_is_not_the_result_of_an_update():
+    agent = Agent().start()
+
+    def run(command, max_parallel, code):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sh', 'args': ['-c', command]}, 'KillTimeout': 10**8}
+        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8, 'MaxParallel': max_parallel}}
+        return agent.cli('job', 'run', '-json', '-', stdin=json.dumps({'Job': {'ID': 'j', 'TaskGroups': [group]}}), code=code)
+
+    check_contains(run('sleep 600', 1, 0), 'completed successfully')
+    check_equal('completed successfully' in run('sleep 601', 0, 0), False)
+    update_submit(agent, {}, Update={'MinHealthyTime': 200 * 10**9})
+    deployment = agent.get('/v1/job/j/deployment')['ID']
+    agent.put(f'/v1/deployment/fail/{deployment}', {'DeploymentID': deployment})
+    run('sleep 602', 0, 0)
+    agent.cli('job', 'scale', 'j', '2')
+
+
 def test_update_can_use_what_appears_at_its_start():
     engine = Engine(bridge=True).start()
     engine.create_image('web:1')
