@@ -174,10 +174,14 @@ static struct plugin *store_watch_plugin(const struct store_watch *watch,
     return store_find(watch->task, strsep(ret_rest, "\n"), ret_path, reterr);
 }
 
+char *store_format_path(const char *key)
+{
+    return nm_asprintf("%.*s", (int)strcspn(key + 2, "\n"), key + 2);
+}
+
 const char *store_find_replacement(const struct task_runner *task, const char *key)
 {
-    _cleanup_free_ char *whole =
-        nm_asprintf("%.*s", (int)strcspn(key + 2, "\n"), key + 2);
+    _cleanup_free_ char *whole = store_format_path(key);
     const char *path;
 
     if (!store_find(task, whole, &path, NM_UNREAD) || path != whole)
@@ -250,6 +254,7 @@ static void store_on_old_lease_revoked(const struct nm_error *error,
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct store_watch *watch = arg;
+    _cleanup_free_ char *path = store_format_path(watch->key);
 
     watch->old_call = NULL;
     if (error && error_is_temporary(error)) {
@@ -262,8 +267,8 @@ static void store_on_old_lease_revoked(const struct nm_error *error,
         log_info(
             CLIENT_LOG,
             "a replaced secret could not be revoked and stays valid until it expires",
-            "alloc_id", watch->task->alloc->id, "what", watch->key + 2, "reason",
-            error->what, NULL);
+            "alloc_id", watch->task->alloc->id, "what", path, "reason", error->what,
+            NULL);
     watch->revoke_refused |= error && error->code == -EACCES;
     free(nm_take(&watch->old_lease));
     store_save_member(watch, "Old", arena, nm_value_str(arena, ""));
@@ -532,8 +537,9 @@ static void store_send_request(void *arg)
     for (char *pair; (pair = strsep(&rest, "\n"));) {
         char *key = strsep(&pair, "=");
 
-        nm_map_set(arena, &question.parameters, key, nm_s(pair));
+        nm_map_add(arena, &question.parameters, key, nm_s(pair));
     }
+    nm_map_normalize(&question.parameters, NOMAD_MAP);
     watch->call = plugin_secret_ask(plugin, &session, &question, store_on_answer, watch);
 }
 

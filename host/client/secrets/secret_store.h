@@ -53,4 +53,8 @@ const struct nm_value *store_memory_find(struct task_runner *task, const char *k
 nomad_strings store_memory_list(struct task_runner *task, struct nm_arena *arena);
 void store_memory_free(struct task_runner *task);
 
+/* Returns the path of a key without its parameters, which can contain secrets. The caller
+ * frees the result. */
+char *store_format_path(const char *key);
+
 #endif

@@ -221,6 +221,9 @@ static bool text_equals_without_numbers(const char *left, const char *right)
 static bool dep_set_error(struct template_dep *dep, const char *reason)
 {
     _cleanup_free_ char *before = nm_take(&dep->why);
+    _cleanup_free_ char *path =
+        dep->kind == RENDERER_SECRET ? store_format_path(dep->key) : NULL;
+    const char *name = path ? path : dep->key;
     bool fresh = reason && !(before && text_equals_without_numbers(before, reason));
 
     dep->why = reason ? nm_strdup(reason) : NULL;
@@ -228,15 +231,13 @@ static bool dep_set_error(struct template_dep *dep, const char *reason)
         log_warn(CLIENT_LOG,
                  "a template cannot read its "
                  "data",
-                 "alloc_id", dep->templates->task->alloc->id, "what",
-                 dep->key + (dep->kind == RENDERER_SECRET ? 2 : 0), "reason", reason,
-                 NULL);
+                 "alloc_id", dep->templates->task->alloc->id, "what", name, "reason",
+                 reason, NULL);
     else if (!reason && before)
         log_info(CLIENT_LOG,
                  "a template can read its data "
                  "again",
-                 "alloc_id", dep->templates->task->alloc->id, "what",
-                 dep->key + (dep->kind == RENDERER_SECRET ? 2 : 0), NULL);
+                 "alloc_id", dep->templates->task->alloc->id, "what", name, NULL);
     return fresh;
 }
 

@@ -122,6 +122,16 @@ def test_saved_answers_are_limited():
     agent.until(lambda: 'too many secrets' in agent.log.read_text(), 'the refusal')
 
 
+def test_many_parameters_of_a_secret():
+    """Comparing each parameter with all earlier ones would block the agent for minutes."""
+    agent = Agent().start()
+    text = '{{ secret "env:x" ' + ' '.join(f'"{i:07}="' for i in range(200_000)) + ' }}'
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}, 'Templates': [{'EmbeddedTmpl': text, 'DestPath': 'local/a'}]}
+    agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'reader', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    agent.until(lambda: 'environment variables are read-only' in agent.log.read_text(), 'the answer of the store')
+    assert '0000001=' not in agent.log.read_text(), 'parameters can contain secrets'
+
+
 def test_silent_store_delays_no_other():
     vault, agent = vault_agent_start('plugin "file" {\n config {\n dir = "/srv"\n}\n}')
     pathlib.Path('/srv/word').write_text('mark')
