@@ -10,7 +10,9 @@
  * plugin mounts it.
  * [V1] Before the plugin receives a mount request, the state file records that the volume
  * may be mounted. So an agent that starts after a crash can unmount it.
- * [V2] Requests to servers and plugins can be repeated. */
+ * [V2] Requests to servers and plugins can be repeated.
+ * [V3] The plugin gets one request at a time for a volume. In its worker, the others
+ * would wait with a thread each, and their deadlines would restart the worker. */
 #include <sys/stat.h>
 
 #include "base/backoff.h"
@@ -55,6 +57,9 @@ struct alloc_volume {
     struct nm_csi_volume_claim_response *claim;
     struct rpc_pending *call;
     bool busy; /* a request to the plugin, or a write of the state, is in progress */
+    bool is_in_plugin; /* the plugin has the request */
+    /* the next request for the same volume; it is busy, but the plugin lacks it [V3] */
+    struct alloc_volume *next_waiting;
     struct nm_timer timer;
     int64_t since_ns; /* monotonic time when st was entered */
     unsigned failures;
@@ -70,6 +75,7 @@ struct alloc_volumes {
 };
 
 static void volume_run_step(void *arg);
+static void volumes_run_queue(struct alloc_volume *first);
 
 static const struct nm_volume_request *
 volume_request_find(const struct alloc_runner *alloc, const char *name)
@@ -310,10 +316,22 @@ static void volume_on_unmounted(const struct nm_error *error,
     alloc_runner_unref(alloc);
 }
 
+static void volume_on_plugin_answer(const struct nm_error *error,
+                                    const struct volume_answer *answer, void *arg)
+{
+    struct alloc_volume *volume = arg;
+
+    volume->is_in_plugin = false;
+    volumes_run_queue(nm_take(&volume->next_waiting));
+    if (volume->st == VOL_MOUNT)
+        volume_on_mounted(error, answer, volume);
+    else
+        volume_on_unmounted(error, answer, volume);
+}
+
 static void volume_call_plugin(struct alloc_volume *volume,
                                const struct client_storage *storage,
-                               struct plugin *plugin, enum volume_step what,
-                               volume_cb *cb)
+                               struct plugin *plugin, enum volume_step what)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct nm_volume_request *rq =
@@ -337,10 +355,11 @@ static void volume_call_plugin(struct alloc_volume *volume,
         m.context = of->context;
         m.attached = volume->claim->publish_context;
     }
-    volume->busy = true;
+    volume->busy = volume->is_in_plugin = true;
     alloc_runner_ref(volume->all->alloc);
     client_ref(volume->all->alloc->client);
-    plugin_volume(plugin, what, &m, of ? &of->secrets : NULL, &at, cb, volume);
+    plugin_volume(plugin, what, &m, of ? &of->secrets : NULL, &at,
+                  volume_on_plugin_answer, volume);
 }
 
 /* Returns the storage plugin of the volume, or NULL and the reason if it is not ready. */
@@ -358,26 +377,70 @@ static struct plugin *volume_find_plugin(struct alloc_volume *volume,
     return NULL;
 }
 
-/* Mounts the volume after the state was saved [V1]. A failed write has been logged, and
- * does not prevent the mount. */
-static void volume_on_state_saved(int code, void *arg)
+/* Sends the request that has waited, or ends it. Releases the references of its wait. */
+static void volume_send_request(struct alloc_volume *volume)
 {
-    struct alloc_volume *volume = arg;
     struct alloc_runner *alloc = volume->all->alloc;
     struct nm_error error = { 0 };
     struct client_storage *storage;
     struct plugin *plugin =
         alloc->detached ? NULL : volume_find_plugin(volume, &storage, &error);
 
-    (void)code;
     volume->busy = false;
-    if (plugin && !volume->release)
-        volume_call_plugin(volume, storage, plugin, VOLUME_mount, volume_on_mounted);
+    if (plugin && volume->st == VOL_UNMOUNT)
+        volume_call_plugin(volume, storage, plugin, VOLUME_unmount);
+    else if (plugin && !volume->release)
+        volume_call_plugin(volume, storage, plugin, VOLUME_mount);
+    else if (!alloc->detached && volume->st == VOL_UNMOUNT)
+        volume_retry_unmount(volume, error.what);
     else if (!alloc->detached)
         volume_finish_mount(volume, volume->release ? "the allocation is being stopped"
                                                     : error.what);
     client_unref(alloc->client);
     alloc_runner_unref(alloc);
+}
+
+/* Returns the request for the same volume that its plugin has, or NULL. Another plugin
+ * can use the same external ID. */
+static struct alloc_volume *volume_find_in_plugin(const struct alloc_volume *volume)
+{
+    for (struct nm_map_iter iter = { 0 };
+         nm_map_next(volume_client(volume)->allocs, &iter);) {
+        const struct alloc_volumes *all = ((struct alloc_runner *)iter.val)->volumes;
+
+        for (size_t i = 0; all && i < all->n; i++)
+            if (all->v[i].is_in_plugin && nm_streq(all->v[i].plugin, volume->plugin) &&
+                nm_streq(all->v[i].external, volume->external))
+                return &all->v[i];
+    }
+    return NULL;
+}
+
+/* Sends requests for one volume until the plugin has one, for which the rest waits [V3].
+ * Each request is busy, and holds references to its allocation and to the client. */
+static void volumes_run_queue(struct alloc_volume *first)
+{
+    struct alloc_volume *last = NULL;
+
+    while (first && !(last = volume_find_in_plugin(first))) {
+        struct alloc_volume *volume = first;
+
+        first = nm_take(&volume->next_waiting);
+        volume_send_request(volume);
+    }
+    if (!last)
+        return;
+    while (last->next_waiting)
+        last = last->next_waiting;
+    last->next_waiting = first;
+}
+
+/* Mounts the volume after the state was saved [V1]. A failed write has been logged, and
+ * does not prevent the mount. */
+static void volume_on_state_saved(int code, void *arg)
+{
+    (void)code;
+    volumes_run_queue(arg);
 }
 
 static void volume_start_mount(struct alloc_volume *volume)
@@ -410,7 +473,10 @@ static void volume_start_unmount(struct alloc_volume *volume)
     struct plugin *plugin = volume_find_plugin(volume, &storage, &error);
 
     if (plugin) {
-        volume_call_plugin(volume, storage, plugin, VOLUME_unmount, volume_on_unmounted);
+        volume->busy = true;
+        alloc_runner_ref(volume->all->alloc);
+        client_ref(volume_client(volume));
+        volumes_run_queue(volume);
         return;
     }
     if (volume->failures ==

@@ -11,6 +11,8 @@ static bool fake_storage_healthy;
 static char fake_mounts[4096];
 static char fake_mount_error[64];  /* error of the next call only; "": none */
 static int fake_mount_code = -EIO; /* the code of this error */
+/* the calls that run now, and their largest number; without those for the health */
+static int fake_mount_calls, fake_mount_calls_max;
 
 struct volume_call {
     enum volume_step step;
@@ -34,6 +36,7 @@ static inline void fake_volume_answer(void *arg)
                                     .next = "" };
     struct nm_error error = { 0 };
 
+    fake_mount_calls -= call->step != VOLUME_describe;
     if (*call->error)
         nm_fail(&error, fake_mount_code, "%s", call->error);
     if (call->cb)
@@ -56,6 +59,8 @@ struct volume_call *plugin_volume(struct plugin *plugin, enum volume_step step,
     } else if (step != VOLUME_describe) {
         memcpy(call->error, fake_mount_error, sizeof call->error);
         fake_mount_error[0] = 0;
+        fake_mount_calls++;
+        fake_mount_calls_max = NM_MAX(fake_mount_calls_max, fake_mount_calls);
         snprintf(fake_mounts + n, sizeof fake_mounts - n, "%s%s %s %.1s%s%s%s\n",
                  *call->error ? "!" : "", step == VOLUME_mount ? "mount" : "unmount",
                  volume->id, at ? at->user : "",

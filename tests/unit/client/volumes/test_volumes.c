@@ -202,6 +202,31 @@ static void failed_mount_fails_the_task(void **state)
     assert_string_equal(fake_mounts, "!mount vol-1 2 with secrets\nunmount vol-1 2\n");
 }
 
+/* A call that waits in the plugin would occupy a thread, and miss its deadline. */
+static void calls_for_one_volume_wait_in_the_client(void **state)
+{
+    enum { REQUEST_COUNT = 8 };
+    _cleanup_(nm_buf_done) struct nm_buf group = { 0 };
+    struct world *world = *state;
+
+    nm_buf_puts(&group, "{\"Name\":\"g\",\"Count\":1,\"Tasks\":[{\"Name\":\"t\","
+                        "\"Driver\":\"fake\",\"Config\":{}}],\"Volumes\":{");
+    for (int i = 0; i < REQUEST_COUNT; i++)
+        nm_buf_printf(&group,
+                      "%s\"v%d\":{\"Type\":\"csi\",\"Source\":\"data[0]\","
+                      "\"AccessMode\":\"single-node-writer\"}",
+                      i ? "," : "", i);
+    nm_buf_puts(&group, "}}");
+    fake_mount_calls = fake_mount_calls_max = 0;
+    world_start_client(world);
+    world_put_plugin(world, "0");
+    world_put_alloc(world, alloc_new(ALLOC_2, "service", nm_buf_cstr(&group)));
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
+    world_set_desired_status(world, ALLOC_2, "stop");
+    UNTIL(world, release_count == REQUEST_COUNT);
+    assert_int_equal(fake_mount_calls_max, 1);
+}
+
 static void waiting_for_a_volume_can_be_canceled(void **state)
 {
     struct world *world = *state;
@@ -421,6 +446,7 @@ int main(void)
         WORLD_TEST(volume_is_mounted_and_released),
         WORLD_TEST(volume_is_released_after_an_agent_restart),
         WORLD_TEST(failed_mount_fails_the_task),
+        WORLD_TEST(calls_for_one_volume_wait_in_the_client),
         WORLD_TEST(waiting_for_a_volume_can_be_canceled),
         WORLD_TEST(servers_learn_that_a_volume_is_in_use),
         WORLD_TEST(volume_of_a_running_task_is_not_detached),
