@@ -175,16 +175,27 @@ static void record_write_soa(struct dns_answer_builder *builder, uint16_t *count
 }
 
 /* ---- record sets ------------------------------------------------------------------- */
-/* Returns true if an instance before v[i] has the same address (and port). A record set
- * has no duplicates (RFC 2181, 5). */
-static bool instance_is_duplicate(const struct dns_instance *v, size_t index, bool port)
+/* The instances that have a record in the answer. Only these are searched for duplicates,
+ * because a job can register any number of instances that get no record. */
+struct record_set {
+    const struct dns_instance *instances[DNS_TCP_RECORDS];
+    size_t count;
+};
+
+/* Returns true if the set has the same address (and port). A record set has no duplicates
+ * (RFC 2181, 5). */
+static bool record_set_has(const struct record_set *set,
+                           const struct dns_instance *instance, bool compares_port)
 {
-    for (size_t k = 0; k < index; k++)
-        if (v[k].addr.n == v[index].addr.n &&
-            !memcmp(v[k].addr.ip, v[index].addr.ip, v[index].addr.n) &&
-            (v[index].addr.n || !strcmp(v[k].host, v[index].host)) &&
-            (!port || v[k].addr.port == v[index].addr.port))
+    for (size_t i = 0; i < set->count; i++) {
+        const struct dns_instance *other = set->instances[i];
+
+        if ((!compares_port || other->addr.port == instance->addr.port) &&
+            other->addr.n == instance->addr.n &&
+            !memcmp(other->addr.ip, instance->addr.ip, instance->addr.n) &&
+            (instance->addr.n || !strcmp(other->host, instance->host)))
             return true;
+    }
     return false;
 }
 
@@ -192,15 +203,17 @@ static void answer_add_addresses(struct dns_answer_builder *builder,
                                  const struct dns_instance *v, size_t n, size_t records)
 {
     uint16_t type = builder->question->type;
+    struct record_set written = { 0 };
     size_t known = 0, data;
 
     for (size_t i = 0; i < n && builder->answers < records && !builder->cut; i++) {
         known += v[i].addr.n > 0;
         if (v[i].addr.n &&
             (type == DNS_ANY || type == (v[i].addr.n == 4 ? DNS_A : DNS_AAAA)) &&
-            !instance_is_duplicate(v, i, false)) {
+            !record_set_has(&written, &v[i], false)) {
             size_t start = answer_length(builder);
 
+            written.instances[written.count++] = &v[i];
             write_u16(builder->out, 0xc000 | HEADER);
             builder->cut =
                 !record_write_address(builder, start, &v[i].addr, &builder->answers);
@@ -223,26 +236,30 @@ static void answer_add_addresses(struct dns_answer_builder *builder,
 static void answer_add_services(struct dns_answer_builder *builder,
                                 const struct dns_instance *v, size_t n, size_t records)
 {
-    size_t i, shown;
+    struct record_set written = { 0 }, targets = { 0 };
 
-    for (i = 0; i < n && builder->answers < records && !builder->cut; i++)
-        if (!instance_is_duplicate(v, i, true))
+    for (size_t i = 0; i < n && builder->answers < records && !builder->cut; i++) {
+        if (!record_set_has(&written, &v[i], true))
             builder->cut = !record_write_srv(builder, &v[i]);
-    shown = builder->cut ? 0 : i;
+        if (builder->answers > written.count)
+            written.instances[written.count++] = &v[i];
+    }
     /* Add the addresses of the targets while there is space. Clients query missing
      * addresses separately. */
-    for (i = 0; i < shown; i++) {
+    for (size_t i = 0; i < written.count && !builder->cut; i++) {
+        const struct dns_instance *instance = written.instances[i];
         char label[2 * 16 + 6];
         size_t start = answer_length(builder);
 
-        if (!v[i].addr.n || instance_is_duplicate(v, i, false))
+        if (!instance->addr.n || record_set_has(&targets, instance, false))
             continue;
-        address_to_label(&v[i].addr, label);
+        targets.instances[targets.count++] = instance;
+        address_to_label(&instance->addr, label);
         name_write_labels(builder->out, label);
         write_u16(builder->out,
                   0xc000 | (unsigned)(HEADER + strlen(builder->question->name) -
                                       strlen(builder->zone->domain)));
-        if (!record_write_address(builder, start, &v[i].addr, &builder->more))
+        if (!record_write_address(builder, start, &instance->addr, &builder->more))
             break;
     }
 }

@@ -4,10 +4,14 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <cmocka.h>
 
+static size_t comparison_count;
+#define strcmp(left, right) (comparison_count++, strcmp(left, right))
 #include "controller-dns/answer.c"
+#undef strcmp
 #include "controller-dns/read.c"
 
 #define COUNT(array) (sizeof(array) / sizeof(*(array)))
@@ -173,6 +177,27 @@ static void host_names_become_cname_records(void **state)
     assert_int_equal(ANSWERS(&message), 0);
 }
 
+static void invalid_hosts_take_linear_time(void **state)
+{
+    static struct dns_instance instances[1000];
+    static char hosts[COUNT(instances)][8];
+    struct dns_message message = { 0 };
+
+    (void)state;
+    for (size_t i = 0; i < COUNT(instances); i++) {
+        snprintf(hosts[i], sizeof hosts[i], "..%zu", i);
+        instances[i].host = hosts[i];
+    }
+    instances[1].host = instances[COUNT(instances) - 2].host = "db.example.org";
+    instances[COUNT(instances) - 1] = two[0];
+    comparison_count = 0;
+    query_answer(&message, "db.service.nomad", DNS_SRV, 0, false, instances,
+                 COUNT(instances));
+    assert_int_equal(ANSWERS(&message), 2);
+    assert_int_equal(ADDITIONAL(&message), 1);
+    assert_in_range(comparison_count, 1, COUNT(instances));
+}
+
 static void responses_keep_to_the_maximum_size(void **state)
 {
     static const unsigned sizes[] = { 0, 100, 600, 1232, 4096 };
@@ -258,6 +283,7 @@ int main(void)
         cmocka_unit_test(addresses_are_returned),
         cmocka_unit_test(srv_records_include_addresses),
         cmocka_unit_test(host_names_become_cname_records),
+        cmocka_unit_test(invalid_hosts_take_linear_time),
         cmocka_unit_test(responses_keep_to_the_maximum_size),
         cmocka_unit_test(invalid_messages_are_rejected),
         cmocka_unit_test(instances_are_selected_by_tag),
