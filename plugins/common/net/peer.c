@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "common/net/peer.h"
+#include "common/text/json_lossy.h"
 #include "common/text/text.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/param.h>
 #include <time.h>
 
 #define ANSWER_MAX (8u << 20)
@@ -52,61 +52,6 @@ static bool response_is_html(const struct nomad_http_response *rs)
            !strncasecmp(text_map_get(&rs->headers, "content-type"), "text/html", 9);
 }
 
-/* Returns the length of the string or number with which a JSON text begins, or else 1. */
-static size_t token_get_length(const char *text)
-{
-    size_t length = 1;
-
-    if (*text != '"')
-        return MAX(strspn(text, "0123456789+-.eE"), length);
-    while (text[length] && text[length] != '"')
-        length += text[length] == '\\' && text[length + 1] ? 2 : 1;
-    return length + (text[length] == '"');
-}
-
-static bool token_is_huge_integer(const char *text, size_t length)
-{
-    char *end;
-
-    if (*text != '-' && (*text < '0' || *text > '9'))
-        return false;
-    errno = 0;
-    (void)strtoll(text, &end, 10);
-    return errno == ERANGE && end == text + length;
-}
-
-/* Parses a body, in which an integer of more than 64 bits becomes a string. Jansson
- * rejects such an integer, and one job can put it into a list that all jobs need. */
-static json_t *body_parse(const char *body, size_t size)
-{
-    json_error_t error;
-    json_t *value = json_loadb(body, size, JSON_FLAGS, &error);
-    size_t used = 0;
-    char *copy;
-
-    if (value || json_error_code(&error) != json_error_numeric_overflow)
-        return value;
-    copy = malloc(2 * size); /* An integer is longer than its quotation marks. */
-    if (!copy)
-        return NULL;
-    for (size_t at = 0, length; at < size; at += length) {
-        bool is_huge;
-
-        length = MIN(token_get_length(body + at), size - at);
-        is_huge = token_is_huge_integer(body + at, length);
-        if (is_huge)
-            copy[used++] = '"';
-        memcpy(copy + used, body + at, length);
-        used += length;
-        if (is_huge)
-            copy[used++] = '"';
-    }
-    value = json_loadb(copy, used, JSON_FLAGS, NULL);
-    explicit_bzero(copy, used); /* Responses can contain secrets. */
-    free(copy);
-    return value;
-}
-
 static int response_parse(struct nomad_instance *in, const char *who,
                           const struct nomad_http_response *rs, json_t **ret)
 {
@@ -117,7 +62,7 @@ static int response_parse(struct nomad_instance *in, const char *who,
                           "%s: another server responded in its place: %d, "
                           "%s",
                           who, status, "with an HTML page");
-    *ret = rs->body_n ? body_parse(rs->body, rs->body_n) : NULL;
+    *ret = rs->body_n ? json_parse_wide(rs->body, rs->body_n, JSON_FLAGS) : NULL;
     if (*ret || !rs->body_n)
         return 0;
     if (status / 100 == 2)

@@ -985,6 +985,7 @@ static int stats_answer(void *arg, const struct nomad_http_request *request,
     (void)request;
     snprintf(text, sizeof text,
              "{\"ApiVersion\":\"1.44\",\"cpu_stats\":{\"cpu_usage\":{\"total_usage\":7}},"
+             "\"pids_stats\":{\"current\":1,\"limit\":18446744073709551615},"
              "\"memory_stats\":{\"stats\":{%s}}}",
              (char *)arg);
     response->status = 200;
