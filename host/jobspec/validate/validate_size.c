@@ -39,6 +39,9 @@ struct validate_size {
     uint64_t longest_task_name; /* in bytes; part of the names of variables for ports */
     int64_t shortest_ttl_ns;    /* of the identities */
     const char *long_duration;  /* API name of a member above DURATION_MAX_NS, or NULL */
+    /* API name of a member above INT64_MAX, or NULL. The command line could not parse any
+     * response with this job, such as the allocations of a node. */
+    const char *huge_number;
     /* Start of a free-form text with a null character, or NULL. Policies would judge the
      * whole text, but drivers and these limits read only its start. */
     const char *cut_text;
@@ -248,6 +251,9 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
     for (uint32_t i = 0; i < schema->n; i++) {
         const struct nomad_field *field = nm_row(schema, i);
 
+        if (field->kind == NM_K_UINT && !(nm_row_flags(schema, i) & NM_C_SERVER) &&
+            *(const uint64_t *)NM_CAT_OFFSET(object, field) > INT64_MAX)
+            size->huge_number = field->api;
         if (field->sub != &nm_task_group_schema)
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
@@ -302,6 +308,10 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
                 reterr, 400,
                 "task group \"%.128s\": the duration %s is too long. Write at most %dh",
                 nm_s(group->name), size.long_duration, DURATION_MAX_HOURS);
+        if (size.huge_number)
+            return nm_fail_http(reterr, 400,
+                                "task group \"%.128s\": the number %s is too large",
+                                nm_s(group->name), size.huge_number);
         size.of[LONGEST_NAME] = NM_MAX(strlen(nm_s(job->id)), strlen(nm_s(group->name)));
         size.of[LONGEST_NAME] = NM_MAX(size.of[LONGEST_NAME], size.longest_task_name);
         size.shared_bytes += size.of[PORTS] * size.longest_task_name;

@@ -137,6 +137,8 @@ static void size_of_a_group_is_limited(void **state)
         { "'Services':[{'Checks':[{'Header':{'a':[", "''", 4096, "]}}]}]", "one list" },
         { "'Services':[{'Checks':[", "{'Timeout':360000000000000000#}", 1, "]}]",
           "duration Timeout is too long" },
+        { "'Services':[{'Connect':{'SidecarTask':{'Resources':{'Devices':[",
+          "{'Count':922337203685477580#}", 8, "]}}}}]", "number Count is too large" },
         { "'Meta':{'", "k", 512, "':''}", "one key" },
         { "'Tasks':[{},{},{},{},{},{},{},{},{},{}],'Meta':{", "'#':''", 2497, "}",
           "environment variables in all tasks: the limit is 50000" },
