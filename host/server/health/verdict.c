@@ -575,11 +575,11 @@ static bool alloc_is_in_grace(struct health_tally *tally, const struct nm_alloc 
            !alloc_describe_recent_failure(tally, alloc);
 }
 
-/* Returns true if a service of the group, or one of its checks, names the task. */
-static bool group_services_name_task(const struct nm_task_group *group, const char *name)
+/* Returns true if one of the services, or one of their checks, names the task. */
+static bool services_name_task(const nm_list *services, const char *name)
 {
-    for (uint32_t i = 0; i < group->services.n; i++) {
-        const struct nm_service *service = group->services.v[i];
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
 
         if (nm_streq(service->task_name, name))
             return true;
@@ -662,7 +662,7 @@ static bool alloc_has_finished_service(const struct health_tally *tally,
         bool is_over = state && (nm_state_is(state->state, NM_TASK_DEAD) ||
                                  task_is_ending(alloc, state));
 
-        if (is_over && group_services_name_task(group, task->name))
+        if (is_over && services_name_task(&group->services, task->name))
             return true;
         has_main |= !is_over && !task->lifecycle;
     }
@@ -703,7 +703,7 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
 
         /* DNS also omits the instance of a task that has finished or is paused. */
         if (state && (nm_state_is(state->state, NM_TASK_DEAD) || task_is_paused(state)) &&
-            (!task->lifecycle || group_services_name_task(group->group, task->name)))
+            (!task->lifecycle || services_name_task(&group->group->services, task->name)))
             return false;
     }
     return instance && !group->has_ignored_check &&
@@ -857,15 +857,29 @@ alloc_find_abandoned_service(const struct health_tally *tally,
     return NULL;
 }
 
-/* Returns true if DNS omits a service of the group because its task is paused. */
-static bool alloc_has_paused_service(const struct nm_task_group *group,
-                                     const struct nm_alloc *alloc)
+/* Returns true if a pause explains why requests do not reach one of these services of the
+ * group: no main task runs, or a named task is paused or waits for a paused one. */
+static bool services_are_paused(const nm_list *services,
+                                const struct nm_task_group *group,
+                                const struct nm_alloc *alloc)
 {
-    for (uint32_t i = 0; i < alloc->task_states.n; i++)
-        if (alloc->task_states.v[i] && task_is_paused(alloc->task_states.v[i]) &&
-            group_services_name_task(group, alloc->task_states.k[i]))
-            return true;
-    return false;
+    bool has_paused = false, has_main = false, lacks_task = false;
+
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (state && task_is_paused(state)) {
+            if (services_name_task(services, task->name))
+                return true;
+            has_paused = true;
+        } else if (task_is_missing(alloc, task)) {
+            lacks_task |= services_name_task(services, task->name);
+        } else if (state && !task->lifecycle) {
+            has_main |= nm_state_is(state->state, NM_TASK_RUNNING);
+        }
+    }
+    return has_paused && (!has_main || (lacks_task && !alloc_has_waiting_task(alloc)));
 }
 
 /* Returns a reason if a route lacks an instance that the allocation should have. */
@@ -877,10 +891,12 @@ static const char *alloc_describe_route_omission(struct health_tally *tally,
 
     for (uint32_t i = 0; i < group->services.n; i++) {
         const struct nm_service *service = group->services.v[i];
+        const nm_list only = { .n = 1, .v = &group->services.v[i] };
 
         if (!service->ingress.n || !service_is_due(alloc, NULL, service) ||
             (owns_addresses && health_instance_exists(tally->store, alloc, NULL, service,
-                                                      ingress_instance_is_usable)))
+                                                      ingress_instance_is_usable)) ||
+            services_are_paused(&only, group, alloc))
             continue;
         return nm_arena_printf(tally->arena, ROUTE_OMISSION_FORMAT "%s", service->name,
                                owns_addresses ? "" : FOREIGN_ADDRESS_SUFFIX);
@@ -901,7 +917,7 @@ static const char *alloc_describe_dns_omission(struct health_tally *tally,
         instance = alloc_next_instance(alloc, &instances);
     while (instance && health_instance_is_passing(tally->store, instance));
     if (!instance || health_group_has_ignored_check(group) ||
-        alloc_has_paused_service(group, alloc))
+        services_are_paused(&group->services, group, alloc))
         return NULL;
     return nm_arena_printf(tally->arena, "DNS omits an instance of service \"%.100s\"",
                            instance->service_name);
@@ -926,7 +942,7 @@ static const char *alloc_describe_omission(struct health_tally *tally,
 static bool task_is_helper(const struct nm_task_group *group, const struct nm_task *task)
 {
     return task->lifecycle && nm_empty(task->kind) && !task->services.n &&
-           !group_services_name_task(group, task->name);
+           !services_name_task(&group->services, task->name);
 }
 
 /* Returns true if the allocation does its work now, with or without a fault: its checks
@@ -1384,7 +1400,7 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
     struct store_iter instances;
 
     if (!group->has_ignored_check || !alloc_works(tally, alloc, verdict) ||
-        alloc_has_paused_service(group->group, alloc) ||
+        services_are_paused(&group->group->services, group->group, alloc) ||
         alloc_has_finished_service(tally, group->group, alloc))
         return;
     if (verdict.state <= PROGRESSING && alloc_has_new_task(tally, alloc))
