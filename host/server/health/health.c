@@ -36,10 +36,10 @@ struct health_job {
     struct health_watcher *watcher;
     char *key, *namespace, *id;
     enum { JOB_IDLE, JOB_DUE, JOB_JUDGED, JOB_RESTING } phase;
-    bool has_changed;    /* since its last tally began */
-    struct nm_list link; /* in health_watcher.due during JOB_DUE */
-    int64_t removal_ns;  /* Unix time of the last removal or failure of an instance */
-    int64_t healthy_ns;  /* Unix time at which the last healthy tally began, or 0 */
+    bool has_changed;        /* since its last tally began */
+    struct nm_list link;     /* in health_watcher.due during JOB_DUE */
+    struct nm_map *removals; /* see health_tally_set_removal_times() */
+    int64_t healthy_ns;      /* Unix time at which the last healthy tally began, or 0 */
     struct nm_timer rest, expiry;
     struct census census;   /* A job with settled allocations is not forgotten. */
     struct nm_map *outages; /* of the last tally, or NULL; also keeps the job */
@@ -117,6 +117,9 @@ static void health_job_free(struct health_job *job)
     nm_map_del(job->watcher->jobs, job->key);
     census_done(&job->census);
     nm_map_free(job->outages);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(job->removals, &iter);)
+        free(iter.val);
+    nm_map_free(job->removals);
     free(job->key);
     free(job->namespace);
     free(job);
@@ -140,6 +143,7 @@ static void health_touch_key(struct health_watcher *watcher, const char *key)
     if (!job) {
         job = nm_alloc(sizeof *job);
         job->watcher = watcher;
+        job->removals = nm_map_new();
         job->key = nm_strdup(key);
         job->id = strchr(job->key, '\n') + 1;
         job->namespace = nm_asprintf("%.*s", (int)(job->id - job->key - 1), key);
@@ -328,7 +332,7 @@ static void health_begin_job(struct health_watcher *watcher)
                          watcher->current.start_ns);
     health_tally_begin_census(watcher->current.tally, &job->census);
     health_tally_set_passing(watcher->current.tally, watcher->passing);
-    health_tally_set_removal_time(watcher->current.tally, job->removal_ns);
+    health_tally_set_removal_times(watcher->current.tally, job->removals);
     health_tally_set_healthy_time(watcher->current.tally, job->healthy_ns);
     health_tally_set_outages(watcher->current.tally, job->outages);
     health_tally_set_launch_failure(watcher->current.tally,
@@ -558,6 +562,8 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
         job = health_find_job(watcher, row->namespace, row->job_id);
         if (job)
             census_on_change(&job->census, old, new_);
+        if (job && !new_)
+            free(nm_map_del(job->removals, row->id));
     } else if (table == STORE_SERVICES) {
         passing_touch_alloc(watcher->passing, service->alloc_id);
     } else if (table == STORE_JOBS && !new_) {
@@ -590,9 +596,13 @@ static void health_touch_service(struct health_watcher *watcher,
     else
         health_touch(watcher, service->namespace, service->job_id);
     if (row && (is_removed || service->unhealthy ||
-                (service->ingress && nm_streq(service->ingress->health, "failing"))))
-        health_find_job(watcher, row->namespace, row->job_id)->removal_ns =
-            server_now(watcher->server);
+                (service->ingress && nm_streq(service->ingress->health, "failing")))) {
+        struct health_job *job = health_find_job(watcher, row->namespace, row->job_id);
+        int64_t *removal_ns = nm_alloc(sizeof *removal_ns);
+
+        *removal_ns = server_now(watcher->server);
+        free(nm_map_put(job->removals, row->id, removal_ns));
+    }
 }
 
 /* The fault of a job can also be the loss of the node of an ended allocation. */

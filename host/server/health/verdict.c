@@ -126,7 +126,8 @@ struct health_tally {
     const struct store *store;
     const struct absences *absences;
     const struct nm_job *job;
-    int64_t now_ns, valid_ns, removal_ns, healthy_ns;
+    int64_t now_ns, valid_ns, healthy_ns;
+    const struct nm_map *removals; /* see health_tally_set_removal_times() */
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     const struct passing_index *passing;
@@ -1014,7 +1015,10 @@ static bool alloc_excuse_instance(struct health_tally *tally,
                                   struct health_verdict fault)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
-    int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
+    const int64_t *removal_ns =
+        tally->removals ? nm_map_get(tally->removals, alloc->id) : NULL;
+    int64_t age_ns =
+        tally->now_ns - NM_MAX(alloc->modify_time, removal_ns ? *removal_ns : 0);
 
     /* Nomad's client reports a restart only after this time without the services. */
     if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)
@@ -2285,9 +2289,10 @@ void health_tally_set_passing(struct health_tally *tally,
     tally->passing = passing;
 }
 
-void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns)
+void health_tally_set_removal_times(struct health_tally *tally,
+                                    const struct nm_map *removals)
 {
-    tally->removal_ns = removal_ns;
+    tally->removals = removals;
 }
 
 void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns)

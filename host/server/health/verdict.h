@@ -33,8 +33,10 @@ bool health_group_has_ignored_check(const struct nm_task_group *group);
 /* Sets the index, which must be ready if the job has such a group. */
 void health_tally_set_passing(struct health_tally *tally,
                               const struct passing_index *passing);
-/* Sets the Unix time of the last removal or failure of an instance of the job. */
-void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns);
+/* Sets the Unix times (int64_t) of the last removal or failure of an instance, by the ID
+ * of its allocation. The map must outlive the tally. */
+void health_tally_set_removal_times(struct health_tally *tally,
+                                    const struct nm_map *removals);
 /* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their
  * start. While this time can matter, each verdict has a limited validity. */
 void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns);
