@@ -551,23 +551,39 @@ static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc
     return false;
 }
 
+/* Returns true if a check decides about a route, but not about the result of a start. */
+static bool alloc_has_ignored_route_check(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+
+    for (uint32_t i = 0; group && i < group->services.n; i++) {
+        const nm_list only = { .n = 1, .v = &group->services.v[i] };
+
+        if (NM_AT(nm_service, only, 0)->ingress.n && services_have_ignored_check(&only))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the node has decided about the start, and has considered the checks. */
 static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     const char *mode = "";
+    bool omits_checks;
 
     if (group && group->update && !nm_empty(alloc->deployment_id))
         mode = group->update->health_check;
     else if (group && group->migrate)
         mode = group->migrate->health_check;
+    omits_checks = nm_streq(mode, "task_states") || alloc_has_ignored_route_check(alloc);
     for (uint32_t i = 0; i < alloc->task_states.n; i++) {
         const struct nm_task_state *task = alloc->task_states.v[i];
 
         if (task && task->restarts) /* Restarts must not prolong the grace. */
-            mode = "";
+            omits_checks = false;
     }
-    return alloc_start_is_decided(alloc) && !nm_streq(mode, "task_states");
+    return alloc_start_is_decided(alloc) && !omits_checks;
 }
 
 static bool alloc_is_in_grace(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -1039,6 +1055,18 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
                                                       : fault;
 }
 
+/* Returns the state of an allocation whose node reports no cause for an omission. A check
+ * that failed before its task started keeps this result for one interval, and `unready`
+ * does not show this for an ignored check. */
+static enum health_state alloc_judge_omission(struct health_tally *tally,
+                                              const struct nm_alloc *alloc)
+{
+    if (alloc_has_ignored_route_check(alloc) && alloc_has_new_task(tally, alloc) &&
+        !alloc_describe_recent_failure(tally, alloc))
+        return PROGRESSING;
+    return alloc_is_in_grace(tally, alloc) ? PROGRESSING : DOWN;
+}
+
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 {
     return !nm_empty(alloc->service_fault) &&
@@ -1102,8 +1130,7 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                     alloc->task_group));
     omission = (struct health_verdict){ DOWN, alloc_describe_omission(tally, alloc) };
     if (omission.reason && !alloc_excuse_instance(tally, alloc, omission))
-        return (struct health_verdict){ alloc_is_in_grace(tally, alloc) ? PROGRESSING
-                                                                        : DOWN,
+        return (struct health_verdict){ alloc_judge_omission(tally, alloc),
                                         omission.reason };
     failure = alloc_describe_recent_failure(tally, alloc);
     if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
