@@ -247,6 +247,16 @@ static int ulimits_check(struct nomad_task *task, const json_t *host)
     return engine_probe_ulimits(task, id);
 }
 
+/* Returns true if the error of a probe's start also applies to the task. */
+static bool logging_error_is_certain(const char *message, const char *probe_id)
+{
+    /* A tag can read a name, label or variable that only the task's container has. */
+    if (strstr(message, "executing \"log-tag\""))
+        return strstr(message, "can't evaluate field");
+    /* An error of the log file has the ID in its path, and can be temporary. */
+    return strstr(message, "logging driver") && !strstr(message, probe_id);
+}
+
 /* Fails if the engine rejects the logging block. The engine checks most values only at
  * the start of a container. The probe starts only if its log driver contacts no server.
  */
@@ -269,9 +279,7 @@ static int logging_check(struct nomad_task *task, const json_t *host)
         answer_done(&answer);
         engine_request(task, task->instance, "POST", NULL, &answer,
                        "/containers/%s/start", id);
-        /* An error of the log file has the ID in its path, and can be temporary. */
-        is_invalid =
-            strstr(answer.message, "logging driver") && !strstr(answer.message, id);
+        is_invalid = logging_error_is_certain(answer.message, id);
     }
     if (*id)
         engine_remove(task, id);

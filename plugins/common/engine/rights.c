@@ -705,6 +705,9 @@ static bool log_size_is_within(const char *text, double limit)
     return !unit[strspn(unit, "iIbB")] && size >= 0 && size <= limit;
 }
 
+/* This reason is a mistake of the job, which no permission repairs. */
+static const char log_number_missing[] = "is invalid: write a number, such as \"4\"";
+
 /* Returns the reason why a log option needs the operator's permission, or NULL. The
  * engine evaluates these options in its own process, outside of the task's limits. */
 static const char *log_option_get_risk(const char *key, const char *text)
@@ -734,7 +737,7 @@ static const char *log_option_get_risk(const char *key, const char *text)
         return "has a template that can exhaust the memory of the engine";
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++)
         if (!strcmp(key, sizes[i].key) && !log_size_is_within(text, sizes[i].limit))
-            return sizes[i].risk;
+            return strpbrk(text, DIGITS) ? sizes[i].risk : log_number_missing;
     return NULL;
 }
 
@@ -752,8 +755,11 @@ static int log_config_check(const struct option_value *value)
         risk = "has an invalid address, or one that can lead to a metadata service";
     if (!risk)
         return 0;
+    if (risk == log_number_missing)
+        return nomad_fail(value->task, -EPERM, "the log option \"%s\" %s", value->key,
+                          risk);
     return nomad_fail(value->task, -EPERM,
-                      "the log option \"%s\" %s: add \"%s\" to "
+                      "the log option \"%s\" %s: correct it, or add \"%s\" to "
                       "allow_log_drivers of the agent's plugin \"%s\"",
                       value->key, risk, driver, nomad_plugin.name);
 }
@@ -770,6 +776,8 @@ static int log_options_check_json(struct nomad_task *task, json_t *options)
     json_object_foreach (options, key, member) {
         const char *risk = log_option_get_risk(key, json_text(options, key));
 
+        if (risk == log_number_missing)
+            return nomad_fail(task, -EPERM, "the log option \"%s\" %s", key, risk);
         if (risk)
             return nomad_fail(task, -EPERM,
                               "the log option \"%s\" %s: set allow_privileged of the "

@@ -587,10 +587,12 @@ def test_engine_checks_log_options_before_the_stop():
     wait_for_event(agent, old, 'Started')
     for kind, options, reason in (('json-file', {'max-size': '10 megs'}, '10 megs'), ('json-file', {'max-file': '0'}, 'less than 1'),
                                   ('local', {'max-file': '2.5'}, '2.5'), ('json-file', {'mode': 'fast'}, 'fast'),
-                                  ('syslog', {'max-size': '1m'}, 'unknown log opt')):
+                                  ('syslog', {'max-size': '1m'}, 'unknown log opt'), ('json-file', {'tag': '{{.Nme}}'}, 'field Nme')):
         check_contains(wait_for_verdict(submit(kind, options)), 'logging block is invalid', reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
-    agent.wait_for_log(submit('json-file', {'max-size': '1.5MB', 'max-file': '3', 'compress': 'true'}), 'up')
+    # The tag is valid for the task, but the probe lacks this variable.
+    tag = {'env': 'NOMAD_JOB_NAME', 'tag': '{{(.ExtraAttributes nil).NOMAD_JOB_NAME | lower}}'}
+    agent.wait_for_log(submit('json-file', {'max-size': '1.5MB', 'max-file': '3', 'compress': 'true'} | tag), 'up')
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 

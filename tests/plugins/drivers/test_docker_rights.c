@@ -499,6 +499,11 @@ static void log_options_cannot_exhaust_the_engine(void **state)
         }
         assert_null(job_rejection(world));
     }
+    world->settings.allow_log_drivers = (nomad_strings){ 0, NULL };
+    key = "max-file";
+    value = "abc";
+    check_rejected(world, value, "write a number");
+    assert_null(strstr(job_rejection(world), "allow_log_drivers"));
     world->config.logging = NULL;
 }
 
