@@ -34,6 +34,14 @@ static json_t *job_read_checked(struct cli *cli, int *ret_exit)
 
 static void job_explain_rejection(struct cli *cli, const json_t *job)
 {
+    const char *update = strstr(cli->err.what, "cannot update ");
+
+    if (update && (strstr(update, "job from type") || strstr(update, "job to being")) &&
+        !cli_hints_disabled())
+        fprintf(stderr,
+                "\n==> An update cannot change the kind of a job. Use another job name, "
+                "or first remove the job and its history: nomad job stop -purge %s\n",
+                cli_shell_quote(cli, json_text(job, "ID")));
     review_explain_rejection(cli->review, cli->err.what);
     cli_hint_not_taken(cli, job);
 }
@@ -294,7 +302,8 @@ static void plan_print_dry_run(const json_t *job, const json_t *plan)
     } else if (json_bool(json_member(plan, "Order"), "Pending")) {
         puts("- Some tasks are allocated later: see the start order.");
     } else if (plan_uses_no_node(job, plan) && !cli_hints_disabled()) {
-        puts("- No task is allocated: check datacenters, node_pool and constraints.");
+        puts("- No task is allocated: check datacenters, node_pool, constraints and "
+             "count.");
     } else {
         puts("- All tasks successfully allocated.");
     }
@@ -504,18 +513,35 @@ static int job_validate_locally(struct cli *cli, json_t *job)
     return 0;
 }
 
-/* Returns true if the servers would refuse the job as an update, because its nodes reject
- * it. Only a plan asks the nodes. Its other errors do not make a job file invalid. */
+/* Returns true and sets cli->err if a plan warns that the registration will fail. */
+static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
+{
+    static const char lead[] = "the registration will fail: ";
+    const char *warning = strstr(json_text(plan, "Warnings"), lead);
+
+    if (warning)
+        nm_fail(&cli->err, -EINVAL, "%.*s", (int)strcspn(warning, "\n"), warning);
+    return warning != NULL;
+}
+
+/* Returns true if the servers would refuse the job as an update, because it has another
+ * type or its nodes reject it. Only a plan checks this. Its other errors do not make a
+ * job file invalid. */
 static bool region_refuses_update(struct cli *cli, json_t *job)
 {
     const char *id = cli_esc(cli, json_text(job, "ID"));
     json_t *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
     json_t *stored = NULL, *plan = NULL;
-    bool is_refused = !cli_flag(cli, "allow-invalid-tasks") &&
-                      cli_get(cli, &stored, "/v1/job/%s", id) == 0 &&
-                      cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0 &&
-                      strstr(cli->err.what, "the update would stop running allocations");
+    bool is_refused = false;
 
+    if (!cli_flag(cli, "allow-invalid-tasks") &&
+        cli_get(cli, &stored, "/v1/job/%s", id) == 0) {
+        if (cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0)
+            is_refused =
+                strstr(cli->err.what, "the update would stop running allocations");
+        else
+            is_refused = plan_predicts_refusal(cli, plan);
+    }
     json_decref(plan);
     json_decref(stored);
     json_decref(body);

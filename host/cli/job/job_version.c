@@ -145,11 +145,14 @@ int cli_job_revert(struct cli *cli)
     r = cli_put(cli, body, &answer, "/v1/job/%s/revert", cli_esc(cli, id));
     json_decref(body);
     if (r < 0) {
-        if (!strstr(cli->err.what, "not found"))
+        if (!strstr(cli->err.what, " at version ") || !strstr(cli->err.what, "not found"))
             return cli_fail("Error reverting job: %s", cli->err.what);
         cli_fail("Error retrieving job versions: %s", cli->err.what);
         return cli_fail_no_version(cli, id);
     }
+    if (*json_text(answer, "Warnings") && !cli_hints_disabled()) /* Nomad omits them. */
+        fprintf(stderr, "Job Warnings:\n%s\n\n",
+                cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
     return cli_monitor_answer(cli, answer, NULL);
 }
 

@@ -613,6 +613,28 @@ def test_earlier_deployment_is_not_the_result_of_an_update():
     agent.cli('job', 'scale', 'j', '2')
 
 
+def test_commands_report_the_refusals_and_warnings_of_the_servers():
+    agent = Agent().start()
+
+    def command(*args, code=0, task={}, group={}, **members):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8} | task
+        job = {'ID': 'j', 'Type': 'system', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]} | group]} | members
+        return agent.cli('job', *args, '-json', '-', stdin=json.dumps({'Job': job}), code=code, NOMAD_CLI_SHOW_HINTS='1')
+
+    check_contains(command('plan', group={'Count': 0}), 'constraints and count')
+    agent.cli('node', 'eligibility', '-disable', '-self')
+    command('run', '-detach', group={'Name': 'h'}, task={'Driver': 'qemu', 'Config': {'image_path': 'local/disk', 'emulator': 'missing'}})
+    command('run', '-detach', Datacenters=['other'])
+    command('run', '-detach')
+    agent.cli('node', 'eligibility', '-enable', '-self')
+    agent.until(lambda: agent.get('/v1/job/j/summary')['Summary']['g']['Running'], 'the task')
+    command('validate')
+    for name in 'validate', 'run':
+        check_contains(command(name, Type='batch', code=1), 'from type "system" to "batch"', 'nomad job stop -purge j')
+    check_contains(agent.cli('job', 'revert', 'j', '0', code=1), 'Error reverting job', 'not found in PATH')
+    check_contains(agent.cli('job', 'revert', '-detach', 'j', '1', NOMAD_CLI_SHOW_HINTS='1'), 'the update stops running allocations')
+
+
 def test_update_can_use_what_appears_at_its_start():
     engine = Engine(bridge=True).start()
     engine.create_image('web:1')
