@@ -664,10 +664,11 @@ static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_st
             task_find_event(task, "Terminated") >= 0);
 }
 
-/* Returns true if DNS omits a service of a batch group because its work is over. */
-static bool alloc_has_finished_service(const struct health_tally *tally,
-                                       const struct nm_task_group *group,
-                                       const struct nm_alloc *alloc)
+/* Returns true if DNS omits one of these services because its batch work is over. */
+static bool services_have_finished(const struct health_tally *tally,
+                                   const nm_list *services,
+                                   const struct nm_task_group *group,
+                                   const struct nm_alloc *alloc)
 {
     bool has_main = false;
 
@@ -679,7 +680,7 @@ static bool alloc_has_finished_service(const struct health_tally *tally,
         bool is_over = state && (nm_state_is(state->state, NM_TASK_DEAD) ||
                                  task_is_ending(alloc, state));
 
-        if (is_over && services_name_task(&group->services, task->name))
+        if (is_over && services_name_task(services, task->name))
             return true;
         has_main |= !is_over && !task->lifecycle;
     }
@@ -724,7 +725,7 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
             return false;
     }
     return instance && !group->has_ignored_check &&
-           !alloc_has_finished_service(tally, group->group, alloc);
+           !services_have_finished(tally, &group->group->services, group->group, alloc);
 }
 
 /* Returns true if the task runs, and its node has not begun to stop it. */
@@ -1420,19 +1421,52 @@ static void group_add_instance(struct health_tally *tally, struct group_tally *g
         service->best = NM_MIN(service->best, best);
 }
 
+static bool services_are_idle(const struct health_tally *tally, const nm_list *services,
+                              const struct nm_task_group *group,
+                              const struct nm_alloc *alloc)
+{
+    return services_are_paused(services, group, alloc) ||
+           services_have_finished(tally, services, group, alloc);
+}
+
+/* Adds the names of the paused or finished services to the set `names`. Returns false if
+ * each instance can belong to such a service. Only the node can expand a variable. */
+static bool alloc_list_idle_services(const struct health_tally *tally,
+                                     const struct nm_task_group *group,
+                                     const struct nm_alloc *alloc, struct nm_map *names)
+{
+    if (!services_are_idle(tally, &group->services, group, alloc))
+        return true;
+    if (services_are_idle(tally, &(nm_list){ 0 }, group, alloc)) /* No main task runs. */
+        return false;
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+        const nm_list only = { .n = 1, .v = &group->services.v[i] };
+
+        if (!services_are_idle(tally, &only, group, alloc))
+            continue;
+        if (strchr(service->name, '$'))
+            return false;
+        nm_map_put(names, service->name, names);
+    }
+    return true;
+}
+
 /* Counts the instances of a working allocation if its group has an ignored check. */
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
                                 const struct nm_alloc *alloc,
                                 struct health_verdict verdict)
 {
+    _cleanup_(nm_map_freep) struct nm_map *idle = NULL;
     const struct nm_service_registration *instance;
     const nomad_map *states = &alloc->service_states;
     enum health_state failing = DOWN;
     struct store_iter instances;
 
-    if (!group->has_ignored_check || !alloc_works(tally, alloc, verdict) ||
-        services_are_paused(&group->group->services, group->group, alloc) ||
-        alloc_has_finished_service(tally, group->group, alloc))
+    if (!group->has_ignored_check || !alloc_works(tally, alloc, verdict))
+        return;
+    idle = nm_map_new();
+    if (!alloc_list_idle_services(tally, group->group, alloc, idle))
         return;
     if (verdict.state <= PROGRESSING && alloc_has_new_task(tally, alloc))
         failing = PROGRESSING;
@@ -1442,12 +1476,14 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
         char *name = key;
         const char *provider = strsep(&name, "/");
 
-        group_add_instance(tally, group, provider, nm_s(name),
-                           service_state_judge(states->v[i], failing));
+        if (!nm_map_get(idle, nm_s(name)))
+            group_add_instance(tally, group, provider, nm_s(name),
+                               service_state_judge(states->v[i], failing));
     }
     while ((instance = alloc_next_instance(alloc, &instances)) != NULL)
-        group_add_instance(tally, group, "nomad", instance->service_name,
-                           instance->unhealthy ? failing : HEALTHY);
+        if (!nm_map_get(idle, instance->service_name))
+            group_add_instance(tally, group, "nomad", instance->service_name,
+                               instance->unhealthy ? failing : HEALTHY);
 }
 
 static bool alloc_is_live(const struct nm_alloc *alloc)
