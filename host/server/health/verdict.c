@@ -565,7 +565,7 @@ static bool alloc_has_ignored_route_check(const struct nm_alloc *alloc)
     return false;
 }
 
-/* Returns true if the node has decided about the start, and has considered the checks. */
+/* Returns true if the start has failed, or if its success has included the checks. */
 static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
@@ -583,7 +583,8 @@ static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
         if (task && task->restarts) /* Restarts must not prolong the grace. */
             omits_checks = false;
     }
-    return alloc_start_is_decided(alloc) && !omits_checks;
+    return alloc_start_is_decided(alloc) &&
+           (!omits_checks || !alloc->deployment_status->healthy);
 }
 
 static bool alloc_is_in_grace(struct health_tally *tally, const struct nm_alloc *alloc)
