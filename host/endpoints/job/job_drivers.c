@@ -274,17 +274,15 @@ static int64_t plan_count_running_stops(const struct nm_plan *plan)
     return count;
 }
 
-/* Returns true if a system or sysbatch job asks for allocations, and would lose all. The
- * scheduler reports no failure if the datacenters of such a job have no nodes. */
-static bool job_leaves_all_nodes(const struct store *store, const struct nm_job *job,
+/* Returns true if a job asks for allocations, and would lose all. */
+static bool job_loses_all_allocs(const struct store *store, const struct nm_job *job,
                                  const struct sched_output *output)
 {
     bool has_count = false;
 
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         has_count |= NM_AT(nm_task_group, job->task_groups, i)->count > 0;
-    return has_count && nm_has_prefix(job->type, "sys") && !output->order &&
-           !output->placed.n &&
+    return has_count && !output->order && !output->placed.n &&
            plan_count_running_stops(output->plan) >= job_count_running(store, job);
 }
 
@@ -292,18 +290,24 @@ void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,
                        const struct sched_output *output)
 {
     int64_t stop_count = output->plan ? plan_count_running_stops(output->plan) : 0;
+    const char *cause =
+        "new ones find no node; check datacenters, node_pool, constraints and resources";
 
-    if (job->stop || stop_count <= (int64_t)output->placed.n ||
-        (!output->eval->failed_tg_allocs.n &&
-         !job_leaves_all_nodes(endpoint_store(call), job, output)))
+    if (job->stop || stop_count <= (int64_t)output->placed.n)
         return;
+    if (!output->eval->failed_tg_allocs.n) {
+        if (!job_loses_all_allocs(endpoint_store(call), job, output))
+            return;
+        /* The scheduler reports no failure if a system job has no nodes. */
+        if (!nm_has_prefix(job->type, "sys"))
+            cause = "it starts no new one yet; if earlier ones have failed, run `nomad "
+                    "job eval -force-reschedule` afterwards";
+    }
     nm_strings_push(
         call->arena, &call->job_admission->warnings,
         nm_arena_printf(call->arena,
-                        "the update stops running allocations (%lld) although new ones "
-                        "find no node; check datacenters, node_pool, constraints and "
-                        "resources",
-                        (long long)stop_count));
+                        "the update stops running allocations (%lld) although %s",
+                        (long long)stop_count, cause));
 }
 
 /* ---- questions and answers --------------------------------------------------------- */
