@@ -623,7 +623,9 @@ def test_commands_report_the_refusals_and_warnings_of_the_servers():
 
     check_contains(command('plan', group={'Count': 0}), 'constraints and count')
     agent.cli('node', 'eligibility', '-disable', '-self')
-    command('run', '-detach', group={'Name': 'h'}, task={'Driver': 'qemu', 'Config': {'image_path': 'local/disk', 'emulator': 'missing'}})
+    # The servers refuse this version without asking a node, which would have only three seconds.
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'system', 'TaskGroups': [
+        {'Name': 'not found', 'Tasks': [{'Name': 't', 'Driver': 'missing', 'Config': SLEEP}]}]}})
     command('run', '-detach', Datacenters=['other'])
     command('run', '-detach')
     agent.cli('node', 'eligibility', '-enable', '-self')
@@ -631,7 +633,7 @@ def test_commands_report_the_refusals_and_warnings_of_the_servers():
     command('validate')
     for name in 'validate', 'run':
         check_contains(command(name, Type='batch', code=1), 'from type "system" to "batch"', 'nomad job stop -purge j')
-    check_contains(agent.cli('job', 'revert', 'j', '0', code=1), 'Error reverting job', 'not found in PATH')
+    check_contains(agent.cli('job', 'revert', 'j', '0', code=1), 'Error reverting job', 'not found', 'has the driver')
     check_contains(agent.cli('job', 'revert', '-detach', 'j', '1', NOMAD_CLI_SHOW_HINTS='1'), 'the update stops running allocations')
 
 
