@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declares the limits for the memory that calls and their answers need. */
+/* Declares the limits for the memory that calls and their answers need. All functions
+ * run on the event loop. Those that count return 0, or a negative code with `reterr`. */
 #ifndef NM_ENDPOINTS_CALL_MEMORY_H
 #define NM_ENDPOINTS_CALL_MEMORY_H
 

@@ -11,10 +11,11 @@ struct nm_arena *nm_arena_new_sized(size_t size);
 /* Returns a size for nm_arena_new_sized() with which all objects of this arena fit into
  * the first chunk. */
 size_t nm_arena_get_used(const struct nm_arena *arena);
-/* Returns the size of the arena and of the arenas that only this one keeps alive. */
+/* Returns the bytes of the arena and of the arenas that only this one keeps alive. No
+ * other thread may allocate from them meanwhile. */
 size_t nm_arena_get_owned_size(const struct nm_arena *arena);
-/* Returns the size of the arena and of all arenas that it keeps alive, also indirectly.
- * Stops counting when it has reached `limit`. */
+/* Does the same for all arenas that it keeps alive, also indirectly. An arena that is
+ * kept several times counts several times. Stops counting at `limit` bytes. */
 size_t nm_arena_get_deep_size(const struct nm_arena *arena, size_t limit);
 
 #endif
