@@ -425,9 +425,9 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services);
  * it has printed. */
 bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
                                 struct nm_map *reported);
-/* Prints the health of the job's current version, if it has a fault. With `waits`, gives
- * the leader a moment to judge a new version. */
-void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits);
+/* Prints the health of the job's current version, if it has a fault. `has_failed` is the
+ * result of the command's monitor. Gives the leader a moment to judge the change. */
+void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool has_failed);
 /* Returns a failing check of an allocation with its last output, or NULL. */
 const char *cli_read_failing_check(struct cli *cli, const char *alloc_id);
 /* Returns the failing check of an unhealthy allocation with its last output, or NULL. */
@@ -502,7 +502,7 @@ void cli_hint_not_made(struct cli *cli, const json_t *volume);
  * exist, or the servers rejected the job. kind: "", "periodic " or "parameterized ". */
 /* returns the exit code */
 int cli_fail_no_job(struct cli *cli, const char *kind, const char *given);
-void cli_hint_no_group(struct cli *cli, const json_t *job);
+void cli_hint_no_group(struct cli *cli, const json_t *scale_status);
 int cli_fail_no_version(struct cli *cli, const char *job); /* returns the exit code */
 void cli_hint_not_taken(struct cli *cli, const json_t *job);
 /* Warns that a write had no response and may have been applied, and prints a command with
@@ -571,6 +571,10 @@ void cli_check_members(struct cli *cli, const json_t *object,
 /* Completes a command that has created an evaluation: prints the evaluation's ID, or
  * monitors the evaluation. Frees answer. */
 int cli_monitor_answer(struct cli *cli, json_t *answer, const char *said);
+/* Like cli_monitor_answer(), for a new version of a job. Also prints a hint if this
+ * version is stopped or has a fault. */
+int cli_monitor_version(struct cli *cli, const char *job_id, json_t *answer,
+                        const char *said);
 /* Converts a specification file ("-": stdin) in HCL or JSON to JSON with HCL names:
  * attributes by name, blocks as objects, and blocks with a label below the label. Returns
  * NULL with the reason in cli->err.what, and a code such as -ENOENT if it cannot be read.
@@ -628,7 +632,7 @@ void cli_hint_nothing(struct cli *cli, const char *what, const char *list);
 /* Makes SIGINT and SIGTERM exit with code 0, for commands that only watch. */
 void cli_exit_on_interrupt(void);
 /* Promotes the canaries of a deployment, according to the option -group. */
-int cli_promote_deployment(struct cli *cli, const char *id);
+int cli_promote_deployment(struct cli *cli, const json_t *deployment);
 
 /* The functions of the commands, one for each row of the table. */
 #define OPTIONS(id, ...)

@@ -23,12 +23,14 @@ int cli_find_kind_of_job(struct cli *cli, const char *kind, const char *prefix,
 {
     json_t *list = NULL, *job;
     struct cli_table table = { 0 };
-    size_t i, n;
+    bool is_everywhere = nm_streq(nm_s(cli->ns), "*");
+    size_t i, n, found_count = 0;
 
     for (i = 0; strcmp(kinds[i].kind, kind); i++)
         assert(i + 1 < NM_COUNT(kinds));
-    if (cli_get(cli, &list, "/v1/jobs?%sper_page=20&prefix=%s", kinds[i].filter,
-                cli_esc(cli, prefix)) < 0) {
+    /* The job of the same name in another namespace can be on any page. */
+    if (cli_get(cli, &list, "/v1/jobs?%s%sprefix=%s", kinds[i].filter,
+                is_everywhere ? "" : "per_page=20&", cli_esc(cli, prefix)) < 0) {
         if (cli->status != 403)
             return cli_fail("Error querying job prefix \"%s\": %s", prefix,
                             cli->err.what);
@@ -46,20 +48,22 @@ int cli_find_kind_of_job(struct cli *cli, const char *kind, const char *prefix,
             continue;
         *ret_id = nm_arena_str(cli->arena, json_text(job, "ID"));
         *ret_ns = nm_arena_str(cli->arena, json_text(job, "Namespace"));
-        break;
+        found_count++;
     }
-    if (!*ret_id && !n) {
+    if (!n) {
         json_decref(list);
         cli_fail("No %sjob(s) with prefix or ID \"%s\" found", kind, prefix);
         return cli_fail_no_job(cli, kind, prefix);
     }
-    if (!*ret_id) {
+    if (found_count != 1) {
         fprintf(stderr, "Prefix \"%s\" matched multiple jobs\n\n", prefix);
-        cli_row(&table, "ID|Type|Priority|Status|Submit Date");
+        cli_row(&table, "ID|%sType|Priority|Status|Submit Date",
+                is_everywhere ? "Namespace|" : "");
         json_array_foreach (list, i, job)
-            cli_row(&table, "%s|%s|%lld|%s|%s", json_text(job, "ID"),
-                    json_text(job, "Type"), (long long)json_int(job, "Priority"),
-                    json_text(job, "Status"),
+            cli_row(&table, "%s|%s%s%s|%lld|%s|%s", json_text(job, "ID"),
+                    is_everywhere ? json_text(job, "Namespace") : "",
+                    is_everywhere ? "|" : "", json_text(job, "Type"),
+                    (long long)json_int(job, "Priority"), json_text(job, "Status"),
                     cli_timestamp(cli, json_int(job, "SubmitTime")));
         fflush(stderr);
         cli_table_print(&table, "");

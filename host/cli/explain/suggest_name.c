@@ -92,17 +92,17 @@ void cli_hint_no_policy(struct cli *cli)
     }
 }
 
-void cli_hint_no_group(struct cli *cli, const json_t *job)
+void cli_hint_no_group(struct cli *cli, const json_t *scale_status)
 {
-    const json_t *groups = json_member(job, "TaskGroups");
-    const char *all = "";
+    const char *all = "", *name;
+    json_t *group;
 
     if (!cli_hints_enabled(cli))
         return;
-    for (size_t i = 0; i < json_array_size(groups); i++)
-        all = nm_arena_printf(cli->arena, "%s%s%s", all, i ? ", " : "",
-                              json_text(json_array_get(groups, i), "Name"));
-    fprintf(stderr, "\n==> The groups of job \"%s\": %s\n", json_text(job, "ID"), all);
+    json_object_foreach (json_member(scale_status, "TaskGroups"), name, group)
+        all = nm_arena_printf(cli->arena, "%s%s%s", all, *all ? ", " : "", name);
+    fprintf(stderr, "\n==> The groups of job \"%s\": %s\n",
+            json_text(scale_status, "JobID"), all);
 }
 
 int cli_fail_no_version(struct cli *cli, const char *job)

@@ -114,13 +114,23 @@ int cli_deployment_fail(struct cli *cli)
     return r;
 }
 
-int cli_promote_deployment(struct cli *cli, const char *id)
+int cli_promote_deployment(struct cli *cli, const json_t *deployment)
 {
-    const char *const *groups;
-    size_t n = cli_list(cli, "group", &groups);
-    json_t *body = json_pack("{s:s, s:b}", "DeploymentID", id, "All", n == 0),
-           *list = json_array();
+    const char *const *groups, *id = json_text(deployment, "ID");
+    size_t n = cli_list(cli, "group", &groups), unknown_count = 0;
+    json_t *body, *list;
 
+    /* The servers ignore such groups, as in Nomad. */
+    for (size_t i = 0; i < n; i++) {
+        if (json_member(json_member(deployment, "TaskGroups"), groups[i]))
+            continue;
+        cli_warn("Deployment \"%s\" has no group \"%s\"", cli_id(cli, id), groups[i]);
+        unknown_count++;
+    }
+    if (n && unknown_count == n)
+        return cli_fail("No group was promoted");
+    body = json_pack("{s:s, s:b}", "DeploymentID", id, "All", n == 0);
+    list = json_array();
     for (size_t i = 0; i < n; i++)
         json_array_append_new(list, json_string(groups[i]));
     if (n)
@@ -136,7 +146,7 @@ int cli_deployment_promote(struct cli *cli)
 
     if (r)
         return r;
-    r = cli_promote_deployment(cli, json_text(d, "ID"));
+    r = cli_promote_deployment(cli, d);
     json_decref(d);
     return r;
 }

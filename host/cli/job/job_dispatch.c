@@ -163,6 +163,8 @@ int cli_job_dispatch(struct cli *cli)
         cli_web_print_hint(cli);
         putchar('\n');
         r = cli_monitor_eval(cli, eval);
+        if (r == 0 && !cli_flag(cli, "wait"))
+            cli_hint_submitted_health(cli, job, false);
     }
     return r == 0 && cli_flag(cli, "wait") ? dispatch_wait_end(cli, job) : r;
 }

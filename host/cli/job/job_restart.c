@@ -510,6 +510,25 @@ static json_t *allocs_select(const struct job_restart *restart, const json_t *jo
     return some;
 }
 
+/* Prints a hint for each of the names that no allocation has as a group or task. */
+static void names_hint_unknown(const json_t *allocs, const char *const *names,
+                               size_t count, bool are_tasks)
+{
+    for (size_t i = 0; i < count; i++) {
+        bool is_known = false;
+        json_t *alloc;
+        size_t k;
+
+        json_array_foreach (allocs, k, alloc)
+            is_known |= are_tasks ? json_member(json_member(alloc, "TaskStates"),
+                                                names[i]) != NULL
+                                  : nm_streq(json_text(alloc, "TaskGroup"), names[i]);
+        if (!is_known)
+            fprintf(stderr, "==> No allocation of the job has the %s \"%s\"\n",
+                    are_tasks ? "task" : "group", names[i]);
+    }
+}
+
 int cli_job_restart(struct cli *cli)
 {
     json_t *job = NULL, *list = NULL, *some;
@@ -526,6 +545,10 @@ int cli_job_restart(struct cli *cli)
         else if (cli_get_newest(cli, &list, "/v1/job/%s/allocations", cli_esc(cli, id)) <
                  0)
             code = cli_fail("Error retrieving allocations: %s", cli->err.what);
+    }
+    if (code == 0 && cli_hints_enabled(cli)) {
+        names_hint_unknown(list, restart.groups, restart.groups_n, false);
+        names_hint_unknown(list, restart.tasks, restart.tasks_n, true);
     }
     some = allocs_select(&restart, job, list);
     if (percent)

@@ -399,21 +399,38 @@ static void print_later_steps(struct cli *cli, const json_t *job, const json_t *
     }
 }
 
+/* Returns true and sets cli->err if a plan warns that the registration will fail. */
+static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
+{
+    static const char lead[] = "the registration will fail: ";
+    const char *warning = strstr(json_text(plan, "Warnings"), lead);
+
+    if (warning)
+        nm_fail(&cli->err, -EINVAL, "%.*s", (int)strcspn(warning, "\n"), warning);
+    return warning != NULL;
+}
+
 static int job_plan_in_region(struct cli *cli, json_t *job)
 {
+    /* The exit code for a job that creates children depends on the differences. */
+    bool needs_diff = cli_flag(cli, "diff") || job_json_is_periodic(job) ||
+                      job_json_is_parameterized(job);
     json_t *body, *plan = NULL;
     int r;
 
-    body = json_pack("{s:O, s:b, s:b}", "Job", job, "Diff", cli_flag(cli, "diff"),
-                     "PolicyOverride", cli_flag(cli, "policy-override"));
+    body = json_pack("{s:O, s:b, s:b}", "Job", job, "Diff", needs_diff, "PolicyOverride",
+                     cli_flag(cli, "policy-override"));
     if (cli_put(cli, body, &plan, "/v1/job/%s/plan", cli_esc(cli, json_text(job, "ID"))) <
-        0) {
+            0 ||
+        (!cli_flag(cli, "allow-invalid-tasks") && plan_predicts_refusal(cli, plan))) {
         cli_fail("Error during plan: %s", cli->err.what);
         job_explain_rejection(cli, job);
         r = 255;
     } else {
         r = plan_get_exit_code(job, plan);
         json_object_del(plan, "Index");
+        if (!cli_flag(cli, "diff"))
+            json_object_set_new(plan, "Diff", json_null());
         if (cli_value(cli, "t"))
             r = cli_print_template(cli, plan, cli_value(cli, "t")) ? 255 : r;
         else if (cli_flag(cli, "json-output"))
@@ -513,17 +530,6 @@ static int job_validate_locally(struct cli *cli, json_t *job)
     return 0;
 }
 
-/* Returns true and sets cli->err if a plan warns that the registration will fail. */
-static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
-{
-    static const char lead[] = "the registration will fail: ";
-    const char *warning = strstr(json_text(plan, "Warnings"), lead);
-
-    if (warning)
-        nm_fail(&cli->err, -EINVAL, "%.*s", (int)strcspn(warning, "\n"), warning);
-    return warning != NULL;
-}
-
 /* Returns true if the servers would refuse the job as an update, because it has another
  * type or its nodes reject it. Only a plan checks this. Its other errors do not make a
  * job file invalid. */
@@ -612,7 +618,7 @@ static void hint_stopped(struct cli *cli, const char *id)
         cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, id)) == 0 && json_bool(job, "Stop"))
         fprintf(stderr,
                 "\n==> Job \"%s\" is stopped. The exit code is that of its deployment, "
-                "which was canceled. To ignore the deployment, use -detach.\n",
+                "which has not succeeded. To ignore the deployment, use -detach.\n",
                 id);
     json_decref(job);
 }

@@ -6,24 +6,24 @@
  * selects that group. Returns 0 with *group in the arena, or an exit code. */
 static int scaled_group(struct cli *cli, const char *id, const char **group)
 {
-    json_t *job = NULL, *g;
-    const char *found = NULL;
-    size_t i, n;
+    json_t *status = NULL, *groups, *counts;
+    const char *found = NULL, *name;
 
-    if (cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, id)) < 0)
+    /* The capability read-job-scaling allows reading this status, but not the job. */
+    if (cli_get(cli, &status, "/v1/job/%s/scale", cli_esc(cli, id)) < 0)
         return cli_fail("Error querying job: %s", cli->err.what);
-    n = json_array_size(json_member(job, "TaskGroups"));
-    json_array_foreach (json_member(job, "TaskGroups"), i, g)
-        if (*group ? !strcmp(json_text(g, "Name"), *group) : n == 1)
-            found = nm_arena_str(cli->arena, json_text(g, "Name"));
+    groups = json_member(status, "TaskGroups");
+    json_object_foreach (groups, name, counts)
+        if (*group ? !strcmp(name, *group) : json_object_size(groups) == 1)
+            found = nm_arena_str(cli->arena, name);
     if (!found) {
         if (*group)
             cli_fail("Group %s not found within job", *group);
         else
             cli_fail("Group name required");
-        cli_hint_no_group(cli, job);
+        cli_hint_no_group(cli, status);
     }
-    json_decref(job);
+    json_decref(status);
     *group = found;
     return found ? 0 : 1;
 }
@@ -68,7 +68,7 @@ int cli_job_scale(struct cli *cli)
     if (*json_text(answer, "Warnings"))
         printf("Job Warnings:\n%s\n\n",
                cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
-    return cli_monitor_answer(cli, answer, "Job scale successful");
+    return cli_monitor_version(cli, id, answer, "Job scale successful");
 }
 
 /* ---- scaling events ---------------------------------------------------------------- */

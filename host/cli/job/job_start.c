@@ -18,6 +18,38 @@ int cli_monitor_answer(struct cli *cli, json_t *answer, const char *said)
     return cli_monitor_eval(cli, eval);
 }
 
+/* Prints a hint and returns true if the job is stopped. Reads the scale status, which
+ * needs fewer rights than the job. */
+static bool job_hint_stopped(struct cli *cli, const char *job_id)
+{
+    json_t *status = NULL;
+    bool is_stopped =
+        cli_hints_enabled(cli) &&
+        cli_get(cli, &status, "/v1/job/%s/scale", cli_esc(cli, job_id)) == 0 &&
+        json_bool(status, "JobStopped");
+
+    fflush(stdout);
+    if (is_stopped)
+        fprintf(stderr,
+                "\n==> This version of job \"%s\" is stopped, so it runs no tasks. To "
+                "start it: nomad job start -namespace %s %s\n",
+                job_id, cli_shell_quote(cli, json_text(status, "Namespace")),
+                cli_shell_quote(cli, job_id));
+    json_decref(status);
+    return is_stopped;
+}
+
+int cli_monitor_version(struct cli *cli, const char *job_id, json_t *answer,
+                        const char *said)
+{
+    bool is_monitored = *json_text(answer, "EvalID") && !cli_flag(cli, "detach");
+    int code = cli_monitor_answer(cli, answer, said);
+
+    if (!job_hint_stopped(cli, job_id) && is_monitored)
+        cli_hint_submitted_health(cli, job_id, code != 0);
+    return code;
+}
+
 int cli_job_eval(struct cli *cli)
 {
     const char *id;
@@ -58,7 +90,7 @@ int cli_job_periodic_force(struct cli *cli)
 
 int cli_job_promote(struct cli *cli)
 {
-    const char *id, *d;
+    const char *id;
     json_t *latest = NULL;
     int r = cli_find_job_to_change(cli, "", &id);
 
@@ -66,11 +98,12 @@ int cli_job_promote(struct cli *cli)
         return r;
     if (cli_get(cli, &latest, "/v1/job/%s/deployment", cli_esc(cli, id)) < 0)
         return cli_fail("Error retrieving deployment: %s", cli->err.what);
-    d = nm_arena_str(cli->arena, json_text(latest, "ID"));
+    if (*json_text(latest, "ID"))
+        r = cli_promote_deployment(cli, latest);
+    else
+        r = cli_fail("Job \"%s\" has no deployment to promote", id);
     json_decref(latest);
-    if (!*d)
-        return cli_fail("Job \"%s\" has no deployment to promote", id);
-    return cli_promote_deployment(cli, d);
+    return r;
 }
 
 int cli_job_start(struct cli *cli)
@@ -101,5 +134,5 @@ int cli_job_start(struct cli *cli)
     json_decref(body);
     if (r < 0)
         return cli_fail("Error starting job: %s", cli->err.what);
-    return cli_monitor_answer(cli, answer, NULL);
+    return cli_monitor_version(cli, id, answer, NULL);
 }

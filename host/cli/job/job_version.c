@@ -153,7 +153,7 @@ int cli_job_revert(struct cli *cli)
     if (*json_text(answer, "Warnings") && !cli_hints_disabled()) /* Nomad omits them. */
         fprintf(stderr, "Job Warnings:\n%s\n\n",
                 cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
-    return cli_monitor_answer(cli, answer, NULL);
+    return cli_monitor_version(cli, id, answer, NULL);
 }
 
 /* ---- tags -------------------------------------------------------------------------- */

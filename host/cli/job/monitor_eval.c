@@ -140,6 +140,10 @@ static int monitor_fail_lost(struct cli *cli, const char *what, const char *kind
                 "\n==> Only the monitoring has ended, the servers continue. To see the "
                 "progress: nomad %s status %s\n",
                 kind, cli_id(cli, id));
+    if (cli->status == 403 && cli_hints_enabled(cli))
+        fputs("\n==> Only the monitoring has ended, the servers continue. Monitoring "
+              "needs the capability read-job; -detach omits it\n",
+              stderr);
     return r;
 }
 
@@ -473,6 +477,14 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
         if (nm_state_is(status, NM_DEPLOYMENT_RUNNING) &&
             cli_hint_deployment_health(cli, d, reported))
             lines = 0;
+        if (nm_state_is(status, NM_DEPLOYMENT_PAUSED) && cli_hints_enabled(cli) &&
+            !nm_map_put(reported, status, cli)) {
+            fprintf(stderr,
+                    "\n==> This command waits while the deployment is paused. To "
+                    "continue it: nomad deployment resume %s\n",
+                    id);
+            lines = 0;
+        }
         if (!asked && cli_hint_promotion(cli, d, true)) {
             asked = true;
             lines = 0;
@@ -494,8 +506,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
             nm_state_is(status, NM_DEPLOYMENT_CANCELED) ||
             nm_state_is(status, NM_DEPLOYMENT_BLOCKED))
             return 1;
-        if (nm_state_is(status, NM_DEPLOYMENT_SUCCESSFUL) ||
-            nm_state_is(status, NM_DEPLOYMENT_PAUSED))
+        if (nm_state_is(status, NM_DEPLOYMENT_SUCCESSFUL))
             return 0;
     }
 }

@@ -11,6 +11,8 @@
 #define HINTED_JOBS_MAX 20
 /* The leader's verdict follows a change within this time. */
 #define VERDICT_WAIT_NS (2 * NM_SECOND)
+/* A busy leader can need this time for the first verdict about a version. */
+#define SLOW_VERDICT_WAIT_NS (10 * NM_SECOND)
 /* A check with the usual interval of ten seconds has a result within this time. */
 #define CHECKS_WAIT_NS (15 * NM_SECOND)
 
@@ -200,6 +202,14 @@ static bool health_is_starting(const json_t *health)
            strstr(json_text(health, "Reason"), NM_HEALTH_AFTER_FAULT);
 }
 
+/* Returns true if the job has a fault, or a check of a new task fails. */
+static bool health_has_problem(const json_t *health)
+{
+    return nm_streq(json_text(health, "State"), "down") ||
+           nm_streq(json_text(health, "State"), "degraded") ||
+           nm_has_prefix(json_text(health, "Reason"), "Check ");
+}
+
 /* Prints the health of the job's version until it is decided, for up to `wait_ns`. */
 static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
 {
@@ -226,9 +236,7 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
         if (!is_early &&
             json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex")) {
             is_decided = !awaits_checks || !health_is_starting(health);
-            is_notable |= nm_streq(json_text(health, "State"), "down") ||
-                          nm_streq(json_text(health, "State"), "degraded") ||
-                          nm_has_prefix(json_text(health, "Reason"), "Check ") ||
+            is_notable |= health_has_problem(health) ||
                           (!is_decided && waited_ns >= VERDICT_WAIT_NS);
             if (is_notable)
                 cli_hint_health(cli, health);
@@ -239,7 +247,43 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
     } while (!is_decided && waited_ns < wait_ns);
 }
 
-void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits)
+/* Prints the health after a successful change, if it has a problem or replaces an earlier
+ * hint. The stored verdict can be older than the success, so a problem must last. Only
+ * the verdict shows that a system job has no nodes, so such a job waits for it. */
+static void health_confirm(struct cli *cli, const json_t *job)
+{
+    const char *id = cli_esc(cli, json_text(job, "ID"));
+    bool is_system = nm_has_prefix(json_text(job, "Type"), "sys"), is_current, is_open;
+    int64_t start_ns = nm_mono_ns();
+    unsigned long long index = 0;
+    json_t *list = NULL, *health;
+
+    do {
+        json_decref(nm_take(&list));
+        if (cli_get(cli, &list, "/v1/jobs/health?job=%s&index=%llu&wait=1s", id, index) <
+            0) {
+            health_hint_failure(cli);
+            return;
+        }
+        index = NM_MAX(cli->index, 1u);
+        health = json_array_get(list, 0);
+        is_current =
+            json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex");
+        if (is_current)
+            is_open = health_has_problem(health) ||
+                      (health_is_starting(health) && (is_system || cli->last_health));
+        else
+            is_open = is_system;
+    } while (is_open && nm_mono_ns() - start_ns <
+                            (is_current ? VERDICT_WAIT_NS : SLOW_VERDICT_WAIT_NS));
+    if (is_current && (health_has_problem(health) || cli->last_health)) {
+        cli_hint_health(cli, health);
+        health_hint_check(cli, health);
+    }
+    json_decref(list);
+}
+
+void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool has_failed)
 {
     json_t *job = NULL;
 
@@ -247,9 +291,11 @@ void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool waits)
         cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, job_id)) < 0)
         return;
     fflush(stdout);
-    if (waits)
+    if (has_failed)
         health_follow(cli, job, VERDICT_WAIT_NS);
-    else /* An update can succeed before the checks have a result. */
-        health_follow(cli, job, job_runs_ignored_check(job) ? CHECKS_WAIT_NS : 0);
+    else if (job_runs_ignored_check(job)) /* The checks can still lack a result. */
+        health_follow(cli, job, CHECKS_WAIT_NS);
+    else
+        health_confirm(cli, job);
     json_decref(job);
 }

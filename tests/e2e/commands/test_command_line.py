@@ -199,6 +199,27 @@ def test_failed_health_query_is_reported(agent):
         server.shutdown()
 
 
+def test_verdict_from_before_the_success_is_not_printed(agent):
+    verdicts = [{'State': 'progressing', 'Reason': 'Check "alive" fails'}, {'State': 'healthy'}]
+
+    class Server(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):  # noqa: N802
+            self.rfile.read(int(self.headers.get('Content-Length', 0)))
+            answer = [verdicts.pop(0)] if '/jobs/health' in self.path else {'ID': 'j', 'EvalID': 'e', 'Status': 'complete'}
+            self.send_response_only(200)
+            self.end_headers()
+            self.wfile.write(json.dumps(answer).encode())
+
+        do_PUT = do_GET  # noqa: N815
+
+    with http.server.ThreadingHTTPServer(('127.0.0.1', 0), Server) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        file = agent.job_file(JOB % ('j', 'service', '', '', LIVE))
+        output = cli_with_hints(agent, 'job', 'run', file, code=0, NOMAD_ADDR=f'http://127.0.0.1:{server.server_port}')
+        server.shutdown()
+    check_equal(('progressing' in output, verdicts), (False, []))
+
+
 def test_canceled_drain_is_an_error(agent):
     """If a drain is canceled, its monitor ends with an error, and does not report a complete drain."""
     live_job_start(agent)
@@ -554,7 +575,13 @@ def test_stop_during_deployment(agent):
     """The exit code of 'job stop' is that of the deployment, as in Nomad. A hint confirms that the job is stopped."""
     agent.cli('job', 'run', '-detach', agent.job_file(JOB % ('early', 'service', '', 'update {\n min_healthy_time = "200s"\n }', LIVE)))
     agent.wait_for_alloc('early')
+    deployment = agent.get('/v1/job/early/deployment')['ID']
+    agent.cli('deployment', 'pause', deployment)
+    monitor = cli_start(agent, 'deployment', 'status', '-monitor', deployment)
+    assert any(f'nomad deployment resume {deployment}' in line for line in monitor.stderr)
     check_contains(agent.cli('job', 'stop', 'early', code=1, NOMAD_CLI_SHOW_HINTS=''), 'Job "early" is stopped.')
+    monitor.communicate()
+    check_equal(monitor.returncode, 1)  # The pause was not a success.
 
 
 def test_static_port_on_two_addresses(agent):
@@ -745,6 +772,10 @@ def test_stop_of_stopped_job(agent):
     agent.cli('job', 'run', '-detach', agent.job_file(JOB % ('web', 'batch', '', '', LIVE)))
     check_lacks(cli_with_hints(agent, 'job', 'stop', '-detach', 'web', code=0), 'already stopped')
     check_contains(cli_with_hints(agent, 'job', 'stop', '-detach', 'web', code=0), 'Job "web" was already stopped\n')
+    way = 'is stopped, so it runs no tasks. To start it: nomad job start -namespace default web\n'
+    check_contains(cli_with_hints(agent, 'job', 'scale', 'web', '2', code=0), way)
+    check_lacks(cli_with_hints(agent, 'job', 'revert', '-detach', 'web', '0', code=0), way)
+    check_contains(cli_with_hints(agent, 'job', 'revert', '-detach', 'web', '1', code=0), way)
     agent.cli('job', 'run', agent.job_file(JOB % ('convert', 'batch', 'parameterized {}', '', LIVE)))
     check_equal(cli_with_hints(agent, 'job', 'stop', '-purge', 'convert', code=0), '==> Job "convert" is stopped, and is removed\n')
 
@@ -827,6 +858,10 @@ def test_system_job_without_nodes(agent):
     output = cli_with_hints(agent, 'job', 'plan', mistyped)
     if 'No task is allocated' not in output:
         raise Failure(f'the plan does not show that no task runs: {output}')
+    new = agent.job_file(JOB % ('new', 'system', 'datacenters = ["typo"]', '', LIVE))
+    check_contains(cli_with_hints(agent, 'job', 'run', new, code=0), 'Job "new" is down: No node can run')
+    agent.cli('job', 'stop', '-detach', 'new')
+    check_contains(cli_with_hints(agent, 'job', 'start', 'new', code=0), 'Job "new" is down: No node can run')
     output = agent.cli('job', 'run', mistyped)
     if 'completed successfully' in output:
         raise Failure(f'the output shows the deployment of the earlier version: {output}')
@@ -899,6 +934,12 @@ def test_hints_for_missing_rights():
     check_contains(cli_with_hints(agent, 'job', 'run', file, code=1, NOMAD_TOKEN=guest), 'namespace "default" { policy = "write" }')
     cli_with_hints(agent, 'job', 'run', '-detach', file)
     cli_with_hints(agent, 'job', 'stop', '-detach', 'j')
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB % ('work', 'batch', '', '', LIVE)))
+    agent.put('/v1/acl/policy/scale', {'Name': 'scale', 'Rules': 'namespace "default" {\n  capabilities = ["scale-job", "read-job-scaling"]\n}'})
+    scaler = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['scale']})['SecretID']
+    agent.cli('job', 'scale', '-detach', 'work', '2', NOMAD_TOKEN=scaler)
+    check_contains(cli_with_hints(agent, 'job', 'scale', 'work', '3', code=1, NOMAD_TOKEN=scaler), 'the servers continue')
+    check_equal(agent.get('/v1/job/work')['TaskGroups'][0]['Count'], 3)
     check_contains(cli_with_hints(agent, 'job', 'status', 'j', NOMAD_TOKEN=guest), 'To run it again: nomad job start j\n')
 
 

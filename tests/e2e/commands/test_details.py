@@ -65,6 +65,7 @@ def test_names_that_begin_alike():
         file = agent.job_file(f'job "{name}" {{\n type = "batch"\n periodic {{ crons = ["0 0 0 1 1 * 2090"] }}\n{task_text("t")}}}\n')
         agent.cli('job', 'run', '-detach', file)
     agent.cli('job', 'plan', file, code=0)  # the job is unchanged
+    agent.cli('job', 'plan', '-diff=false', file, code=0)
     agent.cli('job', 'periodic', 'force', '-detach', 'night')
     plugin = 'csi_plugin {\n id = "a"\n type = "node"\n mount_dir = "/csi"\n stage_publish_base_dir = "%s"\n}'
     upstream = 'upstreams {\n destination_name = "%s"\n local_bind_socket_path = "%s"\n}\n'
@@ -73,6 +74,17 @@ def test_names_that_begin_alike():
     for group, code in ((task_text('t', more=plugin % '/csi2'), 0), (task_text('t', more=plugin % '/csi/2'), 1),
                         (mesh % ('c', '/socket2'), 0), (mesh % ('c', '/socket'), 1)):
         agent.cli('job', 'validate', agent.job_file(f'job "j" {{\n group "g" {{\n{group}}}\n}}\n'), code=code)
+
+
+def test_same_job_name_in_two_namespaces():
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/namespace/shop', {'Name': 'shop'})
+    for namespace, name in [('default', 'web'), ('shop', 'web')] + [('default', f'web{i}') for i in range(20)]:
+        task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': 'true'}}
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Namespace': namespace, 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [task]}]}})
+    check_contains(agent.cli('job', 'stop', '-purge', '-namespace=*', 'web', code=1), 'matched multiple jobs', 'shop')
+    agent.cli('job', 'stop', '-purge', '-detach', '-namespace=*', 'web1')
+    check_equal(len(agent.get('/v1/jobs?namespace=*')), 21)
 
 
 def test_rare_combinations_of_arguments():

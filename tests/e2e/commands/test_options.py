@@ -141,11 +141,13 @@ def test_commands_for_one_group(agent):
 
     submit(1)
     agent.until(lambda: deployment()['Status'] == 'successful', 'the first deployment')
+    assert 'has the group "c"' in agent.cli('job', 'restart', '-yes', '-group=c', 'two', NOMAD_CLI_SHOW_HINTS='1')
     agent.cli('job', 'restart', '-yes', '-on-error=fail', '-group=b', 'two')
     agent.until(lambda: restarts() == {'a': 0, 'b': 1}, 'the restart of one group')
     submit(2)
     agent.until(lambda: deployment()['JobVersion'] == 1 and all(group['HealthyAllocs'] for group in deployment()['TaskGroups'].values()),
                 'healthy canaries')
+    assert 'has no group "c"' in agent.cli('job', 'promote', '-detach', '-group=c', 'two', code=1)
     agent.cli('deployment', 'promote', '-detach', '-group=a', deployment()['ID'])
     assert {name: group['Promoted'] for name, group in deployment()['TaskGroups'].items()} == {'a': True, 'b': False}
     agent.cli('job', 'promote', '-detach', '-group=b', 'two')

@@ -631,8 +631,8 @@ def test_commands_report_the_refusals_and_warnings_of_the_servers():
     agent.cli('node', 'eligibility', '-enable', '-self')
     agent.until(lambda: agent.get('/v1/job/j/summary')['Summary']['g']['Running'], 'the task')
     command('validate')
-    for name in 'validate', 'run':
-        check_contains(command(name, Type='batch', code=1), 'from type "system" to "batch"', 'nomad job stop -purge j')
+    for name, code in ('validate', 1), ('plan', 255), ('run', 1):
+        check_contains(command(name, Type='batch', code=code), 'from type "system" to "batch"', 'nomad job stop -purge j')
     check_contains(agent.cli('job', 'revert', 'j', '0', code=1), 'Error reverting job', 'not found', 'has the driver')
     check_contains(agent.cli('job', 'revert', '-detach', 'j', '1', NOMAD_CLI_SHOW_HINTS='1'), 'the update stops running allocations')
 
