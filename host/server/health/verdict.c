@@ -1430,27 +1430,66 @@ static bool services_are_idle(const struct health_tally *tally, const nm_list *s
            services_have_finished(tally, services, group, alloc);
 }
 
-/* Adds the names of the paused or finished services to the set `names`. Returns false if
- * each instance can belong to such a service. Only the node can expand a variable. */
+/* The services of an allocation that are paused or have finished. */
+struct idle_services {
+    struct nm_map *names;   /* the set of their names without variables */
+    struct nm_map *others;  /* the set of the names of the remaining services */
+    nomad_strings patterns; /* their names with variables, which only the node expands */
+};
+
+static void idle_services_done(struct idle_services *idle)
+{
+    nm_map_free(idle->names);
+    nm_map_free(idle->others);
+}
+
+static void services_add_names(const nm_list *services, struct nm_map *names)
+{
+    for (uint32_t i = 0; i < services->n; i++)
+        nm_map_put(names, NM_AT(nm_service, *services, i)->name, names);
+}
+
+/* Fills `idle`. Returns false if each instance can belong to an idle service. */
 static bool alloc_list_idle_services(const struct health_tally *tally,
                                      const struct nm_task_group *group,
-                                     const struct nm_alloc *alloc, struct nm_map *names)
+                                     const struct nm_alloc *alloc,
+                                     struct idle_services *idle)
 {
     if (!services_are_idle(tally, &group->services, group, alloc))
         return true;
     if (services_are_idle(tally, &(nm_list){ 0 }, group, alloc)) /* No main task runs. */
         return false;
+    idle->names = nm_map_new();
+    idle->others = nm_map_new();
     for (uint32_t i = 0; i < group->services.n; i++) {
         const struct nm_service *service = group->services.v[i];
         const nm_list only = { .n = 1, .v = &group->services.v[i] };
 
         if (!services_are_idle(tally, &only, group, alloc))
-            continue;
-        if (strchr(service->name, '$'))
-            return false;
-        nm_map_put(names, service->name, names);
+            services_add_names(&only, idle->others);
+        else if (strchr(service->name, '$'))
+            nm_strings_push(tally->arena, &idle->patterns, service->name);
+        else
+            services_add_names(&only, idle->names);
     }
-    return true;
+    for (uint32_t i = 0; i < group->tasks.n; i++)
+        services_add_names(&NM_AT(nm_task, group->tasks, i)->services, idle->others);
+    return idle->patterns.n <= GROUP_SERVICES_MAX;
+}
+
+/* Returns true if an instance with this name can belong to an idle service. A pattern
+ * decides only the text before its first variable and after its last one. */
+static bool idle_services_have_name(const struct idle_services *idle, const char *name)
+{
+    for (uint32_t i = 0; i < idle->patterns.n; i++) {
+        const char *pattern = idle->patterns.v[i], *brace = strrchr(pattern, '}');
+
+        if (strncmp(name, pattern, strcspn(pattern, "$")) == 0 &&
+            nm_has_suffix(name, brace ? brace + 1 : "") &&
+            !nm_map_get(idle->others, name))
+            return true;
+    }
+    return idle->names && nm_map_get(idle->names, name);
 }
 
 /* Counts the instances of a working allocation if its group has an ignored check. */
@@ -1458,7 +1497,7 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
                                 const struct nm_alloc *alloc,
                                 struct health_verdict verdict)
 {
-    _cleanup_(nm_map_freep) struct nm_map *idle = NULL;
+    _cleanup_(idle_services_done) struct idle_services idle = { 0 };
     const struct nm_service_registration *instance;
     const nomad_map *states = &alloc->service_states;
     enum health_state failing = DOWN;
@@ -1466,8 +1505,7 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
 
     if (!group->has_ignored_check || !alloc_works(tally, alloc, verdict))
         return;
-    idle = nm_map_new();
-    if (!alloc_list_idle_services(tally, group->group, alloc, idle))
+    if (!alloc_list_idle_services(tally, group->group, alloc, &idle))
         return;
     if (verdict.state <= PROGRESSING && alloc_has_new_task(tally, alloc))
         failing = PROGRESSING;
@@ -1477,12 +1515,12 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
         char *name = key;
         const char *provider = strsep(&name, "/");
 
-        if (!nm_map_get(idle, nm_s(name)))
+        if (!idle_services_have_name(&idle, nm_s(name)))
             group_add_instance(tally, group, provider, nm_s(name),
                                service_state_judge(states->v[i], failing));
     }
     while ((instance = alloc_next_instance(alloc, &instances)) != NULL)
-        if (!nm_map_get(idle, instance->service_name))
+        if (!idle_services_have_name(&idle, instance->service_name))
             group_add_instance(tally, group, "nomad", instance->service_name,
                                instance->unhealthy ? failing : HEALTHY);
 }
