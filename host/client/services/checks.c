@@ -612,6 +612,16 @@ static void check_load(struct services_check *check)
     }
 }
 
+/* Returns true if the task of these services has just restarted, so that its program may
+ * not listen yet. catalog_register() handles the checks that a catalog runs. */
+static bool services_follow_restart(const struct client_services *services)
+{
+    const struct task_runner *task = services->task;
+
+    return task && task->restarts && !services->job_changed &&
+           task->started_ns > task->alloc->check_results->loaded_ns;
+}
+
 void checks_start(struct services_registration *registration)
 {
     struct client *client = registration->services->alloc->client;
@@ -629,6 +639,8 @@ void checks_start(struct services_registration *registration)
         check->output = nm_strdup("nomad: waiting to run");
         check_set_id(check);
         check_load(check);
+        if (services_follow_restart(registration->services) && !check_is_external(check))
+            check->restart_ns = env_mono(client->env);
         env_timer(client->env, &check->timer, 0, check_run, check);
     }
 }

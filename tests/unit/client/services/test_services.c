@@ -617,6 +617,36 @@ static void failure_after_a_restart_is_a_fault_before_the_interval_ends(void **s
     net_listener_free(listener);
 }
 
+static void check_of_a_restarted_task_is_retried_before_the_interval_ends(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct nm_alloc *alloc =
+        alloc_new_with_service(SLOW_CHECK, "", net_listener_port(listener));
+    struct nm_task_group *group = alloc->job->task_groups.v[0];
+    const char *id = "_nomad-task-" ALLOC_1 "-t-web-http";
+    const struct nm_service_registration *instance;
+    struct task_runner *task;
+
+    NM_AT(nm_task, group->tasks, 0)->services = group->services;
+    group->services = (nm_list){ 0 };
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, (instance = nm_map_get(world->services, id)) && !instance->unhealthy);
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    response_status = 503;
+    request_count = 0;
+    task_restart_now(task);
+    UNTIL(world, request_count >= 2);
+    assert_int_equal(fake_started, 2);
+    response_status = 200;
+    UNTIL(world, task->services->list->checks->status == CHECK_SUCCESS &&
+                     (instance = nm_map_get(world->services, id)) &&
+                     !instance->unhealthy && !task->alloc->service_fault);
+    assert_int_equal(fake_started, 2);
+    net_listener_free(listener);
+}
+
 /* Returns the first of two tasks when the check of their group passes. */
 static struct task_runner *world_run_two_tasks(struct world *world,
                                                struct net_listener *listener)
@@ -942,6 +972,7 @@ int main(void)
         WORLD_TEST(failing_check_restarts_the_task),
         WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
         WORLD_TEST(failure_after_a_restart_is_a_fault_before_the_interval_ends),
+        WORLD_TEST(check_of_a_restarted_task_is_retried_before_the_interval_ends),
         WORLD_TEST(restarts_of_another_task_do_not_postpone_a_timeout),
         WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
         WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
