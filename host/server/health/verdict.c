@@ -491,6 +491,49 @@ static bool alloc_continues(struct health_tally *tally, const struct nm_alloc *a
                            : !alloc_predates_start(tally, ended);
 }
 
+/* Returns true if a task still has time to pass its checks. A task that ran at the last
+ * healthy verdict has passed them. */
+static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && task_is_younger(tally, alloc, task, START_GRACE_NS) &&
+            NM_MAX(nm_time_to_ns(task->started_at), alloc->create_time) >=
+                tally->healthy_ns)
+            return true;
+    }
+    return false;
+}
+
+static bool alloc_has_restarted_task(const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && task->restarts)
+            return true;
+    }
+    return false;
+}
+
+/* Returns the lost predecessor while the new tasks have time to pass their checks, else
+ * NULL. alloc_describe_recent_failure() covers a failed one. A system job has not missed
+ * its allocation on a lost node. */
+static const struct nm_alloc *alloc_find_recent_loss(struct health_tally *tally,
+                                                     const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous =
+        store_alloc(tally->store, nm_s(alloc->previous_allocation));
+
+    if (!previous || tally->is_system || alloc_start_is_decided(alloc) ||
+        alloc_has_restarted_task(alloc) || !alloc_has_new_task(tally, alloc))
+        return NULL;
+    if (nm_state_is(previous->client_status, NM_ALLOC_UNKNOWN))
+        return previous;
+    return sched_alloc_was_lost(previous) ? previous : NULL;
+}
+
 /* Returns a reason if the allocation starts in place of a failed or lost one, or NULL. */
 static const char *alloc_describe_outage(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
@@ -498,6 +541,8 @@ static const char *alloc_describe_outage(struct health_tally *tally,
     const struct nm_alloc *ended = gc_alloc_find_outage(tally->store, alloc);
     const char *reason;
 
+    if (!ended)
+        ended = alloc_find_recent_loss(tally, alloc);
     if (!alloc_continues(tally, alloc, ended))
         return NULL;
     reason = alloc_describe_end(tally, ended);
@@ -536,21 +581,6 @@ static const char *alloc_describe_recent_failure(struct health_tally *tally,
     return alloc_describe_failure(tally, previous);
 }
 
-/* Returns true if a task still has time to pass its checks. A task that ran at the last
- * healthy verdict has passed them. */
-static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-
-        if (task && task_is_younger(tally, alloc, task, START_GRACE_NS) &&
-            NM_MAX(nm_time_to_ns(task->started_at), alloc->create_time) >=
-                tally->healthy_ns)
-            return true;
-    }
-    return false;
-}
-
 /* Returns true if a check decides about a route, but not about the result of a start. */
 static bool alloc_has_ignored_route_check(const struct nm_alloc *alloc)
 {
@@ -577,12 +607,8 @@ static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
     else if (group && group->migrate)
         mode = group->migrate->health_check;
     omits_checks = nm_streq(mode, "task_states") || alloc_has_ignored_route_check(alloc);
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-
-        if (task && task->restarts) /* Restarts must not prolong the grace. */
-            omits_checks = false;
-    }
+    if (alloc_has_restarted_task(alloc)) /* Restarts must not prolong the grace. */
+        omits_checks = false;
     return alloc_start_is_decided(alloc) &&
            (!omits_checks || !alloc->deployment_status->healthy);
 }
@@ -590,7 +616,8 @@ static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
 static bool alloc_is_in_grace(struct health_tally *tally, const struct nm_alloc *alloc)
 {
     return !alloc_checks_are_decided(alloc) && alloc_has_new_task(tally, alloc) &&
-           !alloc_describe_recent_failure(tally, alloc);
+           !alloc_describe_recent_failure(tally, alloc) &&
+           !alloc_continues(tally, alloc, alloc_find_recent_loss(tally, alloc));
 }
 
 /* Returns true if one of the services, or one of their checks, names the task. */
