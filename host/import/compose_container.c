@@ -27,7 +27,6 @@ static const struct compose_setting {
     { "cap_drop", "cap_drop", SETTING_LIST, NULL },
     { "cgroup", "cgroupns", SETTING_TEXT, NULL },
     { "cpuset", "cpuset_cpus", SETTING_TEXT, NULL },
-    { "deploy.resources.limits.pids", "pids_limit", SETTING_NUMBER, NULL },
     { "dns", "dns_servers", SETTING_LIST, NULL },
     { "dns_opt", "dns_options", SETTING_LIST, NULL },
     { "dns_search", "dns_search_domains", SETTING_LIST, NULL },
@@ -39,6 +38,8 @@ static const struct compose_setting {
     { "oom_score_adj", "oom_score_adj", SETTING_NUMBER, "allow_privileged" },
     { "pid", "pid_mode", SETTING_MODE, "allowed_modes" },
     { "pids_limit", "pids_limit", SETTING_NUMBER, NULL },
+    /* As in Compose, this row replaces the value of the previous one. */
+    { "deploy.resources.limits.pids", "pids_limit", SETTING_NUMBER, NULL },
     { "privileged", "privileged", SETTING_FLAG, "allow_privileged" },
     { "read_only", "readonly_rootfs", SETTING_FLAG, NULL },
     { "runtime", "runtime", SETTING_TEXT, "allow_runtimes" },

@@ -22,7 +22,7 @@ struct compose_mount {
     struct input *origin;
     enum { MOUNT_VOLUME, MOUNT_PATH, MOUNT_TMPFS } kind;
     const char
-        *source; /* key of a volume, "" for an anonymous one, or an absolute path */
+        *source;       /* key of a volume, "" for an anonymous one, or an absolute path */
     const char *place; /* identifies the storage; see mount_find_place() */
     const char *target;
     const char *label, *propagation; /* SELinux label and propagation, or NULL */
@@ -431,6 +431,17 @@ static void mount_check_split(const struct compose_mount *mount)
             import_report(import, other->origin, DIFFERENCE_SPLIT_VOLUME, mount->source);
 }
 
+static void mount_use_volume(const struct compose_mount *mount,
+                             struct import_volume *volume)
+{
+    struct output *block = task_mount_volume(mount->service->task, volume, mount->target,
+                                             mount->is_read_only);
+
+    output_text(block, "selinux_label", mount->label);
+    if (volume->user)
+        input_report(mount->origin, DIFFERENCE_VOLUME_USER);
+}
+
 static void mount_convert_volume(const struct compose_mount *mount)
 {
     struct import_task *task = mount->service->task;
@@ -466,8 +477,7 @@ static void mount_convert_volume(const struct compose_mount *mount)
             project_get_volume(mount->origin, project_make_name(import, source), source);
         volume_set_copies(volume, mount->origin, task->group->count);
     }
-    output_text(task_mount_volume(task, volume, mount->target, mount->is_read_only),
-                "selinux_label", mount->label);
+    mount_use_volume(mount, volume);
     if (mount->skips_copy)
         return;
     if (mount->is_read_only)
@@ -596,10 +606,7 @@ static void mount_convert_path(const struct compose_mount *mount)
         const char *name = project_make_name(
             import, nm_arena_printf(import->arena, "%s_%s", import->name, relative));
 
-        output_text(task_mount_volume(
-                        task, project_get_volume(mount->origin, name, mount->source),
-                        mount->target, mount->is_read_only),
-                    "selinux_label", mount->label);
+        mount_use_volume(mount, project_get_volume(mount->origin, name, mount->source));
         input_report(mount->origin, DIFFERENCE_FOLDER_REPLACED);
         return;
     }

@@ -57,7 +57,7 @@ static struct kubernetes_source source_read(struct kubernetes_pod *pod,
     source.is_optional = input_flag(source.reference, "optional", false);
     source.object = kubernetes_find(
         pod->kubernetes, source.is_secret ? "Secret" : "ConfigMap", source.name);
-    input_consume(input_get(source.object, "kind")); /* the object now counts as used */
+    input_consume(input_get(source.object, "kind"));  /* the object now counts as used */
     input_get(source.object, "metadata.annotations"); /* accepts an empty map */
     if (source.is_optional && !source.object)
         input_report(source.reference, DIFFERENCE_OPTIONAL_SOURCE);
@@ -318,6 +318,7 @@ static struct import_volume *mount_convert_claim(const struct kubernetes_mount *
     volume->shared_gid =
         input_number(mount->pod->spec, "securityContext.fsGroup", volume->shared_gid);
     input_report(mount->origin, DIFFERENCE_VOLUME_OWNER);
+    input_report(mount->origin, DIFFERENCE_IMAGE_VOLUME);
     return volume;
 }
 
@@ -413,6 +414,8 @@ static void mount_convert_host_path(const struct kubernetes_mount *mount,
     path = nm_arena_printf(mount->pod->import->arena, "%s%s", path, mount->subpath);
     if (*mount->subpath)
         input_report(mount->origin, DIFFERENCE_HOST_SUBPATH);
+    if (!mount->is_read_only)
+        input_report(mount->origin, DIFFERENCE_IMAGE_VOLUME);
     if (!*type || nm_streq(type, "DirectoryOrCreate"))
         task_mount_node_path(mount->task, mount->origin, path, mount->target,
                              mount->is_read_only ? "ro" : "rw");
