@@ -3,7 +3,8 @@
  *
  * A round visits one plugin after another: it lists the objects, and then selects and
  * removes them in batches. A round needs nothing from an earlier one, so it can be
- * interrupted anywhere. The selection follows the list, so it knows each listed owner. */
+ * interrupted anywhere. The selection follows the list, so it knows each listed owner.
+ * A long list arrives in parts, and the plugin lists its objects again for each part. */
 #include "base/limits.h"
 #include "base/logging/log.h"
 #include "plugin/facts.h"
@@ -85,6 +86,9 @@ void plugin_cleanup_remove(struct plugin_cleanup *cleanup, const struct nm_error
         cleanup_finish_step(cleanup, error);
         return;
     }
+    /* The removal moves other objects into this part, so only a new round finds them. */
+    if (cleanup->objects->offset)
+        cleanup->has_failed = cleanup->has_plugin_failed = true;
     log_info("plugin", "the plugin removes abandoned objects", "name", plugin->name,
              "count", nm_arena_printf(cleanup->arena, "%u", request.keys.n), NULL);
     cleanup->call = plugin_call(plugin, PW_REMOVE_EXTERNAL, &pw_external_schema, &request,
@@ -126,7 +130,27 @@ static void cleanup_on_listed(const struct nm_error *error, const uint8_t *body,
         (!cleanup->options.for_jobs || (objects->namespaces.n == objects->keys.n &&
                                         objects->job_ids.n == objects->keys.n)))
         cleanup->objects = objects;
+    if (!error && !nm_empty(objects->failure)) {
+        nm_fail(&invalid, -EAGAIN, "%s", objects->failure);
+        error = &invalid;
+    }
     cleanup_finish_step(cleanup, error);
+}
+
+/* Requests one part of the plugin's list, and frees the previous part. */
+static void cleanup_list(struct plugin_cleanup *cleanup, struct plugin *plugin,
+                         int64_t offset)
+{
+    const struct pw_external request = { .for_jobs = cleanup->options.for_jobs,
+                                         .offset = offset };
+
+    nm_arena_free(cleanup->arena);
+    cleanup->arena = nm_arena_new();
+    cleanup->objects = NULL;
+    cleanup->next_object = 0;
+    cleanup->plugin_name = nm_arena_str(cleanup->arena, plugin->name);
+    cleanup->call = plugin_call(plugin, PW_LIST_EXTERNAL, &pw_external_schema, &request,
+                                CLEANUP_CALL_NS, cleanup_on_listed, cleanup);
 }
 
 static bool plugin_can_list_external(const struct plugin *plugin)
@@ -203,6 +227,14 @@ static void cleanup_continue(void *arg)
         cleanup_select_batch(cleanup);
         return;
     }
+    if (cleanup->loss_index && cleanup->objects && cleanup->objects->offset) {
+        plugin =
+            plugins_find(cleanup->options.plugins, cleanup->kind, cleanup->plugin_name);
+        if (plugin) {
+            cleanup_list(cleanup, plugin, cleanup->objects->offset);
+            return;
+        }
+    }
     if (cleanup->arena)
         cleanup_finish_plugin(cleanup);
     if (cleanup->options.progressed)
@@ -218,12 +250,7 @@ static void cleanup_continue(void *arg)
         cleanup_finish_round(cleanup);
         return;
     }
-    cleanup->arena = nm_arena_new();
-    cleanup->plugin_name = nm_arena_str(cleanup->arena, plugin->name);
-    cleanup->call =
-        plugin_call(plugin, PW_LIST_EXTERNAL, &pw_external_schema,
-                    &(struct pw_external){ .for_jobs = cleanup->options.for_jobs },
-                    CLEANUP_CALL_NS, cleanup_on_listed, cleanup);
+    cleanup_list(cleanup, plugin, 0);
 }
 
 void plugin_cleanup_set_loss_index(struct plugin_cleanup *cleanup, uint64_t loss_index)

@@ -19,6 +19,10 @@
  * failure, and every five minutes. The calls can overlap with all other calls, and have a
  * deadline of 60 seconds.
  *
+ * If list_external fails, the host still handles the objects that it has reported. For a
+ * list of more than 8 MiB, the host calls it repeatedly, so keep the order stable. The
+ * host ignores an object of more than 1 MiB, or whose IDs together exceed 128 bytes.
+ *
  * If a driver has NOMAD_RUNS_ELSEWHERE, the client starts a replacement only after these
  * calls have succeeded. If remove_external returns before the previous task has
  * terminated, the driver must wait for this task in its function `start`. */

@@ -12,6 +12,7 @@
 
 /* Suffices for the longest ID of a service if each of its bytes is escaped. */
 #define URL_BYTES_MAX 16384
+#define LIST_EXTRA_TIME_NS 15000000000 /* for consul_call_list() */
 #define CLUSTER(m, d, text) NOMAD_FIELD(struct consul_cluster, m, .dflt = d, .doc = text)
 
 struct consul_settings {
@@ -204,8 +205,7 @@ static bool call_has_long_answer(const struct consul_call *call)
     return !strncmp(call->path, "agent/", strlen("agent/")) ||
            !strncmp(call->path, "catalog/service", strlen("catalog/service")) ||
            !strncmp(call->path, "catalog/node-", strlen("catalog/node-")) ||
-           !strncmp(call->path, "health/node/", strlen("health/node/")) ||
-           !strcmp(call->path, "acl/tokens");
+           !strncmp(call->path, "health/node/", strlen("health/node/"));
 }
 
 static _Thread_local int last_status;
@@ -231,7 +231,9 @@ const char *cluster_get_token(const struct consul_cluster *cluster)
                                         : text_or_null(getenv("CONSUL_HTTP_TOKEN"));
 }
 
-int consul_call(struct nomad_instance *in, const struct consul_call *call, json_t **ret)
+/* `list` receives the response instead of `ret`, and can be NULL. */
+static int consul_send(struct nomad_instance *in, const struct consul_call *call,
+                       struct json_stream *list, json_t **ret)
 {
     const char *token =
         text_or_null(call->token) ? call->token : cluster_get_token(call->cluster);
@@ -268,6 +270,12 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
 
     json_decref(call->body_take);
     rq.url = url;
+    if (list) {
+        rq.write = json_stream_write;
+        rq.ref = list;
+        rq.body_on_ok = true;
+        rq.timeout.ns += LIST_EXTRA_TIME_NS;
+    }
     snprintf(who, sizeof who, "Consul \"%s\"", call->cluster->name);
     if (r < 0)
         nomad_fail(in, r, "the URL of the request to Consul is too long");
@@ -281,11 +289,28 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
         r = consul_fail(in, call, text_or_null(token), status, answer);
     else if (r == 0 && ret && !json_is_object(answer) && !json_is_array(answer))
         r = peer_fail_format(in, who);
+    else if (r == 0 && list && !list->is_complete)
+        r = peer_fail_format(in, who);
     if (r == 0 && ret)
         *ret = answer;
     else
         json_decref(answer);
     return r;
+}
+
+int consul_call(struct nomad_instance *in, const struct consul_call *call, json_t **ret)
+{
+    return consul_send(in, call, NULL, ret);
+}
+
+int consul_call_list(struct nomad_instance *in, const struct consul_call *call,
+                     json_stream_visit *visit, const void *arg)
+{
+    struct json_stream list = { .visit = visit, .arg = arg };
+    int code = consul_send(in, call, &list, NULL);
+
+    explicit_bzero(list.text, sizeof list.text);
+    return code;
 }
 
 /* ---- attributes of the node -------------------------------------------------------- */

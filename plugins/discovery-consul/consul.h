@@ -9,6 +9,7 @@
 
 #include "common/cloud/node_identity.h"
 #include "common/net/peer.h"
+#include "json_stream.h"
 #include "nomad/discovery.h"
 #include "nomad/external.h"
 
@@ -57,6 +58,10 @@ struct consul_call {
  * for temporary errors, -ENOENT if the object does not exist, -EKEYEXPIRED if the token
  * is not valid any more. */
 int consul_call(struct nomad_instance *in, const struct consul_call *call, json_t **ret);
+/* Works like consul_call() for a list of any length, and calls `visit` for its objects.
+ */
+int consul_call_list(struct nomad_instance *in, const struct consul_call *call,
+                     json_stream_visit *visit, const void *arg);
 
 /* Returns true if the last request of this thread got the status 500 or 429. One job can
  * cause both, so other requests can still succeed. */

@@ -15,6 +15,7 @@
 
 /* The search by names ends after this time, so that the call meets its deadline. */
 #define NAMES_BUDGET_S 25
+#define REMOVAL_BUDGET_S 25 /* the same for the removal */
 
 struct external_search {
     struct nomad_instance *in;
@@ -123,26 +124,30 @@ static int search_list_failed_nodes(const struct external_search *search)
 }
 
 /* Consul appends the metadata of a login to the description of its token. */
+static void search_report_token(const void *search, const json_t *token)
+{
+    const char *text = strchr(json_text(token, "Description"), '{');
+    json_t *meta =
+        text && *json_text(token, "AuthMethod") ? json_loads(text, 0, NULL) : NULL;
+    const char *separator = strrchr(json_text(meta, "requested_by"), '_');
+    char *path = text_url_format("acl/token/%s", json_text(token, "AccessorID"));
+
+    if (separator)
+        search_report(search, json_text(meta, CONSUL_NODE_KEY), separator + 1,
+                      json_pack("{s:s,s:s}", "method", "DELETE", "path", path));
+    free(path);
+    json_decref(meta);
+}
+
+/* A task that logs in itself chooses the number and the size of its tokens. */
 static int search_list_tokens(const struct external_search *search)
 {
-    json_t *tokens = NULL, *token;
-    int code = search_get(search, "acl/tokens", &tokens);
-    size_t i;
+    const struct consul_call call = { .cluster = search->cluster,
+                                      .method = "GET",
+                                      .path = "acl/tokens",
+                                      .ns = search->ns };
+    int code = consul_call_list(search->in, &call, search_report_token, search);
 
-    json_array_foreach (tokens, i, token) {
-        const char *text = strchr(json_text(token, "Description"), '{');
-        json_t *meta =
-            text && *json_text(token, "AuthMethod") ? json_loads(text, 0, NULL) : NULL;
-        const char *separator = strrchr(json_text(meta, "requested_by"), '_');
-        char *path = text_url_format("acl/token/%s", json_text(token, "AccessorID"));
-
-        if (separator)
-            search_report(search, json_text(meta, CONSUL_NODE_KEY), separator + 1,
-                          json_pack("{s:s,s:s}", "method", "DELETE", "path", path));
-        free(path);
-        json_decref(meta);
-    }
-    json_decref(tokens);
     if (code == -EACCES && !consul_lacks_acl())
         nomad_warn(search->in,
                    "the tokens of lost nodes stay in Consul \"%s\": grant acl = "
@@ -151,17 +156,20 @@ static int search_list_tokens(const struct external_search *search)
     return code == -EACCES ? 0 : code;
 }
 
-static int search_list_namespace(const struct external_search *search)
+static int search_list_services(const struct external_search *search)
 {
     int code = search_list_names(search);
 
     /* One job can make the lists of names too large or too slow. */
     if (code == -EAGAIN)
         code = search_list_failed_nodes(search);
-    return code < 0 ? code : search_list_tokens(search);
+    return code;
 }
 
-int consul_list_external(struct nomad_instance *in, struct nomad_external_list *out)
+/* Calls `list` for each namespace of each cluster, until a call fails. */
+static int search_visit_namespaces(struct nomad_instance *in,
+                                   struct nomad_external_list *out,
+                                   int (*list)(const struct external_search *search))
 {
     time_t deadline_s = time(NULL) + NAMES_BUDGET_S;
     int code = 0;
@@ -172,18 +180,27 @@ int consul_list_external(struct nomad_instance *in, struct nomad_external_list *
 
         if (search_get(&search, "namespaces", &namespaces) <
             0) /* most editions have none */
-            code = search_list_namespace(&search);
+            code = list(&search);
         for (size_t k = 0; code == 0 && k < json_array_size(namespaces); k++) {
             search.ns = json_text(json_array_get(namespaces, k), "Name");
-            code = search_list_namespace(&search);
+            code = list(&search);
         }
         json_decref(namespaces);
     }
     return code;
 }
 
+int consul_list_external(struct nomad_instance *in, struct nomad_external_list *out)
+{
+    int code = search_visit_namespaces(in, out, search_list_services);
+
+    /* Tokens come last, because a task can make their list too slow. */
+    return code < 0 ? code : search_visit_namespaces(in, out, search_list_tokens);
+}
+
 int consul_remove_external(struct nomad_instance *in, const nomad_strings *keys)
 {
+    time_t deadline_s = time(NULL) + REMOVAL_BUDGET_S;
     int failure = 0;
 
     for (uint32_t i = 0; i < keys->n; i++) {
@@ -203,6 +220,9 @@ int consul_remove_external(struct nomad_instance *in, const nomad_strings *keys)
                 failure = code;
         }
         json_decref(request);
+        if (i + 1 < keys->n && time(NULL) > deadline_s)
+            return nomad_fail(in, -EAGAIN,
+                              "not all objects of lost nodes are removed yet");
     }
     return failure;
 }

@@ -103,21 +103,24 @@ static int cluster_list_tokens(struct nomad_instance *in,
 {
     struct vault_state *state = in->state;
     json_t *known = json_object_get(state->owners, cluster->name);
-    json_t *answer = NULL, *owners, *owner, *item;
+    json_t *answer = NULL, *listed, *owners, *owner, *item;
     const char *accessor;
     size_t i;
-    int code =
-        agent_call(in, cluster, "GET", "auth/token/accessors?list=true", NULL, &answer);
+    int code = agent_call(in, cluster, "GET", VAULT_ACCESSORS_PATH, NULL, &answer);
 
     if (code < 0)
         return code;
-    owners = json_object();
-    json_array_foreach (json_object_get(json_object_get(answer, "data"), "keys"), i,
-                        item) {
-        owner = json_object_get(known, json_string_value(item));
-        json_object_set(owners, json_string_value(item), owner ? owner : json_null());
-    }
+    listed = json_object();
+    json_array_foreach (json_object_get(json_object_get(answer, "data"), "keys"), i, item)
+        json_object_set(listed, json_string_value(item), json_null());
     json_decref(answer);
+    /* Older tokens come first, so that a flood of logins cannot delay them forever. */
+    owners = json_object();
+    json_object_foreach (known, accessor, owner)
+        if (json_object_get(listed, accessor))
+            json_object_set(owners, accessor, owner);
+    json_object_update_missing(owners, listed);
+    json_decref(listed);
     json_object_set_new(state->owners, cluster->name, owners);
     code = owners_complete(in, cluster, owners, deadline_s);
     json_object_foreach (owners, accessor, owner) {

@@ -9,6 +9,8 @@
 #include "common/text/text.h"
 #include "vault.h"
 
+/* Suffices for the accessors of more than a million tokens. */
+#define ACCESSORS_ANSWER_MAX (32u << 20)
 #define CLUSTER(m, d, text) NOMAD_FIELD(struct vault_cluster, m, .dflt = d, .doc = text)
 
 struct vault_settings {
@@ -137,6 +139,7 @@ int vault_call(struct nomad_instance *in, const struct vault_call *call, json_t 
                                                                       : cluster->ns;
     const char *keys[4] = { "X-Vault-Request" }, *vals[4] = { "true" };
     char who[100], *body = NULL, *url = call_url_format(call);
+    bool lists_tokens = !call->session && !strcmp(call->path, VAULT_ACCESSORS_PATH);
     uint32_t n = 1;
     json_t *answer;
     int r;
@@ -169,6 +172,7 @@ int vault_call(struct nomad_instance *in, const struct vault_call *call, json_t 
                          .key_file = text_or_null(cluster->key_file),
                          .ca_path = text_or_null(cluster->ca_path),
                          .server_name = text_or_null(cluster->server_name),
+                         .max = lists_tokens ? ACCESSORS_ANSWER_MAX : 0,
                          .secret = true,
                      },
                      ret_status, &answer);

@@ -8,6 +8,8 @@
 #include "common/text/secret_json.h"
 #include "nomad/external.h"
 
+#define VAULT_ACCESSORS_PATH "auth/token/accessors?list=true"
+
 struct vault_cluster {
     const char *name, *address, *ns, *role, *auth_path, *token, *jwt_file;
     const char *ca_file, *ca_path, *cert_file, *key_file, *server_name;

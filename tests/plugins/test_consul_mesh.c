@@ -598,6 +598,55 @@ static void large_catalog_hides_no_lost_node(void **state)
     nomad_mock_free(mock);
 }
 
+/* Sends the list of tokens in `arg` byte by byte. Consul has no services. */
+static int tokens_on_request(void *arg, const struct nomad_http_request *rq,
+                             struct nomad_http_response *rs)
+{
+    rs->status = strstr(rq->url, "namespaces") ? 404 : 200;
+    if (!strstr(rq->url, "acl/tokens")) {
+        nomad_mock_body(rs, "{}");
+        return 0;
+    }
+    if (!rq->write)
+        return -EFBIG;
+    for (const char *byte = arg; *byte; byte++)
+        assert_int_equal(rq->write(rq->ref, byte, 1), 0);
+    return 0;
+}
+
+static void on_token(void *count, const char *node_id, const char *alloc_id,
+                     const char *key)
+{
+    assert_string_equal(node_id, "lost");
+    assert_string_equal(alloc_id, "a");
+    assert_non_null(strstr(key, "acl/token/id"));
+    ++*(int *)count;
+}
+
+static void large_tokens_hide_no_others(void **state)
+{
+    static char tokens[200000];
+    const char *token =
+        "{\"AccessorID\":\"id\",\"AuthMethod\":\"m\",\"Roles\":[{}],\"Description\":"
+        "\"login: "
+        "{\\\"nomad-node\\\":\\\"lost\\\",\\\"requested_by\\\":\\\"task_a\\\"}\"}";
+    struct nomad_mock *mock = consul_mock_new("", "");
+    struct nomad_instance *instance = nomad_mock_instance(mock);
+    int count = 0;
+    struct nomad_external_list list = { sizeof list, &count, on_token, NULL };
+
+    (void)state;
+    snprintf(tokens, sizeof tokens,
+             "[%s, {\"Description\":\"\\\"}]%100000s{\\\\\"},\n%s]", token, "", token);
+    nomad_mock_http(mock, tokens_on_request, tokens);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), 0);
+    assert_int_equal(count, 2);
+    tokens[1000] = '\0';
+    assert_int_equal(nomad_plugin.list_external(instance, &list), -EAGAIN);
+    assert_int_equal(count, 3);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -613,6 +662,7 @@ int main(void)
         cmocka_unit_test(proxy_uses_tls_and_settings),
         cmocka_unit_test(key_of_node_needs_a_listed_namespace),
         cmocka_unit_test(large_catalog_hides_no_lost_node),
+        cmocka_unit_test(large_tokens_hide_no_others),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

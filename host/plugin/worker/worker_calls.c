@@ -133,21 +133,50 @@ static void call_init(struct worker_job *job)
     job_send_result(job, r, NULL, NULL);
 }
 
+/* Tasks can create external objects themselves, so neither their number nor their texts
+ * can be trusted to fit into a message. */
+#define EXTERNAL_ID_BYTES_MAX 128
+#define EXTERNAL_OBJECT_BYTES_MAX (PW_FRAME_MAX / 32)
+#define EXTERNAL_PART_BYTES (PW_FRAME_MAX / 4)
+#define EXTERNAL_ENCODING_BYTES 32 /* for each object, in addition to its texts */
+
 struct external_result {
     struct nm_arena *arena;
     struct pw_external objects;
+    int64_t skip_count, position;
+    size_t bytes;
 };
+
+/* Adds the object if it belongs to the requested part. `ns` is NULL without a job. */
+static void external_result_add(struct external_result *result, const char *node_id,
+                                const char *alloc_id, const char *ns, const char *job_id,
+                                const char *key)
+{
+    struct pw_external *objects = &result->objects;
+    size_t id_bytes = strlen(node_id) + strlen(alloc_id);
+    size_t bytes = id_bytes + strlen(nm_s(ns)) + strlen(nm_s(job_id)) + strlen(key);
+
+    if (!*node_id || id_bytes > EXTERNAL_ID_BYTES_MAX ||
+        bytes > EXTERNAL_OBJECT_BYTES_MAX || result->position++ < result->skip_count)
+        return;
+    if (result->bytes >= EXTERNAL_PART_BYTES) {
+        objects->offset = result->skip_count + objects->keys.n;
+        return;
+    }
+    result->bytes += bytes + EXTERNAL_ENCODING_BYTES;
+    nm_strings_push(result->arena, &objects->node_ids, node_id);
+    nm_strings_push(result->arena, &objects->alloc_ids, alloc_id);
+    nm_strings_push(result->arena, &objects->keys, key);
+    if (!ns)
+        return;
+    nm_strings_push(result->arena, &objects->namespaces, ns);
+    nm_strings_push(result->arena, &objects->job_ids, job_id);
+}
 
 static void external_add(void *ref, const char *node_id, const char *alloc_id,
                          const char *key)
 {
-    struct external_result *result = ref;
-
-    if (nm_empty(node_id))
-        return;
-    nm_strings_push(result->arena, &result->objects.node_ids, node_id);
-    nm_strings_push(result->arena, &result->objects.alloc_ids, nm_s(alloc_id));
-    nm_strings_push(result->arena, &result->objects.keys, nm_s(key));
+    external_result_add(ref, nm_s(node_id), nm_s(alloc_id), NULL, NULL, nm_s(key));
 }
 
 static void external_ignore(void *ref, const char *node_id, const char *alloc_id,
@@ -162,13 +191,8 @@ static void external_ignore(void *ref, const char *node_id, const char *alloc_id
 static void external_add_for_job(void *ref, const char *node_id, const char *ns,
                                  const char *job_id, const char *key)
 {
-    struct external_result *result = ref;
-
-    if (nm_empty(node_id) || nm_empty(ns) || nm_empty(job_id))
-        return;
-    external_add(result, node_id, "", key);
-    nm_strings_push(result->arena, &result->objects.namespaces, ns);
-    nm_strings_push(result->arena, &result->objects.job_ids, job_id);
+    if (!nm_empty(ns) && !nm_empty(job_id))
+        external_result_add(ref, nm_s(node_id), "", ns, job_id, nm_s(key));
 }
 
 static void call_list_external(struct worker_job *job)
@@ -179,12 +203,18 @@ static void call_list_external(struct worker_job *job)
     struct worker *worker = job->worker;
     int code = -ENOTSUP;
 
+    result.skip_count = request->offset;
     if (request->for_jobs) {
         out.add = external_ignore;
         out.add_for_job = external_add_for_job;
     }
     if (worker->plugin.list_external)
         code = worker->plugin.list_external(&worker->instance, &out);
+    if (code < 0 && result.objects.keys.n) {
+        result.objects.failure =
+            nm_empty(reason_get()) ? nm_code_text(code) : reason_get();
+        code = 0;
+    }
     job_send_result(job, code, &pw_external_schema, &result.objects);
 }
 

@@ -69,6 +69,21 @@ def test_only_abandoned_objects_are_removed():
     wait_for_rest()
 
 
+def test_long_and_incomplete_list_is_used():
+    """Tasks can create objects themselves, such as tokens, with any number and any owner."""
+    agent = Agent(config=CONFIG)
+    subprocess.run(['cc', '-shared', '-fPIC', '-I', ROOT / 'include', ROOT / 'tests/plugins/src/external_flood.c',
+                    '-o', agent.etc / 'plugins/logs-external.so'], check=True)
+    agent.start()
+    node = Node(agent, 'lost', heartbeats=False)
+    FOLDER.mkdir()
+    FOLDER.chmod(0o777)
+    (FOLDER / f'{node.id}_{uuid.uuid4()}').touch()
+    node.update_status('down')
+    agent.until(lambda: not list(FOLDER.iterdir()), 'the removal of the object')
+    agent.until(lambda: 'the rest is unreadable' in agent.log.read_text(), 'the report of the failure')
+
+
 def find_abandoned(caller, owner):
     """Returns whether the leader gives up the owner's objects of an unknown allocation, and those of an unknown job."""
     answers = [caller.call('Node.FindAbandoned', NodeIDs=[owner.id], AllocIDs=[str(uuid.uuid4())], **job)['Abandoned']

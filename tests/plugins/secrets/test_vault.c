@@ -445,6 +445,48 @@ static void namespace_of_job_overrides_that_of_agent(void **state)
     cluster.ns = "";
 }
 
+/* Lists the accessors in `arg`. Only the token "old" can be read. */
+static int accessors_answer(void *arg, const struct nomad_http_request *rq,
+                            struct nomad_http_response *rs)
+{
+    bool is_old = rq->body_n && memmem(rq->body, rq->body_n, "old", 3);
+
+    rs->status = !rq->body_n || is_old ? 200 : 500;
+    nomad_mock_body(rs, !rq->body_n ? arg
+                                    : "{\"data\":{\"meta\":{\"nomad_node_id\":\"n\","
+                                      "\"nomad_allocation_id\":\"a\"}}}");
+    return 0;
+}
+
+static void on_external(void *count, const char *node_id, const char *alloc_id,
+                        const char *key)
+{
+    (void)node_id;
+    (void)alloc_id;
+    assert_string_equal(key, "old default");
+    ++*(int *)count;
+}
+
+static void new_tokens_do_not_delay_older_ones(void **state)
+{
+    char first[] = "{\"data\":{\"keys\":[\"a\",\"old\"]}}";
+    char second[] = "{\"data\":{\"keys\":[\"b\",\"old\"]}}";
+    struct nomad_mock *mock = mock_new_with_answers(NULL);
+    struct nomad_instance *instance = nomad_mock_instance(mock);
+    int count = 0;
+    struct nomad_external_list list = { sizeof list, &count, on_external, NULL };
+
+    (void)state;
+    cluster.token = "agent";
+    nomad_mock_http(mock, accessors_answer, first);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), -EAGAIN);
+    nomad_mock_http(mock, accessors_answer, second);
+    assert_int_equal(nomad_plugin.list_external(instance, &list), -EAGAIN);
+    cluster.token = "";
+    assert_int_equal(count, 1);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -456,6 +498,7 @@ int main(void)
         cmocka_unit_test(rate_limit_pauses_requests),
         cmocka_unit_test(job_cannot_pause_other_namespaces),
         cmocka_unit_test(leases_are_revoked),
+        cmocka_unit_test(new_tokens_do_not_delay_older_ones),
         cmocka_unit_test(leases_are_renewed),
         cmocka_unit_test(login_can_use_a_token_file),
         cmocka_unit_test(namespace_of_job_overrides_that_of_agent),
