@@ -123,7 +123,11 @@ struct nomad_changes {
     void *ref;
     /* Reports the result of changes.v[index]: 0 or a negative errno value with a reason.
      * If `reason` is NULL, the reason of the last nomad_fail() or failed host service
-     * applies. Changes without a reported result have the result of apply as a whole. */
+     * applies. Changes without a reported result have the result of apply as a whole.
+     *
+     * To meet the deadline of 60 seconds, report -EINPROGRESS for changes that have an
+     * owner->alloc_id, except for the first change of the batch. The host sends them
+     * again at once, and counts no failure. */
     void (*result)(void *ref, uint32_t index, int code, const char *reason);
 };
 

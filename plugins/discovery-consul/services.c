@@ -15,6 +15,11 @@
 #include "consul.h"
 
 #define END_WAITS 10 /* seconds to wait until the catalog has removed services */
+/* A batch must end before the host's deadline, and must not delay later changes for long.
+ * After these times, it starts no further change, result of a check, or revocation. */
+#define CHANGES_BUDGET_S 5
+#define CHECKS_BUDGET_S 15
+#define REVOCATIONS_BUDGET_S (END_WAITS + 5) /* from the first revocation */
 /* part of a service ID that is followed by the allocation ID */
 #define TASK "_nomad-task-"
 #define ALLOC_AT (sizeof TASK - 1)
@@ -172,7 +177,8 @@ static void service_keep_tags(struct nomad_instance *in,
  */
 static int service_send_checks(struct nomad_instance *in,
                                const struct consul_cluster *cluster,
-                               const struct nomad_service *service, const char *token)
+                               const struct nomad_service *service, const char *token,
+                               time_t start_s)
 {
     int r = 0;
 
@@ -182,6 +188,10 @@ static int service_send_checks(struct nomad_instance *in,
 
         if (!check_is_run_by_host(check) || !*check_status_text(check->status))
             continue;
+        if (time(NULL) > start_s + CHECKS_BUDGET_S)
+            return nomad_fail(in, -ETIMEDOUT,
+                              "Consul is too slow for the results of all checks of this "
+                              "service: use fewer checks");
         path = text_url_format("agent/check/update/%s", check->id);
         r = consul_call(in,
                         &(struct consul_call){ cluster, "PUT", path, service->ns,
@@ -244,7 +254,7 @@ static int service_check_id(struct nomad_instance *in,
 /* Sends only the results of the checks if Consul has the same definition. */
 static int service_send(struct nomad_instance *in, const struct consul_cluster *cluster,
                         const struct nomad_service *service, const char *token,
-                        json_t *body_take)
+                        time_t start_s, json_t *body_take)
 {
     const char *path = "agent/service/register?replace-existing-checks=true";
     struct consul_call call = { cluster, "PUT", path, service->ns, body_take, token };
@@ -255,7 +265,7 @@ static int service_send(struct nomad_instance *in, const struct consul_cluster *
         if (check_is_run_by_host(service->checks.v[i]))
             definition = definition_new(cluster, service->ns, token, body_take);
     if (definition && definition_is_registered(in->state, definition) &&
-        service_send_checks(in, cluster, service, token) == 0) {
+        service_send_checks(in, cluster, service, token, start_s) == 0) {
         json_decref(definition);
         json_decref(body_take);
         return 0;
@@ -263,14 +273,14 @@ static int service_send(struct nomad_instance *in, const struct consul_cluster *
     r = consul_call(in, &call, NULL);
     definition_set(in->state, service->id, r == 0 ? definition : NULL);
     if (r == 0)
-        return service_send_checks(in, cluster, service, token);
+        return service_send_checks(in, cluster, service, token, start_s);
     json_decref(definition);
     return r;
 }
 
 static int service_register(struct nomad_instance *in,
                             const struct consul_cluster *cluster,
-                            const struct nomad_service *service)
+                            const struct nomad_service *service, time_t start_s)
 {
     const char *token =
         service->identity ? in->host->reveal(service->identity, NULL) : NULL;
@@ -303,7 +313,7 @@ static int service_register(struct nomad_instance *in,
     }
     if (service->enable_tag_override)
         service_keep_tags(in, cluster, service, token, body);
-    return service_send(in, cluster, service, token, body);
+    return service_send(in, cluster, service, token, start_s, body);
 }
 
 static int service_deregister(struct nomad_instance *in,
@@ -331,20 +341,35 @@ static int service_deregister(struct nomad_instance *in,
     return r == -ENOENT ? 0 : r;
 }
 
+/* Leaves a change to the next batch if the deadline has passed. Returns true if it has.
+ */
+static bool change_defer_if_late(const struct nomad_changes *all, uint32_t index,
+                                 time_t deadline_s)
+{
+    const struct nomad_service_change *change = all->changes.v[index];
+    const struct nomad_owner *owner = change->service->owner;
+
+    if (index == 0 || !owner || !*owner->alloc_id || time(NULL) <= deadline_s)
+        return false;
+    all->result(all->ref, index, -EINPROGRESS, "the batch has taken too long");
+    return true;
+}
+
 /* Revokes the tokens of removed services. All revocations share one deadline of END_WAITS
  * seconds. */
 static void tokens_revoke_removed(struct nomad_instance *in,
                                   const struct nomad_changes *all, const bool *done)
 {
-    int64_t until = time(NULL) + END_WAITS;
+    time_t start_s = time(NULL);
 
     for (uint32_t i = 0; i < all->changes.n; i++) {
         const struct nomad_service_change *change = all->changes.v[i];
         const char *token = in->host->reveal(change->service->identity, NULL);
 
-        if (change->remove && done[i] && token && *token)
+        if (change->remove && done[i] && token && *token &&
+            !change_defer_if_late(all, i, start_s + REVOCATIONS_BUDGET_S))
             consul_ends(in, cluster_find(in, change->service->cluster), change->service,
-                        token, until);
+                        token, start_s + END_WAITS);
     }
 }
 
@@ -365,17 +390,21 @@ int consul_apply(struct nomad_instance *in, const struct nomad_changes *all)
 {
     bool *done = calloc(all->changes.n + 1, sizeof *done);
     const struct consul_cluster *away = NULL;
+    time_t start_s = time(NULL);
 
     for (uint32_t i = 0; i < all->changes.n; i++) {
         const struct nomad_service_change *change = all->changes.v[i];
         const struct consul_cluster *cluster = cluster_find(in, change->service->cluster);
         int r = -EAGAIN;
 
+        if (cluster != away && change_defer_if_late(all, i, start_s + CHANGES_BUDGET_S))
+            continue;
         if (!cluster || cluster != away)
             r = !cluster         ? -ENOENT
                 : change->shared ? gateway_write(in, cluster, change->service)
-                : change->remove ? service_deregister(in, cluster, change->service)
-                                 : service_register(in, cluster, change->service);
+                : change->remove
+                    ? service_deregister(in, cluster, change->service)
+                    : service_register(in, cluster, change->service, start_s);
         if (r == -EAGAIN && cluster != away && !change->remove &&
             request_was_rejected(in, cluster))
             r = -EINVAL;

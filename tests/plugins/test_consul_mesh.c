@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "../../plugins/discovery-consul/consul.h"
@@ -543,6 +544,75 @@ static void failing_service_does_not_block_others(void **state)
     nomad_mock_free(mock);
 }
 
+/* ---- slow requests ----------------------------------------------------------------- */
+static time_t clock_s = 1000000000;
+
+/* Replaces the function of the C library for the plugin. */
+time_t time(time_t *ret)
+{
+    if (ret)
+        *ret = clock_s;
+    return clock_s;
+}
+
+/* Each request whose URL contains `arg` takes four seconds. */
+static int slow_on_request(void *arg, const struct nomad_http_request *rq,
+                           struct nomad_http_response *rs)
+{
+    clock_s += strstr(rq->url, arg) ? 4 : 0;
+    rs->status = 200;
+    nomad_mock_body(rs, "[]");
+    return 0;
+}
+
+/* Applies 100 equal changes. Returns the result of the last one. */
+static int slow_batch_apply(char *slow_path, bool remove, uint32_t check_count)
+{
+    const struct nomad_discovery *ops = nomad_plugin.ops;
+    struct nomad_mock *mock = consul_mock_new("", "");
+    struct nomad_instance *instance = nomad_mock_instance(mock);
+    struct nomad_secret *token = instance->host->secret("token", 5);
+    struct nomad_owner owner = { .node_id = "n", .alloc_id = "a", .ns = "default" };
+    struct nomad_check check = {
+        .id = "c", .name = "c", .type = "script", .status = NOMAD_PASSING, .output = ""
+    };
+    void *list[100], *checks[100];
+    struct nomad_service service = { .id = "web-1",
+                                     .name = "web",
+                                     .address = "10.0.0.1",
+                                     .cluster = "default",
+                                     .owner = &owner,
+                                     .identity = token,
+                                     .checks = { check_count, checks },
+                                     .mesh = { "" } };
+    struct nomad_service_change change = { .service = &service, .remove = remove };
+    struct nomad_changes changes = { .changes = { 100, list }, .result = on_result };
+    time_t start_s = clock_s;
+
+    for (int i = 0; i < 100; i++) {
+        list[i] = &change;
+        checks[i] = &check;
+    }
+    result.code = 0;
+    nomad_mock_http(mock, slow_on_request, slow_path);
+    assert_int_equal(ops->apply(instance, &changes), 0);
+    assert_in_range(clock_s - start_s, 4, 30);
+    instance->host->secret_free(token);
+    nomad_mock_free(mock);
+    return result.code;
+}
+
+static void slow_batch_meets_its_deadline(void **state)
+{
+    char services[] = "agent/service", checks[] = "agent/check", logout[] = "acl/logout";
+
+    (void)state;
+    assert_int_equal(slow_batch_apply(services, false, 0), -EINPROGRESS);
+    assert_int_equal(slow_batch_apply(checks, false, 100), -EINPROGRESS);
+    assert_int_equal(slow_batch_apply(services, true, 0), -EINPROGRESS);
+    assert_int_equal(slow_batch_apply(logout, true, 0), -EINPROGRESS);
+}
+
 /* ---- lost nodes -------------------------------------------------------------------- */
 /* The answer for the URL that contains `arg` is too large. */
 static int large_catalog_on_request(void *arg, const struct nomad_http_request *rq,
@@ -656,6 +726,7 @@ int main(void)
         cmocka_unit_test(failing_service_does_not_block_others),
         cmocka_unit_test(gateways_need_a_listed_namespace),
         cmocka_unit_test(rejected_service_is_no_outage),
+        cmocka_unit_test(slow_batch_meets_its_deadline),
         cmocka_unit_test(throttled_service_pauses_no_others),
         cmocka_unit_test(shared_configuration_is_written),
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),

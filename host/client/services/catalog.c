@@ -92,6 +92,7 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
                                         .version = ++catalog->version,
                                         .bytes = catalog_service_size(service),
                                         .charged_bytes = was ? was->charged_bytes : 0,
+                                        .last_turn = was ? was->last_turn : 0,
                                         .dirty = true,
                                         .refusal_logged = was && was->refusal_logged,
                                         .registered = was && was->registered };
@@ -485,6 +486,7 @@ static void catalog_on_applied(const struct nm_error *error, const int *codes,
     struct service_catalog *catalog = arg;
     _cleanup_(nm_arena_freep) struct nm_arena *batch = nm_take(&catalog->batch);
     const char *invalid = error ? error->what : NULL;
+    bool has_deferred = false;
 
     catalog->busy = false;
     if (catalog->stopped)
@@ -493,6 +495,17 @@ static void catalog_on_applied(const struct nm_error *error, const int *codes,
         struct catalog_desired_state *desired =
             nm_map_get(catalog->wishes, catalog->ids.v[i]);
 
+        /* The first change cannot be deferred, so each batch makes progress. */
+        if (codes[i] == -EINPROGRESS && i > 0) {
+            if (desired && !has_deferred) {
+                free(catalog->first_namespace);
+                catalog->first_namespace = nm_strdup(desired->service->owner->ns);
+                has_deferred = true;
+            }
+            continue;
+        }
+        if (desired)
+            desired->last_turn = ++catalog->turn_count;
         if (codes[i] == -EAGAIN)
             invalid = nm_s(reason[i]);
         if (desired && codes[i] >= 0) {
@@ -604,31 +617,83 @@ static void catalog_apply_budgets(struct service_catalog *catalog, struct nm_are
     }
 }
 
+struct pending_change {
+    const struct catalog_desired_state *wish;
+    const char *credential;
+    size_t position;      /* among the changes of its namespace */
+    bool is_before_first; /* the name of its namespace is less than first_namespace */
+};
+
+static int change_compare_wait(const void *left_arg, const void *right_arg)
+{
+    const struct pending_change *left = left_arg, *right = right_arg;
+
+    if (left->wish->last_turn != right->wish->last_turn)
+        return left->wish->last_turn < right->wish->last_turn ? -1 : 1;
+    return left->wish->version < right->wish->version ? -1 : 1;
+}
+
+static int change_compare_turn(const void *left_arg, const void *right_arg)
+{
+    const struct pending_change *left = left_arg, *right = right_arg;
+
+    if (left->position != right->position)
+        return left->position < right->position ? -1 : 1;
+    if (left->is_before_first != right->is_before_first)
+        return left->is_before_first ? 1 : -1;
+    return strcmp(left->wish->service->owner->ns, right->wish->service->owner->ns);
+}
+
+/* Fills `pending` with the changes that can be sent, and returns their number. The plugin
+ * can defer the end of a batch, so the namespaces take turns, and so do their services.
+ */
+static size_t catalog_list_changes(const struct service_catalog *catalog,
+                                   struct pending_change *pending, struct nm_arena *arena)
+{
+    _cleanup_(nm_map_freep) struct nm_map *change_counts = nm_map_new();
+    size_t count = 0;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
+        const struct catalog_desired_state *wish = iter.val;
+
+        if (wish->dirty && !wish->refused &&
+            catalog_get_credential(catalog, wish, &pending[count].credential))
+            pending[count++].wish = wish;
+    }
+    qsort(pending, count, sizeof *pending, change_compare_wait);
+    for (size_t i = 0; i < count; i++) {
+        const struct catalog_desired_state *wish = pending[i].wish;
+
+        pending[i].position = (*wish_get_usage(wish, change_counts, arena))++;
+        pending[i].is_before_first =
+            strcmp(wish->service->owner->ns, nm_s(catalog->first_namespace)) < 0;
+    }
+    qsort(pending, count, sizeof *pending, change_compare_turn);
+    return count;
+}
+
 /* Sends the pending changes to the plugin. Returns false if there is nothing to change.
  */
 static bool catalog_apply_changes(struct service_catalog *catalog)
 {
-    _cleanup_(nm_map_freep) struct nm_map *change_counts = nm_map_new();
     struct nm_arena *arena = nm_arena_new();
     size_t n = nm_map_count(catalog->wishes);
     struct catalog_change *v = NM_GET_N(arena, n + 1, struct catalog_change);
-    size_t batch_bytes = 0;
+    struct pending_change *pending = NM_GET_N(arena, n + 1, struct pending_change);
+    size_t batch_bytes = 0, pending_count;
     uint32_t to = 0;
 
     catalog_apply_budgets(catalog, arena);
     catalog->ids = (nomad_strings){ 0 };
     catalog->versions = NM_GET_N(arena, n + 1, uint64_t);
     catalog->registers = NM_GET_N(arena, n + 1, bool);
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
-        const struct catalog_desired_state *desired = iter.val;
+    pending_count = catalog_list_changes(catalog, pending, arena);
+    for (size_t i = 0; i < pending_count && pending[i].position < NAMESPACE_CHANGES_MAX;
+         i++) {
+        const struct catalog_desired_state *desired = pending[i].wish;
+        const char *rights = pending[i].credential;
 
-        const char *rights;
-
-        if (!desired->dirty || desired->refused ||
-            !catalog_get_credential(catalog, desired, &rights))
-            continue;
-        if (batch_bytes + desired->bytes > catalog_get_batch_limit(catalog) ||
-            ++*wish_get_usage(desired, change_counts, arena) > NAMESPACE_CHANGES_MAX)
+        if (batch_bytes + desired->bytes > catalog_get_batch_limit(catalog))
             continue;
         batch_bytes += desired->bytes;
         nm_strings_push(arena, &catalog->ids, nm_arena_str(arena, desired->service->id));
@@ -1106,6 +1171,7 @@ void catalogs_done(struct client *client)
         nm_map_free(catalog->wishes);
         nm_arena_free(catalog->arena);
         nm_arena_free(catalog->batch);
+        free(catalog->first_namespace);
         free(catalog);
     }
     nm_map_free(client->catalogs);

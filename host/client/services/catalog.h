@@ -12,7 +12,8 @@ struct catalog_desired_state {
     /* NULL: the service has ended, or an earlier run registered it */
     struct services_registration *registration;
     uint64_t version;
-    size_t bytes; /* at least catalog_service_size() of `service` */
+    uint64_t last_turn; /* catalog->turn_count of its last change; 0 if it had none */
+    size_t bytes;       /* at least catalog_service_size() of `service` */
     size_t
         charged_bytes; /* its part of the namespace's budget; can be of an older wish */
     bool remove, dirty, seen;
@@ -55,6 +56,8 @@ struct service_catalog {
     unsigned failures;
     unsigned write_failures; /* successive batches that failed, also if lists work */
     struct nm_arena *batch;  /* the changes that are being applied */
+    uint64_t turn_count;     /* changes that the plugin has not deferred */
+    char *first_namespace;   /* had to wait, and starts the next batch; can be NULL */
     nomad_strings ids;
     uint64_t *versions;
     bool *registers; /* for each change: true registers, false removes */

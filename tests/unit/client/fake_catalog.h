@@ -21,6 +21,8 @@ static struct {
     int refuse; /* error code for each change */
     uint32_t flags;
     int applied, listed, changes;
+    bool is_overloaded;  /* it has time for only the first change of a batch */
+    int other_deferrals; /* how often it has deferred a change of the namespace "other" */
     int64_t check_status; /* result of the checks that the catalog runs itself */
     bool omits_output;    /* of checks */
     /* its servers do not return the services of the local agent yet */
@@ -86,6 +88,8 @@ static void fake_catalog_answer(void *arg)
     for (uint32_t i = 0; i < call->n; i++) {
         codes[i] = fake_catalog.expired ? -EKEYEXPIRED : fake_catalog.refuse;
         why[i] = "permission denied";
+        if (i > 0 && fake_catalog.is_overloaded)
+            codes[i] = -EINPROGRESS;
     }
     for (size_t i = 0; i < fake_catalog.n; i++) {
         struct fake_service *service = &fake_catalog.v[i];
@@ -262,6 +266,10 @@ void plugin_catalog_apply(struct plugin *plugin, const struct catalog_change *v,
          i++) {
         struct fake_service *old = fake_service(v[i].service->id);
 
+        if (i > 0 && fake_catalog.is_overloaded) {
+            fake_catalog.other_deferrals += nm_streq(v[i].service->owner->ns, "other");
+            continue;
+        }
         fake_catalog.logouts += v[i].remove && v[i].identity;
         if (!v[i].remove) {
             fake_catalog_put(v[i].service);

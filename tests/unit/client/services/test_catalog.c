@@ -153,6 +153,33 @@ static void many_services_are_limited_and_sent_in_parts(void **state)
     assert_true(fake_catalog.changes <= 128 * fake_catalog.applied);
 }
 
+static void namespaces_take_turns_in_a_slow_catalog(void **state)
+{
+    struct nm_alloc *busy = alloc_new_with_service(""),
+                    *other = alloc_new_with_service("");
+    struct nm_task_group *group = busy->job->task_groups.v[0];
+    struct nm_arena *arena = nm_arena_of(busy);
+    struct world *world = *state;
+
+    for (int i = 1; i < FAKE_SERVICES - 1; i++) {
+        struct nm_service *service = NM_COPY(arena, nm_service, group->services.v[0]);
+
+        service->name = nm_arena_printf(arena, "web%d", i);
+        nm_list_push(arena, &group->services, service);
+    }
+    other->id = ALLOC_2;
+    other->namespace = "other";
+    fake_catalog.is_overloaded = true;
+    fake_catalog.slow_ns = NM_SECOND / 20;
+    world_start_client(world);
+    world_put_alloc(world, busy);
+    world_put_alloc(world, other);
+    UNTIL(world, fake_catalog.n == FAKE_SERVICES || catalog_count_refused(world, true));
+    assert_int_equal(fake_catalog.n, FAKE_SERVICES);
+    assert_true(fake_catalog.other_deferrals <= 1);
+    assert_null(strstr(task_event_types(world, ALLOC_1, "t"), "Service"));
+}
+
 /* Services stay registered while the agent restarts, and are not registered again.
  * Services of unknown allocations are removed. */
 static void restart_keeps_registered_services(void **state)
@@ -826,6 +853,7 @@ int main(void)
         WORLD_TEST(node_keeps_the_catalog_attribute_while_it_is_used),
         WORLD_TEST(unusable_catalog_is_reported_at_the_start),
         WORLD_TEST(retry_interval_stays_short),
+        WORLD_TEST(namespaces_take_turns_in_a_slow_catalog),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
