@@ -15,8 +15,8 @@
  * earlier call has succeeded. Unsupported steps are NULL; only describe, publish and
  * unpublish are required. The controller steps (create to detach in struct nomad_storage)
  * run on a node where the plugin reports NOMAD_CONTROLLER. The other steps run on the
- * node of the task. Calls about one volume never overlap. The deadline is 10 minutes, for
- * describe 30 s.
+ * node of the task. Calls about one volume never overlap, except a controller step and
+ * another step of a plugin with for_tasks. The deadline is 10 minutes, for describe 30 s.
  *
  * The host creates the staging directory and the parent directory of `target`; the plugin
  * creates `target` itself. If something is mounted at `target`, the host does not publish

@@ -153,6 +153,19 @@ static void storage_set_next(void *ref, const char *page)
     builder->response->next = nm_arena_str(builder->arena, nm_s(page));
 }
 
+/* Returns the key for volume_lock(). The controller in a task gets one change at a time
+ * for all volumes, so its calls must not wait for a mount that hangs on the same node. */
+static const char *storage_get_lock_key(const struct volume_work *work)
+{
+    const char *id = work->request->volume->id;
+
+    if (nm_empty(id) || !work->ops->for_tasks)
+        return id;
+    return nm_arena_printf(work->arena, "%s %s",
+                           work->request->step < VOLUME_stage ? "controller" : "node",
+                           id);
+}
+
 static int storage_run_step(struct worker_job *job, const struct nomad_storage *ops,
                             nomad_storage_step *step, struct storage_request *request,
                             struct storage_response *response)
@@ -173,14 +186,16 @@ static int storage_run_step(struct worker_job *job, const struct nomad_storage *
         result =
             reason_set(-ENOTSUP, "the storage plugin does not support this operation");
     } else {
+        const char *key = storage_get_lock_key(&work);
+
         request->volume->secrets = secret;
-        volume_lock(request->volume->id);
+        volume_lock(key);
         volume_set_paths(&work);
         result = request->step == VOLUME_mount ? volume_mount(&work)
                  : request->step == VOLUME_unmount
                      ? volume_unmount(&work)
                      : step(&job->worker->instance, request->volume, &out);
-        volume_unlock(request->volume->id);
+        volume_unlock(key);
     }
     job->worker->host.secret_free(secret);
     return result;

@@ -21,44 +21,44 @@
 /* ---- one call at a time ------------------------------------------------------------ */
 struct busy_volume {
     struct busy_volume *next;
-    const char *id;
+    const char *key;
 };
 static pthread_mutex_t busy_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t busy_change = PTHREAD_COND_INITIALIZER;
 static struct busy_volume *busy;
 
-static struct busy_volume **volume_find_lock(const char *id)
+static struct busy_volume **volume_find_lock(const char *key)
 {
     struct busy_volume **at = &busy;
 
-    while (*at && strcmp((*at)->id, id) != 0)
+    while (*at && strcmp((*at)->key, key) != 0)
         at = &(*at)->next;
     return at;
 }
 
-void volume_lock(const char *id)
+void volume_lock(const char *key)
 {
     struct busy_volume *volume;
 
-    if (nm_empty(id))
+    if (nm_empty(key))
         return;
     volume = nm_alloc(sizeof *volume);
     pthread_mutex_lock(&busy_lock);
-    while (*volume_find_lock(id))
+    while (*volume_find_lock(key))
         pthread_cond_wait(&busy_change, &busy_lock);
-    *volume = (struct busy_volume){ busy, id };
+    *volume = (struct busy_volume){ busy, key };
     busy = volume;
     pthread_mutex_unlock(&busy_lock);
 }
 
-void volume_unlock(const char *id)
+void volume_unlock(const char *key)
 {
     struct busy_volume **at, *volume;
 
-    if (nm_empty(id))
+    if (nm_empty(key))
         return;
     pthread_mutex_lock(&busy_lock);
-    at = volume_find_lock(id);
+    at = volume_find_lock(key);
     volume = *at;
     *at = volume->next;
     pthread_cond_broadcast(&busy_change);

@@ -14,10 +14,10 @@ struct volume_work {
     struct nm_arena *arena;
 };
 
-/* Lock and unlock the volume with this ID, so that calls about one volume do not run in
- * parallel. Both functions do nothing if `id` is "". */
-void volume_lock(const char *id);
-void volume_unlock(const char *id);
+/* Lock and unlock a volume, so that calls with the same key do not run in parallel. Both
+ * functions do nothing if `key` is "". */
+void volume_lock(const char *key);
+void volume_unlock(const char *key);
 
 /* Sets staging and target path, as the plugin sees them. */
 void volume_set_paths(struct volume_work *work);

@@ -420,8 +420,13 @@ def test_slow_plugin():
     wait_for_file('next')
     assert sum('/staging/' in path for path in volume_mounts(agent)) == 2
 
-    # A job is purged during its mount.
+    # A job is purged during its mount. The mount does not delay the controller, which all volumes share.
     resume = hold('node_publish_volume', lambda: start('purged'))
+    (storage / 'calls/controller_publish_volume').unlink()
+    start('waiting')
+    agent.until((storage / 'calls/controller_publish_volume').exists, 'an attachment during the mount')
+    volume_create(agent, 'three')
+    agent.cli('job', 'stop', '-detach', 'waiting')
     agent.cli('job', 'stop', '-detach', '-purge', 'purged')
     for name in 'next', 'second':
         agent.cli('job', 'stop', '-detach', name)
