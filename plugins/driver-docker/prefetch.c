@@ -46,6 +46,21 @@ static bool host_entry_is_valid(const char *entry)
             inet_pton(strchr(address, ':') ? AF_INET6 : AF_INET, address, &bytes) == 1);
 }
 
+/* Fails if a container would change parameters of the node's network. Another runtime,
+ * such as gVisor, can have parameters of its own. */
+static int sysctls_check(struct nomad_task *task, const struct config *config)
+{
+    if (strcmp(config->network_mode, "host") || *config->runtime)
+        return 0;
+    for (uint32_t i = 0; i < config->sysctl.n; i++)
+        if (!strncmp(config->sysctl.k[i], "net.", 4))
+            return nomad_fail(task, -EINVAL,
+                              "a container cannot change the network of the node; set "
+                              "the sysctl \"%s\" on the node, or remove network_mode",
+                              config->sysctl.k[i]);
+    return 0;
+}
+
 /* Fails if the engine would reject the request. Collects the targets of its mounts. */
 static int body_validate(struct nomad_task *task, const json_t *request, json_t *targets)
 {
@@ -338,6 +353,8 @@ int image_prefetch(struct nomad_task *task)
     int code = request ? body_validate(task, request, targets) : -EINVAL;
     char *id = NULL;
 
+    if (code == 0)
+        code = sysctls_check(task, &known);
     if (code == 0)
         code = ulimits_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))

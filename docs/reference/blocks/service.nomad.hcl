@@ -363,7 +363,8 @@ EOF
       }
 
       config {
-        image = "traefik:v3.7"
+        image        = "traefik:v3.7"
+        network_mode = "host"
       }
     }
   }

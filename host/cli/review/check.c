@@ -222,10 +222,26 @@ static void capability_check(struct job_review *review, const struct job_setting
                       setting->text);
 }
 
+/* Another runtime, such as gVisor, can have parameters of its own. */
+static void sysctl_check(struct job_review *review, const struct job_setting *setting)
+{
+    const struct nm_value *config = setting->task->config;
+
+    if (review_pattern_matches("^(docker|podman)$", setting->task->driver) &&
+        nm_has_prefix(setting->name, "net.") && !nm_value_get(config, "runtime") &&
+        nm_streq(nm_value_get_str(config, "network_mode", ""), "host"))
+        review_report(
+            review, HCL_ERROR, setting,
+            "A container cannot change the network of the node, so the task "
+            "will fail. Set this parameter on the node, or remove network_mode.");
+}
+
 static void option_check(struct job_review *review, const struct job_setting *setting)
 {
     if (nm_streq(setting->parent->path, "group.task.config.ulimit"))
         ulimit_check(review, setting);
+    else if (nm_streq(setting->parent->path, "group.task.config.sysctl"))
+        sysctl_check(review, setting);
     else if (nm_streq(setting->path, "group.task.config.cap_add") ||
              nm_streq(setting->path, "group.task.config.cap_drop"))
         capability_check(review, setting);

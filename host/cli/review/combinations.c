@@ -229,13 +229,18 @@ static void config_check_shell(struct job_review *review,
                       "command line in this item.");
 }
 
+static bool port_is_translated(const struct nm_port *port)
+{
+    return port->to > 0 && port->to != port->value;
+}
+
 static bool ports_translate_label(const nm_list *ports, const char *label)
 {
     for (uint32_t i = 0; i < ports->n; i++) {
         const struct nm_port *port = ports->v[i];
 
         if (port && nm_streq(port->label, label))
-            return port->to > 0 && port->to != port->value;
+            return port_is_translated(port);
     }
     return false;
 }
@@ -261,6 +266,56 @@ static bool group_uses_host_network(const struct nm_task_group *group)
         group->networks.n ? group->networks.v[0] : NULL;
 
     return !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
+}
+
+/* Returns true if a setting in this block can publish the port, or can make a container
+ * reachable at an address of its own. */
+static bool block_can_use_port(const struct job_setting *block, const char *label)
+{
+    if (nm_streq(block->path, "group.task.driver"))
+        return !review_pattern_matches("^(docker|podman|exec|raw_exec|java)$",
+                                       block->text);
+    if (nm_streq(block->path, "group.task.config.ports"))
+        return nm_streq(block->text, label) || strchr(nm_s(block->text), '$');
+    if (nm_streq(block->path, "group.task.config.network_mode"))
+        return !review_pattern_matches("^(bridge|host|)$", block->text);
+    if (nm_streq(block->path, "group.task.config.port_map"))
+        return true;
+    if (block->field && nm_streq(block->name, "address_mode"))
+        return !review_pattern_matches("^(auto|host|)$", block->text);
+    for (uint32_t i = 0; i < block->children.n; i++)
+        if (block_can_use_port(block->children.v[i], label))
+            return true;
+    return false;
+}
+
+/* Reports a port of the node whose connections cannot reach any task. */
+static void port_check_use(struct job_review *review, const struct job_setting *block)
+{
+    const struct nm_port *port = block->object;
+    const nm_list *tasks = &block->group->tasks;
+    uint32_t isolated_count = 0;
+
+    if (!group_uses_host_network(block->group) ||
+        block_can_use_port(block->parent->parent, port->label))
+        return;
+    for (uint32_t i = 0; i < tasks->n; i++) {
+        const struct nm_task *task = tasks->v[i];
+
+        isolated_count +=
+            task && review_pattern_matches("^(docker|podman)$", task->driver) &&
+            !nm_streq(nm_value_get_str(task->config, "network_mode", ""), "host");
+    }
+    if (isolated_count && (isolated_count == tasks->n || port_is_translated(port)))
+        review_report(review, HCL_WARNING, block,
+                      "No container publishes the port \"%s\", so its connections are "
+                      "refused. Add it to the config block of a task: ports = [\"%s\"].",
+                      nm_s(port->label), nm_s(port->label));
+    else if (port_is_translated(port))
+        review_report(review, HCL_WARNING, block,
+                      "In the network of the node, the port \"%s\" is not forwarded. "
+                      "Write \"static\" instead of \"to\", or set mode = \"bridge\".",
+                      nm_s(port->label));
 }
 
 static void address_mode_check(struct job_review *review, const struct job_setting *mode)
@@ -550,6 +605,9 @@ void review_check_combinations(struct job_review *review,
         config_check_class(review, setting);
     } else if (nm_streq(setting->path, "group.network")) {
         network_check_drivers(review, setting);
+    } else if (setting->field && setting->field->sub == &nm_port_schema &&
+               nm_streq(setting->parent->path, "group.network")) {
+        port_check_use(review, setting);
     } else if (nm_streq(setting->path, "group.volume")) {
         volume_check_use(review, setting);
     } else if (setting->field && setting->field->sub == &nm_service_schema) {

@@ -22,6 +22,8 @@ def job_format(blocks):
 
     if 'file' in given:
         return body('file')
+    if 'check' in given:
+        given.setdefault('config', 'ports = ["p"]')
     task = body('task') + 'config {\n%s}\n' % body('config')
     if 'template' in given:
         task += 'template {\n%s}\n' % body('template')

@@ -288,7 +288,7 @@ def test_job_examples():
             paths[-1].write_text(text)
     for path in paths:
         output = agent.cli('job', 'validate', str(path), NOMAD_CLI_SHOW_HINTS='')
-        if 'Job validation successful' not in output or 'rejects the config' in output:
+        if 'Job validation successful' not in output or 'rejects the config' in output or 'No container publishes' in output:
             raise Failure(f'{path.name} is not valid: {output}')
     agent.cli('fmt', '-check', str(ROOT / 'docs/reference/blocks'), str(ROOT / 'docs/reference/drivers.nomad.hcl'))
     agent.stop()

@@ -347,6 +347,7 @@ DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'), ({'image': 'localhost/web:'}, {}, 'empty tag'),
+                                   ({'network_mode': 'host', 'sysctl': [{'net.core.somaxconn': '999'}]}, {}, 'network of the node'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
