@@ -19,18 +19,22 @@ static const char *job_arguments_format(struct cli *cli, const json_t *deploymen
 bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_when_healthy)
 {
     int64_t wanted = 0, healthy = 0;
+    bool is_manual = false;
     const char *name;
     json_t *g;
 
-    if (!strstr(json_text(deployment, "StatusDescription"), "requires manual promotion"))
+    /* The description lacks the promotion after a pause, and in several regions. */
+    if (!nm_state_is(json_text(deployment, "Status"), NM_DEPLOYMENT_RUNNING))
         return false;
     json_object_foreach (json_member(deployment, "TaskGroups"), name, g) {
+        is_manual |= json_int(g, "DesiredCanaries") && !json_bool(g, "AutoPromote");
         if (json_bool(g, "Promoted"))
             continue;
         wanted += json_int(g, "DesiredCanaries");
         healthy += NM_MIN(json_int(g, "HealthyAllocs"), json_int(g, "DesiredCanaries"));
     }
-    if ((only_when_healthy && healthy < wanted) || !cli_hints_enabled(cli))
+    if (!is_manual || !wanted || (only_when_healthy && healthy < wanted) ||
+        !cli_hints_enabled(cli))
         return false;
     fflush(stdout);
     if (healthy < wanted)
@@ -96,7 +100,8 @@ void cli_hint_dead(struct cli *cli, const json_t *job, const json_t *deployment)
     fprintf(stderr,
             "\n==> The deployment of this version has failed, so failed allocations are "
             "not replaced automatically.\n    To start them again: nomad job eval "
-            "-force-reschedule %s\n",
+            "-force-reschedule %s\n    Allocations that were stopped or drained need "
+            "another version: correct the job, or use nomad job revert\n",
             job_arguments_format(cli, deployment));
 }
 

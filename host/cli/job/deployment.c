@@ -93,8 +93,8 @@ static int deployment_change(struct cli *cli, const char *verb, const char *doin
     json_decref(answer);
     if (!strcmp(verb, "fail"))
         printf("Deployment \"%s\" failed\n\n", id);
-    if (!strcmp(verb, "unblock"))
-        printf("Deployment \"%s\" unblocked\n\n", id);
+    if (!strcmp(verb, "unblock")) /* Only a change creates an evaluation. */
+        printf("Deployment \"%s\" %s\n\n", id, *eval ? "unblocked" : "was not blocked");
     if (!*eval || cli_flag(cli, "detach")) {
         printf("Evaluation ID: %s\n", eval);
         return 0;

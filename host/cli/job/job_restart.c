@@ -405,6 +405,14 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
     if (!restart->errors_n) {
         cli_print_event(restart->cli, "==> ", "Job restart finished");
         puts("\nJob restarted successfully!");
+        fflush(stdout);
+        if (cli_hints_enabled(restart->cli))
+            fprintf(stderr,
+                    "\n==> This command does not wait until the last tasks are healthy. "
+                    "To see their health: nomad job status -namespace %s %s\n",
+                    cli_shell_quote(restart->cli,
+                                    json_text(json_array_get(list, 0), "Namespace")),
+                    cli_shell_quote(restart->cli, job));
         return 0;
     }
     cli_print_event(restart->cli, "==> ", "Job restart finished with errors");

@@ -18,7 +18,7 @@
 struct seen_allocs {
     struct nm_map *allocs; /* maps allocation ID to client status; in the arena */
     const char *status;
-    bool triggered, deployment;
+    bool triggered, deployment, has_created;
 };
 
 static void show_allocs(struct cli *cli, const json_t *eval, struct seen_allocs *allocs)
@@ -34,6 +34,8 @@ static void show_allocs(struct cli *cli, const json_t *eval, struct seen_allocs 
         const char *was = nm_map_put(allocs->allocs, id, (void *)(uintptr_t)status);
         const char *reason = json_text(a, "ClientDescription");
         bool older = json_int(a, "CreateIndex") < json_int(eval, "CreateIndex");
+
+        allocs->has_created |= !older;
         if (!was && (older || nm_state_is(json_text(a, "DesiredStatus"), NM_DESIRED_RUN)))
             cli_print_event(
                 cli, "    ", "Allocation \"%s\" %s: node \"%s\", group \"%s\"",
@@ -285,11 +287,29 @@ static const char *eval_get_deployment(struct cli *cli, const json_t *eval)
     return is_earlier ? "" : nm_arena_str(cli->arena, id);
 }
 
+/* Prints a hint if a successful deployment is older than the index of an evaluation. As
+ * in Nomad, the exit code is that of the deployment nevertheless. */
+static void deployment_hint_outdated(struct cli *cli, const char *id, int64_t eval_index)
+{
+    json_t *deployment = NULL;
+
+    fflush(stdout);
+    if (cli_hints_enabled(cli) &&
+        cli_get(cli, &deployment, "/v1/deployment/%s", id) == 0 &&
+        json_int(deployment, "ModifyIndex") < eval_index)
+        fputs(
+            "\n==> This deployment had ended before. Its success does not show that the "
+            "new allocations run. To see their health, use nomad job status\n",
+            stderr);
+    json_decref(deployment);
+}
+
 static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployment)
 {
     struct seen_allocs allocs = { .allocs = nm_map_new(), .status = "pending" };
     const char *next = NULL, *deployment = "";
     uint64_t index = 0;
+    int64_t placement_index = 0; /* of the evaluation, if it needs new allocations */
     int code = 0, update_code = 0;
 
     cli_print_event(cli, "==> ", "Monitoring evaluation \"%s\"", cli_id(cli, eval_id));
@@ -313,6 +333,8 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
             if (with_deployment && code != 1)
                 update_code = eval_monitor_replacements(cli, eval);
             deployment = eval_get_deployment(cli, eval);
+            if (code == 2 || allocs.has_created)
+                placement_index = json_int(eval, "CreateIndex");
             if (*json_text(eval, "NextEval"))
                 next = nm_arena_str(cli->arena, json_text(eval, "NextEval"));
             json_decref(eval);
@@ -328,8 +350,12 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
                         cli_id(cli, next));
         return eval_monitor(cli, next, with_deployment);
     }
-    return *deployment && with_deployment ? cli_monitor_deployment(cli, deployment)
-                                          : code;
+    if (!*deployment || !with_deployment)
+        return code;
+    code = cli_monitor_deployment(cli, deployment);
+    if (code == 0 && placement_index)
+        deployment_hint_outdated(cli, deployment, placement_index);
+    return code;
 }
 
 int cli_monitor_eval(struct cli *cli, const char *eval_id)

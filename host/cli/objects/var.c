@@ -451,6 +451,19 @@ static int check_put(struct cli *cli, const char *out)
     return 0;
 }
 
+/* As in Nomad, the servers accept a variable in a namespace that does not exist. */
+static void variable_hint_namespace(struct cli *cli, const char *ns)
+{
+    fflush(stdout);
+    if (cli_hints_enabled(cli) && *ns && !nm_streq(ns, "default") &&
+        cli_get(cli, NULL, "/v1/namespace/%s", cli_esc(cli, ns)) < 0 &&
+        cli->status == 404)
+        fprintf(stderr,
+                "\n==> The namespace \"%s\" does not exist, so no job reads this "
+                "variable yet. To list the existing ones: nomad namespace list\n",
+                ns);
+}
+
 int cli_var_put(struct cli *cli)
 {
     const char *out =
@@ -491,6 +504,8 @@ int cli_var_put(struct cli *cli)
                              "creating", &answer);
     if (r == 0)
         r = variable_print(cli, answer, out);
+    if (r == 0)
+        variable_hint_namespace(cli, json_text(answer, "Namespace"));
     json_decref(value);
     json_decref(answer);
     return r;

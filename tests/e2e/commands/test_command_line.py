@@ -422,6 +422,16 @@ def test_hints_with_correct_command(agent):
     check_contains(agent.cli('job', 'plan', file, code=None, **hints), 'Without Consul: service { provider = "nomad" }')
 
 
+def test_success_does_not_vouch_for_new_tasks(agent):
+    """Commands that start tasks without a new deployment say that their success does not show the health."""
+    file, note = agent.job_file(JOB % ('live', 'service', '', QUICK, LIVE)), 'deployment had ended before'
+    for _ in range(2):
+        check_lacks(cli_with_hints(agent, 'job', 'run', file, code=0), note)
+    alloc = agent.wait_for_alloc('live')['ID']
+    check_contains(cli_with_hints(agent, 'job', 'restart', '-yes', 'live', code=0), 'nomad job status -namespace default live\n')
+    check_contains(cli_with_hints(agent, 'alloc', 'stop', alloc, code=0), note)
+
+
 def test_hints_for_canary(agent):
     """A deployment waits for its promotion: commands print how to promote it, and whether this is possible yet."""
     hints = {'NOMAD_CLI_SHOW_HINTS': ''}
@@ -430,6 +440,12 @@ def test_hints_for_canary(agent):
     agent.cli('job', 'run', '-detach', agent.job_file((job % '240s').replace('echo out', 'echo old')))
     agent.until(lambda: 'requires manual promotion' in agent.cli('job', 'status', 'live'), 'a canary that waits for its promotion')
     check_contains(agent.cli('job', 'status', 'live', **hints), '0 of 1 canaries are healthy. When all are healthy, replace the old one: nomad job promote live\n')
+    deployment = agent.get('/v1/job/live/deployment')['ID']
+    check_contains(agent.cli('deployment', 'unblock', deployment), 'was not blocked')
+    agent.cli('deployment', 'pause', deployment)
+    check_lacks(agent.cli('deployment', 'status', deployment, **hints), 'nomad job promote')
+    agent.cli('deployment', 'resume', '-detach', deployment)
+    check_contains(agent.cli('deployment', 'status', deployment, **hints), 'nomad job promote live\n')
     check_contains(agent.cli('job', 'promote', 'live', code=1, **hints), 'must be healthy before they can be promoted')
     agent.cli('job', 'run', '-detach', agent.job_file((job % '0s').replace('echo out', 'echo new')))
     p = cli_start(agent, 'job', 'eval', 'live')
@@ -831,6 +847,9 @@ def test_purge_of_unknown_variable(agent):
     """'var purge' reports a variable that does not exist."""
     agent.until(lambda: agent.get('/v1/operator/keyring/keys'), 'a root key')
     agent.cli('var', 'put', 'is/there', 'a=b')
+    check_contains(cli_with_hints(agent, 'var', 'put', '-namespace=shop', 'a', 'a=b', code=0), 'namespace "shop" does not exist')
+    agent.cli('namespace', 'apply', 'shop')
+    check_lacks(cli_with_hints(agent, 'var', 'put', '-namespace=shop', 'b', 'a=b', code=0), 'does not exist')
     check_lacks(cli_with_hints(agent, 'var', 'purge', 'is/there', code=0), 'did not exist')
     check_contains(cli_with_hints(agent, 'var', 'purge', 'is/there', code=0), 'The variable "is/there" did not exist')
 
@@ -897,6 +916,7 @@ def test_planned_attempt_after_failed_deployment(agent):
     for args in ['job', 'status', 'later'], ['job', 'run', file]:
         output = cli_with_hints(agent, *args)
         check_equal((args, 'nomad job eval -force-reschedule later\n' in output), (args, True))
+        check_contains(output, 'stopped or drained need another version')
         check_equal((args, '\n        starting\n        ?[31mno database\n' in output), (args, True))  # the output of the task
 
 
