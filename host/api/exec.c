@@ -38,6 +38,7 @@ struct exec_session {
     struct http_socket *socket;
     struct rpc_stream_call *call;
     struct nm_alloc_exec_request *req;
+    const char *peer; /* address of the HTTP client */
     const char *command, *tty, *shake;
     bool handshake; /* the next message must be the handshake */
 };
@@ -99,9 +100,9 @@ static void session_open_stream(struct exec_session *session)
                                                      session_on_stream_end };
     struct nm_error error = { 0 };
 
-    session->call =
-        rpc_stream(node_lookup_get_caller(session->api, session->req->alloc_id, NULL),
-                   RPC_allocations_exec, session->req, &events, session);
+    session->call = rpc_stream(
+        session->peer, node_lookup_get_caller(session->api, session->req->alloc_id, NULL),
+        RPC_allocations_exec, session->req, &events, session);
     if (session->call) {
         rpc_stream_on_input_pause(session->call, session_pause_input, session);
         return;
@@ -418,6 +419,7 @@ void exec_route(struct api *api, struct http_request *request)
     struct nm_error error = { 0 };
 
     session->api = api;
+    session->peer = nm_arena_str(arena, http_peer(request));
     session->arena = arena;
     session->req = NM_NEW(arena, nm_alloc_exec_request);
     session_read_request(request, session);

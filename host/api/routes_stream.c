@@ -108,7 +108,7 @@ static void stream_open_at(struct route_stream *stream, struct rpc_caller *to,
 
     http_on_close(stream->request, stream_on_disconnect, stream);
     http_on_drain(stream->request, stream_on_drain, stream);
-    stream->call = rpc_stream(to, id, req, &events, stream);
+    stream->call = rpc_stream(http_peer(stream->request), to, id, req, &events, stream);
     if (stream->call)
         return;
     nm_fail_http(&error, 500, "rpc error: failed to get conn: no server answers");

@@ -361,6 +361,7 @@ static const struct remote_ops remote_ops = { stream_remote_input, stream_remote
 
 struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env *env,
                                     enum rpc_method_id id, const void *req,
+                                    const char *origin,
                                     const struct rpc_stream_events *ev, void *arg)
 {
     struct call_stream *stream = nm_alloc(sizeof *stream);
@@ -383,9 +384,13 @@ struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env 
     nm_msgpack_encode(stream->method->req, req, &stream->request);
     if (session->modes)
         nm_buf_putc(&out, 5);
-    nm_msgpack_put_map(&out, 1);
+    nm_msgpack_put_map(&out, nm_empty(origin) ? 1 : 2);
     call_put_text(&out, "Method");
     call_put_text(&out, stream->method->name);
+    if (!nm_empty(origin)) {
+        call_put_text(&out, "Origin");
+        call_put_text(&out, origin);
+    }
     yamux_stream_write(stream->st, out.p, out.n);
     nm_buf_done(&out);
     return stream->handle;

@@ -575,15 +575,19 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
     return (struct rpc_pending *)waiter;
 }
 
-struct rpc_stream_call *rpc_stream(struct rpc_caller *caller, enum rpc_method_id id,
-                                   const void *req, const struct rpc_stream_events *ev,
-                                   void *arg)
+struct rpc_stream_call *rpc_stream(const char *origin, struct rpc_caller *caller,
+                                   enum rpc_method_id id, const void *req,
+                                   const struct rpc_stream_events *ev, void *arg)
 {
+    struct rpc_peer peer = rpc_peer_local;
+
+    peer.origin = origin;
     if (!caller->loop)
-        return rpc_stream_local(caller->server, id, req, ev, arg);
+        return rpc_dispatch_stream(caller->server, rpc_method(id), req, peer, ev, arg);
     if (!caller->session || caller->check_call)
         return NULL;
-    return wire_stream(caller->session, caller->env, id, req, ev, arg);
+    return wire_stream(caller->session, caller->env, id, req,
+                       caller->is_server_link ? origin : NULL, ev, arg);
 }
 
 void rpc_call_cancel(struct rpc_pending *pending)

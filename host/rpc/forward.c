@@ -184,7 +184,8 @@ static void pipe_on_server_found(struct rpc_caller *to, void *arg)
 
     pipe->seek = NULL;
     if (to)
-        pipe->to = rpc_stream(to, pipe->from->method->id, pipe->from->req, &events, pipe);
+        pipe->to = rpc_stream(pipe->from->peer.origin, to, pipe->from->method->id,
+                              pipe->from->req, &events, pipe);
     pipe_start(pipe);
 }
 

@@ -108,8 +108,8 @@ struct rpc_peer {
      * for calls, not for streams. The texts are NULL without a certificate. */
     const char *machine_id, *node_pool;
     bool has_client_certificate, has_server_certificate;
-    /* The address from which the first server has received the call. This member is set
-     * for calls, not for streams. "": a server has started the call itself. */
+    /* The address from which the first server has received the call or stream.
+     * "": a server has started it itself. */
     const char *origin;
 };
 
@@ -322,10 +322,11 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
 void rpc_call_cancel(struct rpc_pending *pending); /* cb is not called */
 bool rpc_call_sent(
     const struct rpc_pending *pending); /* false: it waits for a connection */
-/* Opens a stream to a server. Returns NULL if no session exists at the moment. */
-struct rpc_stream_call *rpc_stream(struct rpc_caller *caller, enum rpc_method_id id,
-                                   const void *req, const struct rpc_stream_events *ev,
-                                   void *arg);
+/* Opens a stream to a server, with an `origin` as for rpc_call_for(). Returns NULL if no
+ * session exists at the moment. */
+struct rpc_stream_call *rpc_stream(const char *origin, struct rpc_caller *caller,
+                                   enum rpc_method_id id, const void *req,
+                                   const struct rpc_stream_events *ev, void *arg);
 
 /* ---- calling nodes --------------------------------------------------------------------
  * These functions use the session that the node has opened (rpc_conn_set_node), or call

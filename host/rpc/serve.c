@@ -13,7 +13,8 @@
  * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
  * NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget.
  * [I5] The response to a call that a server forwards is charged to the call's origin,
- *      until that server has read it and ends the channel. */
+ *      until that server has read it and ends the channel. A forwarded stream is
+ *      charged to its origin, too, with the output that waits for that server. */
 #include <inttypes.h>
 
 #include "base/memory/hash.h"
@@ -51,6 +52,7 @@ struct rpc_connection {
     struct net_charge charge;
     struct net_charge answer_charge; /* [I5] */
     size_t request_bytes; /* memory of the active call or stream, or of its response */
+    size_t unsent_bytes;  /* output of a forwarded stream since its last drain ([I5]) */
     struct wire_scan scan;
     uint64_t seq; /* from the header of the call */
     char *name;   /* method name from the header; NULL before the first header */
@@ -95,7 +97,7 @@ static bool serve_count_input(struct rpc_connection *connection)
 }
 
 /* Returns the peer to which the channel's memory is charged. Returns NULL for a server's
- * own calls, and for streams that a server forwards. */
+ * own calls and streams. */
 static const char *serve_get_charged_peer(const struct rpc_connection *connection)
 {
     const struct wire_session *session = connection->session;
@@ -114,7 +116,7 @@ static void serve_update_charge(struct rpc_connection *connection)
     if (connection->in.n <= SHORT_MAX) /* serve_count_input() limits longer input. */
         bytes += connection->in.cap;
     if (connection->busy && !connection->large)
-        bytes += connection->request_bytes;
+        bytes += connection->request_bytes + connection->unsent_bytes;
     if (peer)
         net_charge_set(connection->session->loop, &connection->charge, peer, bytes);
 }
@@ -708,11 +710,16 @@ static bool serve_find_method(struct rpc_connection *connection)
     return !error.code;
 }
 
-static void serve_start_call(struct rpc_connection *connection, const void *req)
+static struct rpc_peer serve_get_peer(const struct rpc_connection *connection)
 {
     struct rpc_peer peer = wire_session_get_peer(connection->session);
-    bool is_server = peer.server || *peer.region;
 
+    peer.origin = serve_is_forwarded(connection) ? connection->origin : peer.address;
+    return peer;
+}
+
+static void serve_start_call(struct rpc_connection *connection, const void *req)
+{
     if (method_is_paced(connection->method)) {
         const struct nm_query_options *options = rpc_request_get_options(
             connection->method->req, req, &nm_query_options_schema);
@@ -720,12 +727,11 @@ static void serve_start_call(struct rpc_connection *connection, const void *req)
 
         connection->namespace_hash = nm_hash64(name, strlen(name), 0);
     }
-    peer.origin = is_server && connection->origin ? connection->origin : peer.address;
     connection->busy = true;
     connection->request_bytes = rpc_request_count_memory(req);
-    connection->call =
-        rpc_dispatch_call(connection->session->server, connection->method, req, peer,
-                          connection->session, serve_on_answer, connection);
+    connection->call = rpc_dispatch_call(
+        connection->session->server, connection->method, req, serve_get_peer(connection),
+        connection->session, serve_on_answer, connection);
 }
 
 static void serve_decode_call(struct rpc_connection *connection, const uint8_t *data,
@@ -782,6 +788,18 @@ static bool serve_stream_on_header(struct rpc_connection *connection)
     return true;
 }
 
+/* Charges output that has to wait ([I5]). A short backlog of the connection does not
+ * count, because no event reports its end. */
+static void serve_stream_count_output(struct rpc_connection *connection, size_t size,
+                                      size_t backlog)
+{
+    if (!serve_is_forwarded(connection) || !connection->ch.stream ||
+        (backlog < NET_HIGH && !yamux_stream_is_blocked(connection->ch.stream)))
+        return;
+    connection->unsent_bytes = NM_MIN(connection->unsent_bytes + size, backlog);
+    serve_update_charge(connection);
+}
+
 static size_t serve_stream_on_data(const void *data, size_t size, void *arg)
 {
     struct rpc_connection *connection = arg;
@@ -801,6 +819,7 @@ static size_t serve_stream_on_data(const void *data, size_t size, void *arg)
     }
     nm_msgpack_put_str(&out, data, size);
     backlog = chan_write(&connection->ch, out.p, out.n);
+    serve_stream_count_output(connection, out.n, backlog);
     nm_buf_done(&out);
     return backlog;
 }
@@ -855,9 +874,9 @@ static void serve_start_stream(struct rpc_connection *connection, const void *re
     connection->busy = true;
     connection->state = AT_STREAM;
     connection->request_bytes = rpc_request_count_memory(req);
-    connection->stream = rpc_dispatch_stream(
-        connection->session->server, connection->method, req,
-        wire_session_get_peer(connection->session), &stream_events, connection);
+    connection->stream =
+        rpc_dispatch_stream(connection->session->server, connection->method, req,
+                            serve_get_peer(connection), &stream_events, connection);
     rpc_stream_on_input_pause(connection->stream, serve_stream_pause_input, connection);
 }
 
@@ -1114,6 +1133,10 @@ static void serve_yamux_stream_on_drain(struct yamux_stream *stream, void *arg)
     struct rpc_connection *connection = arg;
 
     (void)stream;
+    if (connection->unsent_bytes) {
+        connection->unsent_bytes = 0;
+        serve_update_charge(connection);
+    }
     if (connection->stream)
         rpc_stream_drained(connection->stream);
     else if (connection->state == AT_HEADER && connection->in.n > connection->consumed)

@@ -129,7 +129,7 @@ struct rpc_stream_call *rpc_stream_node(struct rpc_server *server, const char *n
 
     if (!link)
         return NULL;
-    return link->session ? wire_stream(link->session, server->env, id, req, ev, arg)
+    return link->session ? wire_stream(link->session, server->env, id, req, NULL, ev, arg)
                          : rpc_stream_local(server, id, req, ev, arg);
 }
 

@@ -132,7 +132,7 @@ static void stream_release_charge(void *charge)
 static void stream_free(struct rpc_stream_call *call)
 {
     if (call->asking && !call->started && !call->pub.peer.local && call->server->loop) {
-        net_charge_set(call->server->loop, &call->charge, call->pub.peer.address,
+        net_charge_set(call->server->loop, &call->charge, call->pub.peer.origin,
                        rpc_request_count_memory(call->pub.req));
         nm_arena_atexit(call->pub.arena, stream_release_charge, &call->charge);
     }
@@ -365,6 +365,7 @@ struct rpc_stream_call *rpc_dispatch_stream(struct rpc_server *server,
     call->pub.arena = arena;
     call->pub.peer = peer;
     call->pub.peer.address = nm_arena_str(arena, peer.address);
+    call->pub.peer.origin = nm_arena_str(arena, nm_s(peer.origin));
     call->pub.peer.region = nm_arena_str(arena, peer.region);
     call->pub.peer.machine_id = call->pub.peer.node_pool = NULL;
     call->pub.impl = call;

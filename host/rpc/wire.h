@@ -136,6 +136,7 @@ void wire_call_cancel(struct rpc_pending *pending);
 extern struct yamux_budget wire_stream_budget;
 struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env *env,
                                     enum rpc_method_id id, const void *req,
+                                    const char *origin,
                                     const struct rpc_stream_events *ev, void *arg);
 
 /* ---- connections between servers (server_auth.c, link.c) --------------------------- */

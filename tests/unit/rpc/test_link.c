@@ -415,6 +415,86 @@ static void request_is_sent_to_its_region(void **state)
     sides_close(&a, &b, loop);
 }
 
+struct stream_counts {
+    size_t open, ended;
+};
+
+static struct stream_counts flood_counts, other_counts;
+
+static void large_stream_on_close(struct rpc_stream *stream, void *arg)
+{
+    (void)stream;
+    ((struct stream_counts *)arg)->open--;
+}
+
+static void on_ping(struct rpc_call *call, void *arg)
+{
+    (void)arg;
+    rpc_reply(call);
+}
+
+static void on_large_stream(struct rpc_stream *stream, void *arg)
+{
+    static const char payload[64u << 10];
+    struct stream_counts *counts =
+        nm_streq(stream->peer.origin, "192.0.2.2:1") ? &other_counts : &flood_counts;
+
+    (void)arg;
+    counts->open++;
+    stream->arg = counts;
+    stream->on_close = large_stream_on_close;
+    for (int i = 0; i < 32; i++)
+        rpc_stream_send(stream, payload, sizeof payload);
+}
+
+static size_t unread_stream_on_data(const void *data, size_t size, void *arg)
+{
+    (void)data;
+    (void)size;
+    (void)arg;
+    return NET_HIGH;
+}
+
+static void unread_stream_on_end(const struct nm_error *error, void *arg)
+{
+    assert_non_null(error);
+    ((struct stream_counts *)arg)->ended++;
+}
+
+static void forwarded_streams_are_charged_to_their_origin(void **state)
+{
+    enum { FLOOD = 24 };
+    static const struct rpc_stream_events events = { unread_stream_on_data,
+                                                     unread_stream_on_end };
+    struct net_loop *loop = net_loop_new();
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_fs_logs_request *req = NM_NEW(arena, nm_fs_logs_request);
+    struct rpc_caller *local;
+    struct side a, b;
+
+    (void)state;
+    side_init(&a, loop, 11, "global", "0123456789abcdef", false);
+    side_init(&b, loop, 22, "eu", "0123456789abcdef", false);
+    a.other = "eu";
+    b.other = "global";
+    a.others[0] = b.address;
+    a.others_n = 1;
+    rpc_handle(b.rpc, RPC_status_ping, on_ping, NULL);
+    rpc_handle_stream(b.rpc, RPC_fs_logs, on_large_stream, NULL);
+    local = rpc_caller_local(a.rpc);
+    req->opt.region = "eu";
+    net_charge_set_limit(loop, 8u << 20);
+    rpc_stream("192.0.2.2:1", local, RPC_fs_logs, req, &events, &other_counts);
+    for (size_t i = 0; i < FLOOD; i++)
+        rpc_stream("192.0.2.1:1", local, RPC_fs_logs, req, &events, &flood_counts);
+    while (flood_counts.ended < FLOOD / 3 && !other_counts.ended)
+        net_loop_run_once(loop);
+    assert_int_equal(other_counts.open, 1);
+    assert_int_equal(other_counts.ended, 0);
+    rpc_caller_free(local);
+    sides_close(&a, &b, loop);
+}
+
 /* ---- requests that the memory budget ends ------------------------------------------ */
 enum hold_place { IN_HANDLER, IN_GUARD, IN_ADMISSION, IN_DECODER, IN_ENCODER };
 
@@ -521,7 +601,7 @@ static void hold_case_run(const struct hold_case *test, struct side *side,
     if (test->place == IN_ADMISSION || test->place == IN_DECODER)
         ((struct nm_fs_logs_request *)req)->task = nm_arena_printf(arena, "%70000s", "");
     if (test->id == RPC_fs_logs)
-        assert_non_null(rpc_stream(caller, test->id, req, &events, NULL));
+        assert_non_null(rpc_stream(peer, caller, test->id, req, &events, NULL));
     else
         rpc_call_for(peer, caller, test->id, req, held_on_answer, NULL);
     while (!held.call && !held.stream && !held.go)
@@ -617,7 +697,9 @@ static void budget_ends_each_kind_of_request(void **state)
         { RPC_job_register, IN_HANDLER, false, false },
         { RPC_job_register, IN_HANDLER, false, true },
         { RPC_fs_logs, IN_HANDLER, true, false },
+        { RPC_fs_logs, IN_HANDLER, true, true },
         { RPC_fs_logs, IN_GUARD, true, false },
+        { RPC_fs_logs, IN_GUARD, true, true },
         { RPC_fs_logs, IN_ADMISSION, true, false },
         { RPC_fs_logs, IN_DECODER, true, false },
         { RPC_allocations_signal, IN_HANDLER, false, false },
@@ -647,6 +729,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(budget_ends_each_kind_of_request),
         cmocka_unit_test(forwarded_answers_are_charged_to_their_origin),
+        cmocka_unit_test(forwarded_streams_are_charged_to_their_origin),
         cmocka_unit_test(long_answers_wait_unencoded),
         cmocka_unit_test(messages_arrive),
         cmocka_unit_test(server_forwards_more_calls_than_one_sender_can_open),

@@ -333,9 +333,9 @@ static void huge_message_of_a_node_fails_only_its_call(void **state)
 {
     static const struct rpc_stream_events events = { NULL, stream_store_code };
     /* The body begins a text of 64 MiB. */
-    static uint8_t frame[12 + YAMUX_WINDOW] = { [9] = YAMUX_WINDOW >> 16,
-                                                [12] = 0xdb,
-                                                [13] = 4 };
+    static uint8_t frame[12 + YAMUX_WINDOW] = {
+        [9] = YAMUX_WINDOW >> 16, [12] = 0xdb, [13] = 4
+    };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     _cleanup_(nm_buf_done) struct nm_buf in = { 0 };
     struct wire_session node = { 0 };
@@ -348,7 +348,7 @@ static void huge_message_of_a_node_fails_only_its_call(void **state)
     wire_call(&node, net_loop_env(session.loop), RPC_status_ping,
               NM_NEW(arena, nm_generic_request), NULL, call_store_code, &codes[0]);
     wire_stream(&node, net_loop_env(session.loop), RPC_fs_logs,
-                NM_NEW(arena, nm_fs_logs_request), &events, &codes[1]);
+                NM_NEW(arena, nm_fs_logs_request), NULL, &events, &codes[1]);
     for (int i = 0; i < 260; i++) {
         frame[7] = i % 2 ? 3 : 1;
         nm_buf_put(&in, frame, sizeof frame);
