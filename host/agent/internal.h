@@ -148,10 +148,14 @@ void collect_stop(struct agent *ag);
  * the 20000 entries that metrics.c stores. */
 #define SUMMARY_GROUPS_MAX 2000
 /* Reports the allocation counts of task groups whose summary has at least the modify
- * index `min_index`. Returns false if it has stopped at SUMMARY_GROUPS_MAX. The work is
- * limited because it runs on the event loop in each collection interval. */
-bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched,
-                       uint64_t min_index);
+ * index `min_index`. The namespaces take turns. Returns false if it has stopped at
+ * SUMMARY_GROUPS_MAX. The work is limited because it runs on the event loop in each
+ * collection interval. */
+bool summaries_measure(struct nm_env *env, const struct store *store,
+                       bool without_dispatched, uint64_t min_index);
+/* Reports the health of the worst jobs of the cluster and of each namespace, if it has
+ * changed since `min_index`. */
+void health_measure(struct nm_env *env, const struct store *store, uint64_t min_index);
 
 /* ---- values that change at run time (routes_server.c) ------------------------------ */
 struct runtime_value {
@@ -208,7 +212,8 @@ struct agent {
     struct metrics_collector
         *collector; /* results that collect.c keeps for later intervals */
     struct memory_trim trim;
-    bool summaries_cut; /* the warning about SUMMARY_GROUPS_MAX was logged */
+    bool summaries_cut;         /* the warning about SUMMARY_GROUPS_MAX was logged */
+    struct metrics_page *pages; /* the pages that metrics plugins render at the moment */
     int64_t collect_due, started_ns;
     uint64_t collected, collect_push;
     const char **headers; /* headers of every HTTP answer */

@@ -76,31 +76,66 @@ static const char *child_find_infix(const char *job_id)
     return infix ? infix : strstr(job_id, "/periodic-");
 }
 
-bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched,
-                       uint64_t min_index)
-{
-    const struct store_iter first = it;
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct nm_job_summary *summary;
-    size_t group_count = 0;
+/* The position in the task groups of one namespace. */
+struct group_cursor {
+    struct nm_list item;
+    struct store_iter summaries;
+    const struct nm_job_summary *summary; /* NULL before the first group */
+    uint32_t group;
+};
 
-    while ((summary = store_next(&it)) != NULL) {
+/* Moves to the next group. Returns false if there is none. */
+static bool group_cursor_next(struct group_cursor *cursor, bool without_dispatched,
+                              struct nm_arena *arena)
+{
+    if (cursor->summary && ++cursor->group < cursor->summary->summary.n)
+        return true;
+    cursor->group = 0;
+    while ((cursor->summary = store_next(&cursor->summaries)) != NULL) {
+        const struct nm_job_summary *summary = cursor->summary;
+
         /* Skip the child jobs with one seek, because a parent can have a million of them.
          * Their IDs sort before "<parent>/dispatch.". */
         if (without_dispatched && child_find_infix(summary->job_id)) {
-            const char *token = store_iter_token(&it, summary, arena);
+            const char *token = store_iter_token(&cursor->summaries, summary, arena);
             int length = (int)(strchr(child_find_infix(token), '-') - token);
 
-            it = first;
-            store_iter_seek(&it, nm_arena_printf(arena, "%.*s.", length, token));
+            cursor->summaries =
+                store_summaries(cursor->summaries.store, summary->namespace, NULL);
+            store_iter_seek(&cursor->summaries,
+                            nm_arena_printf(arena, "%.*s.", length, token));
+        } else if (summary->summary.n) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool summaries_measure(struct nm_env *env, const struct store *store,
+                       bool without_dispatched, uint64_t min_index)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct store_iter namespaces = store_namespaces(store, NULL);
+    struct group_cursor *cursor;
+    struct nm_list cursors;
+    size_t group_count = 0;
+
+    nm_list_init(&cursors);
+    for (const struct nm_namespace *ns; (ns = store_next(&namespaces)) != NULL;) {
+        cursor = NM_GET(arena, struct group_cursor);
+        cursor->summaries = store_summaries(store, ns->name, NULL);
+        nm_list_add(&cursors, &cursor->item);
+    }
+    while (!nm_list_empty(&cursors)) {
+        cursor = NM_CONTAINER(cursors.next, struct group_cursor, item);
+        nm_list_del(&cursor->item);
+        if (!group_cursor_next(cursor, without_dispatched, arena))
             continue;
-        }
-        for (uint32_t i = 0; i < summary->summary.n; i++) {
-            if (++group_count > SUMMARY_GROUPS_MAX)
-                return false;
-            if (summary->modify_index >= min_index)
-                group_measure(env, arena, summary, i);
-        }
+        if (++group_count > SUMMARY_GROUPS_MAX)
+            return false;
+        if (cursor->summary->modify_index >= min_index)
+            group_measure(env, arena, cursor->summary, cursor->group);
+        nm_list_add(&cursors, &cursor->item);
     }
     return true;
 }
@@ -195,15 +230,15 @@ static int64_t collector_count_ready_nodes(struct agent *ag)
 
 /* Returns the health of the dispatched jobs that are periodic. No parent shows their
  * faults. Only the table of launches lists them without all other dispatched jobs. */
-static nm_list health_list_periodic_children(const struct store *store,
-                                             struct nm_arena *arena)
+static nm_list health_list_periodic_children(const struct store *store, const char *ns,
+                                             size_t limit, struct nm_arena *arena)
 {
     struct store_iter launches =
-        store_scan(store, STORE_BY_PERIODIC_LAUNCHES, 0, NULL, NULL, NULL);
+        store_scan(store, STORE_BY_PERIODIC_LAUNCHES, ns ? 1 : 0, ns, NULL, NULL);
     const struct nm_periodic_launch *launch;
     nm_list children = { 0 };
 
-    while (children.n < SUMMARY_GROUPS_MAX && (launch = store_next(&launches)) != NULL) {
+    while (children.n < limit && (launch = store_next(&launches)) != NULL) {
         const struct nm_job_health *health =
             child_find_infix(launch->id)
                 ? store_job_health(store, launch->namespace, launch->id)
@@ -224,14 +259,14 @@ static void health_measure_job(struct nm_env *env, struct nm_arena *arena,
     env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, value);
 }
 
-/* Reports the health of the jobs that are no single run of a parent, if it has changed
- * since `min_index`. The worst jobs come first, so that the limit hides no outage. */
-static void health_measure(struct nm_env *env, const struct store *store,
-                           uint64_t min_index)
+/* Reports the health of the `limit` worst jobs that are no single run of a parent. `ns`
+ * NULL means all namespaces. Returns false if jobs can be missing. */
+static bool health_measure_worst(struct nm_env *env, const struct store *store,
+                                 const char *ns, size_t limit, uint64_t min_index)
 {
     static const char *const states[] = { NM_HEALTH_STOPPED, NM_HEALTH_STATES };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    nm_list children = health_list_periodic_children(store, arena);
+    nm_list children = health_list_periodic_children(store, ns, limit, arena);
     const struct nm_job_health *health;
     size_t job_count = 0;
 
@@ -240,16 +275,31 @@ static void health_measure(struct nm_env *env, const struct store *store,
             store_scan(store, STORE_JOB_HEALTH_BY_STATE, 2, states[i], "", NULL);
         double value = i ? (double)(i - 1) : 0;
 
-        while ((health = store_next(&it)) != NULL && job_count++ < SUMMARY_GROUPS_MAX)
+        if (ns)
+            it.part[it.n++].s = ns;
+        while ((health = store_next(&it)) != NULL && job_count++ < limit)
             if (health->modify_index >= min_index)
                 health_measure_job(env, arena, health, value);
         for (uint32_t k = 0; k < children.n; k++) {
             health = children.v[k];
-            if (nm_streq(health->state, states[i]) && job_count++ < SUMMARY_GROUPS_MAX &&
+            if (nm_streq(health->state, states[i]) && job_count++ < limit &&
                 health->modify_index >= min_index)
                 health_measure_job(env, arena, health, value);
         }
     }
+    return job_count < limit;
+}
+
+void health_measure(struct nm_env *env, const struct store *store, uint64_t min_index)
+{
+    struct store_iter namespaces = store_namespaces(store, NULL);
+    size_t share = SUMMARY_GROUPS_MAX / NM_MAX(store_count(store, STORE_NAMESPACES), 1u);
+
+    if (health_measure_worst(env, store, NULL, SUMMARY_GROUPS_MAX, min_index))
+        return;
+    /* The failed jobs of one namespace must not hide those of the others. */
+    for (const struct nm_namespace *ns; (ns = store_next(&namespaces)) != NULL;)
+        health_measure_worst(env, store, ns->name, NM_MAX(share, 1u), min_index);
 }
 
 /* Measures the summaries that have changed since the last call. Gauges keep their values,
@@ -268,7 +318,7 @@ static void summaries_measure_changed(struct agent *ag, const struct store *stor
         health_measure(ag->env, store, min_index);
     else
         collector->summaries_interval = 0;
-    if (!summaries_measure(ag->env, store_summaries(store, NULL, NULL),
+    if (!summaries_measure(ag->env, store,
                            ag->cfg->telemetry->disable_dispatched_job_summary_metrics,
                            min_index) &&
         !ag->summaries_cut) {

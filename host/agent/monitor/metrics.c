@@ -7,7 +7,10 @@
  * recorded for some time. Plugins write the formats of Prometheus and other exporters
  * from metrics_set().
  *
- *   [I1] All functions run on the loop. */
+ *   [I1] All functions run on the loop.
+ *   [I2] If all entries are used, a new one replaces the newest entry of the namespace
+ *        that has the most. The agent's own entries and the health of jobs belong to no
+ *        namespace: they are never replaced, and OWN_ENTRIES_MIN of them always fit. */
 #include "agent/internal.h"
 #include "base/logging/metric.h"
 
@@ -16,6 +19,7 @@
 #include <unistd.h>
 
 #define ENTRIES_MAX 20000
+#define OWN_ENTRIES_MIN (ENTRIES_MAX - 7 * SUMMARY_GROUPS_MAX)
 /* Jobs choose labels. ENTRIES_MAX such keys fit into one message to a plugin. */
 #define KEY_SIZE 1024
 #define RESERVOIR 128 /* number of samples stored for quantiles */
@@ -23,9 +27,16 @@
 /* time after which a counter or sample that was not recorded is removed, as in Nomad */
 #define ENTRY_IDLE_MAX NM_MINUTE
 
+/* The entries of one namespace in one interval ([I2]). */
+struct metrics_share {
+    struct nm_list entries; /* the oldest first */
+    size_t count;
+};
+
 struct metrics_entry {
+    struct nm_list item; /* in its share, if it has one */
     enum nm_metric_type type;
-    char *name;
+    char *key, *name;
     nomad_map labels;      /* one allocation that contains the strings */
     double value, total;   /* value of a gauge; total of a counter since the start */
     uint64_t count, times; /* number of records in this interval, and since the start */
@@ -37,6 +48,10 @@ struct metrics_entry {
 struct metrics_interval {
     int64_t start;
     struct nm_map *entries;
+    struct nm_map *shares;         /* namespace -> struct metrics_share */
+    struct metrics_share *largest; /* NULL if there is no share */
+    size_t own_count;              /* entries without a share */
+    struct nm_buf json;            /* the answer for a finished interval, once written */
 };
 
 struct agent_metrics {
@@ -87,6 +102,13 @@ static bool metric_passes_filter(const struct agent_metrics *metrics, const char
     return keep;
 }
 
+static struct metrics_interval interval_new(int64_t start)
+{
+    return (struct metrics_interval){ .start = start,
+                                      .entries = nm_map_new(),
+                                      .shares = nm_map_new() };
+}
+
 struct agent_metrics *metrics_new(const struct nm_agent_config *cfg, struct nm_env *env)
 {
     struct agent_metrics *metrics = nm_alloc(sizeof *metrics);
@@ -98,8 +120,7 @@ struct agent_metrics *metrics_new(const struct nm_agent_config *cfg, struct nm_e
                           &metrics->interval_ns) < 0 ||
         metrics->interval_ns <= 0)
         metrics->interval_ns = 10 * NM_SECOND;
-    metrics->now.entries = nm_map_new();
-    metrics->now.start = env_now(env);
+    metrics->now = interval_new(env_now(env));
     if (cfg->telemetry->use_node_name)
         snprintf(metrics->host, sizeof metrics->host, "%s", cfg->name);
     else if (!cfg->telemetry->disable_hostname)
@@ -109,6 +130,7 @@ struct agent_metrics *metrics_new(const struct nm_agent_config *cfg, struct nm_e
 
 static void entry_free(struct metrics_entry *entry)
 {
+    free(entry->key);
     free(entry->name);
     free(entry->labels.k);
     free(entry->samples);
@@ -123,6 +145,68 @@ static void interval_free(struct metrics_interval *interval)
         entry_free(it.val);
     nm_map_free(interval->entries);
     interval->entries = NULL;
+    for (struct nm_map_iter it = { 0 }; nm_map_next(interval->shares, &it);)
+        free(it.val);
+    nm_map_free(interval->shares);
+    nm_buf_done(&interval->json);
+}
+
+/* Returns the namespace to whose share an entry belongs, or NULL ([I2]). */
+static const char *metric_find_share(const char *name, const char *const *labels,
+                                     uint32_t label_count)
+{
+    if (nm_streq(name, nm_metric_row(NM_M_JOB_HEALTH)->name))
+        return NULL;
+    for (uint32_t i = 0; i < label_count; i++)
+        if (nm_streq(labels[2 * i], "namespace"))
+            return labels[2 * i + 1];
+    return NULL;
+}
+
+static void interval_add(struct metrics_interval *interval, const char *key,
+                         const char *ns, struct metrics_entry *entry)
+{
+    struct metrics_share *share = ns ? nm_map_get(interval->shares, ns) : NULL;
+
+    entry->key = nm_strdup(key);
+    nm_map_put(interval->entries, key, entry);
+    if (!ns) {
+        interval->own_count++;
+        return;
+    }
+    if (!share) {
+        share = nm_alloc(sizeof *share);
+        nm_list_init(&share->entries);
+        nm_map_put(interval->shares, ns, share);
+    }
+    nm_list_add(&share->entries, &entry->item);
+    share->count++;
+    if (!interval->largest || share->count > interval->largest->count)
+        interval->largest = share;
+}
+
+/* Removes one entry for a new entry of `ns` ([I2]). Returns false if `ns` has its share
+ * already. */
+static bool interval_make_room(struct metrics_interval *interval, const char *ns)
+{
+    const struct metrics_share *share = ns ? nm_map_get(interval->shares, ns) : NULL;
+    struct metrics_share *largest = interval->largest;
+    struct metrics_entry *newest;
+
+    if (!largest || !largest->count)
+        return false;
+    if (ns ? (share ? share->count : 0) + 1 >= largest->count
+           : interval->own_count >= OWN_ENTRIES_MIN)
+        return false;
+    newest = NM_CONTAINER(largest->entries.prev, struct metrics_entry, item);
+    nm_list_del(&newest->item);
+    nm_map_del(interval->entries, newest->key);
+    entry_free(newest);
+    largest->count--;
+    for (struct nm_map_iter it = { 0 }; nm_map_next(interval->shares, &it);)
+        if (((struct metrics_share *)it.val)->count > interval->largest->count)
+            interval->largest = it.val;
+    return true;
 }
 
 void metrics_free(struct agent_metrics *metrics)
@@ -168,13 +252,13 @@ static int64_t metrics_get_gauge_idle_max(const struct agent_metrics *metrics)
  * values. */
 static void metrics_start_interval(struct agent_metrics *metrics, int64_t now)
 {
-    struct nm_map *next;
+    struct metrics_interval next;
     int64_t gauge_idle_max;
 
     if (now - metrics->now.start < metrics->interval_ns)
         return;
     gauge_idle_max = metrics_get_gauge_idle_max(metrics);
-    next = nm_map_new();
+    next = interval_new(now);
     for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);) {
         struct metrics_entry *old = it.val, *entry;
         const char *l[2 * LABELS_MAX];
@@ -192,12 +276,12 @@ static void metrics_start_interval(struct agent_metrics *metrics, int64_t now)
         entry->total = old->total;
         entry->times = old->times;
         entry->set_at = old->set_at;
-        nm_map_put(next, it.key, entry);
+        interval_add(&next, it.key, metric_find_share(old->name, l, old->labels.n),
+                     entry);
     }
     interval_free(&metrics->last);
     metrics->last = metrics->now;
-    metrics->now.entries = next;
-    metrics->now.start = now;
+    metrics->now = next;
     memset(metrics->plain, 0, sizeof metrics->plain);
 }
 
@@ -238,7 +322,7 @@ static struct metrics_entry *metrics_get_entry(struct agent_metrics *metrics,
                                                enum nm_metric_type type, const char *name,
                                                const char *const *labels)
 {
-    const char *all[2 * LABELS_MAX];
+    const char *all[2 * LABELS_MAX], *ns;
     char key[KEY_SIZE];
     struct metrics_entry *entry;
     uint32_t n = 0;
@@ -256,17 +340,19 @@ static struct metrics_entry *metrics_get_entry(struct agent_metrics *metrics,
     /* Prometheus rejects all metrics of the agent because of one such label. */
     if (!nm_utf8_valid(key, strlen(key)))
         return NULL;
+    while (labels && labels[2 * n] && n < LABELS_MAX - 1) {
+        all[2 * n] = labels[2 * n];
+        all[2 * n + 1] = labels[2 * n + 1];
+        n++;
+    }
+    ns = metric_find_share(name, all, n);
     if (nm_map_count(metrics->now.entries) >= ENTRIES_MAX) {
         if (!metrics->full)
             log_warn("agent", "too many metrics; additional ones are ignored", "limit",
                      LOG_INT(ENTRIES_MAX), NULL);
         metrics->full = true;
-        return NULL;
-    }
-    while (labels && labels[2 * n] && n < LABELS_MAX - 1) {
-        all[2 * n] = labels[2 * n];
-        all[2 * n + 1] = labels[2 * n + 1];
-        n++;
+        if (!interval_make_room(&metrics->now, ns))
+            return NULL;
     }
     if (*metrics->host && !metric_is_of_process(name)) {
         all[2 * n] = "host";
@@ -276,7 +362,7 @@ static struct metrics_entry *metrics_get_entry(struct agent_metrics *metrics,
     entry->type = type;
     entry->name = nm_strdup(name);
     labels_copy(&entry->labels, all, n);
-    nm_map_put(metrics->now.entries, key, entry);
+    interval_add(&metrics->now, key, ns, entry);
     return entry;
 }
 
@@ -440,16 +526,13 @@ static void entries_write_json(struct nm_buf *out, const char *title,
     nm_buf_puts(out, "]");
 }
 
-void metrics_json(struct agent_metrics *metrics, struct nm_buf *out)
+static void interval_write_json(const struct metrics_interval *in, double seconds,
+                                struct nm_buf *out)
 {
-    const struct metrics_interval *in;
-    double seconds = (double)metrics->interval_ns / 1e9;
     struct metrics_entry **list;
     struct nm_civil civil;
     size_t n;
 
-    metrics_start_interval(metrics, env_now(metrics->env));
-    in = metrics->last.entries ? &metrics->last : &metrics->now;
     civil = nm_civil_from_unix(in->start / NM_SECOND);
     list = interval_sort_entries(in, &n);
     nm_buf_putc(out, '{');
@@ -462,6 +545,21 @@ void metrics_json(struct agent_metrics *metrics, struct nm_buf *out)
                   civil.year, civil.month, civil.day, civil.hour, civil.minute,
                   civil.second);
     free(list);
+}
+
+void metrics_json(struct agent_metrics *metrics, struct nm_buf *out)
+{
+    double seconds = (double)metrics->interval_ns / 1e9;
+    struct metrics_interval *last = &metrics->last;
+
+    metrics_start_interval(metrics, env_now(metrics->env));
+    if (!last->entries) {
+        interval_write_json(&metrics->now, seconds, out);
+        return;
+    }
+    if (!last->json.n)
+        interval_write_json(last, seconds, &last->json);
+    nm_buf_put(out, last->json.p, last->json.n);
 }
 
 static int value_compare(const void *left, const void *right)

@@ -399,21 +399,60 @@ void agent_reload_route(struct agent *ag, struct http_request *request)
 }
 
 /* ---- metrics ----------------------------------------------------------------------- */
+/* A page that a plugin renders. Requests that arrive meanwhile get the same page, because
+ * anyone can send them and each rendering copies all metrics. */
+struct metrics_page {
+    struct metrics_page *next; /* in agent->pages */
+    struct agent *agent;
+    const struct plugin *plugin;
+    struct nm_arena *arena;
+    nm_list requests; /* struct http_request */
+};
+
 static void metrics_on_rendered(const struct nm_error *error, const char *type,
                                 const void *data, size_t size, void *arg)
 {
-    struct http_request *request = arg;
+    struct metrics_page *page = arg, **link = &page->agent->pages;
 
-    if (error)
-        http_reply_error(request, error);
-    else
-        http_reply(request, 200, type, data, size);
+    while (*link != page)
+        link = &(*link)->next;
+    *link = page->next;
+    for (uint32_t i = 0; i < page->requests.n; i++) {
+        if (error)
+            http_reply_error(page->requests.v[i], error);
+        else
+            http_reply(page->requests.v[i], 200, type, data, size);
+    }
+    nm_arena_unref(page->arena); /* also frees `page` */
+}
+
+static void metrics_page_request(struct agent *agent, struct plugin *plugin,
+                                 struct http_request *request)
+{
+    struct metrics_page *page = agent->pages;
+    struct nomad_metrics_set set;
+    struct nm_arena *arena;
+
+    while (page && page->plugin != plugin)
+        page = page->next;
+    if (page) {
+        nm_list_push(page->arena, &page->requests, request);
+        return;
+    }
+    arena = nm_arena_new();
+    page = NM_GET(arena, struct metrics_page);
+    *page = (struct metrics_page){
+        .next = agent->pages, .agent = agent, .plugin = plugin, .arena = arena
+    };
+    agent->pages = page;
+    nm_list_push(arena, &page->requests, request);
+    metrics_set(agent->metrics, true, arena, &set);
+    plugin_render(plugin, &set, metrics_on_rendered, page);
 }
 
 void metrics_route(struct agent *ag, struct http_request *request)
 {
     const char *format = nm_s(http_query(request, "format"));
-    struct nomad_metrics_set set;
     struct nm_buf out = { 0 };
     struct plugin *plugin;
 
@@ -431,6 +470,5 @@ void metrics_route(struct agent *ag, struct http_request *request)
         http_reply_text(request, 415, "no metrics plugin provides this format");
         return;
     }
-    metrics_set(ag->metrics, true, http_arena(request), &set);
-    plugin_render(plugin, &set, metrics_on_rendered, request);
+    metrics_page_request(ag, plugin, request);
 }

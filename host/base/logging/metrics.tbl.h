@@ -82,8 +82,8 @@ N(PLAN_WAIT, SAMPLE, "nomad.nomad.plan.wait_for_index", "ms", "", "Time until th
 
 /* the cluster's state */
 N(JOB_STATUS, GAUGE, "nomad.nomad.job_status.*", "", "", "Jobs, by status.")
-N(JOB_HEALTH, GAUGE, "nomad.nomad.job_health", "", "job, namespace", "Health of a job: 0 healthy or stopped, 1 progressing, 2 degraded, 3 down. Only the 2000 worst jobs have it, and child jobs only if they are periodic themselves.")
-N(JOB_SUMMARY, GAUGE, "nomad.nomad.job_summary.*", "", "job, namespace, task_group", "Allocations of a group, by status, for the first 2000 groups of the cluster.")
+N(JOB_HEALTH, GAUGE, "nomad.nomad.job_health", "", "job, namespace", "Health of a job: 0 healthy or stopped, 1 progressing, 2 degraded, 3 down. Only the 2000 worst jobs and the worst jobs of each namespace have it, and child jobs only if they are periodic themselves.")
+N(JOB_SUMMARY, GAUGE, "nomad.nomad.job_summary.*", "", "job, namespace, task_group", "Allocations of a group, by status, for at most 2000 groups, of which each namespace gets an equal share.")
 N(HEARTBEAT_ACTIVE, GAUGE, "nomad.nomad.heartbeat.active", "", "", "Nodes that send heartbeats.")
 N(LOCKS, GAUGE, "nomad.variables.locks.ttl_timer.num", "", "", "Locked variables.")
 N(HEARTBEAT_INVALID, SAMPLE, "nomad.nomad.heartbeat.invalidate", "ms", "", "Time to mark a silent node as down.")

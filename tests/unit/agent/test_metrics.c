@@ -196,58 +196,77 @@ static void gauge_count(struct nm_env *e, int metric, const char *part,
     ++*(size_t *)e->ctx;
 }
 
+static void row_put(struct store *st, enum store_table table, void *row)
+{
+    store_begin(st, store_latest_index(st) + 1);
+    store_put(st, table, row);
+    store_end(st);
+    nm_unref(row);
+}
+
+static struct store *store_new_with_namespaces(void)
+{
+    static const char *const names[] = { "a", "default", "z" };
+    struct store *st = store_new();
+
+    for (size_t i = 0; i < NM_COUNT(names); i++) {
+        struct nm_namespace *ns = NM_MAKE(nm_namespace);
+
+        ns->name = names[i];
+        row_put(st, STORE_NAMESPACES, ns);
+    }
+    return st;
+}
+
 /* Adds the summary of a job with `groups` task groups. */
-static void summary_add(struct store *st, const char *job, int groups)
+static void summary_add(struct store *st, const char *ns, const char *job, int groups)
 {
     struct nm_job_summary *summary = NM_MAKE(nm_job_summary);
     struct nm_arena *arena = nm_arena_of(summary);
 
-    summary->namespace = "default";
+    summary->namespace = ns;
     summary->modify_index = store_latest_index(st) + 1;
     summary->job_id = nm_arena_str(arena, job);
     for (int i = 0; i < groups; i++)
         nm_dict_put(arena, &summary->summary, nm_arena_printf(arena, "g%d", i),
                     NM_NEW(arena, nm_task_group_summary));
-    store_begin(st, summary->modify_index);
-    store_put(st, STORE_JOB_SUMMARIES, summary);
-    store_end(st);
-    nm_unref(summary);
+    row_put(st, STORE_JOB_SUMMARIES, summary);
 }
 
 /* Jobs with many groups must not occupy the event loop in each collection interval. */
 static void number_of_summary_gauges_is_limited(void **state)
 {
-    struct store *st = store_new();
+    struct store *st = store_new_with_namespaces();
     size_t gauges = 0;
     struct nm_env counting = {
         .now = clock_now, .mono = clock_now, .measure = gauge_count, .ctx = &gauges
     };
 
     (void)state;
-    summary_add(st, "a", 3);
-    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 0));
+    summary_add(st, "default", "a", 3);
+    assert_true(summaries_measure(&counting, st, false, 0));
     assert_int_equal(gauges, 3 * 7);
     gauges = 0;
-    summary_add(st, "b", 2 * SUMMARY_GROUPS_MAX);
-    summary_add(st, "c", 2 * SUMMARY_GROUPS_MAX);
-    assert_false(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 0));
+    summary_add(st, "default", "b", 2 * SUMMARY_GROUPS_MAX);
+    summary_add(st, "default", "c", 2 * SUMMARY_GROUPS_MAX);
+    assert_false(summaries_measure(&counting, st, false, 0));
     assert_int_equal(gauges, SUMMARY_GROUPS_MAX * 7);
     store_free(st);
 }
 
 static void unchanged_summaries_are_skipped(void **state)
 {
-    struct store *st = store_new();
+    struct store *st = store_new_with_namespaces();
     size_t gauges = 0;
     struct nm_env counting = {
         .now = clock_now, .mono = clock_now, .measure = gauge_count, .ctx = &gauges
     };
 
     (void)state;
-    summary_add(st, "a", SUMMARY_GROUPS_MAX - 2);
-    summary_add(st, "b", 3);
+    summary_add(st, "default", "a", SUMMARY_GROUPS_MAX - 2);
+    summary_add(st, "default", "b", 3);
     /* The unchanged groups count for the limit. */
-    assert_false(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 2));
+    assert_false(summaries_measure(&counting, st, false, store_latest_index(st)));
     assert_int_equal(gauges, 2 * 7);
     store_free(st);
 }
@@ -257,7 +276,7 @@ static void summaries_of_children_are_skipped(void **state)
     static const char *const ids[] = { "a.b",   "a.b/dispatch-1", "a.b/dispatch-2",
                                        "a.b/e", "a.b/periodic-1", "b%01/dispatch-1",
                                        "c" };
-    struct store *st = store_new();
+    struct store *st = store_new_with_namespaces();
     size_t gauges = 0;
     struct nm_env counting = {
         .now = clock_now, .mono = clock_now, .measure = gauge_count, .ctx = &gauges
@@ -265,10 +284,108 @@ static void summaries_of_children_are_skipped(void **state)
 
     (void)state;
     for (size_t i = 0; i < NM_COUNT(ids); i++)
-        summary_add(st, ids[i], 1);
-    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), true, 0));
+        summary_add(st, "default", ids[i], 1);
+    assert_true(summaries_measure(&counting, st, true, 0));
     assert_int_equal(gauges, 3 * 7);
     store_free(st);
+}
+
+static size_t set_count(const struct nomad_metrics_set *set, const char *prefix,
+                        const char *ns)
+{
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < set->n; i++) {
+        const nomad_map *labels = &set->v[i].labels;
+        bool matches = !ns;
+
+        for (uint32_t k = 0; k < labels->n; k++)
+            matches |= nm_streq(labels->k[k], "namespace") && nm_streq(labels->v[k], ns);
+        count += matches && nm_has_prefix(set->v[i].name, prefix);
+    }
+    return count;
+}
+
+static void gauges_record(struct agent_metrics *metrics, enum nm_metric metric,
+                          const char *ns, int count)
+{
+    for (int i = 0; i < count; i++) {
+        _cleanup_free_ char *job = nm_asprintf("job%d", i);
+        const char *labels[] = { "job", job, "namespace", ns, NULL };
+
+        metrics_record(metric, NULL, labels, 1, metrics);
+    }
+}
+
+static void each_namespace_has_a_share_of_the_entries(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    struct nomad_metrics_set set;
+
+    (void)state;
+    gauges_record(metrics, NM_M_BLOCKED_JOB_CPU, "a", 21000);
+    metrics_set(metrics, false, arena, &set);
+    assert_int_equal(set.n, 20000);
+    for (int interval = 0; interval < 2; interval++) {
+        clock_ns += 10 * NM_SECOND;
+        metrics_record(NM_M_RAFT_LEADER, NULL, NULL, 1, metrics);
+        gauges_record(metrics, NM_M_JOB_HEALTH, "a", 9);
+        gauges_record(metrics, NM_M_BLOCKED_JOB_CPU, "default", 10);
+        gauges_record(metrics, NM_M_BLOCKED_JOB_CPU, "z", 21000);
+        gauges_record(metrics, NM_M_BLOCKED_JOB_CPU, "a", 21000);
+        metrics_set(metrics, false, arena, &set);
+        assert_int_equal(set.n, 20000);
+        assert_int_equal(set_count(&set, nm_metric_row(NM_M_RAFT_LEADER)->name, NULL), 1);
+        assert_int_equal(set_count(&set, "nomad.nomad.job_health", "a"), 9);
+        assert_int_equal(set_count(&set, "", "default"), 10);
+        assert_int_equal(set_count(&set, "", "z"), (20000 - 20) / 2);
+    }
+    metrics_free(metrics);
+}
+
+static void env_record(struct nm_env *e, int metric, const char *part,
+                       const char *const *labels, double value)
+{
+    metrics_record(metric, part, labels, value, e->ctx);
+}
+
+static void health_add(struct store *st, const char *ns, const char *job,
+                       const char *health_state)
+{
+    struct nm_job_health *health = NM_MAKE(nm_job_health);
+
+    health->namespace = ns;
+    health->job_id = nm_arena_str(nm_arena_of(health), job);
+    health->parent_id = "";
+    health->state = health_state;
+    row_put(st, STORE_JOB_HEALTH, health);
+}
+
+static void each_namespace_has_summaries_and_health(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    struct nm_env recording = { .measure = env_record, .ctx = metrics };
+    struct store *st = store_new_with_namespaces();
+    struct nomad_metrics_set set;
+
+    (void)state;
+    summary_add(st, "a", "huge", 2 * SUMMARY_GROUPS_MAX);
+    summary_add(st, "z", "web", 3);
+    for (int i = 0; i < 2 * SUMMARY_GROUPS_MAX; i++)
+        health_add(st, "a", nm_arena_printf(arena, "job%d", i), "down");
+    health_add(st, "z", "web", "degraded");
+    assert_false(summaries_measure(&recording, st, false, 0));
+    health_measure(&recording, st, 0);
+    metrics_set(metrics, false, arena, &set);
+    assert_int_equal(set_count(&set, "nomad.nomad.job_summary", "z"), 3 * 7);
+    assert_int_equal(set_count(&set, "nomad.nomad.job_summary", "a"),
+                     (SUMMARY_GROUPS_MAX - 3) * 7);
+    assert_int_equal(set_count(&set, "nomad.nomad.job_health", "z"), 1);
+    assert_int_equal(set_count(&set, "nomad.nomad.job_health", "a"), SUMMARY_GROUPS_MAX);
+    store_free(st);
+    metrics_free(metrics);
 }
 
 int main(void)
@@ -282,6 +399,8 @@ int main(void)
         cmocka_unit_test(exporters_get_sums_since_the_start),
         cmocka_unit_test(process_metrics_are_for_prometheus_only),
         cmocka_unit_test(gauge_lasts_until_the_next_collection),
+        cmocka_unit_test(each_namespace_has_a_share_of_the_entries),
+        cmocka_unit_test(each_namespace_has_summaries_and_health),
         cmocka_unit_test(stale_gauge_is_removed),
         cmocka_unit_test(number_of_summary_gauges_is_limited),
     };
