@@ -9,6 +9,8 @@
 
 /* ---- versions ---------------------------------------------------------------------- */
 
+#define ROLLOUT_TOMBSTONES_MAX 1000 /* for each namespace */
+
 static void job_delete_submission(struct fsm_tx *tx, const struct nm_job *version)
 {
     const struct nm_job_submission *sub =
@@ -18,13 +20,33 @@ static void job_delete_submission(struct fsm_tx *tx, const struct nm_job *versio
         store_delete(tx->store, STORE_JOB_SUBMISSIONS, sub);
 }
 
+/* Replaces the rollout of a version with a tombstone, so that no region sends it again.
+ * A tombstone is a rollout with an empty job ID. Its version only numbers the tombstones
+ * of the namespace. No command depends on them. */
 static void job_delete_rollout(struct fsm_tx *tx, const struct nm_job *version)
 {
-    const struct nm_rollout *rollout =
-        store_rollout(tx->store, version->namespace, version->id, version->version);
+    const struct nm_rollout *newest, *oldest,
+        *rollout =
+            store_rollout(tx->store, version->namespace, version->id, version->version);
+    struct nm_rollout *tombstone;
+    struct store_iter it;
 
-    if (rollout)
-        store_delete(tx->store, STORE_ROLLOUTS, rollout);
+    if (!rollout)
+        return;
+    it = store_scan(tx->store, STORE_BY_ROLLOUTS, 2, version->namespace, "", NULL);
+    newest = store_next(&it);
+    tombstone = NM_MAKE(nm_rollout);
+    tombstone->namespace = nm_arena_str(nm_arena_of(tombstone), version->namespace);
+    tombstone->job_id = "";
+    tombstone->version = newest ? newest->version + 1 : 0;
+    tombstone->id = nm_arena_str(nm_arena_of(tombstone), rollout->id);
+    tombstone->modify_index = tx->index;
+    store_delete(tx->store, STORE_ROLLOUTS, rollout);
+    oldest = store_rollout(tx->store, version->namespace, "",
+                           tombstone->version - ROLLOUT_TOMBSTONES_MAX);
+    if (oldest)
+        store_delete(tx->store, STORE_ROLLOUTS, oldest);
+    tx_put_silent(tx, STORE_ROLLOUTS, tombstone);
 }
 
 /* Returns the untagged version to delete, or NULL if the limit is not exceeded. If the

@@ -166,6 +166,15 @@ static int namespace_check_unused(struct fsm_tx *tx, const char *name)
     return 0;
 }
 
+/* A namespace without jobs has only the tombstones of rollouts (apply_job.c). */
+static void namespace_delete_rollouts(struct fsm_tx *tx, const char *name)
+{
+    struct store_iter it = store_scan(tx->store, STORE_BY_ROLLOUTS, 2, name, "", NULL);
+
+    for (const void *row; (row = store_next(&it)) != NULL;)
+        store_delete(tx->store, STORE_ROLLOUTS, row);
+}
+
 int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_request *req)
 {
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
@@ -176,6 +185,7 @@ int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_reques
     }
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
         tx_delete_intentions(tx, req->namespaces.v[i]);
+        namespace_delete_rollouts(tx, req->namespaces.v[i]);
         tx_delete(tx, STORE_NAMESPACES, store_namespace(tx->store, req->namespaces.v[i]),
                   FACT_NAMESPACE_DELETED);
     }

@@ -229,7 +229,8 @@ static void rollout_register(struct endpoint_call *call)
         endpoint_fail_http(call, 400, "missing rollout");
         return;
     }
-    if (same && nm_streq(same->id, rollout->id)) {
+    if ((same && nm_streq(same->id, rollout->id)) ||
+        rollout_was_deleted(endpoint_store(call), rollout->namespace, rollout->id)) {
         endpoint_reply(call);
         return;
     }

@@ -41,8 +41,10 @@ static int rollout_run_status(struct endpoint_call *call, struct nm_error *error
     const struct nm_rollout *same = store_rollout(store, in->namespace, in->job_id,
                                                   in->version),
                             *newest;
+    bool is_stored = same && nm_streq(same->id, in->id);
 
     (void)error;
+    response->accepted = is_stored || rollout_was_deleted(store, in->namespace, in->id);
     if (!job) {
         endpoint_set_index_of_table(call, STORE_JOBS);
         return 0;
@@ -50,8 +52,7 @@ static int rollout_run_status(struct endpoint_call *call, struct nm_error *error
     response->known = true;
     endpoint_set_index(call, job->modify_index);
     rollout_set_index(call, in->namespace, in->job_id);
-    response->accepted = same && nm_streq(same->id, in->id);
-    if (response->accepted)
+    if (is_stored)
         response->status =
             nm_arena_str(call->arena, rollout_get_local_status(store, in->namespace,
                                                                in->job_id, in->version));

@@ -237,7 +237,8 @@ static void question_on_answer(const struct nm_error *error, void *resp, void *a
     watcher->questions--;
     if (error)
         return; /* the next round asks again */
-    if (response->complete) {
+    if (response->complete ||
+        rollout_is_purged_in(watcher->server, job->ns, job->job_id, job->region)) {
         job->complete = job->region;
         failover_schedule_round(watcher, 0);
     } else if (!response->known) {

@@ -18,7 +18,11 @@
  * The registration with the greater ID is registered again under the next version.
  *
  * [O4] A region that has lost the job after it accepted it has purged it, and does not
- * get it again, except to end a failover. The log records these regions. */
+ * get it again, except to end a failover. The log records these regions.
+ *
+ * [O5] A sender can fail before it records that. So each region also keeps the IDs of the
+ * rollouts that it has deleted (fsm/apply_job.c), and reports them as accepted. Such a
+ * region has not just lost its state, so it does not get the job after a failover. */
 #include "base/backoff.h"
 #include "base/text/strings.h"
 #include "server/deployment/rollout.h"
@@ -42,7 +46,8 @@ struct rollout_peer {
     uint64_t index; /* index of the other region's last answer */
     int64_t pause;
     bool accepted;
-    bool had_job; /* the region has accepted this registration at some time [O4] */
+    bool had_job;    /* the region has accepted this registration at some time [O4] */
+    bool has_purged; /* [O5] */
     char status[STATUS_MAX];
     char logged[200]; /* last logged error, so that it is logged only once */
 };
@@ -104,6 +109,17 @@ const char *rollout_get_local_status(const struct store *store, const char *ns,
            : job_has_no_pending_eval(store, ns, job_id)
                ? ""
                : nm_state_text(NM_DEPLOYMENT_PENDING);
+}
+
+bool rollout_was_deleted(const struct store *store, const char *ns, const char *id)
+{
+    struct store_iter it = store_scan(store, STORE_BY_ROLLOUTS, 2, ns, "", NULL);
+    const struct nm_rollout *tombstone;
+
+    while ((tombstone = store_next(&it)) != NULL)
+        if (nm_streq(tombstone->id, id))
+            return true;
+    return false;
 }
 
 /* ---- other regions ----------------------------------------------------------------- */
@@ -247,11 +263,18 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     *peer->logged = '\0';
     peer->index = response->meta.index;
     peer->had_job |= response->accepted;
-    peer->accepted = response->accepted || (peer->had_job && !peer_is_replaced(peer));
+    peer->has_purged = response->accepted && !response->known;
+    /* A replaced peer keeps the rollout open, because the failover needs has_purged. */
+    peer->accepted = (response->accepted && response->known) ||
+                     (peer->had_job && !peer_is_replaced(peer));
     if (peer->accepted)
         readiness_report(rollout->watcher->server);
     snprintf(peer->status, sizeof peer->status, "%s", response->status);
     rollout_schedule_check(rollout, 0);
+    if (peer->has_purged) {
+        peer_schedule_query(peer, 0);
+        return;
+    }
     if (!peer->accepted &&
         (!response->known || response->newest_version < rollout->version)) {
         peer_register_job(peer);
@@ -530,15 +553,32 @@ const char *rollout_missing(const struct server *server, const char *ns, const c
     return nm_arena_str(arena, nm_buf_cstr(&names));
 }
 
-bool rollout_awaits_region(const struct server *server, const char *ns, const char *id,
-                           const char *region)
+static const struct rollout_peer *rollout_find_peer(const struct server *server,
+                                                    const char *ns, const char *id,
+                                                    const char *region)
 {
     const struct rollout_run *rollout = rollout_find(server->rollouts, ns, id);
 
     for (uint32_t i = 0; rollout && i < rollout->n; i++)
         if (!strcmp(rollout->v[i].name, region))
-            return !rollout->v[i].accepted && peer_missed_registration(&rollout->v[i]);
-    return false;
+            return &rollout->v[i];
+    return NULL;
+}
+
+bool rollout_awaits_region(const struct server *server, const char *ns, const char *id,
+                           const char *region)
+{
+    const struct rollout_peer *peer = rollout_find_peer(server, ns, id, region);
+
+    return peer && !peer->accepted && !peer->has_purged && peer_missed_registration(peer);
+}
+
+bool rollout_is_purged_in(const struct server *server, const char *ns, const char *id,
+                          const char *region)
+{
+    const struct rollout_peer *peer = rollout_find_peer(server, ns, id, region);
+
+    return peer && peer->has_purged;
 }
 
 void rollout_repeat(struct server *server, const char *ns, const char *id)

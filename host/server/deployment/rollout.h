@@ -16,6 +16,11 @@ const char *rollout_get_local_status(const struct store *store, const char *ns,
  * the arena; "" if there are none. */
 const char *rollout_missing(const struct server *server, const char *ns, const char *id,
                             struct nm_arena *arena);
+/* Returns true if this region has had the rollout with this ID, and has deleted it. */
+bool rollout_was_deleted(const struct store *store, const char *ns, const char *id);
+/* Returns true if `region` has reported that it has purged the newest version. */
+bool rollout_is_purged_in(const struct server *server, const char *ns, const char *id,
+                          const char *region);
 
 /* Registers the newest version of a job again in regions that lack it. */
 void rollout_repeat(struct server *server, const char *ns, const char *id);

@@ -202,6 +202,23 @@ def test_late_region_restores_no_purged_job():
     assert [job['ID'] for job in north.get('/v1/jobs')] == ['moved']
 
 
+def test_failover_restores_no_purged_job():
+    """A region that is unreachable during a purge does not send the job again, and ends its failover."""
+    west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
+    job = re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 1000}, flags=re.S)
+    east.cli('job', 'run', east.job_file(job))
+    west.kill()
+    wait_for_running(east, 4)
+    east.stop()
+    west.start()
+    west.cli('job', 'stop', '-purge', '-detach', 'web')
+    east.start()
+    wait_for_running(east, 1)
+    assert west.get('/v1/jobs') == []
+    east.until(lambda: east.cli('job', 'run', '-detach', east.job_file(job)), 'a new registration')
+    wait_for_running(west, 3)
+
+
 @pytest.mark.full
 def test_a_region_without_clients_is_replaced():
     ((west,), (client,)), ((east,), _) = regions_start(['west', 'east'])

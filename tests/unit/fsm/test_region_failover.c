@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The log entry region_failover: outages of regions, and the jobs that replace them. */
+/* The log entry region_failover: outages of regions, and the jobs that replace them.
+ * The tombstones of rollouts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -116,10 +117,54 @@ static void snapshots_omit_tables_without_use(void **state)
     store_free(store);
 }
 
+static void rollout_register_and_purge(struct store *store, int number)
+{
+    struct nm_rollout_register_request *req = NM_MAKE(nm_rollout_register_request);
+    struct nm_job_deregister_request *purge = NM_MAKE(nm_job_deregister_request);
+    struct nm_arena *arena = nm_arena_of(req);
+    struct nm_job *job = NM_NEW(arena, nm_job);
+
+    req->rollout = NM_NEW(arena, nm_rollout);
+    req->rollout->id = nm_arena_printf(arena, "%d", number);
+    req->request = NM_NEW(arena, nm_job_register_request);
+    req->request->job = job;
+    job->namespace = req->rollout->namespace = purge->opt.namespace = "apps";
+    job->id = job->name = req->rollout->job_id = purge->job_id = "j";
+    job->type = "service";
+    command_apply(store, FSM_job_rollout, req);
+    purge->purge = true;
+    command_apply(store, FSM_job_deregister, purge);
+}
+
+static void a_namespace_keeps_its_newest_tombstones(void **state)
+{
+    struct nm_namespace_upsert_request *upsert = NM_MAKE(nm_namespace_upsert_request);
+    struct nm_namespace_delete_request *removal = NM_MAKE(nm_namespace_delete_request);
+    struct nm_namespace *ns = NM_NEW(nm_arena_of(upsert), nm_namespace);
+    struct store *store = store_new();
+
+    (void)state;
+    index_ = 1;
+    fsm_init(store);
+    ns->name = "apps";
+    nm_list_push(nm_arena_of(upsert), &upsert->namespaces, ns);
+    command_apply(store, FSM_namespaces_upsert, upsert);
+    for (int i = 0; i < 1005; i++)
+        rollout_register_and_purge(store, i);
+    assert_int_equal(store_count(store, STORE_ROLLOUTS), 1000);
+    assert_null(store_rollout(store, "apps", "", 4));
+    assert_string_equal(store_rollout(store, "apps", "", 1004)->id, "1004");
+    nm_strings_push(nm_arena_of(removal), &removal->namespaces, "apps");
+    command_apply(store, FSM_namespaces_delete, removal);
+    assert_int_equal(store_count(store, STORE_ROLLOUTS), 0);
+    store_free(store);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_state_has_outages_and_failovers),
+        cmocka_unit_test(a_namespace_keeps_its_newest_tombstones),
         cmocka_unit_test(snapshots_omit_tables_without_use),
     };
 
