@@ -51,24 +51,35 @@ static void answer_set_u16(const struct dns_answer_builder *builder, size_t at,
     builder->out->p[at + 1] = (uint8_t)value;
 }
 
-/* Writes the labels of a name without the end marker. Returns false, and writes nothing,
- * if the name is invalid. */
-static bool name_write_labels(struct dns_message *message, const char *text)
+bool dns_name_is_valid(const char *text)
 {
-    size_t from = message->n;
+    size_t length = 0;
 
     while (*text) {
         size_t n = strcspn(text, ".");
 
-        if (!n || n > DNS_LABEL_MAX || message->n + n + 2 - from > DNS_NAME_MAX) {
-            message->n = from;
+        if (!n || n > DNS_LABEL_MAX || length + n + 2 > DNS_NAME_MAX)
             return false;
-        }
+        length += n + 1;
+        text += n + (text[n] == '.');
+    }
+    return length > 0;
+}
+
+/* Writes the labels of a name without the end marker. Returns false, and writes nothing,
+ * if the name is invalid. */
+static bool name_write_labels(struct dns_message *message, const char *text)
+{
+    if (!dns_name_is_valid(text))
+        return false;
+    while (*text) {
+        size_t n = strcspn(text, ".");
+
         dns_message_add_byte(message, (int)n);
         dns_message_add(message, text, n);
         text += n + (text[n] == '.');
     }
-    return message->n > from;
+    return true;
 }
 
 /* ---- records ----------------------------------------------------------------------- */

@@ -94,10 +94,22 @@ struct dns_instance {
     const char *host;
     const nomad_strings *tags; /* NULL: none */
 };
-/* Moves the instances with the tag to the front, in random order. Returns their number.
- */
-size_t dns_instances_select(struct dns_instance *v, size_t n, const char *tag,
-                            unsigned *seed);
+/* Returns true if a message can contain this name. */
+bool dns_name_is_valid(const char *text);
+
+/* The instances of a service, sorted for dns_index_select(). The owner frees `rows`. */
+struct dns_index {
+    struct dns_index_row *rows;
+    size_t count;
+};
+/* Builds the index, which points to the instances. Returns false without memory. */
+bool dns_index_init(struct dns_index *index, const struct dns_instance *v, size_t n);
+#define DNS_SELECTED_MAX (2 * DNS_TCP_RECORDS)
+/* Copies enough instances with the tag for an answer to `out`, in random order. Returns
+ * their number, which is 0 only if no instance has the tag. The time depends on the size
+ * of the answer, and on the logarithm of the size of the index. */
+size_t dns_index_select(struct dns_index *index, const char *tag, uint16_t type, bool tcp,
+                        unsigned *seed, struct dns_instance out[DNS_SELECTED_MAX]);
 
 struct dns_zone {
     const char *domain; /* lower case, without the dot at the end */

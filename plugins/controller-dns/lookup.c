@@ -35,8 +35,11 @@ struct cache_entry {
     uv_thread_t thread;
     atomic_bool has_result;
     struct lookup_result result;
-    json_t *services;    /* owns the texts of the result */
+    json_t *services; /* owns the texts of the result */
+    struct dns_instance *instances;
+    size_t instance_count;
     nomad_strings *tags; /* of each instance */
+    struct dns_index index;
 };
 TAILQ_HEAD(entry_list, cache_entry);
 
@@ -75,23 +78,23 @@ static bool instance_parse(const json_t *service, nomad_strings *tags,
 static enum dns_code entry_parse(struct cache_entry *entry,
                                  const struct nomad_http_response *response)
 {
-    struct lookup_result *result = &entry->result;
     size_t count;
 
     if (response->status != 200)
         return response->status == 403 ? DNS_REFUSED : DNS_FAILED;
     entry->services = json_loadb(response->body, response->body_n, JSON_DECODE_ANY, NULL);
     count = json_array_size(entry->services);
-    result->instances = calloc(count + 1, sizeof *result->instances);
+    entry->instances = calloc(count + 1, sizeof *entry->instances);
     entry->tags = calloc(count + 1, sizeof *entry->tags);
-    if (!entry->services || !result->instances || !entry->tags)
+    if (!entry->services || !entry->instances || !entry->tags)
         return DNS_FAILED;
-    result->count = count;
+    entry->instance_count = count;
     for (size_t i = 0; i < count; i++)
         if (!instance_parse(json_array_get(entry->services, i), &entry->tags[i],
-                            &result->instances[i]))
+                            &entry->instances[i]))
             return DNS_FAILED;
-    return DNS_OK;
+    entry->result.index = &entry->index;
+    return dns_index_init(&entry->index, entry->instances, count) ? DNS_OK : DNS_FAILED;
 }
 
 static void entry_request(void *arg)
@@ -153,11 +156,12 @@ static void cache_remove_expired(struct lookup_cache *cache, int64_t now_ns)
         TAILQ_REMOVE(&cache->finished, entry, link);
         tdelete(entry, &cache->by_url, entry_compare);
         cache->entry_count--;
-        for (size_t i = 0; i < entry->result.count; i++)
+        for (size_t i = 0; i < entry->instance_count; i++)
             free(entry->tags[i].v);
         json_decref(entry->services);
         free(entry->tags);
-        free(entry->result.instances);
+        free(entry->instances);
+        free(entry->index.rows);
         free(entry->url);
         free(entry);
     }

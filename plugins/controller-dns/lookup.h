@@ -13,8 +13,7 @@
 
 struct lookup_result {
     enum dns_code code;
-    struct dns_instance *instances; /* the receiver can reorder them */
-    size_t count;
+    struct dns_index *index; /* NULL if no service was read */
 };
 
 /* The caller of lookup_service() sets `sender` and `done`, and keeps this struct until

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses DNS questions, classifies their names, and selects the instances of a service
- * for the answer. */
+/* Parses DNS questions, and classifies their names. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -205,34 +204,4 @@ void dns_name_parse(const char *name, const char *domain, struct dns_place *ret)
     if (!ret->top)
         memcpy(rest, name, n - tail - 1);
     ret->kind = name_parse_below_domain(rest, ret);
-}
-
-/* ---- selection of instances -------------------------------------------------------- */
-static bool instance_has_tag(const struct dns_instance *instance, const char *tag)
-{
-    for (uint32_t i = 0; *tag && instance->tags && i < instance->tags->n; i++)
-        if (!strcasecmp(instance->tags->v[i], tag))
-            return true;
-    return !*tag;
-}
-
-size_t dns_instances_select(struct dns_instance *v, size_t n, const char *tag,
-                            unsigned *seed)
-{
-    size_t chosen = 0;
-
-    for (size_t i = 0; i < n; i++) {
-        struct dns_instance one = v[i];
-        size_t to;
-
-        if (!instance_has_tag(&one, tag))
-            continue;
-        v[i] = v[chosen]; /* Move the first unselected instance to i ... */
-        to = (size_t)rand_r(seed) % (chosen + 1);
-        /* ... and shuffle: put `one` at a random position among the selected instances.
-         */
-        v[chosen++] = v[to];
-        v[to] = one;
-    }
-    return chosen;
 }

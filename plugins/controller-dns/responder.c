@@ -88,12 +88,16 @@ static void question_answer(struct lookup_waiter *waiter,
     struct dns_message *answer = &responder->answer;
 
     if (result->code == DNS_OK) {
-        size_t count = dns_instances_select(result->instances, result->count,
-                                            question->place.tag, &responder->seeds.order);
+        struct dns_instance selected[DNS_SELECTED_MAX];
+        size_t count = 0;
 
+        if (result->index)
+            count = dns_index_select(result->index, question->place.tag,
+                                     question->parsed.type, question->peer != NULL,
+                                     &responder->seeds.order, selected);
         responder->zone.serial = (uint32_t)time(NULL);
-        dns_answer(&responder->zone, &question->parsed, &question->place,
-                   result->instances, count, question->peer != NULL, answer);
+        dns_answer(&responder->zone, &question->parsed, &question->place, selected, count,
+                   question->peer != NULL, answer);
     } else {
         dns_answer_error(&question->parsed, result->code, answer);
     }

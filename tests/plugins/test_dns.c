@@ -12,6 +12,9 @@ static size_t comparison_count;
 #define strcmp(left, right) (comparison_count++, strcmp(left, right))
 #include "controller-dns/answer.c"
 #undef strcmp
+#define strcasecmp(left, right) (comparison_count++, strcasecmp(left, right))
+#include "controller-dns/index.c"
+#undef strcasecmp
 #include "controller-dns/read.c"
 
 #define COUNT(array) (sizeof(array) / sizeof(*(array)))
@@ -258,22 +261,67 @@ static void instances_are_selected_by_tag(void **state)
 {
     const char *words[] = { "Blue" };
     const nomad_strings blue = { 1, words };
-    struct dns_instance v[6] = { 0 };
+    struct dns_instance v[6] = { 0 }, out[DNS_SELECTED_MAX];
     unsigned first[6] = { 0 };
+    struct dns_index index;
     unsigned seed = 1;
 
     (void)state;
     for (uint16_t i = 0; i < 6; i++)
-        v[i] = (struct dns_instance){ .addr.port = i, .tags = i % 2 ? &blue : NULL };
+        v[i] = (struct dns_instance){ .addr = { { 10 }, 4, i },
+                                      .tags = i % 2 ? &blue : NULL };
+    assert_true(dns_index_init(&index, v, 6));
     for (int i = 0; i < 600; i++) {
-        assert_int_equal(dns_instances_select(v, 6, "blue", &seed), 3);
-        assert_true(v[0].tags && v[1].tags && v[2].tags && !v[3].tags);
-        assert_int_equal(dns_instances_select(v, 6, "", &seed), 6);
-        first[v[0].addr.port]++;
+        assert_int_equal(dns_index_select(&index, "blue", DNS_SRV, false, &seed, out), 3);
+        assert_true(out[0].tags && out[1].tags && out[2].tags);
+        assert_int_equal(dns_index_select(&index, "", DNS_SRV, false, &seed, out), 6);
+        first[out[0].addr.port]++;
     }
     for (int i = 0; i < 6; i++)
         assert_in_range(first[i], 50, 150);
-    assert_int_equal(dns_instances_select(v, 6, "red", &seed), 0);
+    assert_int_equal(dns_index_select(&index, "red", DNS_SRV, false, &seed, out), 0);
+    free(index.rows);
+}
+
+/* Rare instances must not get lost among duplicates and invalid hosts. */
+static void selection_reads_few_instances(void **state)
+{
+    static const struct {
+        const char *tag;
+        uint16_t type;
+        size_t count, address_size;
+    } cases[] = {
+        { "", DNS_A, 2, 4 },       { "", DNS_AAAA, 1, 16 },  { "all", DNS_SRV, 8, 4 },
+        { "all", DNS_AAAA, 1, 4 }, { "all", DNS_SOA, 1, 4 }, { "host", DNS_A, 1, 0 },
+        { "host", DNS_SRV, 1, 0 }, { "none", DNS_A, 0, 0 },
+    };
+    static const char *words[] = { "all", "host" };
+    const nomad_strings all = { 1, words }, both = { 2, words };
+    static struct dns_instance v[20000], out[DNS_SELECTED_MAX];
+    struct dns_index index;
+    unsigned seed = 1;
+
+    (void)state;
+    for (uint16_t i = 0; i < COUNT(v); i += 2) {
+        v[i] = (struct dns_instance){ .addr = { { 10 }, 4, i }, .tags = &all };
+        v[i + 1] = (struct dns_instance){ .addr.port = i, .host = "..", .tags = &both };
+    }
+    v[500] = (struct dns_instance){ .addr = { { 11 }, 4, 80 } };
+    v[501] = (struct dns_instance){ .addr = { { 0xfd }, 16, 80 } };
+    assert_true(dns_index_init(&index, v, COUNT(v)));
+    for (size_t i = 0; i < COUNT(cases); i++) {
+        comparison_count = 0;
+        assert_int_equal(
+            dns_index_select(&index, cases[i].tag, cases[i].type, false, &seed, out),
+            cases[i].count);
+        assert_in_range(comparison_count, 1, 200);
+        for (size_t k = 0; k < cases[i].count; k++)
+            assert_int_equal(out[k].addr.n, cases[i].address_size);
+    }
+    assert_int_equal(dns_index_select(&index, "", DNS_ANY, false, &seed, out), 3);
+    assert_int_equal(dns_index_select(&index, "", DNS_SRV, true, &seed, out),
+                     DNS_TCP_RECORDS);
+    free(index.rows);
 }
 
 int main(void)
@@ -287,6 +335,7 @@ int main(void)
         cmocka_unit_test(responses_keep_to_the_maximum_size),
         cmocka_unit_test(invalid_messages_are_rejected),
         cmocka_unit_test(instances_are_selected_by_tag),
+        cmocka_unit_test(selection_reads_few_instances),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

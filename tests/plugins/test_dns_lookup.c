@@ -13,6 +13,8 @@
 #define uv_hrtime() 0
 #define uv_thread_create(thread, run, arg) (run(arg), 0)
 #define uv_thread_join(thread) (void)(thread)
+#include "controller-dns/answer.c"
+#include "controller-dns/index.c"
 #include "controller-dns/lookup.c"
 #include "mock_host.h"
 

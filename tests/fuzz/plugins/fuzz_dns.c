@@ -3,6 +3,7 @@
  * longer than the client accepts. The first byte selects the number and the kind of the
  * instances. */
 #include "controller-dns/answer.c"
+#include "controller-dns/index.c"
 #include "controller-dns/read.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -30,10 +31,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         dns_answer_error(&question, DNS_REFUSED, &out);
         assert(out.n <= DNS_UDP_MIN);
     } else {
-        n = dns_instances_select(v, n, at.tag, &seed);
-        dns_answer(&zone, &question, &at, v, n, false, &out);
+        struct dns_instance selected[DNS_SELECTED_MAX];
+        struct dns_index index;
+
+        if (!dns_index_init(&index, v, n))
+            return 0;
+        n = dns_index_select(&index, at.tag, question.type, true, &seed, selected);
+        dns_answer(&zone, &question, &at, selected, n, false, &out);
         assert(out.n <= question.udp_max);
-        dns_answer(&zone, &question, &at, v, n, true, &out);
+        dns_answer(&zone, &question, &at, selected, n, true, &out);
+        free(index.rows);
     }
     return 0;
 }
