@@ -116,7 +116,7 @@ def test_any_server_answers_for_both(server_count):
         wait_for_line(events, b'"JobDeregistered"')
     monitor = subprocess.Popen([west.bin, 'monitor', '-region=east', '-server-id=leader', '-log-level=debug'], env=west.cli_env,
                                stdout=subprocess.PIPE, text=True)
-    east.until(lambda: east.get('/v1/jobs') is not None and
+    east.until(lambda: [server.get('/v1/jobs') for server in w.regions[1][0]] and  # One of them is the leader.
                select.select([monitor.stdout], [], [], 0.1)[0], 'a log message of the other region')
     assert monitor.poll() is None, monitor.stdout.read()
 
