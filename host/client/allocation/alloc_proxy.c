@@ -73,16 +73,20 @@ struct nm_alloc *alloc_new_adapted(const struct client *client,
     for (uint32_t i = 0; tg && i < tg->tasks.n; i++) {
         struct nm_task *task = tg->tasks.v[i];
         const struct nm_task *now = group_find_task(running, task->name);
+        bool is_standard = jobspec_task_is_standard_proxy(task);
 
         if (jobspec_task_is_own_proxy(task))
             task_adapt_own_proxy(client, task, now);
-        if (!jobspec_task_is_standard_proxy(task))
+        /* The node has checked only the present driver. An update in place can remove
+         * `kind`, so a task that is no longer a proxy must also keep its driver. */
+        if (now && !nm_streq(now->driver, task->driver)) {
+            task->driver = nm_arena_str(nm_arena_of(copy), now->driver);
+            task->config =
+                now->config ? nm_value_copy(nm_arena_of(copy), now->config) : NULL;
+        }
+        if (!is_standard)
             continue;
-        if (now && !nm_streq(now->driver, task->driver))
-            proxy_set_program(task, now->driver,
-                              nm_value_get_str(now->config, "command", ""),
-                              nm_arena_of(copy));
-        else if (!now && driver && command)
+        if (!now && driver && command)
             proxy_set_program(task, driver, command, nm_arena_of(copy));
         proxy_set_user(task, now, transparent_get_uid(client, tg), nm_arena_of(copy));
     }

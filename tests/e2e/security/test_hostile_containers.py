@@ -78,3 +78,25 @@ def test_podman_reads_texts_as_the_driver_does():
     for number, reason in enumerate(attacks.values()):
         check_contains(job_events(agent, f'attack-{number}'), reason)
     check_contains(job_events(agent, 'plain'), 'Exit Code: 0')
+
+
+def test_update_in_place_keeps_the_driver():
+    """The node denies Docker, and so runs a proxy as a program. An update in place then declares that the task is no proxy."""
+    def job_run(kind):
+        agent.cli('job', 'run', '-detach', agent.job_file(
+            f'job "j" {{\n update {{ max_parallel = 0 }}\n task "t" {{\n driver = "docker"\n kind = "{kind}"\n kill_timeout = "1s"\n'
+            f'config {{\n image = "${{meta.connect.gateway_image}}"\n {NO_NETWORK} command = "sleep"\n args = ["600"]\n}}\n'
+            f'action "{kind or "updated"}" {{\n command = "/bin/true"\n}}\n}}\n}}'))
+
+    engine = Engine().start()
+    engine.create_image('web:1')
+    agent = Agent(config='client {\n options {\n "driver.denylist" = "docker"\n}\n'
+                         'meta {\n "connect.gateway_image" = "web:1"\n "connect.proxy_command" = "/usr/bin/sleep"\n}\n}').start()
+    job_run('connect-gateway')
+    alloc = agent.wait_for_alloc('j')['ID']
+    job_run('')
+    agent.until(lambda: agent.cli('action', '-i=false', '-job', 'j', '-alloc', alloc, '-group', 't', '-task', 't', 'updated') is not None,
+                'the update on the node')
+    agent.cli('alloc', 'restart', alloc)
+    agent.until(lambda: [event['Type'] for event in agent.allocs('j')[0]['TaskStates']['t']['Events']].count('Started') == 2, 'the restart')
+    check_equal(engine.run_client('ps', '-aq'), '')
