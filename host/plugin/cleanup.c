@@ -86,9 +86,6 @@ void plugin_cleanup_remove(struct plugin_cleanup *cleanup, const struct nm_error
         cleanup_finish_step(cleanup, error);
         return;
     }
-    /* The removal moves other objects into this part, so only a new round finds them. */
-    if (cleanup->objects->offset)
-        cleanup->has_failed = cleanup->has_plugin_failed = true;
     log_info("plugin", "the plugin removes abandoned objects", "name", plugin->name,
              "count", nm_arena_printf(cleanup->arena, "%u", request.keys.n), NULL);
     cleanup->call = plugin_call(plugin, PW_REMOVE_EXTERNAL, &pw_external_schema, &request,
@@ -139,12 +136,12 @@ static void cleanup_on_listed(const struct nm_error *error, const uint8_t *body,
 
 /* Requests one part of the plugin's list, and frees the previous part. */
 static void cleanup_list(struct plugin_cleanup *cleanup, struct plugin *plugin,
-                         int64_t offset)
+                         const char *last_key)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *previous = cleanup->arena; /* last_key */
     const struct pw_external request = { .for_jobs = cleanup->options.for_jobs,
-                                         .offset = offset };
+                                         .last_key = last_key };
 
-    nm_arena_free(cleanup->arena);
     cleanup->arena = nm_arena_new();
     cleanup->objects = NULL;
     cleanup->next_object = 0;
@@ -227,11 +224,12 @@ static void cleanup_continue(void *arg)
         cleanup_select_batch(cleanup);
         return;
     }
-    if (cleanup->loss_index && cleanup->objects && cleanup->objects->offset) {
+    if (cleanup->loss_index && cleanup->objects &&
+        !nm_empty(cleanup->objects->last_key)) {
         plugin =
             plugins_find(cleanup->options.plugins, cleanup->kind, cleanup->plugin_name);
         if (plugin) {
-            cleanup_list(cleanup, plugin, cleanup->objects->offset);
+            cleanup_list(cleanup, plugin, cleanup->objects->last_key);
             return;
         }
     }
@@ -250,7 +248,7 @@ static void cleanup_continue(void *arg)
         cleanup_finish_round(cleanup);
         return;
     }
-    cleanup_list(cleanup, plugin, 0);
+    cleanup_list(cleanup, plugin, "");
 }
 
 void plugin_cleanup_set_loss_index(struct plugin_cleanup *cleanup, uint64_t loss_index)

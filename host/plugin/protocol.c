@@ -94,7 +94,7 @@ ROWS(pw_proc, R(pw_proc, task), R(pw_proc, signal), R(pw_proc, pid), R(pw_proc, 
      R(pw_proc, timeout));
 ROWS(pw_external, R(pw_external, node_ids), R(pw_external, alloc_ids),
      R(pw_external, keys), R(pw_external, namespaces), R(pw_external, job_ids),
-     R(pw_external, for_jobs), R(pw_external, offset), R(pw_external, failure));
+     R(pw_external, for_jobs), R(pw_external, last_key), R(pw_external, failure));
 ROWS(pw_run, R(pw_run, task), R(pw_run, pid), R(pw_run, started), R(pw_run, timeout_ns),
      R(pw_run, exec_id), R(pw_run, command), R(pw_run, tty));
 ROWS(pw_spec, R(pw_spec, task), R(pw_spec, command), R(pw_spec, cwd), R(pw_spec, user),

@@ -72,9 +72,9 @@ struct pw_external {
     nomad_strings node_ids, alloc_ids, keys;
     nomad_strings namespaces, job_ids; /* only in a list for jobs */
     bool for_jobs;                     /* in the request for a list */
-    /* A long list is sent in parts. In the request, this is the number of objects to
-     * skip. In the response, it is that number for the next part, or 0 at the end. */
-    int64_t offset;
+    /* A long list is sent in parts, in the order of its keys. A response has its last key
+     * here if a part follows, and the next request repeats it. Otherwise it is "". */
+    const char *last_key;
     const char *failure; /* why the plugin has not listed all objects; "" if it has */
 };
 struct pw_fingerprint {

@@ -20,7 +20,7 @@
  * deadline of 60 seconds.
  *
  * If list_external fails, the host still handles the objects that it has reported. For a
- * list of more than 8 MiB, the host calls it repeatedly, so keep the order stable. The
+ * list of more than 8 MiB, the host calls it repeatedly, and relies on unique keys. The
  * host ignores an object of more than 1 MiB, or whose IDs together exceed 128 bytes.
  *
  * If a driver has NOMAD_RUNS_ELSEWHERE, the client starts a replacement only after these

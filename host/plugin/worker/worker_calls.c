@@ -140,43 +140,97 @@ static void call_init(struct worker_job *job)
 #define EXTERNAL_PART_BYTES (PW_FRAME_MAX / 4)
 #define EXTERNAL_ENCODING_BYTES 32 /* for each object, in addition to its texts */
 
-struct external_result {
-    struct nm_arena *arena;
-    struct pw_external objects;
-    int64_t skip_count, position;
+struct external_object {
+    char *node_id, *alloc_id, *ns, *job_id, *key;
     size_t bytes;
 };
 
-/* Adds the object if it belongs to the requested part. `ns` is NULL without a job. */
-static void external_result_add(struct external_result *result, const char *node_id,
-                                const char *alloc_id, const char *ns, const char *job_id,
-                                const char *key)
+/* Collects the part of a list that has the lowest keys above `last_key`. Unlike a
+ * position, a key stays valid if objects are deleted between two parts. */
+struct external_part {
+    const char *last_key; /* of the previous part; "" for the first one */
+    struct external_object *objects;
+    size_t count, capacity, bytes;
+    char *omitted_key; /* the lowest key that is left to later parts, or NULL */
+};
+
+static int external_object_compare(const void *left, const void *right)
 {
-    struct pw_external *objects = &result->objects;
+    return strcmp(((const struct external_object *)left)->key,
+                  ((const struct external_object *)right)->key);
+}
+
+/* Sorts the objects, and frees the last ones until the rest has at most `bytes_max`. */
+static void external_part_trim(struct external_part *part, size_t bytes_max)
+{
+    if (part->count)
+        qsort(part->objects, part->count, sizeof *part->objects, external_object_compare);
+    while (part->bytes > bytes_max) {
+        struct external_object *object = &part->objects[--part->count];
+
+        part->bytes -= object->bytes;
+        free(object->node_id);
+        free(object->alloc_id);
+        free(object->ns);
+        free(object->job_id);
+        free(part->omitted_key);
+        part->omitted_key = object->key;
+    }
+}
+
+static void external_part_add(struct external_part *part, const char *node_id,
+                              const char *alloc_id, const char *ns, const char *job_id,
+                              const char *key)
+{
     size_t id_bytes = strlen(node_id) + strlen(alloc_id);
-    size_t bytes = id_bytes + strlen(nm_s(ns)) + strlen(nm_s(job_id)) + strlen(key);
+    size_t bytes = id_bytes + strlen(ns) + strlen(job_id) + strlen(key);
 
     if (!*node_id || id_bytes > EXTERNAL_ID_BYTES_MAX ||
-        bytes > EXTERNAL_OBJECT_BYTES_MAX || result->position++ < result->skip_count)
+        bytes > EXTERNAL_OBJECT_BYTES_MAX)
         return;
-    if (result->bytes >= EXTERNAL_PART_BYTES) {
-        objects->offset = result->skip_count + objects->keys.n;
+    if ((*part->last_key && strcmp(key, part->last_key) <= 0) ||
+        (part->omitted_key && strcmp(key, part->omitted_key) >= 0))
         return;
+    if (part->count == part->capacity) {
+        part->capacity = 2 * part->capacity + 16;
+        part->objects = nm_realloc(part->objects, part->capacity, sizeof *part->objects);
     }
-    result->bytes += bytes + EXTERNAL_ENCODING_BYTES;
-    nm_strings_push(result->arena, &objects->node_ids, node_id);
-    nm_strings_push(result->arena, &objects->alloc_ids, alloc_id);
-    nm_strings_push(result->arena, &objects->keys, key);
-    if (!ns)
-        return;
-    nm_strings_push(result->arena, &objects->namespaces, ns);
-    nm_strings_push(result->arena, &objects->job_ids, job_id);
+    bytes += EXTERNAL_ENCODING_BYTES;
+    part->bytes += bytes;
+    part->objects[part->count++] =
+        (struct external_object){ nm_strdup(node_id), nm_strdup(alloc_id), nm_strdup(ns),
+                                  nm_strdup(job_id),  nm_strdup(key),      bytes };
+    if (part->bytes > 2 * EXTERNAL_PART_BYTES)
+        external_part_trim(part, EXTERNAL_PART_BYTES);
+}
+
+/* Moves the objects of the part to the response. */
+static void external_part_finish(struct external_part *part, bool for_jobs,
+                                 struct nm_arena *arena, struct pw_external *response)
+{
+    external_part_trim(part, EXTERNAL_PART_BYTES);
+    for (size_t i = 0; i < part->count; i++) {
+        const struct external_object *object = &part->objects[i];
+
+        nm_strings_push(arena, &response->node_ids, object->node_id);
+        nm_strings_push(arena, &response->alloc_ids, object->alloc_id);
+        nm_strings_push(arena, &response->keys, object->key);
+        if (!for_jobs)
+            continue;
+        nm_strings_push(arena, &response->namespaces, object->ns);
+        nm_strings_push(arena, &response->job_ids, object->job_id);
+    }
+    if (part->omitted_key)
+        response->last_key = response->keys.v[response->keys.n - 1];
+    external_part_trim(part, 0);
+    free(part->omitted_key);
+    free(part->objects);
 }
 
 static void external_add(void *ref, const char *node_id, const char *alloc_id,
                          const char *key)
 {
-    external_result_add(ref, nm_s(node_id), nm_s(alloc_id), NULL, NULL, nm_s(key));
+    external_part_add(ref, nm_s(node_id), nm_s(alloc_id), "", "", nm_s(key));
 }
 
 static void external_ignore(void *ref, const char *node_id, const char *alloc_id,
@@ -192,30 +246,30 @@ static void external_add_for_job(void *ref, const char *node_id, const char *ns,
                                  const char *job_id, const char *key)
 {
     if (!nm_empty(ns) && !nm_empty(job_id))
-        external_result_add(ref, nm_s(node_id), "", ns, job_id, nm_s(key));
+        external_part_add(ref, nm_s(node_id), "", ns, job_id, nm_s(key));
 }
 
 static void call_list_external(struct worker_job *job)
 {
-    struct external_result result = { .arena = job->arena };
-    struct nomad_external_list out = { sizeof out, &result, external_add, NULL };
     const struct pw_external *request = job->m;
+    struct external_part part = { .last_key = nm_s(request->last_key) };
+    struct nomad_external_list out = { sizeof out, &part, external_add, NULL };
+    struct pw_external response = { 0 };
     struct worker *worker = job->worker;
     int code = -ENOTSUP;
 
-    result.skip_count = request->offset;
     if (request->for_jobs) {
         out.add = external_ignore;
         out.add_for_job = external_add_for_job;
     }
     if (worker->plugin.list_external)
         code = worker->plugin.list_external(&worker->instance, &out);
-    if (code < 0 && result.objects.keys.n) {
-        result.objects.failure =
-            nm_empty(reason_get()) ? nm_code_text(code) : reason_get();
+    external_part_finish(&part, request->for_jobs, job->arena, &response);
+    if (code < 0 && response.keys.n) {
+        response.failure = nm_empty(reason_get()) ? nm_code_text(code) : reason_get();
         code = 0;
     }
-    job_send_result(job, code, &pw_external_schema, &result.objects);
+    job_send_result(job, code, &pw_external_schema, &response);
 }
 
 static void call_remove_external(struct worker_job *job)

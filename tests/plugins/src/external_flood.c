@@ -14,15 +14,17 @@
 static int flood_list(struct nomad_instance *in, struct nomad_external_list *out)
 {
     static char text[33 << 20];
+    static unsigned call_count;
     char node_id[37], alloc_id[37];
     glob_t files = { 0 };
 
-    memset(text, 'x', sizeof text - 1);
+    memset(text, '!', sizeof text - 1);
     out->add(out->ref, text, "alloc", "key");
     out->add(out->ref, "node", text, "key");
     out->add(out->ref, "node", "alloc", text);
-    for (int i = 0; i < 1100; i++)
-        out->add(out->ref, "node", "alloc", text + sizeof text - (32 << 10));
+    /* These keys come first in each order. They disappear before the second part. */
+    for (int i = call_count++ % 2 ? 1000 : 0; i < 1100; i++)
+        out->add(out->ref, "node", "alloc", text + sizeof text - (32 << 10) - i);
     (void)glob(FOLDER "/*", 0, NULL, &files);
     for (size_t i = 0; i < files.gl_pathc; i++)
         if (sscanf(files.gl_pathv[i], FOLDER "/%36[^_]_%36s", node_id, alloc_id) == 2)
