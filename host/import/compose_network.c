@@ -187,24 +187,36 @@ static void service_join_networks(struct compose_service *service)
     output_text(config, "ipv6_address", input_text(first, "ipv6_address"));
 }
 
-static void service_convert_hosts(struct compose_service *service)
+/* Converts an item of extra_hosts. If `name` is NULL, the item begins with the name. */
+static void service_add_host(struct compose_service *service, struct input *item,
+                             const char *name)
 {
     struct nm_arena *arena = service->import->arena;
+    char *address = nm_arena_str(arena, input_text(item, ""));
 
+    if (!name)
+        name = strsep(&address, "=:");
+    if (nm_empty(address)) {
+        input_reject(item, "Write NAME=ADDRESS.");
+        return;
+    }
+    for (char *part; (part = strsep(&address, ","));) {
+        part += *part == '[';
+        output_text(output_list(service->task->config, "extra_hosts"), NULL,
+                    nm_arena_printf(arena, "%s:%s", name, strsep(&part, "]")));
+    }
+}
+
+static void service_convert_hosts(struct compose_service *service)
+{
     INPUT_EACH (item, input_get(service->node, "extra_hosts")) {
-        char *address = nm_arena_str(arena, input_text(item, ""));
-        const char *name =
-            item->parent->kind == INPUT_MAP ? item->key : strsep(&address, "=:");
+        const char *name = item->parent->kind == INPUT_MAP ? item->key : NULL;
 
-        if (nm_empty(address)) {
-            input_reject(item, "Write NAME=ADDRESS.");
-            continue;
-        }
-        for (char *part; (part = strsep(&address, ","));) {
-            part += *part == '[';
-            output_text(output_list(service->task->config, "extra_hosts"), NULL,
-                        nm_arena_printf(arena, "%s:%s", name, strsep(&part, "]")));
-        }
+        if (name && item->kind == INPUT_LIST)
+            INPUT_EACH (address, item)
+                service_add_host(service, address, name);
+        else
+            service_add_host(service, item, name);
     }
 }
 

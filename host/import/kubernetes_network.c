@@ -101,10 +101,11 @@ static void pod_join_network(struct kubernetes_pod *pod)
         if (task->network_owner != task)
             continue;
         output_text(task->config, "network_mode", network);
-        if (!pod->group->has_host_network)
+        if (!pod->group->has_host_network) {
             output_text(task->config, "hostname", pod->hostname);
-        if (!pod->is_indexed && !nm_streq(pod->workload->scope, "StatefulSet"))
-            output_text(task->config, "hostname", input_text(pod->spec, "hostname"));
+            if (!pod->is_indexed && !nm_streq(pod->workload->scope, "StatefulSet"))
+                output_text(task->config, "hostname", input_text(pod->spec, "hostname"));
+        }
         INPUT_EACH (alias, input_get(pod->spec, "hostAliases"))
             INPUT_EACH (name, input_get(alias, "hostnames"))
                 output_text(output_list(task->config, "extra_hosts"), NULL,
@@ -224,7 +225,7 @@ struct kubernetes_route {
     struct import_route route;
     struct input *service; /* NULL if the manifests lack it */
     const char *port;      /* name or number of a port of the Service */
-    bool has_guard;
+    bool has_guard, is_converted;
 };
 
 static bool ingress_has_tls(struct input *ingress, const char *host)
@@ -295,6 +296,23 @@ static const char *route_convert(struct kubernetes *kubernetes,
     return reason;
 }
 
+/* Reports a route whose requests another Service can get. The proxy removes a route that
+ * has no allocation, but a controller of Kubernetes can answer with the status 503. */
+static void route_check_fallback(const struct kubernetes_route *route, nm_list routes)
+{
+    const char *path = route->route.path;
+
+    IMPORT_EACH (struct kubernetes_route, other, routes) {
+        const char *prefix = other->route.path;
+
+        if (!other->is_converted || other->service == route->service ||
+            !nm_streq(other->route.host, route->route.host) || nm_streq(prefix, path))
+            continue;
+        if (nm_streq(prefix, "/") || input_path_strip_folder(path, prefix))
+            input_report(route->route.origin, DIFFERENCE_ROUTE_FALLBACK);
+    }
+}
+
 void kubernetes_convert_network(struct kubernetes *kubernetes)
 {
     nm_list routes = { 0 };
@@ -319,5 +337,9 @@ void kubernetes_convert_network(struct kubernetes *kubernetes)
 
         if (reason)
             route_omit(route->route.origin, reason);
+        route->is_converted = !reason;
     }
+    IMPORT_EACH (struct kubernetes_route, route, routes)
+        if (route->is_converted)
+            route_check_fallback(route, routes);
 }

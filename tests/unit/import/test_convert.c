@@ -27,6 +27,11 @@
 #define BACKEND "{serviceName: w, servicePort: 80}"
 #define PATH_RULE(path)                                                                  \
     "rules: [{http: {paths: [{path: " path ", backend: " BACKEND "}]}}]"
+#define TWO_ROUTES(outer, host, inner)                                                   \
+    SELECTED("", "", "ports: [port: 80]")                                                \
+    "\n---\n" INGRESS("{rules: [{http: {paths: [{path: " outer ", backend: " BACKEND     \
+                      "}]}}, {host: '" host "', http: {paths: [{path: " inner            \
+                      ", backend: {serviceName: s, servicePort: 80}}]}}]}")
 #define TRAEFIK(rule, labels)                                                            \
     "services: {a: {image: a, expose: [80], labels: ['traefik.http.routers.r.rule=" rule \
     "', traefik.enable=true, "                                                           \
@@ -172,6 +177,30 @@ static const struct {
     { SERVICE("extra_hosts: ['h=10.0.0.1,[::1]']"),
       IMPORT_CHANGED,
       { "[\"h:10.0.0.1\", \"h:::1\"]" } },
+    { SERVICE("extra_hosts: {h: [10.0.0.1, '[::1]'], i: 10.0.0.2}"),
+      IMPORT_CHANGED,
+      { "[\"h:10.0.0.1\", \"h:::1\", \"i:10.0.0.2\"]" } },
+    { SERVICE("extra_hosts: {h: [[10.0.0.1]]}"), IMPORT_INVALID, { "NAME=ADDRESS" } },
+    { POD("hostNetwork: true, hostname: h", ""),
+      IMPORT_CHANGED,
+      { "!hostname = ", "or with hostNetwork" } },
+    { POD("hostname: h", ""), IMPORT_CHANGED, { "hostname = \"h\"" } },
+    { POD("", "}, {name: d, image: d"), IMPORT_CHANGED, { "work without a network" } },
+    { SERVICE("}, b: {image: b:1, network_mode: 'service:a'"),
+      IMPORT_CHANGED,
+      { "work without a network" } },
+    { SERVICE("ports: ['8500:8500']"), IMPORT_CHANGED, { "protected.ports" } },
+    { INGRESS("{tls: [secretName: s], " PATH_RULE("/") "}"),
+      IMPORT_ACCESS,
+      { "redirects all HTTP requests" } },
+    { TWO_ROUTES("/", "", "/a"), IMPORT_ACCESS, { "[route-fallback]" } },
+    { TWO_ROUTES("/a/", "", "/a/b"), IMPORT_ACCESS, { "[route-fallback]" } },
+    { TWO_ROUTES("/a", "", "/ab"), IMPORT_ACCESS, { "![route-fallback]" } },
+    { TWO_ROUTES("/", "", "/"), IMPORT_ACCESS, { "![route-fallback]" } },
+    { TWO_ROUTES("/", "a.test", "/a"), IMPORT_ACCESS, { "![route-fallback]" } },
+    { INGRESS("{backend: " BACKEND ", " PATH_RULE("/a") "}"),
+      IMPORT_ACCESS,
+      { "![route-fallback]" } },
     { SERVICE("profiles: [two]}, b: {image: b, profiles: ['']"),
       IMPORT_CHANGED,
       { "group \"a\"", "!group \"b\"" } },
