@@ -215,7 +215,7 @@ void catalog_register(struct services_registration *registration)
     /* Without the removal, the catalog keeps the results of the task's previous run. */
     for (size_t i = 0; desired && desired->remove && i < registration->checks_n; i++)
         if (catalog_runs_check(&registration->checks[i]))
-            registration->checks[i].restart_ns = env_mono(desired->catalog->client->env);
+            registration->checks[i].start_ns = env_mono(desired->catalog->client->env);
     catalog_start_login(registration);
     desired =
         wish_new(registration->outside, arena, catalog_service(registration, arena));

@@ -5,7 +5,11 @@
  * Results are kept for the API, for the health of the allocation, and for check_restart:
  * after `limit` consecutive failures, the task is restarted. Failures during `grace` do
  * not count. The grace period begins when the task starts, because a task that has not
- * started cannot answer. */
+ * started cannot answer.
+ *
+ * A program rarely answers as soon as its task has started. So each start, also the
+ * first, adds early probes between the regular ones, until the check passes. Their pauses
+ * grow to the interval. Only regular probes count for check_restart. */
 #include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
@@ -31,9 +35,9 @@ struct check_results {
 #define FAULT_PAUSE_NS (5 * NM_MINUTE)
 /* Templates can change the variables of a running task. */
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
-#define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
-#define RESTART_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
-#define CATALOG_DELAY_NS (5 * NM_SECOND)   /* until a catalog lists a new result */
+#define START_PROBE_MIN_NS (250 * NM_MILLISECOND)
+#define START_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
+#define CATALOG_DELAY_NS (5 * NM_SECOND) /* until a catalog lists a new result */
 /* After a restart of the agent, a command waits this long for the driver to recover its
  * task. The check polls, because the recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
@@ -123,8 +127,7 @@ static bool check_is_in_grace(const struct services_check *check, int64_t now)
     const struct nm_check_restart *restart = check_restart_policy(check);
     int64_t since = check_start_time(check);
 
-    return check->restart_ns || since == INT64_MAX ||
-           now < since + (restart ? restart->grace.ns : 0);
+    return since == INT64_MAX || now < since + (restart ? restart->grace.ns : 0);
 }
 
 static bool check_ignores_warning(const struct services_check *check)
@@ -257,21 +260,49 @@ static void check_set_pending(struct services_check *check)
         catalog_update_health(check->registration);
 }
 
-/* Schedules the next probe. In the first interval after a restart, a failure is retried
- * early. Returns false if the failure is too early to be a result. */
-static bool check_schedule_next(struct services_check *check, bool has_passed)
+/* Begins the early probes that follow the start of a task. */
+static void check_note_start(struct services_check *check)
+{
+    check->start_ns = env_mono(check->registration->services->alloc->client->env);
+    check->interval_start_ns = check->start_ns;
+    check->failures = 0;
+}
+
+/* Returns the pause before the next early probe. */
+static int64_t check_get_retry_pause(const struct services_check *check, int64_t now_ns)
+{
+    return NM_MAX((now_ns - check->start_ns) / 4, START_PROBE_MIN_NS);
+}
+
+enum probe_kind {
+    PROBE_PREMATURE, /* a failure so soon after a start that it is no result */
+    PROBE_EARLY,
+    PROBE_REGULAR,
+};
+
+/* Schedules the next probe, and returns the kind of the probe that has just ended. */
+static enum probe_kind check_schedule_next(struct services_check *check, bool has_passed)
 {
     struct nm_env *env = check->registration->services->alloc->client->env;
-    int64_t elapsed_ns = env_mono(env) - check->restart_ns;
-    int64_t pause_ns = check->spec->interval.ns;
-    int64_t retry_ns = NM_MAX(elapsed_ns / 4, RESTART_PROBE_MIN_NS);
+    int64_t now_ns = env_mono(env), interval_ns = check->spec->interval.ns;
+    int64_t pending_ns = check->start_ns + START_PENDING_NS - now_ns;
+    int64_t pause_ns = check_get_retry_pause(check, now_ns);
+    enum probe_kind kind = pending_ns > 0 ? PROBE_PREMATURE : PROBE_EARLY;
 
-    if (has_passed || elapsed_ns >= pause_ns)
-        check->restart_ns = 0;
-    if (check->restart_ns)
-        pause_ns = NM_MIN(retry_ns, pause_ns - elapsed_ns);
+    if (has_passed || !check->start_ns ||
+        now_ns - check->interval_start_ns >= interval_ns) {
+        kind = PROBE_REGULAR;
+        check->interval_start_ns = now_ns;
+        if (has_passed || pause_ns >= interval_ns)
+            check->start_ns = 0;
+    }
+    if (!check->start_ns)
+        pause_ns = interval_ns;
+    else if (kind == PROBE_PREMATURE)
+        pause_ns = NM_MIN(pause_ns, pending_ns);
+    pause_ns = NM_MIN(pause_ns, interval_ns - (now_ns - check->interval_start_ns));
     env_timer(env, &check->timer, pause_ns, check_run, check);
-    return !check->restart_ns || elapsed_ns >= RESTART_PENDING_NS;
+    return kind;
 }
 
 void check_set_result(const struct probe_result *result, void *arg)
@@ -282,10 +313,12 @@ void check_set_result(const struct probe_result *result, void *arg)
     enum check_status was = check->status;
     int64_t failures = check->failures;
     bool warned = check->warns;
+    enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
-    if (!check_schedule_next(check, result->ok)) {
-        check_set_pending(check);
+    if (kind == PROBE_PREMATURE) {
+        if (was == CHECK_SUCCESS)
+            check_set_pending(check);
         return;
     }
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
@@ -298,7 +331,7 @@ void check_set_result(const struct probe_result *result, void *arg)
         check->since_ns = 0;
         check->failures = check_is_in_grace(check, now) || check_ignores_warning(check)
                               ? 0
-                              : check->failures + 1;
+                              : check->failures + (kind == PROBE_REGULAR);
     } else {
         check->failures = 0;
         if (!check->since_ns)
@@ -419,9 +452,9 @@ static void check_on_confirmation(const struct probe_result *result, void *arg)
 
     check->probe = NULL;
     if (result->ok) {
-        check->restart_ns = 0;
+        check->start_ns = 0;
     } else {
-        pause_ns = NM_MAX((env_mono(env) - check->restart_ns) / 4, RESTART_PROBE_MIN_NS);
+        pause_ns = check_get_retry_pause(check, env_mono(env));
         check_set_pending(check);
     }
     env_timer(env, &check->timer, pause_ns, check_run, check);
@@ -436,20 +469,20 @@ static void check_run_external(struct services_check *check)
     const struct probe_result result = { .ok = check->catalog_status == CHECK_SUCCESS,
                                          .warns = check->catalog_warns,
                                          .output = nm_s(check->catalog_output) };
-    int64_t elapsed_ns = env_mono(alloc->client->env) - check->restart_ns;
+    int64_t elapsed_ns = env_mono(alloc->client->env) - check->start_ns;
     const char *ip;
     int64_t port;
 
     if (check->probe)
         probe_cancel(nm_take(&check->probe));
-    if (check->restart_ns && result.ok &&
+    if (check->start_ns && result.ok &&
         NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
             check->spec->timeout.ns &&
         check_address(check, &ip, &port, NM_UNREAD) == 0) {
         check->probe = probe_start(alloc->client, alloc->alloc->namespace, check->spec,
                                    ip, port, check_on_confirmation, check);
     } else if (check->catalog_status != CHECK_PENDING) {
-        check->restart_ns = 0;
+        check->start_ns = 0;
         check_set_result(&result, check);
     } /* Otherwise check_set_catalog_result() runs the check again. */
 }
@@ -536,20 +569,25 @@ static void check_repeat_for_task(struct services_check *check,
 {
     const struct task_runner *only = check_task(check);
     struct nm_env *env = task->alloc->client->env;
-    enum check_status status =
-        check_is_external(check) ? check->catalog_status : check->status;
+    bool is_external = check_is_external(check);
+    bool passes = (is_external ? check->catalog_status : check->status) == CHECK_SUCCESS;
 
-    if ((only && only != task) || status != CHECK_SUCCESS)
+    if ((only && only != task) || (!passes && (is_external || check_lacks_task(check))))
+        return;
+    /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
+    if (passes && task->task->ingress_plugin)
         return;
     /* The results for a recovered task stay valid. */
     if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
         return;
-    check->restart_ns = env_mono(env);
+    check_note_start(check);
     /* If another task can be the one that answers, only a failure ends the success. */
-    if (only || task_is_only_running_main(task))
-        check_set_pending(check);
-    else if (check->probe)
+    if (only || task_is_only_running_main(task)) {
+        if (passes)
+            check_set_pending(check);
+    } else if (check->probe) {
         return; /* Otherwise a crash loop could cancel each probe before its timeout. */
+    }
     check_cancel(check);
     env_timer(env, &check->timer, 0, check_run, check);
 }
@@ -558,10 +596,7 @@ void checks_repeat_for_task(const struct task_runner *task)
 {
     struct client_services *services = task->alloc->services;
 
-    /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
-    if (!services || task->task->ingress_plugin)
-        return;
-    for (size_t i = 0; i < services->n; i++)
+    for (size_t i = 0; services && i < services->n; i++)
         for (size_t k = 0; k < services->list[i].checks_n; k++)
             check_repeat_for_task(&services->list[i].checks[k], task);
 }
@@ -612,13 +647,13 @@ static void check_load(struct services_check *check)
     }
 }
 
-/* Returns true if the task of these services has just restarted, so that its program may
+/* Returns true if the task of these services has just started, so that its program may
  * not listen yet. catalog_register() handles the checks that a catalog runs. */
-static bool services_follow_restart(const struct client_services *services)
+static bool services_follow_start(const struct client_services *services)
 {
     const struct task_runner *task = services->task;
 
-    return task && task->restarts && !services->job_changed &&
+    return task && !services->job_changed &&
            task->started_ns > task->alloc->check_results->loaded_ns;
 }
 
@@ -639,8 +674,8 @@ void checks_start(struct services_registration *registration)
         check->output = nm_strdup("nomad: waiting to run");
         check_set_id(check);
         check_load(check);
-        if (services_follow_restart(registration->services) && !check_is_external(check))
-            check->restart_ns = env_mono(client->env);
+        if (services_follow_start(registration->services) && !check_is_external(check))
+            check_note_start(check);
         env_timer(client->env, &check->timer, 0, check_run, check);
     }
 }

@@ -255,7 +255,7 @@ static bool registration_lacks_task(const struct services_registration *registra
     if (registration->outside)
         return false;
     for (size_t i = 0; i < registration->checks_n; i++)
-        if (registration->checks[i].restart_ns &&
+        if (registration->checks[i].start_ns &&
             registration->checks[i].status == CHECK_PENDING)
             return true;
     return !registration->services->task &&

@@ -41,8 +41,9 @@ struct services_check {
     char *fault;            /* the failure as the servers get it, or NULL */
     int64_t fault_ns;       /* wall clock, when `fault` was set */
     unsigned fault_count;   /* texts that `fault` has had since the check last passed */
-    /* Monotonic time of a task's start that has outdated the last success, or 0. */
-    int64_t restart_ns;
+    /* Monotonic time of a task's start, while early probes follow it, or 0. */
+    int64_t start_ns;
+    int64_t interval_start_ns; /* monotonic time of the last regular probe or start */
     int64_t kept_status; /* in the external catalog before an update of the job, or 0 */
 };
 
@@ -188,7 +189,7 @@ void checks_start(struct services_registration *registration);
 void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old);
 void checks_stop(struct services_registration *registration);
-/* Repeats the checks of the group that have passed before this start of the task. */
+/* Repeats the checks of the group that depend on the task, which has just started. */
 void checks_repeat_for_task(const struct task_runner *task);
 /* Sets the result of a check that the catalog runs itself. */
 void check_set_catalog_result(struct services_check *check, enum check_status status,

@@ -647,6 +647,60 @@ static void check_of_a_restarted_task_is_retried_before_the_interval_ends(void *
     net_listener_free(listener);
 }
 
+/* Starts a task whose program answers only after its check has become a fault. Early
+ * probes must find the answer, and must not count for check_restart. */
+static void world_run_slow_task(struct world *world, bool is_task_service)
+{
+    struct net_listener *listener = check_server_start(world);
+    struct nm_alloc *alloc =
+        alloc_new_with_service(SLOW_CHECK, "", net_listener_port(listener));
+    struct nm_task_group *group = alloc->job->task_groups.v[0];
+    struct alloc_runner *runner;
+
+    if (is_task_service) {
+        NM_AT(nm_task, group->tasks, 0)->services = group->services;
+        group->services = (nm_list){ 0 };
+    }
+    response_status = 503;
+    request_count = 0;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, request_count >= 3);
+    runner = client_alloc(world->client, ALLOC_1);
+    world_speed_up(world, 10);
+    UNTIL(world, runner->service_fault);
+    response_status = 200;
+    UNTIL(world, !runner->service_fault && alloc_checks_pass(runner, &(int64_t){ 0 }));
+    assert_int_equal(fake_started, 1);
+    net_listener_free(listener);
+}
+
+static void check_of_a_task_is_retried_after_the_first_start(void **state)
+{
+    world_run_slow_task(*state, true);
+}
+
+static void check_of_a_group_is_retried_after_the_first_start(void **state)
+{
+    world_run_slow_task(*state, false);
+}
+
+static void failed_check_of_a_group_is_repeated_after_a_restart(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct task_runner *task = task_start_with_delay(
+        world, alloc_new_with_service(SLOW_CHECK, "", net_listener_port(listener)));
+    struct services_check *check = task->alloc->services->list->checks;
+
+    UNTIL(world, check->status == CHECK_SUCCESS && !check->start_ns);
+    task_restart_now(task);
+    /* This probe falls between the two runs. */
+    check_set_result(&(struct probe_result){ .output = "refused" }, check);
+    UNTIL(world, fake_started == 2 && check->status == CHECK_SUCCESS);
+    net_listener_free(listener);
+}
+
 /* Returns the first of two tasks when the check of their group passes. */
 static struct task_runner *world_run_two_tasks(struct world *world,
                                                struct net_listener *listener)
@@ -675,7 +729,7 @@ static void restarts_of_another_task_do_not_postpone_a_timeout(void **state)
     struct task_runner *task = world_run_two_tasks(world, listener);
     const struct services_check *check = task->alloc->services->list->checks;
 
-    UNTIL(world, !check->restart_ns);
+    UNTIL(world, !check->start_ns);
     response_status = request_count = 0;
     task_restart_now(task);
     UNTIL(world, request_count == 1);
@@ -973,6 +1027,9 @@ int main(void)
         WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
         WORLD_TEST(failure_after_a_restart_is_a_fault_before_the_interval_ends),
         WORLD_TEST(check_of_a_restarted_task_is_retried_before_the_interval_ends),
+        WORLD_TEST(check_of_a_task_is_retried_after_the_first_start),
+        WORLD_TEST(check_of_a_group_is_retried_after_the_first_start),
+        WORLD_TEST(failed_check_of_a_group_is_repeated_after_a_restart),
         WORLD_TEST(restarts_of_another_task_do_not_postpone_a_timeout),
         WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
         WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
