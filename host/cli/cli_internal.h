@@ -626,6 +626,8 @@ void cli_hint_quota(struct cli *cli, const json_t *job, const json_t *failed);
 void cli_hint_region(struct cli *cli); /* lists the existing regions */
 /* Prints a hint for an empty list: without a token the list can be incomplete. */
 void cli_hint_empty(struct cli *cli);
+/* Prints a hint if the servers can have omitted allocations of a node for this token. */
+void cli_hint_hidden_allocs(struct cli *cli);
 /* Prints a hint if a deleted object did not exist, which Nomad reports as success. list:
  * the command that lists the objects. */
 void cli_hint_nothing(struct cli *cli, const char *what, const char *list);

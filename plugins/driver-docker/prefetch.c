@@ -73,6 +73,8 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
         return nomad_fail(task, -EINVAL, "work_dir must be absolute; begin it with /");
     if (*cgroups && strcmp(cgroups, "host") && strcmp(cgroups, "private"))
         return nomad_fail(task, -EINVAL, "cgroupns is invalid; write host or private");
+    if (json_integer_value(json_object_get(host, "ShmSize")) < 0)
+        return nomad_fail(task, -EINVAL, "shm_size is negative; write a number of bytes");
     json_array_foreach (json_object_get(host, "ExtraHosts"), i, item)
         if (!host_entry_is_valid(json_string_value(item)))
             return nomad_fail(task, -EINVAL,

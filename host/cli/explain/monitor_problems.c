@@ -12,8 +12,29 @@ static bool event_is_failure(const json_t *end)
            strcmp(nm_s(json_text(json_member(end, "Details"), "exit_code")), "0");
 }
 
+/* Returns the remedy for an error with which the executor could not start a program. */
+static const char *start_error_find_advice(const char *text)
+{
+    if (!nm_has_prefix(text, "fork/exec ") && !nm_has_prefix(text, "exec: \""))
+        return NULL;
+    if (nm_has_suffix(text, "permission denied"))
+        return "The user of the task cannot execute this file: correct command, user or "
+               "the mode of the file";
+    if (nm_has_suffix(text, "no such file or directory") ||
+        nm_has_suffix(text, "not found in $PATH"))
+        return "The task cannot find this program: correct command, or download the "
+               "program with an artifact block. The driver exec sees only the folders of "
+               "chroot_env";
+    if (nm_has_suffix(text, "xec format error"))
+        return "The file is not a program for this node: begin a script with #!/bin/sh, "
+               "or use a build for the node's processor";
+    return NULL;
+}
+
 const char *cli_exit_advice(const json_t *event)
 {
+    if (nm_streq(json_text(event, "Type"), "Driver Failure"))
+        return start_error_find_advice(json_text(event, "DisplayMessage"));
     if (strcmp(json_text(event, "Type"), "Terminated"))
         return NULL;
     if (!strcmp(nm_s(json_text(json_member(event, "Details"), "oom_killed")), "true"))

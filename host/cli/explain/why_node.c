@@ -59,6 +59,15 @@ bool cli_job_allows_node(const json_t *job, const json_t *node)
     return node_is_eligible(node) && node_is_ready_for_job(job, node);
 }
 
+static void names_add_node(struct node_names *names, const json_t *node)
+{
+    names_add(names,
+              nm_arena_printf(names->cli->arena, "\"%s\" (%s, pool %s, %s%s)",
+                              json_text(node, "Name"), json_text(node, "Datacenter"),
+                              json_text(node, "NodePool"), json_text(node, "Status"),
+                              node_is_eligible(node) ? "" : ", ineligible"));
+}
+
 /* ---- no suitable node -------------------------------------------------------------- */
 static void hint_no_node(struct cli *cli, const json_t *job, const json_t *nodes)
 {
@@ -73,11 +82,7 @@ static void hint_no_node(struct cli *cli, const json_t *job, const json_t *nodes
     json_array_foreach (json_member(job, "Datacenters"), i, value)
         names_add(&wanted, nm_s(json_string_value(value)));
     json_array_foreach ((json_t *)(uintptr_t)nodes, i, value)
-        names_add(&there, nm_arena_printf(
-                              cli->arena, "\"%s\" (%s, pool %s, %s%s)",
-                              json_text(value, "Name"), json_text(value, "Datacenter"),
-                              json_text(value, "NodePool"), json_text(value, "Status"),
-                              node_is_eligible(value) ? "" : ", ineligible"));
+        names_add_node(&there, value);
     fprintf(cli_hint_stream(cli),
             "\n==> The job can run only in datacenter %s, node pool %s, and no node "
             "there is %s. The cluster has: %s.\n",
@@ -344,6 +349,33 @@ bool cli_hint_mesh(struct cli *cli, const json_t *job, const json_t *group)
 }
 
 /* ---- devices and volumes ----------------------------------------------------------- */
+/* Prints the nodes that have the host volume of a request. Returns false if there is
+ * none. With per_alloc, a volume on a usable node belongs to another allocation. */
+static bool hint_volume_nodes(struct cli *cli, const json_t *job, const json_t *request,
+                              const json_t *nodes)
+{
+    const char *source = json_text(request, "Source"), *name;
+    const char *prefix = nm_arena_printf(cli->arena, "%s[", source);
+    struct node_names names = { cli, "", 0 };
+    json_t *node, *volume;
+    size_t i;
+
+    json_array_foreach ((json_t *)(uintptr_t)nodes, i, node)
+        json_object_foreach (json_member(node, "HostVolumes"), name, volume)
+            if (json_bool(request, "PerAlloc")
+                    ? nm_has_prefix(name, prefix) && !cli_job_allows_node(job, node)
+                    : nm_streq(name, source))
+                names_add_node(&names, node);
+    if (names.n)
+        fprintf(cli_hint_stream(cli),
+                "\n==> The job requires the host volume \"%s\", which is on %s.\n"
+                "    The node must be ready, eligible and allowed for the job, and offer "
+                "all volumes of the group with the requested access. A new volume would "
+                "be empty.\n",
+                source, names.text);
+    return names.n > 0;
+}
+
 static void hint_volumes(struct cli *cli, const json_t *job, const json_t *group,
                          const json_t *nodes)
 {
@@ -357,7 +389,8 @@ static void hint_volumes(struct cli *cli, const json_t *job, const json_t *group
             json_object_foreach (json_member(node, "HostVolumes"), name, value)
                 names_add(&names, name);
     json_object_foreach (json_member(group, "Volumes"), name, value)
-        if (!strcmp(json_text(value, "Type"), "host"))
+        if (!strcmp(json_text(value, "Type"), "host") &&
+            !hint_volume_nodes(cli, job, value, nodes))
             fprintf(
                 cli_hint_stream(cli),
                 "\n==> The job requires the host volume \"%s\". Nodes have: %s. Create "

@@ -82,10 +82,24 @@ int cli_print_nodes(struct cli *cli)
         else
             puts("No nodes registered");
         cli_print_next_page(cli);
+        if (cli_flag(cli, "allocs"))
+            cli_hint_hidden_allocs(cli);
         cli_web_set_link(cli, "View and manage Nomad clients", "/ui/clients");
     }
     json_decref(list);
     return r;
+}
+
+void cli_hint_hidden_allocs(struct cli *cli)
+{
+    json_auto_t *token = NULL;
+
+    fflush(stdout);
+    if (cli_hints_enabled(cli) && cli_get(cli, &token, "/v1/acl/token/self") == 0 &&
+        nm_streq(json_text(token, "Type"), "client"))
+        fputs("\n==> This result includes only the namespaces in which the token has the "
+              "capability read-job. Allocations of other namespaces can still run.\n",
+              stderr);
 }
 
 /* Returns the ID of the agent's own node, or NULL after an error message. */

@@ -12,8 +12,8 @@
 struct node_drain_watch {
     struct cli *cli;
     const char *node;
-    /* over: the drain has ended; deleted: all allocations have stopped */
-    bool ignore_system, over, deleted;
+    /* over: the drain has ended; deleted: all drained allocations have stopped */
+    bool over, deleted;
     uint64_t node_index; /* index of the last answer about the node */
     struct nm_map *seen; /* maps allocation ID to its last state */
 };
@@ -29,7 +29,7 @@ static bool alloc_is_running(const json_t *a)
            nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_PENDING);
 }
 
-/* Prints changes of an allocation. Returns true while it runs. */
+/* Prints changes of an allocation. Returns true if the monitor must wait for it. */
 static bool watch_update_alloc(struct node_drain_watch *watch, const json_t *a)
 {
     struct alloc_state now = {
@@ -54,9 +54,8 @@ static bool watch_update_alloc(struct node_drain_watch *watch, const json_t *a)
         cli_print_event(watch->cli, "", "Alloc \"%s\" draining", json_text(a, "ID"));
     }
     *old = now;
-    return alloc_is_running(a) &&
-           !(watch->ignore_system &&
-             !strcmp(json_text(json_member(a, "Job"), "Type"), "system"));
+    /* The servers mark the allocations of a drain before they complete it. */
+    return alloc_is_running(a) && (!watch->over || now.migrating || now.stopping);
 }
 
 static int watch_update_node(struct node_drain_watch *watch)
@@ -86,14 +85,24 @@ static int watch_update_node(struct node_drain_watch *watch)
     return 0;
 }
 
-/* Monitors until the drain has ended and all allocations have stopped. `before` lists the
- * allocations of the node before the drain, or is NULL. Returns 0 or an exit code. */
-static int drain_watch(struct cli *cli, const char *node, bool ignore_system,
-                       const json_t *before)
+static void drain_print_result(struct cli *cli, const char *node, size_t staying_count)
 {
-    struct node_drain_watch watch = {
-        .cli = cli, .node = node, .ignore_system = ignore_system, .seen = nm_map_new()
-    };
+    if (staying_count)
+        cli_print_event(cli, "",
+                        "The drain has ended, but %zu allocation%s can still run on node "
+                        "\"%s\"",
+                        staying_count, staying_count == 1 ? "" : "s", node);
+    else
+        cli_print_event(cli, "", "All allocations on node \"%s\" have stopped", node);
+    cli_hint_hidden_allocs(cli);
+}
+
+/* Monitors until the drain has ended and its allocations have stopped. `before` lists the
+ * allocations of the node before the drain, or is NULL. Returns 0 or an exit code. */
+static int drain_watch(struct cli *cli, const char *node, const json_t *before)
+{
+    struct node_drain_watch watch = { .cli = cli, .node = node, .seen = nm_map_new() };
+    size_t staying_count = 0;
     uint64_t index = 0;
     int r = 0;
 
@@ -113,14 +122,18 @@ static int drain_watch(struct cli *cli, const char *node, bool ignore_system,
         if (r || watch.deleted)
             continue;
         index = cli->index;
-        json_array_foreach (allocs, i, a)
+        staying_count = 0;
+        json_array_foreach (allocs, i, a) {
             remaining += watch_update_alloc(&watch, a);
+            staying_count += alloc_is_running(a) ||
+                             nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_UNKNOWN);
+        }
         json_decref(allocs);
         watch.deleted = !remaining;
     }
     /* The token may not see all allocations, so this is reported only after the drain. */
     if (r == 0)
-        cli_print_event(cli, "", "All allocations on node \"%s\" have stopped", node);
+        drain_print_result(cli, node, staying_count);
     nm_map_free(watch.seen);
     return r;
 }
@@ -210,7 +223,7 @@ static int drain_update(struct cli *cli, const char *node, int64_t deadline)
     }
     cli_print_event(cli, "", "Press Ctrl-C to stop monitoring; the drain continues");
     cli_print_event(cli, "", "Node \"%s\" drain strategy set", node);
-    return drain_watch(cli, node, cli_flag(cli, "ignore-system"), before);
+    return drain_watch(cli, node, before);
 }
 
 int cli_node_drain(struct cli *cli)
@@ -243,8 +256,7 @@ int cli_node_drain(struct cli *cli)
         return 0;
     }
     cli_print_event(cli, "", "Monitoring node \"%s\": Ctrl-C to detach monitoring", node);
-    r = drain_watch(cli, node,
-                    json_bool(json_member(n, "DrainStrategy"), "IgnoreSystemJobs"), NULL);
+    r = drain_watch(cli, node, NULL);
     json_decref(n);
     return r;
 }

@@ -411,6 +411,7 @@ int cli_node_status(struct cli *cli)
         cli_print_device_groups(cli, n);
         map_block(cli, "Meta", json_member(n, "Meta"));
     }
+    cli_hint_hidden_allocs(cli);
     json_decref(allocs);
     json_decref(stats);
     json_decref(n);

@@ -371,9 +371,15 @@ int cli_volume_deregister(struct cli *cli)
 int cli_volume_detach(struct cli *cli)
 {
     if (cli_delete(cli, NULL, "/v1/volume/csi/%s/detach?node=%s",
-                   cli_esc(cli, cli->args[0]), cli_esc(cli, cli->args[1])) < 0)
-        return cli_fail("Error detaching volume: %s", cli->err.what);
-    return 0;
+                   cli_esc(cli, cli->args[0]), cli_esc(cli, cli->args[1])) == 0)
+        return 0;
+    cli_fail("Error detaching volume: %s", cli->err.what);
+    if (strstr(cli->err.what, "Unknown allocation") && cli_hints_enabled(cli))
+        fputs("\n==> No terminated allocation on this node has a claim to the volume. "
+              "Stop its allocations first, and write the whole ID of the node: nomad "
+              "node status -verbose\n",
+              stderr);
+    return 1;
 }
 
 /* ---- claims ------------------------------------------------------------------------ */

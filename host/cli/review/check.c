@@ -5,10 +5,12 @@
 
 #include <signal.h>
 
+#include "base/clock.h"
 #include "base/signal_names.h"
 #include "base/text/strings.h"
 #include "common/text/linux_options.h"
 #include "jobspec/fixed_names.h"
+#include "jobspec/jobspec.h"
 #include "template/template.h"
 
 /* ---- kinds of fields --------------------------------------------------------------- */
@@ -53,6 +55,20 @@ static void effect_check(struct job_review *review, const struct job_setting *se
                             nm_streq(setting->name, "stagger")))
         review_report(review, HCL_WARNING, setting, "This setting %s. Remove it.",
                       setting->field->doc);
+}
+
+/* Begins a day ago, because the time zone of the job can be behind UTC. */
+static void cron_check(struct job_review *review, const struct job_setting *setting)
+{
+    int64_t yesterday_sec = nm_now_ns() / NM_SECOND - 24 * 3600;
+    struct jobspec_cron cron;
+
+    if (jobspec_cron_parse(setting->text, &cron, NM_UNREAD) == 0 &&
+        jobspec_cron_next(&cron, NULL, yesterday_sec) == NM_CRON_NONE)
+        review_report(review, HCL_WARNING, setting,
+                      "No future date matches \"%s\", so this expression never launches "
+                      "the job. Correct the day, the month or the year.",
+                      setting->text);
 }
 
 /* Returns true if the signal causes a constraint that no node meets. The servers convert
@@ -333,6 +349,8 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         effect_check(review, setting);
         if (setting->field->kind == NM_K_DURATION)
             duration_check(review, setting);
+        if (setting_is(setting, "periodic.cron") || setting_is(setting, "periodic.crons"))
+            cron_check(review, setting);
         if (nm_has_suffix(setting->name, "_signal"))
             signal_check(review, setting);
         if (setting_is(setting, "template.data"))

@@ -268,6 +268,12 @@ static bool group_uses_host_network(const struct nm_task_group *group)
     return !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
 }
 
+static bool task_is_isolated(const struct nm_task *task)
+{
+    return review_pattern_matches("^(docker|podman)$", task->driver) &&
+           !nm_streq(nm_value_get_str(task->config, "network_mode", ""), "host");
+}
+
 /* Returns true if a setting in this block can publish the port, or can make a container
  * reachable at an address of its own. */
 static bool block_can_use_port(const struct job_setting *block, const char *label)
@@ -280,6 +286,14 @@ static bool block_can_use_port(const struct job_setting *block, const char *labe
     if (nm_streq(block->path, "group.task.config.network_mode"))
         return !review_pattern_matches("^(bridge|host|)$", block->text);
     if (nm_streq(block->path, "group.task.config.port_map"))
+        return true;
+    /* The servers can add a proxy that listens on the port. */
+    if (nm_streq(block->path, "group.service.connect") && block->object &&
+        !((const struct nm_consul_connect *)block->object)->native)
+        return true;
+    /* A program of the node can listen on the node's port, or forward it. */
+    if (block->task && strstr(nm_s(block->text), "NOMAD_HOST_PORT_") &&
+        !task_is_isolated(block->task))
         return true;
     if (block->field && nm_streq(block->name, "address_mode"))
         return !review_pattern_matches("^(auto|host|)$", block->text);
@@ -299,13 +313,8 @@ static void port_check_use(struct job_review *review, const struct job_setting *
     if (!group_uses_host_network(block->group) ||
         block_can_use_port(block->parent->parent, port->label))
         return;
-    for (uint32_t i = 0; i < tasks->n; i++) {
-        const struct nm_task *task = tasks->v[i];
-
-        isolated_count +=
-            task && review_pattern_matches("^(docker|podman)$", task->driver) &&
-            !nm_streq(nm_value_get_str(task->config, "network_mode", ""), "host");
-    }
+    for (uint32_t i = 0; i < tasks->n; i++)
+        isolated_count += tasks->v[i] && task_is_isolated(tasks->v[i]);
     if (isolated_count && (isolated_count == tasks->n || port_is_translated(port)))
         review_report(review, HCL_WARNING, block,
                       "No container publishes the port \"%s\", so its connections are "
@@ -592,6 +601,19 @@ static void populated_folder_check(struct job_review *review,
                   folder->text);
 }
 
+static void hard_limit_check(struct job_review *review, const struct job_setting *limit)
+{
+    const struct nm_resources *resources = limit->task->resources;
+    int64_t limit_mb;
+
+    if (nm_streq(limit->task->driver, "docker") && resources &&
+        nm_parse_i64(limit->text, &limit_mb) == 0 && limit_mb > 0 &&
+        limit_mb < resources->memory_mb)
+        review_report(review, HCL_WARNING, limit,
+                      "A limit below the memory of the resources block has no effect. "
+                      "Reduce memory, or remove this setting.");
+}
+
 void review_check_combinations(struct job_review *review,
                                const struct job_setting *setting)
 {
@@ -634,5 +656,8 @@ void review_check_combinations(struct job_review *review,
     } else if (setting->text &&
                nm_streq(setting->path, "group.task.config.populate_volumes")) {
         populated_folder_check(review, setting);
+    } else if (setting->text &&
+               nm_streq(setting->path, "group.task.config.memory_hard_limit")) {
+        hard_limit_check(review, setting);
     }
 }

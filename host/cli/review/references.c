@@ -222,6 +222,45 @@ static bool variable_check_secret(const struct reference_scope *scope,
     return true;
 }
 
+static void keys_append(struct nm_arena *arena, nomad_strings *keys,
+                        const char *const *added, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        nm_strings_push(arena, keys, cli_label_to_variable(arena, nm_s(added[i])));
+}
+
+/* Returns false if `name` is not a variable of metadata. A region can add metadata. */
+static bool variable_check_meta(const struct reference_scope *scope,
+                                const struct job_setting *setting, const char *name)
+{
+    const struct nm_job *job = NM_AT(job_setting, scope->review->settings, 0)->object;
+    const struct nm_parameterized_job_config *dispatch = job->parameterized_job;
+    const nomad_map *maps[] = { &job->meta, &setting->group->meta, &setting->task->meta };
+    nomad_strings keys = { 0 };
+    const char *key;
+
+    if (!nm_has_prefix(name, "NOMAD_META_"))
+        return false;
+    key = name + strlen("NOMAD_META_");
+    for (size_t i = 0; i < NM_COUNT(maps); i++)
+        keys_append(scope->arena, &keys, maps[i]->k, maps[i]->n);
+    if (dispatch) {
+        keys_append(scope->arena, &keys, dispatch->meta_required.v,
+                    dispatch->meta_required.n);
+        keys_append(scope->arena, &keys, dispatch->meta_optional.v,
+                    dispatch->meta_optional.n);
+    }
+    for (uint32_t i = 0; i < keys.n; i++)
+        if (nm_strcaseeq(keys.v[i], cli_label_to_variable(scope->arena, key)))
+            return true;
+    if (!job->multiregion && !task_has_env_template(setting->task))
+        review_report(scope->review, HCL_WARNING, setting,
+                      "${%s} has no value: no meta block has the key \"%s\". Correct the "
+                      "name, or add the key to a meta block.",
+                      name, key);
+    return true;
+}
+
 /* Other variables cause only warnings, because the environment of a node can have them.
  */
 static void variable_check(const struct reference_scope *scope,
@@ -259,19 +298,10 @@ static void variable_check(const struct reference_scope *scope,
         "PATH",
     };
     static const char *const families[] = {
-        "NOMAD_META_",
-        "NOMAD_TOKEN",
-        "NOMAD_UPSTREAM_",
-        "NOMAD_ENVOY_",
-        "NOMAD_envoy_",
-        "NOMAD_IPv",
-        "NOMAD_ALLOC_INTERFACE_",
-        "VAULT_",
-        "CONSUL_",
-        "CSI_",
-        "attr.",
-        "meta.",
-        "env.",
+        "NOMAD_TOKEN",  "NOMAD_UPSTREAM_", "NOMAD_ENVOY_",
+        "NOMAD_envoy_", "NOMAD_IPv",       "NOMAD_ALLOC_INTERFACE_",
+        "VAULT_",       "CONSUL_",         "CSI_",
+        "attr.",        "meta.",           "env.",
     };
     const struct nm_task *task = setting->task;
     bool is_own_value =
@@ -281,6 +311,7 @@ static void variable_check(const struct reference_scope *scope,
     if ((task && !is_own_value && nm_map_value(&task->env, name)) ||
         variable_check_port(scope, setting, name, setting_is_in_config(setting)) ||
         !task || variable_check_secret(scope, setting, name) ||
+        variable_check_meta(scope, setting, name) ||
         nm_is_one_of(name, names, NM_COUNT(names)) ||
         name_skip_prefix(name, families, NM_COUNT(families)) ||
         task_has_env_template(task) || task->ingress_plugin ||

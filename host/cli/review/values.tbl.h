@@ -120,6 +120,8 @@ V(WARNING, "task.config.volumes", CONTAINER, "^(~|\\$PWD|\\$HOME)", ALWAYS,
 V(WARNING, "task.config.logging.driver", "^podman$", "!^(nomad|journald|)$|\\$", ALWAYS,
   "This log driver has no effect. Write \"journald\", or remove it.")
 IGNORED("task.config.ports", ".", "^(none|container:.*|task:.*)$", "network_mode")
+V(ERROR, "task.config.shm_size", "^docker$", "^-0*[1-9]\\d*$", ALWAYS,
+  "The engine rejects a negative size. Write a number of bytes, or remove this setting.")
 V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
 MOUNT(WARNING, "tmpfs_options.size", "^[1-9]\\d{0,3}$", ALWAYS,

@@ -245,6 +245,41 @@ def test_drain_reports_allocations(agent):
     check_equal(text.endswith('Failed to parse answer: EOF\n'), True)
 
 
+def test_drain_reports_what_still_runs(agent):
+    """A drain does not wait for allocations that it leaves, or call them stopped. A token without read-job learns that it sees none."""
+    agent.cli('job', 'run', agent.job_file(JOB % ('live', 'system', '', QUICK, LIVE)))
+    node = agent.wait_for_alloc('live')['NodeID']
+    for options in ['-enable', '-yes', '-ignore-system'], ['-monitor']:
+        text = cli_with_hints(agent, 'node', 'drain', *options, node, code=0)
+        check_contains(text, '1 allocation can still run')
+        check_lacks(text, 'have stopped')
+        check_lacks(text, 'read-job')
+    agent.put('/v1/acl/policy/nodes', {'Name': 'nodes', 'Rules': 'node { policy = "write" }'})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['nodes']})['SecretID']
+    for args in ['drain', '-monitor', node], ['status', '-allocs'], ['status', '-short', node]:
+        check_contains(cli_with_hints(agent, 'node', *args, code=0, NOMAD_TOKEN=token), 'capability read-job')
+
+
+def test_volume_on_ineligible_node(agent):
+    """The hint names the node that has a volume, and does not advise to create an empty one."""
+    Agent(name='other', join=agent).start()
+    node = next(node['ID'] for node in agent.get('/v1/nodes') if node['Name'] == 'e2e')
+    agent.cli('volume', 'create', '-', stdin=f'type = "host"\nname = "data"\nplugin_id = "mkdir"\nnode_id = "{node}"\n')
+    agent.cli('node', 'eligibility', '-disable', node)
+    file = agent.job_file(JOB % ('db', 'batch', '', 'volume "v" {\n type = "host"\n source = "data"\n }', LIVE))
+    output = cli_with_hints(agent, 'job', 'plan', file)
+    check_contains(output, 'which is on "e2e" (dc1, pool default, ready, ineligible)')
+    check_lacks(output, 'volume create')
+
+
+def test_remedy_for_program_that_cannot_start(agent):
+    """The hints of a task whose program cannot start say what to change."""
+    for name, command, remedy in ('mode', '/etc/passwd', 'mode of the file'), ('path', 'missing', 'artifact block'):
+        text = JOB % (name, 'batch', '', 'reschedule {\n attempts = 0\n }', '')
+        agent.cli('job', 'run', '-detach', agent.job_file(text.replace('/bin/sh', command)))
+        check_contains(cli_with_hints(agent, 'alloc', 'status', agent.wait_for_alloc(name, 'failed')['ID']), remedy)
+
+
 def test_start_of_stopped_batch_job(agent):
     """'job start' runs a stopped batch job again."""
     agent.cli('job', 'run', agent.job_file(JOB % ('once', 'batch', '', '', 'exit 0')))

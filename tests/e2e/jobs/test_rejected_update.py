@@ -348,6 +348,7 @@ DRIVER_UPDATES = {
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'), ({'image': 'localhost/web:'}, {}, 'empty tag'),
                                    ({'network_mode': 'host', 'sysctl': [{'net.core.somaxconn': '999'}]}, {}, 'network of the node'),
+                                   ({'shm_size': -1}, {}, 'shm_size is negative'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],

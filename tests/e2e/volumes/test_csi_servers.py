@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-from lib import PROGRAM, Agent, Failure, check_equal
+from lib import PROGRAM, Agent, Failure, check_contains, check_equal
 from lib.real_nomad import RealNomad
 from lib.wire_node import Node
 
@@ -244,6 +244,7 @@ def test_node_removed_during_detach():
     alloc = alloc_wait(server, 'db')
     n = {n.id: n for n in (n1, n2)}[alloc['NodeID']]
     claim_volume(n, alloc, 'db')
+    check_contains(server.cli('volume', 'detach', 'db', n.id, code=1, NOMAD_CLI_SHOW_HINTS=''), 'Stop its allocations first')
 
     def last_word(_):
         server.put(f'/v1/node/{n.id}/purge')
