@@ -33,6 +33,11 @@ static void job_delete_rollout(struct fsm_tx *tx, const struct nm_job *version)
 
     if (!rollout)
         return;
+    /* A dead job can outlive its namespace. Nothing would delete its tombstones. */
+    if (!store_namespace(tx->store, version->namespace)) {
+        store_delete(tx->store, STORE_ROLLOUTS, rollout);
+        return;
+    }
     it = store_scan(tx->store, STORE_BY_ROLLOUTS, 2, version->namespace, "", NULL);
     newest = store_next(&it);
     tombstone = NM_MAKE(nm_rollout);

@@ -166,7 +166,7 @@ static int namespace_check_unused(struct fsm_tx *tx, const char *name)
     return 0;
 }
 
-/* A namespace without jobs has only the tombstones of rollouts (apply_job.c). */
+/* Deletes the tombstones of rollouts (apply_job.c). Dead jobs keep their rollouts. */
 static void namespace_delete_rollouts(struct fsm_tx *tx, const char *name)
 {
     struct store_iter it = store_scan(tx->store, STORE_BY_ROLLOUTS, 2, name, "", NULL);

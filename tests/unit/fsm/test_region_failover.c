@@ -117,10 +117,9 @@ static void snapshots_omit_tables_without_use(void **state)
     store_free(store);
 }
 
-static void rollout_register_and_purge(struct store *store, int number)
+static void rollout_register(struct store *store, int number)
 {
     struct nm_rollout_register_request *req = NM_MAKE(nm_rollout_register_request);
-    struct nm_job_deregister_request *purge = NM_MAKE(nm_job_deregister_request);
     struct nm_arena *arena = nm_arena_of(req);
     struct nm_job *job = NM_NEW(arena, nm_job);
 
@@ -128,12 +127,38 @@ static void rollout_register_and_purge(struct store *store, int number)
     req->rollout->id = nm_arena_printf(arena, "%d", number);
     req->request = NM_NEW(arena, nm_job_register_request);
     req->request->job = job;
-    job->namespace = req->rollout->namespace = purge->opt.namespace = "apps";
-    job->id = job->name = req->rollout->job_id = purge->job_id = "j";
-    job->type = "service";
+    job->namespace = req->rollout->namespace = "apps";
+    job->id = job->name = req->rollout->job_id = "j";
+    job->type = "system"; /* A stop makes such a job dead at once. */
     command_apply(store, FSM_job_rollout, req);
-    purge->purge = true;
-    command_apply(store, FSM_job_deregister, purge);
+}
+
+static void rollout_job_stop(struct store *store, bool purges)
+{
+    struct nm_job_deregister_request *req = NM_MAKE(nm_job_deregister_request);
+
+    req->opt.namespace = "apps";
+    req->job_id = "j";
+    req->purge = purges;
+    command_apply(store, FSM_job_deregister, req);
+}
+
+/* Replaces the store with the one that its snapshot restores. */
+static struct store *store_reload(struct store *store_take)
+{
+    struct fsm_snapshot *snapshot = fsm_snapshot_begin(store_take, index_);
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+    struct store *store = store_new();
+    struct fsm_restore *restore = fsm_restore_new(store);
+
+    while (fsm_snapshot_next(snapshot, &bytes, 1 << 20) == 1)
+        ;
+    fsm_snapshot_end(snapshot);
+    store_free(store_take);
+    fsm_restore_set_untrusted(restore);
+    assert_int_equal(fsm_restore_add(restore, bytes.p, bytes.n, NM_UNREAD), 0);
+    assert_int_equal(fsm_restore_end(restore, NM_UNREAD), 0);
+    return store;
 }
 
 static void a_namespace_keeps_its_newest_tombstones(void **state)
@@ -149,14 +174,21 @@ static void a_namespace_keeps_its_newest_tombstones(void **state)
     ns->name = "apps";
     nm_list_push(nm_arena_of(upsert), &upsert->namespaces, ns);
     command_apply(store, FSM_namespaces_upsert, upsert);
-    for (int i = 0; i < 1005; i++)
-        rollout_register_and_purge(store, i);
+    for (int i = 0; i < 1005; i++) {
+        rollout_register(store, i);
+        rollout_job_stop(store, true);
+    }
+    store = store_reload(store);
     assert_int_equal(store_count(store, STORE_ROLLOUTS), 1000);
     assert_null(store_rollout(store, "apps", "", 4));
     assert_string_equal(store_rollout(store, "apps", "", 1004)->id, "1004");
     nm_strings_push(nm_arena_of(removal), &removal->namespaces, "apps");
+    rollout_register(store, 1005);
+    rollout_job_stop(store, false);
     command_apply(store, FSM_namespaces_delete, removal);
+    rollout_job_stop(store, true);
     assert_int_equal(store_count(store, STORE_ROLLOUTS), 0);
+    assert_int_equal(store_namespace_bytes(store, "apps"), 0);
     store_free(store);
 }
 
