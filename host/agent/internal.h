@@ -131,8 +131,17 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
 /* Returns the time at which the current interval has begun. A gauge is kept if it is
  * recorded once in each interval. */
 int64_t metrics_get_interval_start(struct agent_metrics *metrics);
-/* Writes the last complete interval in the format of /v1/metrics. */
-void metrics_json(struct agent_metrics *metrics, struct nm_buf *out);
+/* An immutable answer of /v1/metrics, which several requests can share. */
+struct metrics_text {
+    struct nm_arena *arena; /* contains this struct and counts its references */
+    const char *type;       /* content type */
+    const char *data;       /* `size` bytes and a null character */
+    size_t size;
+};
+struct metrics_text *metrics_text_new(const char *type, const void *data, size_t size);
+/* Returns the last complete interval in the format of /v1/metrics. The caller gets a
+ * reference to the arena of the text. */
+struct metrics_text *metrics_json(struct agent_metrics *metrics);
 /* Returns all current entries for exporters, in `arena`. `scraped` adds the metrics
  * process_*. */
 void metrics_set(struct agent_metrics *metrics, bool scraped, struct nm_arena *arena,

@@ -200,8 +200,8 @@ void route_answer(struct route_call *call, const void *resp)
             return;
         }
         snprintf(key, sizeof key, "%p %p %u", (const void *)call->row, shared, rows);
-        http_reply_shared(call->request, key, brief, answer_on_write, answer_on_done,
-                          text);
+        http_reply_shared(call->request, key, "application/json", brief, answer_on_write,
+                          answer_on_done, text);
     } else if (answer_write(call->row, call->method, resp, &out)) {
         route_reply_json(call->request, &out);
     } else {

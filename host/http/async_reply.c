@@ -31,7 +31,8 @@ struct async_reply_text {
     struct nm_list item;    /* item in server->to_write */
     struct nm_list readers; /* requests that get this text */
     struct nm_timer forget;
-    char *key; /* key in server->texts; NULL: the text has one reader */
+    char *key;        /* key in server->texts; NULL: the text has one reader */
+    const char *type; /* content type */
     void (*write)(struct nm_buf *out, void *arg);
     void (*over)(void *arg);
     void *arg;
@@ -83,8 +84,7 @@ static void request_answer(struct http_request *request,
                            const struct async_reply_text *text)
 {
     request->complete = true;
-    answer_send(request, 200, "application/json", text->out.p, text->out.n,
-                text->encoding);
+    answer_send(request, 200, text->type, text->out.p, text->out.n, text->encoding);
 }
 
 /* Sends the text to its readers, in batches, because a long text can have hundreds of
@@ -137,6 +137,7 @@ static void text_written(void *arg)
 
 /* ---- requests ---------------------------------------------------------------------- */
 static struct async_reply_text *text_new(struct http_request *request, char *key,
+                                         const char *type,
                                          void (*put)(struct nm_buf *out, void *arg),
                                          void (*over)(void *arg), void *arg)
 {
@@ -144,10 +145,11 @@ static struct async_reply_text *text_new(struct http_request *request, char *key
 
     text->server = request->server;
     text->key = key;
+    text->type = type;
     text->write = put;
     text->over = over;
     text->arg = arg;
-    text->pretty = answer_wants_pretty(request);
+    text->pretty = nm_streq(type, "application/json") && answer_wants_pretty(request);
     text->encoding = answer_encoding(request);
     text->work = (struct nm_work){ .run = text_write, .done = text_written, .arg = text };
     nm_list_init(&text->readers);
@@ -168,11 +170,11 @@ void http_reply_async(struct http_request *request,
                       void *arg)
 {
     assert(!request->streaming && !request->complete);
-    text_queue(text_new(request, NULL, put, over, arg));
+    text_queue(text_new(request, NULL, "application/json", put, over, arg));
 }
 
-void http_reply_shared(struct http_request *request, const char *key, bool brief,
-                       void (*put)(struct nm_buf *out, void *arg),
+void http_reply_shared(struct http_request *request, const char *key, const char *type,
+                       bool brief, void (*put)(struct nm_buf *out, void *arg),
                        void (*over)(void *arg), void *arg)
 {
     char *full = nm_asprintf("%s %s %d", key,
@@ -182,7 +184,7 @@ void http_reply_shared(struct http_request *request, const char *key, bool brief
 
     assert(!request->streaming && !request->complete);
     if (!text) {
-        text = text_new(request, full, put, over, arg);
+        text = text_new(request, full, type, put, over, arg);
         if (!brief) {
             text_queue(text);
             return;

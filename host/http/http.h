@@ -165,9 +165,10 @@ void http_reply_async(struct http_request *request,
 /* Like http_reply_async(), for a response that several requests can get at about the same
  * time. The body is generated once for each key; the key must identify everything on
  * which the body depends. `arg` keeps the data alive until over(arg). brief: the body is
- * short and is generated immediately, on the event loop. */
-void http_reply_shared(struct http_request *request, const char *key, bool brief,
-                       void (*put)(struct nm_buf *out, void *arg),
+ * short and is generated immediately, on the event loop. The content type `type` must be
+ * valid until over(arg), too. */
+void http_reply_shared(struct http_request *request, const char *key, const char *type,
+                       bool brief, void (*put)(struct nm_buf *out, void *arg),
                        void (*over)(void *arg), void *arg);
 /* Sends a response with status 200 whose body is already compressed with gzip. Clients
  * that do not accept gzip get the decompressed body of plain_n bytes. */

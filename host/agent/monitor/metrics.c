@@ -51,7 +51,7 @@ struct metrics_interval {
     struct nm_map *shares;         /* namespace -> struct metrics_share */
     struct metrics_share *largest; /* NULL if there is no share */
     size_t own_count;              /* entries without a share */
-    struct nm_buf json;            /* the answer for a finished interval, once written */
+    struct metrics_text *json;     /* the answer for a finished interval, once written */
 };
 
 struct agent_metrics {
@@ -148,7 +148,8 @@ static void interval_free(struct metrics_interval *interval)
     for (struct nm_map_iter it = { 0 }; nm_map_next(interval->shares, &it);)
         free(it.val);
     nm_map_free(interval->shares);
-    nm_buf_done(&interval->json);
+    if (interval->json)
+        nm_arena_unref(interval->json->arena);
 }
 
 /* Returns the namespace to whose share an entry belongs, or NULL ([I2]). */
@@ -547,19 +548,39 @@ static void interval_write_json(const struct metrics_interval *in, double second
     free(list);
 }
 
-void metrics_json(struct agent_metrics *metrics, struct nm_buf *out)
+struct metrics_text *metrics_text_new(const char *type, const void *data, size_t size)
+{
+    struct nm_arena *arena = nm_arena_new();
+    struct metrics_text *text = NM_GET(arena, struct metrics_text);
+    char *copy = nm_arena_get(arena, size + 1);
+
+    if (size)
+        memcpy(copy, data, size);
+    *text = (struct metrics_text){ arena, nm_arena_str(arena, type), copy, size };
+    return text;
+}
+
+static struct metrics_text *interval_make_text(const struct metrics_interval *interval,
+                                               double seconds)
+{
+    _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+
+    interval_write_json(interval, seconds, &json);
+    return metrics_text_new("application/json", json.p, json.n);
+}
+
+struct metrics_text *metrics_json(struct agent_metrics *metrics)
 {
     double seconds = (double)metrics->interval_ns / 1e9;
     struct metrics_interval *last = &metrics->last;
 
     metrics_start_interval(metrics, env_now(metrics->env));
-    if (!last->entries) {
-        interval_write_json(&metrics->now, seconds, out);
-        return;
-    }
-    if (!last->json.n)
-        interval_write_json(last, seconds, &last->json);
-    nm_buf_put(out, last->json.p, last->json.n);
+    if (!last->entries)
+        return interval_make_text(&metrics->now, seconds);
+    if (!last->json)
+        last->json = interval_make_text(last, seconds);
+    nm_arena_ref(last->json->arena);
+    return last->json;
 }
 
 static int value_compare(const void *left, const void *right)

@@ -399,6 +399,8 @@ void agent_reload_route(struct agent *ag, struct http_request *request)
 }
 
 /* ---- metrics ----------------------------------------------------------------------- */
+#define METRICS_BRIEF_BYTES (128u << 10)
+
 /* A page that a plugin renders. Requests that arrive meanwhile get the same page, because
  * anyone can send them and each rendering copies all metrics. */
 struct metrics_page {
@@ -409,20 +411,50 @@ struct metrics_page {
     nm_list requests; /* struct http_request */
 };
 
+static void metrics_text_write(struct nm_buf *out, void *arg)
+{
+    const struct metrics_text *text = arg;
+
+    nm_buf_put(out, text->data, text->size);
+}
+
+static void metrics_text_unref(void *arg)
+{
+    struct metrics_text *text = arg;
+
+    nm_arena_unref(text->arena);
+}
+
+/* Sends a text, which can have 16 MiB. A worker thread compresses a long text once for
+ * all requests. Short texts do not wait for a thread, so an overloaded agent answers. */
+static void metrics_reply(struct http_request *request, struct metrics_text *text)
+{
+    char key[32];
+
+    snprintf(key, sizeof key, "metrics %p", (void *)text);
+    nm_arena_ref(text->arena);
+    http_reply_shared(request, key, text->type, text->size < METRICS_BRIEF_BYTES,
+                      metrics_text_write, metrics_text_unref, text);
+}
+
 static void metrics_on_rendered(const struct nm_error *error, const char *type,
                                 const void *data, size_t size, void *arg)
 {
     struct metrics_page *page = arg, **link = &page->agent->pages;
+    struct metrics_text *text = error ? NULL : metrics_text_new(type, data, size);
 
     while (*link != page)
         link = &(*link)->next;
     *link = page->next;
+    http_count_answer(page->requests.v[0], size); /* The text can wait for a thread. */
     for (uint32_t i = 0; i < page->requests.n; i++) {
         if (error)
             http_reply_error(page->requests.v[i], error);
         else
-            http_reply(page->requests.v[i], 200, type, data, size);
+            metrics_reply(page->requests.v[i], text);
     }
+    if (text)
+        metrics_text_unref(text);
     nm_arena_unref(page->arena); /* also frees `page` */
 }
 
@@ -453,12 +485,13 @@ static void metrics_page_request(struct agent *agent, struct plugin *plugin,
 void metrics_route(struct agent *ag, struct http_request *request)
 {
     const char *format = nm_s(http_query(request, "format"));
-    struct nm_buf out = { 0 };
     struct plugin *plugin;
 
     if (!*format) {
-        metrics_json(ag->metrics, &out);
-        route_reply_json(request, &out);
+        struct metrics_text *text = metrics_json(ag->metrics);
+
+        metrics_reply(request, text);
+        metrics_text_unref(text);
         return;
     }
     if (!strcmp(format, "prometheus") && !ag->cfg->telemetry->prometheus_metrics) {

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The files of contrib/monitoring with Prometheus and an agent: each query of the dashboard has a result, and alerts fire."""
+import gzip
 import http.server
 import json
 import os
@@ -152,6 +153,43 @@ def test_metrics_need_a_token():
     client.config.write_text('telemetry {\n  require_token = false\n}\n')
     client.proc.send_signal(signal.SIGHUP)
     client.until(lambda: status_get(client, '') == 200, 'metrics without a token after the reload')
+
+
+def test_scrapes_share_a_page():
+    """Requests that wait for the same page survive a disconnect, a reload and a crash of the plugin, and do not keep the agent from stopping."""
+    agent = Agent(config='telemetry {\n  prometheus_metrics = true\n}\n').start()
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}
+    # The page is long enough for a worker thread.
+    agent.put('/v1/jobs', {'Job': {'ID': 'wide', 'TaskGroups': [{'Name': f'g{i}', 'Count': 0, 'Tasks': [task]} for i in range(300)]}})
+    path, line = '/v1/metrics?format=prometheus', 'task_group="g299"'
+
+    def scrapes_hold():
+        agent.until(lambda: line in agent.get(path), 'the metrics of the job')
+        worker, = agent.plugin_workers('prometheus')
+        os.kill(worker, signal.SIGSTOP)
+        connections = [agent.connection() for _ in range(4)]
+        for connection, encoding in zip(connections, ('gzip', 'gzip', 'identity', 'gzip')):
+            connection.request('GET', path + '&pretty', headers=agent.headers | {'Accept-Encoding': encoding})
+        agent.get('/v1/status/leader')
+        connections.pop(0).close()
+        return worker, connections
+
+    worker, connections = scrapes_hold()
+    agent.put('/v1/agent/reload')
+    os.kill(worker, signal.SIGCONT)
+    for connection, decode in zip(connections, (gzip.decompress, bytes, gzip.decompress)):
+        response = connection.getresponse()
+        check_equal((response.status, response.headers['Content-Type'].split(';')[0]), (200, 'text/plain'))
+        page = decode(response.read()).decode()
+        fail_unless(page.startswith('# ') and line in page, f'the page is damaged: {page[:200]}')
+    worker, connections = scrapes_hold()
+    os.kill(worker, signal.SIGKILL)
+    for connection in connections:
+        connection.getresponse().read()  # A late request gets the page of the restarted plugin.
+    worker, connections = scrapes_hold()
+    agent.proc.send_signal(signal.SIGINT)
+    os.kill(worker, signal.SIGCONT)
+    fail_unless(agent.proc.wait(60) >= 0, 'the agent has crashed')
 
 
 def test_up_to_date():

@@ -27,6 +27,31 @@ static struct agent_metrics *metrics_new_default(struct nm_arena *arena)
     return metrics_new(cfg, &env);
 }
 
+static void json_write(struct agent_metrics *metrics, struct nm_buf *out)
+{
+    struct metrics_text *text = metrics_json(metrics);
+
+    nm_buf_put(out, text->data, text->size);
+    nm_arena_unref(text->arena);
+}
+
+/* All requests get the same text, so that it is compressed only once. */
+static void text_of_an_interval_is_shared(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    struct metrics_text *text;
+
+    (void)state;
+    clock_ns += 10 * NM_SECOND;
+    text = metrics_json(metrics);
+    assert_ptr_equal(metrics_json(metrics), text);
+    nm_arena_unref(text->arena);
+    metrics_free(metrics);
+    assert_true(nm_has_prefix(text->data, "{\"Counters\":"));
+    nm_arena_unref(text->arena);
+}
+
 static void complete_interval_is_returned(void **state)
 {
     struct nm_arena *arena = nm_arena_new();
@@ -41,7 +66,7 @@ static void complete_interval_is_returned(void **state)
     clock_ns += 10 * NM_SECOND;
     /* belongs to the next interval */
     metrics_record(NM_M_RPC_REQUEST, NULL, NULL, 100, metrics);
-    metrics_json(metrics, &buffer);
+    json_write(metrics, &buffer);
     assert_string_equal(
         nm_buf_cstr(&buffer),
         "{\"Counters\":[{\"Count\":2,\"Labels\":{},\"Max\":4.0,\"Mean\":3.0,\"Min\":2.0,"
@@ -142,7 +167,7 @@ static void process_metrics_are_for_prometheus_only(void **state)
     assert_int_equal(set.v[0].type, NOMAD_COUNTER);
     assert_true(set.v[0].value == 3.5);
     assert_int_equal(set.v[0].labels.n, 0);
-    metrics_json(metrics, &buffer);
+    json_write(metrics, &buffer);
     assert_null(strstr(nm_buf_cstr(&buffer), "process_"));
     nm_buf_done(&buffer);
     metrics_free(metrics);
@@ -402,6 +427,7 @@ int main(void)
         cmocka_unit_test(each_namespace_has_a_share_of_the_entries),
         cmocka_unit_test(each_namespace_has_summaries_and_health),
         cmocka_unit_test(stale_gauge_is_removed),
+        cmocka_unit_test(text_of_an_interval_is_shared),
         cmocka_unit_test(number_of_summary_gauges_is_limited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

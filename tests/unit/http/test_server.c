@@ -97,8 +97,8 @@ static void on_shared_done(void *arg)
 
 static void handle_shared(struct http_request *request, void *arg)
 {
-    http_reply_shared(request, http_query(request, "key"), !http_query(request, "long"),
-                      write_shared, on_shared_done, arg);
+    http_reply_shared(request, http_query(request, "key"), "application/json",
+                      !http_query(request, "long"), write_shared, on_shared_done, arg);
 }
 
 /* Long bodies: number of calls of options.admit, and whether it accepts them. */
