@@ -134,5 +134,8 @@ int cli_job_start(struct cli *cli)
     json_decref(body);
     if (r < 0)
         return cli_fail("Error starting job: %s", cli->err.what);
+    if (*json_text(answer, "Warnings") && !cli_hints_disabled()) /* Nomad omits them. */
+        fprintf(stderr, "Job Warnings:\n%s\n\n",
+                cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
     return cli_monitor_version(cli, id, answer, NULL);
 }

@@ -50,6 +50,7 @@ struct job_admission {
     void (*done)(struct endpoint_call *call);
     /* The job is a version from the state, and keeps the members that the servers own. */
     bool is_stored_version;
+    bool is_regional_copy;        /* see job_is_regional_copy() */
     struct admit_request request; /* only the flags are set by the caller */
     struct job_checked result;
     nomad_strings warnings; /* of the validation and of the policies */

@@ -25,6 +25,16 @@ bool job_forward_to_its_region(struct endpoint_call *call, const struct nm_job *
     return true;
 }
 
+bool job_is_regional_copy(struct endpoint_call *call, const struct nm_job *job)
+{
+    const struct nm_job *stored;
+
+    if (!jobspec_is_multiregion(job))
+        return false;
+    stored = store_job(endpoint_store(call), endpoint_ns(call), nm_s(job->id));
+    return jobspec_is_multiregion(stored) && job->create_index == stored->create_index;
+}
+
 /* Returns each name once, because each region gets a copy of the job. */
 static nomad_strings job_get_other_regions(struct endpoint_call *call,
                                            const struct nm_job *job)

@@ -10,6 +10,10 @@
 /* If the job does not run in this region, forwards the call to one of the job's regions
  * and returns true. */
 bool job_forward_to_its_region(struct endpoint_call *call, const struct nm_job *job);
+/* Returns true if the job is a multiregion job that the caller has read from this region.
+ * It then has this region's counts, datacenters, node pool and metadata, which must not
+ * replace those of the other regions. */
+bool job_is_regional_copy(struct endpoint_call *call, const struct nm_job *job);
 /* Registers a job in all of its regions. The call is answered when all regions have
  * registered it. */
 void job_register_in_all_regions(struct endpoint_call *call,

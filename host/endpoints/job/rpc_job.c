@@ -481,9 +481,12 @@ static void registration_continue(struct endpoint_call *call)
             return;
 }
 
+enum registration_source { SOURCE_JOB_FILE, SOURCE_REGIONAL_COPY, SOURCE_STORED_VERSION };
+
 static void registration_start(struct endpoint_call *call,
                                const struct nm_job_register_request *in,
-                               const struct nm_rollout *rollout, bool is_stored_version)
+                               const struct nm_rollout *rollout,
+                               enum registration_source source)
 {
     struct job_registration *registration = call->state =
         NM_GET(call->arena, struct job_registration);
@@ -491,7 +494,8 @@ static void registration_start(struct endpoint_call *call,
     registration->resp = call->resp;
     registration->rollout = rollout;
     registration->in = in;
-    registration->admission.is_stored_version = is_stored_version;
+    registration->admission.is_stored_version = source == SOURCE_STORED_VERSION;
+    registration->admission.is_regional_copy = source == SOURCE_REGIONAL_COPY;
     registration->admission.request.from_region =
         call->rpc->method->id == RPC_rollout_register;
     registration->admission.request.override = in->policy_override;
@@ -505,22 +509,33 @@ void job_register_in_region(struct endpoint_call *call,
                             const struct nm_job_register_request *in,
                             const struct nm_rollout *rollout)
 {
-    registration_start(call, in, rollout, false);
+    registration_start(call, in, rollout, SOURCE_JOB_FILE);
 }
 
 void job_register_stored_version(struct endpoint_call *call,
                                  const struct nm_job_register_request *in)
 {
-    registration_start(call, in, NULL, true);
+    registration_start(call, in, NULL, SOURCE_STORED_VERSION);
 }
 
 static void job_register_from_request(struct endpoint_call *call)
 {
     const struct nm_job_register_request *in = call->req;
 
-    if (!job_forward_to_its_region(call, in->job) &&
-        job_check_eval_priority(call, in->eval_priority))
+    if (job_forward_to_its_region(call, in->job) ||
+        !job_check_eval_priority(call, in->eval_priority))
+        return;
+    if (!job_is_regional_copy(call, in->job)) {
         job_register(call, in);
+        return;
+    }
+    nm_strings_push(
+        call->arena, &call->warnings,
+        nm_arena_printf(call->arena,
+                        "Only region \"%s\" changes, because the job was "
+                        "read from it. To change all regions, run the job file.",
+                        server_region(call->server)));
+    registration_start(call, in, NULL, SOURCE_REGIONAL_COPY);
 }
 
 /* ---- Deregister -------------------------------------------------------------------- */

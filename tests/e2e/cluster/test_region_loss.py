@@ -202,6 +202,23 @@ def test_late_region_restores_no_purged_job():
     assert [job['ID'] for job in north.get('/v1/jobs')] == ['moved']
 
 
+def test_copy_of_a_job_changes_one_region():
+    """The stored job has the count of its region. It must reach neither another region nor the failover."""
+    west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
+    east.cli('job', 'run', east.job_file(re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 1000}, flags=re.S)))
+    east.cli('job', 'stop', '-detach', 'web')
+    assert 'Only region "east" changes' in east.cli('job', 'start', '-detach', 'web', NOMAD_CLI_SHOW_HINTS='1')
+    started = east.get('/v1/job/web')['Version']
+    advice = east.put('/v1/recommendation', {'JobID': 'web', 'Group': 'server', 'Task': 'main', 'Resource': 'CPU', 'Value': 20})
+    assert east.put('/v1/recommendations/apply', {'Apply': [advice['ID']]})['Errors'] == []
+    east.cli('job', 'revert', '-detach', 'web', str(started))
+    assert 'Only region "east" changes' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'web'))
+    job = west.get('/v1/job/web')
+    assert (job['Version'], job['TaskGroups'][0]['Count']) == (0, 3)
+    west.kill()
+    wait_for_running(east, 4)
+
+
 def test_failover_restores_no_purged_job():
     """A region that is unreachable during a purge does not send the job again, and ends its failover."""
     west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
