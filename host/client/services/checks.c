@@ -260,12 +260,15 @@ static void check_set_pending(struct services_check *check)
         catalog_update_health(check->registration);
 }
 
-/* Begins the early probes that follow the start of a task. */
-static void check_note_start(struct services_check *check)
+/* Begins the early probes that follow the start of a task. For a recovered task, they
+ * continue with the pause that suits its age. */
+static void check_note_start(struct services_check *check, const struct task_runner *task)
 {
-    check->start_ns = env_mono(check->registration->services->alloc->client->env);
-    check->interval_start_ns = check->start_ns;
-    check->failures = 0;
+    struct nm_env *env = task->alloc->client->env;
+    int64_t age_ns = NM_MAX(env_now(env) - task->started_ns, 0);
+
+    check->interval_start_ns = env_mono(env);
+    check->start_ns = NM_MAX(check->start_ns, check->interval_start_ns - age_ns);
 }
 
 /* Returns the pause before the next early probe. */
@@ -578,9 +581,11 @@ static void check_repeat_for_task(struct services_check *check,
     if (passes && task->task->ingress_plugin)
         return;
     /* The results for a recovered task stay valid. */
-    if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
+    if (task->started_ns >= NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
+        check->failures = 0;
+    else if (passes)
         return;
-    check_note_start(check);
+    check_note_start(check, task);
     /* If another task can be the one that answers, only a failure ends the success. */
     if (only || task_is_only_running_main(task)) {
         if (passes)
@@ -647,19 +652,10 @@ static void check_load(struct services_check *check)
     }
 }
 
-/* Returns true if the task of these services has just started, so that its program may
- * not listen yet. catalog_register() handles the checks that a catalog runs. */
-static bool services_follow_start(const struct client_services *services)
-{
-    const struct task_runner *task = services->task;
-
-    return task && !services->job_changed &&
-           task->started_ns > task->alloc->check_results->loaded_ns;
-}
-
 void checks_start(struct services_registration *registration)
 {
-    struct client *client = registration->services->alloc->client;
+    const struct client_services *services = registration->services;
+    struct client *client = services->alloc->client;
 
     if (registration->checks)
         return;
@@ -674,8 +670,10 @@ void checks_start(struct services_registration *registration)
         check->output = nm_strdup("nomad: waiting to run");
         check_set_id(check);
         check_load(check);
-        if (services_follow_start(registration->services) && !check_is_external(check))
-            check_note_start(check);
+        /* catalog_register() handles the checks that a catalog runs. */
+        if (services->task && !services->job_changed && check->status != CHECK_SUCCESS &&
+            !check_is_external(check))
+            check_note_start(check, services->task);
         env_timer(client->env, &check->timer, 0, check_run, check);
     }
 }
@@ -691,6 +689,10 @@ void checks_keep_results(struct services_registration *registration,
             continue;
         if (old->outside && !catalog_runs_check(check))
             check->kept_status = catalog_check_status(previous);
+        if (previous->status != CHECK_SUCCESS && !check_is_external(check)) {
+            check->start_ns = previous->start_ns;
+            check->interval_start_ns = previous->interval_start_ns;
+        }
         if (!previous->fault ||
             !nm_equal(&nm_service_check_schema, check->spec, previous->spec))
             continue;

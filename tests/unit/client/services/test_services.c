@@ -648,7 +648,8 @@ static void check_of_a_restarted_task_is_retried_before_the_interval_ends(void *
 }
 
 /* Starts a task whose program answers only after its check has become a fault. Early
- * probes must find the answer, and must not count for check_restart. */
+ * probes must find the answer, and must not count for check_restart. They must outlast a
+ * restart of the agent and an update in place. */
 static void world_run_slow_task(struct world *world, bool is_task_service)
 {
     struct net_listener *listener = check_server_start(world);
@@ -669,6 +670,17 @@ static void world_run_slow_task(struct world *world, bool is_task_service)
     runner = client_alloc(world->client, ALLOC_1);
     world_speed_up(world, 10);
     UNTIL(world, runner->service_fault);
+    world_stop_client(world, false);
+    request_count = 0;
+    world_start_client(world);
+    UNTIL(world, request_count >= 3);
+    runner = client_alloc(world->client, ALLOC_1);
+    /* The update is that of a promotion. */
+    (is_task_service ? runner->tasks[0]->services : runner->services)->canary = true;
+    alloc_services_replace(runner);
+    task_update_services(runner->tasks[0]);
+    request_count = 0;
+    UNTIL(world, request_count >= 2);
     response_status = 200;
     UNTIL(world, !runner->service_fault && alloc_checks_pass(runner, &(int64_t){ 0 }));
     assert_int_equal(fake_started, 1);
