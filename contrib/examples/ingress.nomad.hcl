@@ -62,6 +62,7 @@ job "ingress" {
       port "https" {
         static = var.https_port
       }
+      port "ping" {}
       dynamic "port" {
         for_each = local.tcp_ports
         labels   = [port.key]
@@ -84,6 +85,16 @@ job "ingress" {
           type     = "tcp"
           interval = "2s"
           timeout  = "1s"
+        }
+
+        # The kernel also accepts connections for a proxy that hangs.
+        check {
+          name     = "ping"
+          type     = "http"
+          port     = "ping"
+          path     = "/ping"
+          interval = "2s"
+          timeout  = "5s"
         }
       }
     }
@@ -128,6 +139,8 @@ job "ingress" {
         args = concat([
           "--entrypoints.http.address=:${NOMAD_PORT_http}",
           "--entrypoints.https.address=:${NOMAD_PORT_https}",
+          "--entrypoints.ping.address=${NOMAD_ADDR_ping}",
+          "--ping.entrypoint=ping",
           "--providers.file.directory=${NOMAD_SECRETS_DIR}/ingress",
           "--providers.providersthrottleduration=100ms",
           "--serverstransport.forwardingtimeouts.dialtimeout=2s", # then another instance gets the request

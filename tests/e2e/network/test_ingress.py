@@ -182,6 +182,18 @@ def proxy_starts(w):
     check_equal(folder.f_blocks * folder.f_frsize, 64 << 20)
 
 
+def hung_proxy_is_a_fault(w):
+    """The kernel still accepts connections for the proxy."""
+    def until_health(state, reason):
+        w.until(lambda: check_equal([(h['State'], h['Reason']) for h in w.agent.get('/v1/jobs/health?job=web')], [(state, reason)]) is None, state)
+
+    until_health('healthy', '')
+    w.engine.run_client('pause', w.proxy_container())
+    until_health('down', 'Route http://shop.test/ is not ready: no proxy')
+    w.engine.run_client('unpause', w.proxy_container())
+    until_health('healthy', '')
+
+
 def hosts_and_paths_select_services(w):
     w.run('api', API, delay='8s')  # the proxy has no second instance to try
     w.run('public', ingress('www.public.test', tls='acme'))
@@ -461,10 +473,10 @@ def test_public_addresses(firewall):
     if firewall == 'nft':
         iptables_remove()
     w = World()
-    for step in (proxy_starts, hosts_and_paths_select_services, cluster_signs_certificates, tenant_has_wildcard_certificate_and_port,
-                 updates_lose_no_request, instance_waits_for_a_slow_proxy, routes_survive_the_agent, acme_server_signs_certificates,
-                 proxy_updates_lose_no_request, failing_instances_get_no_requests, hosts_have_one_owner, full_folder_is_reported,
-                 routes_survive_a_reboot, last_route_is_removed, stopped_update_releases_the_ports):
+    for step in (proxy_starts, hung_proxy_is_a_fault, hosts_and_paths_select_services, cluster_signs_certificates,
+                 tenant_has_wildcard_certificate_and_port, updates_lose_no_request, instance_waits_for_a_slow_proxy, routes_survive_the_agent,
+                 acme_server_signs_certificates, proxy_updates_lose_no_request, failing_instances_get_no_requests, hosts_have_one_owner,
+                 full_folder_is_reported, routes_survive_a_reboot, last_route_is_removed, stopped_update_releases_the_ports):
         try:
             step(w)
         except Failure as e:
