@@ -47,6 +47,7 @@ struct endpoints_methods {
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */
     struct query_answers *answers;       /* answers that several calls share (query.c) */
     struct ingress_views *ingress_views; /* owned by rpc_ingress.c */
+    struct ingress_cache ingress_cache;  /* owned by rpc_ingress.c */
     struct ingress_drains *ingress_drains;     /* owned by rpc_ingress_drain.c */
     struct service_journals *service_journals; /* owned by service_journal.c */
     uint64_t restored; /* index of the last restored snapshot; 0: none */

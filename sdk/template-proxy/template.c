@@ -16,6 +16,14 @@
     "defaults\n  mode http\n  timeout connect 2s\n"                                      \
     "  timeout client 1m\n  timeout server 1m\n  option redispatch 1\n"
 
+/* A service takes "/%61dmin" and "//admin" for "/admin", so the routes must do the same.
+ * Otherwise the route "/" would get requests that belong to another route. */
+#define NORMALIZE_PATH                                                                   \
+    "  http-request normalize-uri percent-decode-unreserved\n"                           \
+    "  http-request normalize-uri path-merge-slashes\n"                                  \
+    "  http-request normalize-uri path-strip-dot\n"                                      \
+    "  http-request normalize-uri path-strip-dotdot full\n"
+
 /* The frontend finds this backend by its name, in either file. */
 static void marker_write(const struct nomad_proxy_output *output, const char *marker)
 {
@@ -30,7 +38,7 @@ static void frontend_write(const struct nomad_proxy_output *output,
         output,
         "frontend routes\n"
         "  bind \":${NOMAD_PORT_http}\" name http\n"
-        "  bind " DECRYPTED " name https mode 600 accept-proxy\n"
+        "  bind " DECRYPTED " name https mode 600 accept-proxy\n" NORMALIZE_PATH
         "  http-request set-var(txn.host) req.hdr(host),field(1,:),lower\n"
         "  http-request set-header X-Forwarded-For %%[src]\n"
         "  http-request set-header X-Forwarded-Proto %%[so_name]\n"
@@ -74,7 +82,8 @@ static int template_routes(struct nomad_instance *instance,
 {
     (void)instance;
     nomad_proxy_file(output, "routes.cfg");
-    nomad_proxy_print(output, DEFAULTS);
+    /* HAProxy 2.6 counts normalize-uri as experimental. */
+    nomad_proxy_print(output, "global\n  expose-experimental-directives\n" DEFAULTS);
     frontend_write(output, &input->routes);
     for (uint32_t i = 0; i < input->routes.n; i++) {
         nomad_proxy_print(output, "backend route-%u\n", i);

@@ -138,7 +138,7 @@ job "blocks" {
         # The service needs provider = "nomad", and a port that is not static.
         # Limits: 64 combinations of host and path in a service, 1000 in a namespace; 256 hosts in a job.
         # A path consists of letters, digits and "-._~" between slashes, and has no slash at its end.
-        # While no allocation runs, as with count = 0, the route does not exist: HTTP status 404.
+        # While no allocation runs, as with count = 0, the route answers with HTTP status 503.
         hosts      = ["shop.example.com"]
         paths      = ["/pictures"]
         strip_path = true

@@ -148,8 +148,8 @@ static void conflicts_check_hosts(struct job_ingress_conflicts *conflicts,
                 nm_arena_printf(
                     conflicts->arena,
                     "The host \"%s\" has tls = \"%s\" in this job, and \"%s\" "
-                    "in job %s. All its routes use \"%s\", but only while "
-                    "both jobs run. Write the same value in both",
+                    "in job %s. All its routes use \"%s\", until one of "
+                    "the jobs is stopped. Write the same value in both",
                     route->host, jobspec_ingress_tls_name((enum jobspec_ingress_tls)here),
                     jobspec_ingress_tls_name((enum jobspec_ingress_tls)there),
                     nm_quoted(conflicts->arena, job),
@@ -158,28 +158,24 @@ static void conflicts_check_hosts(struct job_ingress_conflicts *conflicts,
     }
 }
 
-/* Compares the job with each other job that has routes now. Returns the total number of
- * their routes. This function reads service registrations instead of jobs, because a
- * namespace can have very many jobs. */
+/* Compares the job with each other live job that has routes. Returns the total number of
+ * their routes. */
 static size_t conflicts_check_jobs(struct job_ingress_conflicts *conflicts,
-                                   const struct store *store, const struct nm_job *job)
+                                   struct server *server, const struct nm_job *job)
 {
-    _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
-    struct store_iter it = store_scan(store, STORE_SERVICES_BY_INGRESS, 2,
-                                      NM_INGRESS_BACKEND, job->namespace, NULL);
-    const struct nm_service_registration *registration;
+    nm_list others = ingress_list_jobs(&endpoint_methods(server)->ingress_cache,
+                                       conflicts->arena, job->namespace);
     size_t count = 0;
 
-    while ((registration = store_next(&it)) != NULL) {
+    for (uint32_t i = 0; i < others.n; i++) {
+        const struct nm_job *other = others.v[i];
         nm_list routes;
 
-        if (nm_streq(registration->job_id, job->id) ||
-            nm_map_put(seen, nm_s(registration->job_id), seen))
+        if (nm_streq(other->id, job->id))
             continue;
-        routes = job_list_routes(store_job(store, job->namespace, registration->job_id),
-                                 conflicts->arena);
-        conflicts_check_hosts(conflicts, registration->job_id, &routes);
-        conflicts_check_paths(conflicts, registration->job_id, &routes);
+        routes = job_list_routes(other, conflicts->arena);
+        conflicts_check_hosts(conflicts, other->id, &routes);
+        conflicts_check_paths(conflicts, other->id, &routes);
         count += routes.n;
     }
     return count;
@@ -203,7 +199,7 @@ static void job_check_routes(struct endpoint_call *call, const struct nm_job *jo
     for (uint32_t i = routes.n; i > 0; i--)
         nm_map_put(paths, route_format(routes.v[i - 1], arena), routes.v[i - 1]);
     conflicts_check_paths(&conflicts, job->id, &routes);
-    total = routes.n + conflicts_check_jobs(&conflicts, endpoint_store(call), job);
+    total = routes.n + conflicts_check_jobs(&conflicts, call->server, job);
     for (uint32_t i = 0; i < conflicts.warnings.n; i++)
         nm_strings_push(call->arena, warnings,
                         nm_arena_str(call->arena, conflicts.warnings.v[i]));

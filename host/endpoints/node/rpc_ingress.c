@@ -8,16 +8,15 @@
  * route of that instance. */
 #define NAMESPACE_ENDPOINTS_MAX 32000
 
-/* The cached routes for proxies, valid until an instance, a namespace or a certificate
- * changes. With the cache, many proxies cost no more than one, and changes of other
- * services cost nothing. */
+/* The cached routes for proxies, valid until an instance, its job, a namespace or a
+ * certificate changes. With the cache, many proxies cost no more than one, and changes of
+ * other services cost nothing. */
 struct ingress_views {
     struct store_watch watch;
     uint64_t index;              /* of the routes; 0: they have changed */
     struct nm_arena *arena;      /* answers hold references to it */
     struct nm_map *by_namespace; /* namespace of the proxies -> struct ingress_view */
     struct ingress_certificates *certificates;
-    struct ingress_cache cache;
 };
 
 struct ingress_view {
@@ -28,6 +27,8 @@ static void routes_watch(struct endpoint_call *call, struct store_watch *watch)
 {
     (void)call;
     store_watch_table(watch, STORE_SERVICES);
+    /* The cache touches this key when a job changes routes. */
+    store_watch_key(watch, STORE_SERVICES_BY_INGRESS, NM_INGRESS_BACKEND, NULL);
     store_watch_table(watch, STORE_NAMESPACES);
     store_watch_table(watch, STORE_VARIABLES);
 }
@@ -64,8 +65,8 @@ static int claim_compare(const void *left, const void *right)
 static nm_list routes_list_limited(struct server *server, struct nm_arena *arena,
                                    ingress_namespace_filter *wanted, void *arg)
 {
-    struct ingress_views *views = endpoint_methods(server)->ingress_views;
-    nm_list routes = ingress_list_routes(&views->cache, arena, wanted, arg);
+    struct ingress_cache *cache = &endpoint_methods(server)->ingress_cache;
+    nm_list routes = ingress_list_routes(cache, arena, wanted, arg);
     _cleanup_free_ struct ingress_claim *claims =
         nm_alloc((routes.n + 1) * sizeof *claims);
     size_t claims_n = 0, routes_used = 0, endpoints_used = 0;
@@ -228,6 +229,7 @@ uint64_t rpc_ingress_get_routes_index(struct server *server)
     views_reset(views);
     ingress_certificates_refresh(views->certificates);
     views->index = NM_MAX(store_index(store, STORE_SERVICES), 1);
+    views->index = NM_MAX(store_index(store, STORE_JOBS), views->index);
     views->index = NM_MAX(store_index(store, STORE_NAMESPACES), views->index);
     views->index = NM_MAX(store_index(store, STORE_VARIABLES), views->index);
     views->arena = nm_arena_new();
@@ -316,11 +318,12 @@ void rpc_ingress_init(struct server *server)
         { RPC_ingress_view, routes_view },
     };
     struct ingress_views *views = nm_alloc(sizeof *views);
+    struct ingress_cache *cache = &endpoint_methods(server)->ingress_cache;
 
     endpoint_methods(server)->ingress_views = views;
     views->certificates = ingress_certificates_new(server);
-    views->cache.server = server;
-    store_on_change(server_store(server), ingress_cache_on_change, &views->cache);
+    cache->server = server;
+    store_on_change(server_store(server), ingress_cache_on_change, cache);
     endpoint_register(server, rows, NM_COUNT(rows));
 }
 
@@ -330,6 +333,6 @@ void rpc_ingress_free(struct server *server)
 
     views_reset(views);
     ingress_certificates_free(views->certificates);
-    ingress_cache_done(&views->cache);
+    ingress_cache_done(&endpoint_methods(server)->ingress_cache);
     free(views);
 }

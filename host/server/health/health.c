@@ -207,11 +207,14 @@ static void health_add_route(struct health_watcher *watcher,
     struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
     const char *fault = route->status;
 
+    watcher->routes.object_count += 1 + route->endpoints.n;
+    /* The groups report missing instances, and a group with the count 0 needs none. */
+    if (ingress_route_is_vacant(route))
+        return;
     if (!routes) {
         routes = NM_GET(watcher->routes.arena, struct health_routes);
         nm_map_put(watcher->routes.by_job, key, routes);
     }
-    watcher->routes.object_count += 1 + route->endpoints.n;
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
     /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
     if (nm_streq(fault, "ready") || nm_streq(fault, "no instance"))
@@ -557,6 +560,8 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
     (void)index;
     if (!watcher || !watcher->is_enabled)
         return;
+    if (table == STORE_JOBS && ingress_job_changes_routes(old, new_))
+        health_schedule_routes(watcher, COALESCE_NS);
     if (table == STORE_ALLOCS) {
         passing_touch_alloc(watcher->passing, row->id);
         job = health_find_job(watcher, row->namespace, row->job_id);

@@ -1,14 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Derives the routes of ingress proxies from service registrations, and decides which
- * namespace owns each host name.
+/* Derives the routes of ingress proxies from service registrations and jobs, and decides
+ * which namespace owns each host name.
  *
  * Invariant: a host name has one owner at a time, the namespace with the most specific
  * pattern for it, or else the namespace "default". Only operators write patterns, so the
  * order in which jobs start and stop never changes an owner. A changed pattern also
  * applies to jobs that run already.
  *
- * The instances of each job are condensed to entries, which are cached until the job's
- * instances change. Rules that involve several jobs read only these entries.
+ * A live job keeps the routes of a service that has no registration. Such a route is
+ * "vacant". Without it, a shorter path or a wildcard would get the requests, and so
+ * bypass the restrictions of the service.
+ *
+ * The instances of each job are condensed to entries, which are cached until the job or
+ * its instances change. Rules that involve several jobs read only these entries.
  *
  * A TCP port is treated as a host whose name is the label of the port. */
 #include <arpa/inet.h>
@@ -201,6 +205,7 @@ struct ingress_entry {
     /* The first rule, and the first with the highest TLS mode. Canaries on trial define
      * no rule: they are only a fallback for the routes of other instances. */
     const struct nm_ingress *rule, *tls_rule;
+    bool is_vacant;    /* only the job defines this entry, and no instance serves it */
     enum rank rank;    /* the best rank of the instances */
     nm_list endpoints; /* the instances with this rank; routes share this list */
     struct ingress_owner owner;
@@ -209,6 +214,7 @@ struct ingress_entry {
 
 struct ingress_job {
     char *namespace, *id;
+    bool declares_routes; /* the result of job_declares_routes() */
     size_t backend_count;
     size_t canary_count;    /* among the backends */
     struct nm_arena *arena; /* owns the entries; NULL if they are outdated */
@@ -221,6 +227,7 @@ struct ingress_reader {
     struct ingress_job *job;
     struct nm_arena *arena;
     struct nm_map *known; /* The first word of a key is the kind of its value. */
+    nm_list groups;       /* the task groups of the backends that are not canaries */
 };
 
 /* The entries that a set of rules defines for a service. */
@@ -243,6 +250,16 @@ static const char *reader_make_group_key(struct ingress_reader *reader,
         store_alloc_record(reader->store, instance->alloc_id);
 
     return reader_make_key(reader, "group", alloc ? alloc->task_group : instance->id);
+}
+
+/* Returns the task group in the job version that the instance runs, or NULL. */
+static const struct nm_task_group *
+instance_find_group(const struct store *store,
+                    const struct nm_service_registration *instance)
+{
+    const struct store_alloc *alloc = store_alloc_record(store, instance->alloc_id);
+
+    return alloc && alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
 }
 
 /* Returns true for a canary whose service has instances that are not canaries. Instances
@@ -285,10 +302,7 @@ static bool instance_has_address(const struct nm_service_registration *registrat
 static bool instance_owns_address(struct ingress_reader *reader,
                                   const struct nm_service_registration *registration)
 {
-    const struct store_alloc *alloc =
-        store_alloc_record(reader->store, registration->alloc_id);
-    const struct nm_task_group *group =
-        alloc && alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+    const struct nm_task_group *group = instance_find_group(reader->store, registration);
     const char *key = nm_arena_printf(reader->arena, "owns %p", (const void *)group);
     bool *is_owner = nm_map_get(reader->known, key);
 
@@ -434,7 +448,117 @@ static void reader_add_instance(struct ingress_reader *reader,
     }
 }
 
-/* Computes the entries of a job from its instances. */
+/* ---- vacant routes ----------------------------------------------------------------- */
+/* Returns true if the job has ingress blocks, and has or can get allocations. Child jobs
+ * do not count, because no admission limits the number of their routes. */
+static bool job_declares_routes(const struct nm_job *job)
+{
+    if (!job || job->stop || job->periodic || job->parameterized_job ||
+        !nm_empty(job->parent_id))
+        return false;
+    if ((nm_streq(job->type, "batch") || nm_streq(job->type, "sysbatch")) &&
+        nm_state_is(job->status, NM_JOB_DEAD))
+        return false;
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        if (jobspec_group_has_ingress_rules(job->task_groups.v[i]))
+            return true;
+    return false;
+}
+
+bool ingress_job_changes_routes(const struct nm_job *old, const struct nm_job *job)
+{
+    bool declares_routes = job_declares_routes(job);
+
+    return declares_routes != job_declares_routes(old) ||
+           (declares_routes && job->job_modify_index != old->job_modify_index);
+}
+
+static const char *reader_make_pair_key(struct ingress_reader *reader, const char *kind,
+                                        const char *first, const char *second)
+{
+    return nm_arena_printf(reader->arena, "%s %s\n%s", kind, nm_s(first), nm_s(second));
+}
+
+/* Records the service and the group of an instance that is not a canary. */
+static void reader_add_incumbent(struct ingress_reader *reader,
+                                 const struct nm_service_registration *instance)
+{
+    const struct nm_task_group *group = instance_find_group(reader->store, instance);
+    char key[64];
+
+    if (!group || (instance->ingress && instance->ingress->canary))
+        return;
+    nm_map_put(
+        reader->known,
+        reader_make_pair_key(reader, "registered", group->name, instance->service_name),
+        reader);
+    snprintf(key, sizeof key, "listed %p", (const void *)group);
+    if (!instance_is_backend(instance) || nm_map_put(reader->known, key, reader))
+        return;
+    nm_map_put(reader->known, reader_make_key(reader, "running", group->name), reader);
+    nm_list_push(reader->arena, &reader->groups, (void *)group);
+}
+
+static void reader_add_vacant_rule(struct ingress_reader *reader,
+                                   const struct nm_ingress *rule, const char *service)
+{
+    nomad_strings names = jobspec_ingress_get_names(rule, reader->arena);
+    nomad_strings paths = jobspec_ingress_get_paths(rule);
+    const struct nm_ingress *copy = NULL;
+
+    for (uint32_t i = 0; i < names.n * paths.n; i++) {
+        const char *host = names.v[i / paths.n], *path = paths.v[i % paths.n];
+        struct ingress_entry *entry;
+
+        /* The name of a registration can differ, because clients replace variables. */
+        if (nm_map_get(reader->known, reader_make_pair_key(reader, "served", host, path)))
+            continue;
+        entry = reader_get_entry(reader, host, path, service);
+        entry->is_vacant = !entry->endpoints.n;
+        ingress_job_add_rule(reader->job, entry, rule, &copy);
+    }
+}
+
+static void reader_add_vacant_services(struct ingress_reader *reader,
+                                       const struct nm_task_group *group)
+{
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+        const char *key =
+            reader_make_pair_key(reader, "registered", group->name, service->name);
+
+        if (nm_map_get(reader->known, key) ||
+            jobspec_ingress_find_fault(&service->ingress, reader->arena))
+            continue;
+        for (uint32_t k = 0; k < service->ingress.n; k++)
+            reader_add_vacant_rule(reader, service->ingress.v[k], service->name);
+    }
+}
+
+/* Adds the routes of services without a registration. While a group has backends, their
+ * job versions apply: a new route must not take requests from them before its rollout. */
+static void reader_add_vacant_routes(struct ingress_reader *reader,
+                                     const struct nm_job *job)
+{
+    for (uint32_t i = 0; i < reader->job->entries.n; i++) {
+        const struct ingress_entry *entry = reader->job->entries.v[i];
+
+        nm_map_put(reader->known,
+                   reader_make_pair_key(reader, "served", entry->host, entry->path),
+                   reader);
+    }
+    for (uint32_t i = 0; i < reader->groups.n; i++)
+        reader_add_vacant_services(reader, reader->groups.v[i]);
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (!nm_map_get(reader->known, reader_make_key(reader, "running", group->name)))
+            reader_add_vacant_services(reader, group);
+    }
+}
+
+/* ---- the cache of entries ---------------------------------------------------------- */
+/* Computes the entries of a job from its instances and its services. */
 static void ingress_job_read(struct ingress_job *job, const struct store *store)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -447,12 +571,15 @@ static void ingress_job_read(struct ingress_job *job, const struct store *store)
 
     job->arena = nm_arena_new();
     job->entries = (nm_list){ 0 };
-    while ((instance = store_next(&it)) != NULL)
+    while ((instance = store_next(&it)) != NULL) {
+        reader_add_incumbent(&reader, instance);
         if (instance_is_backend(instance))
             reader_add_instance(&reader, instance);
+    }
+    if (job->declares_routes)
+        reader_add_vacant_routes(&reader, store_job(store, job->namespace, job->id));
 }
 
-/* ---- the cache of entries ---------------------------------------------------------- */
 static void ingress_job_free(struct ingress_job *job)
 {
     nm_arena_unref(job->arena);
@@ -473,6 +600,45 @@ static bool ingress_cache_is_filled(const struct ingress_cache *cache)
     return cache->jobs && cache->generation == store_generation(cache->server->store);
 }
 
+static char *ingress_job_make_key(const char *namespace, const char *id)
+{
+    return nm_asprintf("%s\n%s", nm_s(namespace), nm_s(id));
+}
+
+static struct ingress_job *ingress_cache_add_job(struct ingress_cache *cache,
+                                                 const char *key, const char *namespace,
+                                                 const char *id)
+{
+    struct ingress_job *job = nm_alloc(sizeof *job);
+
+    job->namespace = nm_strdup(nm_s(namespace));
+    job->id = nm_strdup(nm_s(id));
+    nm_map_put(cache->jobs, key, job);
+    return job;
+}
+
+/* Proxies watch only the backends, and not the other rows on which routes depend. */
+static void ingress_cache_wake_proxies(struct ingress_cache *cache)
+{
+    store_watch_touch_key(cache->server->store, STORE_SERVICES_BY_INGRESS,
+                          NM_INGRESS_BACKEND);
+}
+
+/* Discards the entries of a job that was stored or deleted. */
+static void ingress_cache_touch_job(struct ingress_cache *cache,
+                                    const struct nm_job *stored, bool declares_routes)
+{
+    _cleanup_free_ char *key = ingress_job_make_key(stored->namespace, stored->id);
+    struct ingress_job *job = nm_map_get(cache->jobs, key);
+
+    if (!job)
+        job = ingress_cache_add_job(cache, key, stored->namespace, stored->id);
+    nm_arena_unref(nm_take(&job->arena));
+    job->declares_routes = declares_routes;
+    if (!job->backend_count && !declares_routes)
+        ingress_job_free(nm_map_del(cache->jobs, key));
+}
+
 /* Discards the entries of the instance's job. `change` is 1 if the instance was added, -1
  * if it was removed, and otherwise 0. */
 static void ingress_cache_touch(struct ingress_cache *cache,
@@ -480,27 +646,22 @@ static void ingress_cache_touch(struct ingress_cache *cache,
                                 int change)
 {
     _cleanup_free_ char *key =
-        nm_asprintf("%s\n%s", nm_s(instance->namespace), nm_s(instance->job_id));
+        ingress_job_make_key(instance->namespace, instance->job_id);
     struct ingress_job *job = nm_map_get(cache->jobs, key);
 
     if (!job && !instance_is_backend(instance))
         return;
-    if (!job) {
-        job = nm_alloc(sizeof *job);
-        job->namespace = nm_strdup(nm_s(instance->namespace));
-        job->id = nm_strdup(nm_s(instance->job_id));
-        nm_map_put(cache->jobs, key, job);
-    }
+    if (!job)
+        job = ingress_cache_add_job(cache, key, instance->namespace, instance->job_id);
     nm_arena_unref(nm_take(&job->arena));
     if (instance_is_backend(instance)) {
         job->backend_count += change;
         job->canary_count += instance->ingress->canary ? change : 0;
-    } else if (change && job->canary_count) {
-        /* Proxies watch only the backends, but this instance can begin or end a trial. */
-        store_watch_touch_key(cache->server->store, STORE_SERVICES_BY_INGRESS,
-                              NM_INGRESS_BACKEND);
+    } else if (change && (job->canary_count || !job->backend_count)) {
+        /* This instance can begin or end a trial, or hold back a vacant route. */
+        ingress_cache_wake_proxies(cache);
     }
-    if (!job->backend_count)
+    if (!job->backend_count && !job->declares_routes)
         ingress_job_free(nm_map_del(cache->jobs, key));
 }
 
@@ -521,6 +682,10 @@ void ingress_cache_on_change(int table, const void *old, const void *new_, uint6
     (void)index;
     if (!ingress_cache_is_filled(cache))
         return;
+    if (table == STORE_JOBS && ingress_job_changes_routes(old, new_)) {
+        ingress_cache_touch_job(cache, new_ ? new_ : old, job_declares_routes(new_));
+        ingress_cache_wake_proxies(cache);
+    }
     if (table == STORE_SERVICES && new_)
         ingress_cache_touch(cache, new_, 1);
     if (table == STORE_SERVICES && old)
@@ -539,11 +704,42 @@ static void ingress_cache_fill(struct ingress_cache *cache)
     const struct store *store = cache->server->store;
     struct store_iter backends =
         store_scan(store, STORE_SERVICES_BY_INGRESS, 1, NM_INGRESS_BACKEND, NULL, NULL);
+    struct store_iter jobs = store_jobs(store, NULL, NULL);
+    const struct nm_job *job;
 
+    if (ingress_cache_is_filled(cache))
+        return;
     ingress_cache_done(cache);
     cache->jobs = nm_map_new();
     cache->generation = store_generation(store);
     ingress_cache_touch_all(cache, backends, 1);
+    while ((job = store_next(&jobs)) != NULL)
+        if (job_declares_routes(job))
+            ingress_cache_touch_job(cache, job, true);
+}
+
+static int job_compare_ids(const void *left, const void *right)
+{
+    return strcmp((*(const struct nm_job *const *)left)->id,
+                  (*(const struct nm_job *const *)right)->id);
+}
+
+nm_list ingress_list_jobs(struct ingress_cache *cache, struct nm_arena *arena,
+                          const char *namespace)
+{
+    nm_list jobs = { 0 };
+
+    ingress_cache_fill(cache);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
+        const struct ingress_job *job = iter.val;
+
+        if (job->declares_routes && nm_streq(job->namespace, namespace))
+            nm_list_push(arena, &jobs,
+                         (void *)store_job(cache->server->store, namespace, job->id));
+    }
+    if (jobs.n)
+        qsort(jobs.v, jobs.n, sizeof *jobs.v, job_compare_ids);
+    return jobs;
 }
 
 /* ---- runs of entries --------------------------------------------------------------- */
@@ -674,7 +870,8 @@ static struct ingress_site site_describe(const struct server *server,
 }
 
 /* Returns true if the proxy strips the path from requests (strip_path). A proxy treats
- * all requests for a path alike, so the setting of the oldest job applies. */
+ * all requests for a path alike, so the setting of the oldest job applies. A vacant route
+ * does not count, because it would stop a service that works. */
 static bool path_is_stripped(const struct server *server, nm_list path)
 {
     uint64_t oldest = UINT64_MAX;
@@ -685,7 +882,7 @@ static bool path_is_stripped(const struct server *server, nm_list path)
         const struct nm_job *job =
             store_job(server->store, entry->job->namespace, entry->job->id);
 
-        if (job && job->create_index < oldest) {
+        if (job && !entry->is_vacant && job->create_index < oldest) {
             oldest = job->create_index;
             is_stripped = entry->rule->strip_path;
         }
@@ -697,7 +894,16 @@ static bool path_is_stripped(const struct server *server, nm_list path)
  * path, so that it would receive paths that it does not expect. */
 static bool entry_is_in_conflict(const struct ingress_entry *entry, bool is_stripped)
 {
-    return entry->rule->strip_path != is_stripped && !nm_streq(entry->path, "/");
+    return !entry->is_vacant && entry->rule->strip_path != is_stripped &&
+           !nm_streq(entry->path, "/");
+}
+
+/* The address of this array marks the routes that are vacant. */
+static void *vacant_endpoints[1];
+
+bool ingress_route_is_vacant(const struct nm_ingress_route *route)
+{
+    return route->endpoints.v == vacant_endpoints;
 }
 
 /* Returns the route of one service, with its instances of this rank. */
@@ -723,7 +929,7 @@ static struct nm_ingress_route *route_new(struct nm_arena *arena,
     route->namespace = nm_arena_str(arena, entry->job->namespace);
     route->job_id = nm_arena_str(arena, entry->job->id);
     route->service = nm_arena_str(arena, entry->service);
-    route->endpoints = (nm_list){ 0, NM_GET_N(arena, 1, void *) };
+    route->endpoints.v = entry->is_vacant ? vacant_endpoints : NM_GET_N(arena, 1, void *);
     if (site->is_denied || is_in_conflict) {
         route->status = site->is_denied ? INGRESS_DENIED : "conflict";
         return route;
@@ -768,8 +974,7 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
     nm_list routes = { 0, NM_GET_N(arena, 1, void *) }, entries = { 0 }, host, path;
     const struct server *server = cache->server;
 
-    if (!ingress_cache_is_filled(cache))
-        ingress_cache_fill(cache);
+    ingress_cache_fill(cache);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
         struct ingress_job *job = iter.val;
 

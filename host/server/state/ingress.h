@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides which namespace owns a host name, and derives the routes of ingress proxies
- * from the registrations of services. Routes have no table of their own. */
+ * from the registrations of services and from jobs. Routes have no table of their own. */
 #ifndef SERVER_INGRESS_H
 #define SERVER_INGRESS_H
 
@@ -33,6 +33,11 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
 #define INGRESS_OVER_LIMIT "over limit"
 /* Returns false if the route has one of these statuses, so that no proxy may get it. */
 bool ingress_route_is_served(const struct nm_ingress_route *route);
+/* Returns true if a route from ingress_list_routes() exists only because its job is live:
+ * the service has no registration. */
+bool ingress_route_is_vacant(const struct nm_ingress_route *route);
+/* Returns true if this write of a job can change routes. Either job can be NULL. */
+bool ingress_job_changes_routes(const struct nm_job *old, const struct nm_job *job);
 /* Returns true if routes can send requests to the instance, provided that its group owns
  * its addresses (jobspec_group_owns_ingress_addresses()). */
 bool ingress_instance_is_usable(const struct nm_service_registration *instance);
@@ -41,12 +46,16 @@ bool ingress_instance_is_usable(const struct nm_service_registration *instance);
  * ingress_cache_on_change() to store_on_change(). */
 struct ingress_cache {
     struct server *server;
-    struct nm_map *jobs; /* all jobs with backends; NULL until routes are listed */
+    struct nm_map *jobs; /* all jobs with routes; NULL until the first listing */
     uint64_t generation; /* of the store from which `jobs` was filled */
 };
 void ingress_cache_on_change(int table, const void *old, const void *new_, uint64_t index,
                              void *arg);
 void ingress_cache_done(struct ingress_cache *cache);
+/* Returns the live jobs (struct nm_job) of the namespace that have ingress blocks, sorted
+ * by ID. The jobs are valid until the store changes. */
+nm_list ingress_list_jobs(struct ingress_cache *cache, struct nm_arena *arena,
+                          const char *namespace);
 
 typedef bool ingress_namespace_filter(void *arg, const char *ns);
 /* Returns the routes (struct nm_ingress_route) of the namespaces that `wanted` accepts,

@@ -297,6 +297,29 @@ def updates_lose_no_request(w):
         w.until(lambda: web.answers['web web:2'] and canary.answers['api web:2'], 'answers of the new image')
 
 
+def route_without_instance_keeps_its_requests(w):
+    """The only instance of /apiary ends, and another one starts later. The service of / has this file too, and must never answer."""
+    blocks = ingress('shop.test', paths=['/apiary'])
+    w.run('login', blocks, delay='0s')
+    w.until_answer((200, 'login web:1'), 80, 'shop.test', '/apiary')
+    for path in '/%61piary', '//apiary', '/./apiary', '/a/../apiary', '/../apiary', '/a/%2e%2E/apiary':
+        check_equal((path, request(80, 'shop.test', path)), (path, (200, 'login web:1')))
+    with Visitor(80, 'shop.test', '/apiary') as visitor:
+        w.until(lambda: visitor.answers, 'answers before the update')
+        w.run('login', blocks, count=0, delay='0s')
+        w.until(lambda: w.agent.allocs('login', 'complete'), 'the end of the instance')
+        w.until_status(503, 80, 'shop.test', '/apiary')
+        check_equal(w.routes('login'), [('http://shop.test/apiary', 'no instance', 0)])
+        w.run('login', blocks, image='web:2', delay='0s')
+        w.until(lambda: visitor.answers['login web:2'], 'answers of the next instance')
+        visitor.stop.set()
+        visitor.thread.join()
+        visitor.failures.clear()  # only the sources of the answers matter
+    check_equal(sorted(visitor.answers), ['login web:1', 'login web:2'])
+    w.cli('job', 'stop', '-detach', '-yes', 'login')
+    w.until_answer((200, 'web web:2'), 80, 'shop.test', '/apiary')
+
+
 def instance_waits_for_a_slow_proxy(w):
     """The instance without routes is stopped later and has the longer delay, but ends first."""
     w.run('routed', ingress('routed.test'), delay='100ms')
@@ -474,9 +497,10 @@ def test_public_addresses(firewall):
         iptables_remove()
     w = World()
     for step in (proxy_starts, hung_proxy_is_a_fault, hosts_and_paths_select_services, cluster_signs_certificates,
-                 tenant_has_wildcard_certificate_and_port, updates_lose_no_request, instance_waits_for_a_slow_proxy, routes_survive_the_agent,
-                 acme_server_signs_certificates, proxy_updates_lose_no_request, failing_instances_get_no_requests, hosts_have_one_owner,
-                 full_folder_is_reported, routes_survive_a_reboot, last_route_is_removed, stopped_update_releases_the_ports):
+                 tenant_has_wildcard_certificate_and_port, updates_lose_no_request, route_without_instance_keeps_its_requests,
+                 instance_waits_for_a_slow_proxy, routes_survive_the_agent, acme_server_signs_certificates, proxy_updates_lose_no_request,
+                 failing_instances_get_no_requests, hosts_have_one_owner, full_folder_is_reported, routes_survive_a_reboot,
+                 last_route_is_removed, stopped_update_releases_the_ports):
         try:
             step(w)
         except Failure as e:

@@ -20,6 +20,9 @@ server {
 JOB = '''
 job "%(name)s" {
   group "web" {
+    update {
+      min_healthy_time = "0s"
+    }
     network {
       port "http" {}
     }
@@ -75,6 +78,8 @@ def test_haproxy_serves_routes():
         agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'name': name, 'ingress': blocks}))
     until_equal(lambda: [request(8080, 'shop.test', path) for path in ('/', '/apiary', '/api', '/api/apiary')],
                 [(200, 'web')] * 2 + [(200, 'api')] * 2)
+    until_equal(lambda: [request(8080, 'shop.test', path) for path in ('/%61pi', '//api', '/./api', '/a/../api', '/../api', '/a/%2e%2E/api')],
+                [(200, 'api')] * 6)
     tls = agent.until(lambda: ssl.create_default_context(cadata=agent.cli('operator', 'authority', 'show', '-pem') or 'none'), 'the authority', WAIT_S)
     until_equal(lambda: request(8443, 'shop.localhost', tls=tls), (200, 'web'))
     until_equal(lambda: request(8080, 'shop.localhost', '/a'), (302, 'https://shop.localhost:8443/a'))
@@ -85,8 +90,17 @@ def test_haproxy_serves_routes():
         script = f'import socket; socket.create_server(("127.0.0.1", {port}), reuse_port=True)'
         check_contains(subprocess.run([sys.executable, '-Ic', script], user='nobody', capture_output=True, text=True).stderr, 'already in use')
 
+    # The service of a shorter path never gets the requests for a job without instances.
+    agent.until(lambda: agent.get('/v1/job/api/deployment')['Status'] == 'successful', 'the deployment', WAIT_S)
+    agent.cli('job', 'scale', '-detach', 'api', '0')
+    agent.until(lambda: agent.allocs('api', 'complete'), 'the end of the instance', WAIT_S)
+    until_equal(lambda: request(8080, 'shop.test', '/api/apiary')[0], 503)
+
     agent.cli('job', 'stop', '-detach', '-yes', 'web')
     until_equal(lambda: request(8080, 'shop.test')[0], 404)
+    until_equal(lambda: request(8080, 'shop.test', '/api')[0], 503)
+    agent.cli('job', 'stop', '-detach', '-yes', 'api')
+    until_equal(lambda: request(8080, 'shop.test', '/api')[0], 404)
 
     def marker_statuses():
         return [request(8080, path.read_text().split('\nbackend marker-')[1].split()[0])[0]

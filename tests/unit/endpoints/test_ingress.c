@@ -517,7 +517,8 @@ static void jobs_that_disagree_get_warnings(void **state)
         strstr(warnings, "\"acme\" in this job, and \"none\" in job \"older\""));
     assert_non_null(strstr(warnings, "a.test/api has another strip_path"));
     instances_register(world, proxy, newer->job, 2, false);
-    assert_list(world, "https://a.test/api newer strip conflict 0;"
+    assert_list(world, "https://a.test/api equal strip no proxy 0;"
+                       "https://a.test/api newer strip conflict 0;"
                        "https://a.test/api older strip no proxy 1;");
 }
 
@@ -548,9 +549,11 @@ static void namespace_has_a_bounded_number_of_routes(void **state)
     unsigned over = 0;
     nm_list routes;
 
-    /* Jobs without instances do not count yet, so both are admitted. */
-    world_call(world, RPC_job_register, older);
+    /* Both jobs are admitted, because neither is stored yet. */
+    rpc_local(world->rpc, RPC_job_register, older, ignore_answer, NULL);
     world_call(world, RPC_job_register, newer);
+    call_fails_with(world, RPC_job_register, request_new_large(world, "b", 1),
+                    "would have 1088 routes");
     instances_register(world, proxy, older->job, 1, false);
     instances_register(world, proxy, newer->job, 2, false);
     routes = routes_list(world);
@@ -730,6 +733,101 @@ static void end_of_a_trial_wakes_the_proxies(void **state)
     world_call(world, RPC_service_delete_by_id, stop);
     world_advance(world, NM_SECOND);
     assert_int_equal(route_count, 1);
+}
+
+static void instance_delete(struct world *world,
+                            const struct nm_ingress_view_request *proxy, const char *id)
+{
+    struct nm_service_registration_delete_by_id_request *request =
+        REQ(world, nm_service_registration_delete_by_id_request);
+
+    request->id = id;
+    request->opt.namespace = "default";
+    request->opt.auth_token = proxy->opt.auth_token;
+    world_call(world, RPC_service_delete_by_id, request);
+}
+
+/* Registers the job, and returns the number of routes that a waiting proxy receives. */
+static int job_register_and_count_routes(struct world *world,
+                                         struct nm_ingress_view_request *proxy,
+                                         const struct nm_job_register_request *request)
+{
+    int route_count = -1;
+
+    proxy->opt.min_query_index =
+        CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    rpc_local(world->rpc, RPC_ingress_view, proxy, view_count_routes, &route_count);
+    world_advance(world, NM_SECOND);
+    world_call(world, RPC_job_register, request);
+    world_advance(world, NM_SECOND);
+    proxy->opt.min_query_index = 0;
+    return route_count;
+}
+
+static void live_job_keeps_routes_without_instances(void **state)
+{
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_register_request *login = request_new_named(
+        world, "login", PATH("/admin") "," SERVICE("b", "https", RULE("b.test", "")));
+
+    assert_int_equal(job_register_and_count_routes(world, proxy, login), 2);
+    instances_register(world, proxy, login->job, 1, false);
+    assert_view(world, proxy, "a.test: 10.0.1.1b.test: 10.0.1.2");
+    instance_delete(world, proxy, "10.0.1.1");
+    assert_view(world, proxy, "a.test:b.test: 10.0.1.2");
+    instance_delete(world, proxy, "10.0.1.2");
+    assert_view(world, proxy, "a.test:b.test:");
+    world_restart_server(world, 0, 0);
+    world_advance(world, 10 * NM_SECOND);
+    assert_view(world, proxy, "a.test:b.test:");
+    login->job->stop = true;
+    assert_int_equal(job_register_and_count_routes(world, proxy, login), 0);
+}
+
+static void new_route_waits_for_its_rollout(void **state)
+{
+    struct world *world = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_register_request *old =
+                                       request_new_named(world, "app", WEB("a.test", "")),
+                                   *next = request_new_named(
+                                       world, "app",
+                                       WEB("a.test", "") "," SERVICE("b", "http",
+                                                                     RULE("b.test", "")));
+    struct nm_task_group *group = next->job->task_groups.v[0];
+
+    world_call(world, RPC_job_register, old);
+    instances_register(world, proxy, old->job, 1, false);
+    NM_AT(nm_task, group->tasks, 0)->user = "other"; /* needs a new allocation */
+    assert_non_null(group->update);
+    group->update->canary = 1;
+    world_call(world, RPC_job_register, next);
+    world_advance(world, NM_SECOND);
+    assert_view(world, proxy, "a.test: 10.0.1.1");
+    instance_delete(world, proxy, "10.0.1.1");
+    assert_view(world, proxy, "a.test:b.test:");
+}
+
+static void job_with_count_0_disturbs_nothing(void **state)
+{
+    struct world *world = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_register_request *idle = request_new_named(world, "idle",
+                                                             WEB("a.test", STRIP)),
+                                   *newer =
+                                       request_new_named(world, "newer", PATH("/api"));
+
+    NM_AT(nm_task_group, idle->job->task_groups, 0)->count = 0;
+    world_call(world, RPC_job_register, idle);
+    world_call(world, RPC_job_register, newer);
+    instances_register(world, proxy, newer->job, 1, false);
+    assert_list(world, "http://a.test/api idle no proxy 0;"
+                       "http://a.test/api newer no proxy 1;");
+    world_advance(world, 10 * NM_SECOND);
+    assert_null(
+        strstr(nm_s(store_job_health(world->server->store, "default", "idle")->reason),
+               "Route"));
 }
 
 static void proxy_gets_only_its_own_routes(void **state)
@@ -1087,6 +1185,9 @@ int main(void)
         WORLD_TEST(drain_waits_until_proxies_have_loaded_the_removal),
         WORLD_TEST(other_services_do_not_change_the_view),
         WORLD_TEST(end_of_a_trial_wakes_the_proxies),
+        WORLD_TEST(live_job_keeps_routes_without_instances),
+        WORLD_TEST(new_route_waits_for_its_rollout),
+        WORLD_TEST(job_with_count_0_disturbs_nothing),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
         WORLD_TEST(wildcard_never_covers_a_foreign_host),

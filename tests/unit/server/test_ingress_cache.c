@@ -104,6 +104,21 @@ static struct nm_service_registration *instance_new_random(void)
     return instance;
 }
 
+static void job_add_random_group(struct nm_job *job)
+{
+    struct nm_arena *arena = nm_arena_of(job);
+    struct nm_task_group *group = NM_NEW(arena, nm_task_group);
+    struct nm_service *service = NM_NEW(arena, nm_service);
+    struct nm_ingress *rule = NM_NEW(arena, nm_ingress);
+
+    group->name = PICK("a", "b", "c");
+    service->name = PICK("web", "api");
+    nm_strings_push(arena, &rule->hosts, PICK("a.test", "c.test"));
+    nm_list_push(arena, &service->ingress, rule);
+    nm_list_push(arena, &group->services, service);
+    nm_list_push(arena, &job->task_groups, group);
+}
+
 static void state_change(void)
 {
     unsigned kind = choose_below(200);
@@ -129,6 +144,10 @@ static void state_change(void)
         job->namespace = "default";
         job->id = PICK("x", "y");
         job->create_index = choose_below(3);
+        job->job_modify_index = store_latest_index(server.store) + 1;
+        job->stop = !choose_below(4);
+        while (choose_below(3))
+            job_add_random_group(job);
         row_write(STORE_JOBS, job, exists);
     } else if (kind < 50) {
         row_write(STORE_ALLOCS, alloc_new(PICK("a", "b", "c"), choose_below(4)), exists);
