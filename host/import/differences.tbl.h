@@ -194,7 +194,7 @@ FOUND(SERVICE_PORT, SETUP, "The name of a Service leads to the container itself.
 FOUND(OTHER_PORT, ACCESS, "Clients of this port could reach another program of the pod, and so bypass a proxy with its login. Set port to the targetPort, and change the clients.")
 FOUND(SERVICE_UNUSED, CHANGED, "These Services select no pod of this file, so their names do not resolve.")
 FOUND(NO_NAMES, CHANGED, "These pods are not in a network of the project. They and the other pods do not find each other by name.")
-FOUND(ROUTE_FALLBACK, ACCESS, "While these routes have no running instance, for example in an update, a route with a shorter path gets their requests. This bypasses a login that their pods provide. Give them a host of their own, or check that the other Service protects these paths.")
+FOUND(ROUTE_FALLBACK, ACCESS, "A route of another job has a shorter path than these routes. It gets their requests before their job is submitted, and after their job has stopped or completed. This bypasses a login that their pods provide. Give them a host of their own, or check that the other Service protects these paths.")
 FOUND(IMAGE_USER, ACCESS, "The user of the image is not checked. Set runAsUser to a user other than root.")
 FOUND(OPTIONAL_SOURCE, ACCESS, "These optional objects are not in the file, so a program could start without its password or restrictions. Add them, or remove the references.")
 FOUND(SERVICE_MESH, ACCESS, "No controller adds containers to these pods, so the encryption and the rules of a service mesh would not apply.")

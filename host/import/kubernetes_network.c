@@ -225,7 +225,8 @@ struct kubernetes_route {
     struct import_route route;
     struct input *service; /* NULL if the manifests lack it */
     const char *port;      /* name or number of a port of the Service */
-    bool has_guard, is_converted;
+    bool has_guard;
+    nm_list jobs; /* the jobs of its pods; empty if the route is omitted */
 };
 
 static bool ingress_has_tls(struct input *ingress, const char *host)
@@ -270,7 +271,7 @@ static void routes_add(struct kubernetes *kubernetes, nm_list *routes,
 
 /* Adds a route to its pods. Returns NULL, or the reason why it is omitted. */
 static const char *route_convert(struct kubernetes *kubernetes,
-                                 const struct kubernetes_route *route, nm_list routes)
+                                 struct kubernetes_route *route, nm_list routes)
 {
     const char *reason = "they lead to no container of this file.",
                *host = route->route.host;
@@ -290,14 +291,30 @@ static const char *route_convert(struct kubernetes *kubernetes,
         IMPORT_EACH (struct kubernetes_pod, pod, kubernetes->pods)
             if (service_selects(route->service, pod)) {
                 task_add_route(pod->owner, port_read_target(port, pod), route->route);
+                nm_list_push(kubernetes->import->arena, &route->jobs, pod->group->job);
                 reason = NULL;
             }
     }
     return reason;
 }
 
-/* Reports a route whose requests another Service can get. The proxy removes a route that
- * has no allocation, but a controller of Kubernetes can answer with the status 503. */
+/* Returns true if `outer` has a job that does not also define the route `inner`. */
+static bool route_can_outlive(const struct kubernetes_route *outer,
+                              const struct kubernetes_route *inner)
+{
+    IMPORT_EACH (struct import_job, job, outer->jobs) {
+        bool is_shared = false;
+
+        IMPORT_EACH (struct import_job, other, inner->jobs)
+            is_shared |= job == other;
+        if (!is_shared)
+            return true;
+    }
+    return false;
+}
+
+/* Reports a route whose requests another Service can get. A route exists only while its
+ * job is live, but a controller of Kubernetes would answer with the status 503. */
 static void route_check_fallback(const struct kubernetes_route *route, nm_list routes)
 {
     const char *path = route->route.path;
@@ -305,10 +322,10 @@ static void route_check_fallback(const struct kubernetes_route *route, nm_list r
     IMPORT_EACH (struct kubernetes_route, other, routes) {
         const char *prefix = other->route.path;
 
-        if (!other->is_converted || other->service == route->service ||
-            !nm_streq(other->route.host, route->route.host) || nm_streq(prefix, path))
+        if (!nm_streq(other->route.host, route->route.host) || nm_streq(prefix, path))
             continue;
-        if (nm_streq(prefix, "/") || input_path_strip_folder(path, prefix))
+        if ((nm_streq(prefix, "/") || input_path_strip_folder(path, prefix)) &&
+            route_can_outlive(other, route))
             input_report(route->route.origin, DIFFERENCE_ROUTE_FALLBACK);
     }
 }
@@ -337,9 +354,8 @@ void kubernetes_convert_network(struct kubernetes *kubernetes)
 
         if (reason)
             route_omit(route->route.origin, reason);
-        route->is_converted = !reason;
     }
     IMPORT_EACH (struct kubernetes_route, route, routes)
-        if (route->is_converted)
+        if (route->jobs.n)
             route_check_fallback(route, routes);
 }

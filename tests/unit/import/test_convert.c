@@ -27,8 +27,11 @@
 #define BACKEND "{serviceName: w, servicePort: 80}"
 #define PATH_RULE(path)                                                                  \
     "rules: [{http: {paths: [{path: " path ", backend: " BACKEND "}]}}]"
-#define TWO_ROUTES(outer, host, inner)                                                   \
-    SELECTED("", "", "ports: [port: 80]")                                                \
+#define TWO_ROUTES(outer, host, inner) TWO_ROUTES_WITH("Never", outer, host, inner)
+#define TWO_ROUTES_WITH(restart, outer, host, inner)                                     \
+    "{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {a: b}}, spec: "            \
+    "{restartPolicy: " restart ", containers: [{name: c, image: c}]}}\n---\n"            \
+    "{kind: Service, metadata: {name: s}, spec: {selector: {a: b}, ports: [port: 80]}}"  \
     "\n---\n" INGRESS("{rules: [{http: {paths: [{path: " outer ", backend: " BACKEND     \
                       "}]}}, {host: '" host "', http: {paths: [{path: " inner            \
                       ", backend: {serviceName: s, servicePort: 80}}]}}]}")
@@ -194,6 +197,7 @@ static const struct {
       IMPORT_ACCESS,
       { "redirects all HTTP requests" } },
     { TWO_ROUTES("/", "", "/a"), IMPORT_ACCESS, { "[route-fallback]" } },
+    { TWO_ROUTES_WITH("Always", "/", "", "/a"), IMPORT_ACCESS, { "![route-fallback]" } },
     { TWO_ROUTES("/a/", "", "/a/b"), IMPORT_ACCESS, { "[route-fallback]" } },
     { TWO_ROUTES("/a", "", "/ab"), IMPORT_ACCESS, { "![route-fallback]" } },
     { TWO_ROUTES("/", "", "/"), IMPORT_ACCESS, { "![route-fallback]" } },
