@@ -86,10 +86,8 @@ int cli_find_job_to_change(struct cli *cli, const char *kind, const char **ret_i
     cli->ns = ns;
     if (strcmp(*ret_id, given) && cli_hints_enabled(cli)) {
         fflush(stdout);
-        fprintf(stderr,
-                "==> The job \"%s\" does not exist; the command uses "
-                "\"%s\"\n",
-                given, *ret_id);
+        fprintf(stderr, "==> The %sjob \"%s\" does not exist; the command uses \"%s\"\n",
+                kind, given, *ret_id);
     }
     return 0;
 }

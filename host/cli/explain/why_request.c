@@ -167,6 +167,10 @@ void cli_hint_refused(struct cli *cli)
     } else if (strstr(what, "No path to region")) {
         fputc('\n', stderr);
         cli_hint_region(cli);
+    } else if (strstr(what, nm_code_text(NM_ENONODE))) {
+        fputs("\n==> The node is not connected to a server. Find it with nomad node "
+              "status, and check its agent and its network\n",
+              stderr);
     } else if (strstr(what, "ACL support disabled") &&
                nm_has_prefix(cli->cmd->path, "acl ")) {
         fputs("\n==> Access control is not enabled. Set acl { enabled = true } on all "

@@ -14,6 +14,7 @@ struct node_drain_watch {
     const char *node;
     /* over: the drain has ended; deleted: all drained allocations have stopped */
     bool over, deleted;
+    bool is_node_down;
     uint64_t node_index; /* index of the last answer about the node */
     struct nm_map *seen; /* maps allocation ID to its last state */
 };
@@ -58,6 +59,17 @@ static bool watch_update_alloc(struct node_drain_watch *watch, const json_t *a)
     return alloc_is_running(a) && (!watch->over || now.migrating || now.stopping);
 }
 
+/* Returns true unless the node has confirmed the end of the allocation. A lost allocation
+ * does not count if the node has returned since then. */
+static bool watch_alloc_can_run(const struct node_drain_watch *watch, const json_t *alloc)
+{
+    const char *status = json_text(alloc, "ClientStatus");
+
+    if (nm_state_is(status, NM_ALLOC_LOST))
+        return watch->is_node_down || nm_map_get(watch->seen, json_text(alloc, "ID"));
+    return alloc_is_running(alloc) || nm_state_is(status, NM_ALLOC_UNKNOWN);
+}
+
 static int watch_update_node(struct node_drain_watch *watch)
 {
     json_t *n = NULL;
@@ -67,6 +79,7 @@ static int watch_update_node(struct node_drain_watch *watch)
                 (unsigned long long)(watch->deleted ? watch->node_index : 0)) < 0)
         return cli_fail("Error monitoring node: %s", watch->cli->err.what);
     watch->node_index = watch->cli->index;
+    watch->is_node_down = nm_state_is(json_text(n, "Status"), NM_NODE_DOWN);
     if (!strcmp(json_text(json_member(n, "LastDrain"), "Status"), "canceled")) {
         json_decref(n);
         return cli_fail(
@@ -77,7 +90,7 @@ static int watch_update_node(struct node_drain_watch *watch)
     if (!json_member(n, "DrainStrategy")) {
         cli_print_event(watch->cli, "", "Drain complete for node %s", watch->node);
         watch->over = true;
-    } else if (nm_state_is(json_text(n, "Status"), NM_NODE_DOWN)) {
+    } else if (watch->is_node_down) {
         json_decref(n);
         return cli_fail("Node \"%s\" down", watch->node);
     }
@@ -125,8 +138,7 @@ static int drain_watch(struct cli *cli, const char *node, const json_t *before)
         staying_count = 0;
         json_array_foreach (allocs, i, a) {
             remaining += watch_update_alloc(&watch, a);
-            staying_count += alloc_is_running(a) ||
-                             nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_UNKNOWN);
+            staying_count += watch_alloc_can_run(&watch, a);
         }
         json_decref(allocs);
         watch.deleted = !remaining;

@@ -39,6 +39,14 @@ static const char *node_format_drivers(struct cli *cli, const json_t *drivers)
     return text;
 }
 
+static bool alloc_has_ended(const json_t *alloc)
+{
+    const char *status = json_text(alloc, "ClientStatus");
+
+    return nm_state_is(status, NM_ALLOC_COMPLETE) ||
+           nm_state_is(status, NM_ALLOC_FAILED) || nm_state_is(status, NM_ALLOC_LOST);
+}
+
 /* Returns the CSI volumes that the node's allocations use. */
 static const char *csi_volumes(struct cli *cli, const json_t *allocs)
 {
@@ -48,7 +56,8 @@ static const char *csi_volumes(struct cli *cli, const json_t *allocs)
 
     json_array_foreach (allocs, i, a)
         json_array_foreach (json_member(json_member(a, "Job"), "TaskGroups"), k, g)
-            if (!strcmp(json_text(g, "Name"), json_text(a, "TaskGroup")))
+            if (!strcmp(json_text(g, "Name"), json_text(a, "TaskGroup")) &&
+                !alloc_has_ended(a))
                 json_object_foreach (json_member(g, "Volumes"), key, value)
                     if (!strcmp(json_text(value, "Type"), "csi"))
                         json_object_set_new(names, json_text(value, "Name"), json_true());

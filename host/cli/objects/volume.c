@@ -19,6 +19,31 @@ static bool csi_is_selected(struct cli *cli)
     return !type || !strcmp(type, "csi");
 }
 
+/* Prints a hint for each node of these host volumes that is not ready. The state of a
+ * volume does not depend on its node. */
+static void hint_unready_nodes(struct cli *cli, const json_t *volumes)
+{
+    json_auto_t *nodes = NULL;
+    json_t *node, *volume;
+    size_t i, k;
+
+    if (!json_array_size(volumes) || !cli_hints_enabled(cli) ||
+        cli_get(cli, &nodes, "/v1/nodes?filter=%s", cli_esc(cli, "Status != \"ready\"")) <
+            0)
+        return;
+    fflush(stdout);
+    json_array_foreach (nodes, i, node)
+        json_array_foreach (volumes, k, volume)
+            if (nm_streq(json_text(volume, "NodeID"), json_text(node, "ID"))) {
+                fprintf(stderr,
+                        "\n==> Node \"%s\" (%s) is %s. New allocations cannot use its "
+                        "volumes until the node is ready.\n",
+                        json_text(node, "Name"), cli_id(cli, json_text(node, "ID")),
+                        json_text(node, "Status"));
+                break;
+            }
+}
+
 /* ---- status: lists ----------------------------------------------------------------- */
 static void print_host(struct cli *cli, json_t *list)
 {
@@ -75,7 +100,9 @@ static int volumes_print_list(struct cli *cli, bool host)
             cli_warn(host ? "No dynamic host volumes" : "No CSI volumes");
         else
             (host ? print_host : print_csi)(cli, all);
-        if (!host && cli_flag(cli, "verbose"))
+        if (host)
+            hint_unready_nodes(cli, all);
+        else if (cli_flag(cli, "verbose"))
             r = cli_print_external_volumes(cli);
     }
     json_decref(all);
@@ -217,6 +244,11 @@ static int volume_print(struct cli *cli, bool host, const char *doing, const cha
     if (!cli_print_formatted(cli, value, &r)) {
         r = 0;
         (host ? print_host_volume : cli_print_csi_volume)(cli, value);
+        if (host) {
+            json_auto_t *list = json_pack("[O]", value);
+
+            hint_unready_nodes(cli, list);
+        }
     }
     json_decref(value);
     return r;
@@ -314,7 +346,7 @@ static int volume_confirm(struct cli *cli, bool host, const json_t *stub,
 
 int cli_volume_delete(struct cli *cli)
 {
-    bool host = !strcmp(cli_value(cli, "type"), "host");
+    bool host = !strcmp(cli_value(cli, "type"), "host"), force = cli_flag(cli, "force");
     const char *id = cli->args[0];
     json_t *stub = NULL;
     int r;
@@ -334,16 +366,25 @@ int cli_volume_delete(struct cli *cli)
         if (r <= 0)
             return r < 0;
     }
-    r = host ? cli_delete(cli, NULL, "/v1/volume/host/%s", cli_esc(cli, id))
+    r = host ? cli_delete(cli, NULL, "/v1/volume/host/%s%s", cli_esc(cli, id),
+                          force ? "?force=true" : "")
              : cli_delete_with_secrets(cli, nm_arena_printf(cli->arena,
                                                             "/v1/volume/csi/%s/delete",
                                                             cli_esc(cli, id)));
     if (r < 0) {
         cli_fail("Error deleting volume: %s", cli->err.what);
+        if (host && strstr(cli->err.what, nm_code_text(NM_ENONODE)) &&
+            cli_hints_enabled(cli))
+            fputs("\n==> If the node will never return, add -force. The data then stays "
+                  "on the node.\n",
+                  stderr);
         hint_volume_place(cli);
         return 1;
     }
     printf("Successfully deleted volume \"%s\"!\n", id);
+    fflush(stdout);
+    if (host && force && cli_hints_enabled(cli))
+        fputs("\n==> With -force, the data can still exist on the node.\n", stderr);
     return 0;
 }
 
@@ -370,13 +411,23 @@ int cli_volume_deregister(struct cli *cli)
 
 int cli_volume_detach(struct cli *cli)
 {
+    const char *node_id = cli->args[1];
+    json_auto_t *nodes = NULL;
+
+    /* A node that was removed can still have claims, so no match is not an error. */
+    if (strlen(node_id) > 1 &&
+        cli_get(cli, &nodes, "/v1/nodes?prefix=%s",
+                cli_esc(cli, cli_id_prefix(cli->arena, node_id))) == 0 &&
+        json_array_size(nodes) == 1 &&
+        nm_has_prefix(json_text(json_array_get(nodes, 0), "ID"), node_id))
+        node_id = json_text(json_array_get(nodes, 0), "ID");
     if (cli_delete(cli, NULL, "/v1/volume/csi/%s/detach?node=%s",
-                   cli_esc(cli, cli->args[0]), cli_esc(cli, cli->args[1])) == 0)
+                   cli_esc(cli, cli->args[0]), cli_esc(cli, node_id)) == 0)
         return 0;
     cli_fail("Error detaching volume: %s", cli->err.what);
     if (strstr(cli->err.what, "Unknown allocation") && cli_hints_enabled(cli))
         fputs("\n==> No terminated allocation on this node has a claim to the volume. "
-              "Stop its allocations first, and write the whole ID of the node: nomad "
+              "Stop its allocations first, and check the ID of the node: nomad "
               "node status -verbose\n",
               stderr);
     return 1;

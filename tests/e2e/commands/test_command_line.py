@@ -272,6 +272,29 @@ def test_volume_on_ineligible_node(agent):
     check_lacks(output, 'volume create')
 
 
+def test_detach_with_prefix_of_node(agent):
+    """'volume detach' completes a prefix of a node ID, and sends an unknown ID unchanged."""
+    node, paths = agent.get('/v1/nodes')[0]['ID'], []
+
+    class Recorder(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(json.dumps(agent.get(self.path)).encode())
+
+        def do_DELETE(self):
+            paths.append(self.path)
+            self.send_response(200)
+            self.end_headers()
+
+    server = http.server.HTTPServer(('127.0.0.1', 0), Recorder)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    removed = '00000000-0000-4000-8000-000000000000'
+    for given, sent in (node[:8], node), (removed, removed):
+        agent.cli('volume', 'detach', 'db', given, NOMAD_ADDR=f'http://127.0.0.1:{server.server_port}')
+        check_contains(paths.pop(), f'node={sent}')
+
+
 def test_remedy_for_program_that_cannot_start(agent):
     """The hints of a task whose program cannot start say what to change."""
     for name, command, remedy in ('mode', '/etc/passwd', 'mode of the file'), ('path', 'missing', 'artifact block'):
@@ -773,6 +796,8 @@ def test_confirmation_for_prefix_of_job(agent):
     for args in ['volume', 'claim', 'delete', 'x'], ['setup', 'consul']:
         output = cli_with_hints(agent, *args, code=1, stdin='', CONSUL_HTTP_ADDR='http://127.0.0.1:1')
         check_contains(output, 'answer: EOF\n', 'In scripts, add -y')
+    agent.cli('job', 'run', agent.job_file(JOB % ('look-daily', 'batch', 'periodic { crons = ["@daily"] }', '', 'exit 0')))
+    check_contains(cli_with_hints(agent, 'job', 'periodic', 'force', '-detach', 'look', code=0), 'The periodic job "look" does not exist')
 
 
 def test_mistakes_in_job_files(agent):

@@ -3,9 +3,11 @@
 wire_node.py imitates the nodes, so that a test can choose each answer of a plugin."""
 import http.client
 import json
+import os
 import pathlib
 import re
 import socket
+import subprocess
 import threading
 
 import pytest
@@ -232,6 +234,39 @@ def test_servers_release_claims():
     for x in n1, n2:
         if x.lives:
             x.close()
+    server.stop()
+
+
+def test_commands_for_lost_node():
+    """A drain does not call lost allocations stopped. Commands for volumes explain that the node is down, and -force removes a volume."""
+    server = server_start()
+    n = Node(server, 'n1', heartbeats=False)
+    n.register_plugin('disks', node={'ID': 'at-n1', 'MaxVolumes': 9}, controller=ABLE)
+    server.put('/v1/volume/csi/db', volume_request('db'))
+    server.put('/v1/volume/host/register', {'Volume': {'Name': 'data', 'NodeID': n.id, 'HostPath': '/srv/data'}})
+    job_submit(server, 'db', 'db')
+    alloc_wait(server, 'db')
+
+    def cli(*args, code=0):
+        return server.cli(*args, code=code, NOMAD_CLI_SHOW_HINTS='')
+
+    assert 'until the node is ready' not in cli('volume', 'status')
+    assert 'CSI Volumes = v ' in ' '.join(server.cli('node', 'status', '-short', n.id).split())
+    drain = subprocess.Popen([server.bin, 'node', 'drain', '-enable', '-yes', '-force', n.id], env=os.environ | server.cli_env,
+                             stdout=subprocess.PIPE, text=True)
+    next(line for line in drain.stdout if 'Drain complete' in line)
+    n.update_status('down')
+    n.close()
+    check_contains(drain.stdout.read(), '1 allocation can still run')
+    check_equal(drain.wait(), 0)
+    check_contains(cli('node', 'drain', '-monitor', n.id), '1 allocation can still run')
+    assert 'CSI Volumes = <none>' in ' '.join(server.cli('node', 'status', '-short', n.id).split())
+    for args in [], ['data']:
+        check_contains(cli('volume', 'status', *args), f'Node "n1" ({n.id[:8]}) is down')
+    server.until(lambda: 'add -force' in cli('volume', 'delete', '-type', 'host', 'data', code=1), 'the end of the connection')
+    check_contains(cli('volume', 'delete', '-type', 'host', 'data', code=1), 'not connected to a server')
+    check_contains(cli('volume', 'delete', '-type', 'host', '-force', 'data'), 'data can still exist')
+    check_equal(server.get('/v1/volumes?type=host'), [])
     server.stop()
 
 
