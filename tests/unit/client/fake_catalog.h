@@ -21,6 +21,7 @@ static struct {
     int refuse; /* error code for each change */
     uint32_t flags;
     int applied, listed, changes;
+    int unanswered;      /* calls of fake_catalog_defer() */
     bool is_overloaded;  /* it has time for only the first change of a batch */
     int other_deferrals; /* how often it has deferred a change of the namespace "other" */
     int64_t check_status; /* result of the checks that the catalog runs itself */
@@ -123,6 +124,7 @@ static void fake_catalog_answer(void *arg)
         found = (struct catalog_found){ .items = { 1, none, rights },
                                         .index = fake_catalog.until };
     }
+    fake_catalog.unanswered--;
     if (call->applied)
         call->applied(error.code ? &error : NULL, codes, why, call->arg);
     else
@@ -223,6 +225,7 @@ static void fake_catalog_defer(struct fake_call call)
     struct fake_call *later = nm_alloc(sizeof *later);
 
     *later = call;
+    fake_catalog.unanswered++;
     env_timer(net_loop_env(call.loop), &later->timer,
               call.applied ? fake_catalog.slow_ns : 0, fake_catalog_answer, later);
 }

@@ -178,6 +178,7 @@ static void namespaces_take_turns_in_a_slow_catalog(void **state)
     assert_int_equal(fake_catalog.n, FAKE_SERVICES);
     assert_true(fake_catalog.other_deferrals <= 1);
     assert_null(strstr(task_event_types(world, ALLOC_1, "t"), "Service"));
+    UNTIL(world, fake_catalog.unanswered == 0);
 }
 
 /* Services stay registered while the agent restarts, and are not registered again.
@@ -330,11 +331,12 @@ static struct alloc_runner *world_run_listed_check(struct world *world, const ch
 
     world_speed_up(world, 10);
     fake_catalog.flags = NOMAD_RUNS_CHECKS;
-    fake_catalog.check_status = NOMAD_PASSING;
     world_start_client(world);
     world_put_alloc(world, alloc_new_with_service(checks));
-    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB) &&
-                     !nm_has_prefix(check_describe(world), "pending"));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB));
+    /* The client would confirm a success from before the task's start with a probe. */
+    fake_catalog.check_status = NOMAD_PASSING;
+    UNTIL(world, !nm_has_prefix(check_describe(world), "pending"));
     return client_alloc(world->client, ALLOC_1);
 }
 
