@@ -114,7 +114,7 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     if (sched_alloc_terminal(alloc))
         return UPDATE_IGNORE;
     if (!node_matches_job(context, node, context->job) ||
-        quota_changes_pool(context, alloc->job))
+        quota_is_needed_for_update(context, alloc, tg))
         return UPDATE_DESTRUCTIVE;
     /* A plan that is not applied yet has preempted the allocation. */
     if (!view_alloc_is_live(context->v, alloc->id))

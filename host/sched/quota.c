@@ -345,13 +345,29 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
     return metric->quota_exhausted.n > 0;
 }
 
-bool quota_changes_pool(const struct sched_context *context, const struct nm_job *from)
+bool quota_is_needed_for_update(const struct sched_context *context,
+                                const struct nm_alloc *alloc,
+                                const struct nm_task_group *group)
 {
     const struct nm_quota_resources *resources =
         context->quota ? context->quota->limit->region_limit : NULL;
+    const struct store_alloc *row =
+        resources ? view_find_alloc(context->v, alloc->id) : NULL;
+    struct resource_amounts old, now;
 
-    return resources && resources->node_pools.n &&
-           !nm_streq(from->node_pool, context->job->node_pool);
+    if (!row)
+        return false;
+    if (resources->node_pools.n &&
+        !nm_streq(alloc->job->node_pool, context->job->node_pool))
+        return true;
+    /* The resources of each task are unchanged, but tasks can leave a phase that shared
+     * them, and another node pool can enable memory_max. */
+    old = res_of_group(sched_group(alloc->job, group->name), !row->lacks_memory_max);
+    now = res_of_group(group, context->oversubscribe);
+    return now.cpu > old.cpu || now.cores > old.cores || now.memory > old.memory ||
+           now.secrets > old.secrets ||
+           (now.memory_max > old.memory_max &&
+            (resources->memory_max_mb || resources->node_pools.n));
 }
 
 bool quota_is_exceeded(struct sched_context *context)

@@ -40,9 +40,12 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
                         struct nm_alloc_metric *metric);
 /* Records that the allocation with this ID (NULL: none) has a replacement. */
 void quota_add_replaced(struct sched_context *context, const char *id);
-/* Returns true if the job moves to another node pool and the quota has limits for pools.
- * Such an update is destructive. */
-bool quota_changes_pool(const struct sched_context *context, const struct nm_job *from);
+/* Returns true if an update of the allocation to `group` would use more of the quota, or
+ * the limits of another node pool. Such an update is destructive, because only placements
+ * are checked. */
+bool quota_is_needed_for_update(const struct sched_context *context,
+                                const struct nm_alloc *alloc,
+                                const struct nm_task_group *group);
 /* Returns true if the plan exceeds the current version of the quota in the state. The
  * view already contains the plan. */
 bool quota_is_exceeded(struct sched_context *context);

@@ -261,6 +261,36 @@ static void updates_reuse_the_quota_of_replaced_allocs(void **state)
     world_done(&world);
 }
 
+/* A prestart task shares its resources with the main task. Without its lifecycle, each
+ * allocation needs twice the memory. */
+static void update_in_place_gains_no_quota(void **state)
+{
+    struct nm_job *job = job_new("service", 3);
+    struct nm_arena *arena = nm_arena_of(job);
+    struct nm_task *task = NM_COPY(arena, nm_task, job_task(job));
+    struct world world;
+
+    (void)state;
+    task->name = "first";
+    task->lifecycle = NM_NEW(arena, nm_task_lifecycle_config);
+    task->lifecycle->hook = "prestart";
+    nm_list_push(arena, &job_group(job)->tasks, task);
+    world_init(&world);
+    world_add_nodes(&world, 3);
+    put_quota(&world, "team", 3 * MEMORY);
+    put_namespace(&world, "default", "team");
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-register");
+    assert_int_equal(count_live(&world, "default", "j"), 3);
+
+    job = world_copy_job(&world);
+    NM_AT(nm_task, job_group(job)->tasks, 1)->lifecycle = NULL;
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-register");
+    assert_non_null(find_blocked_eval(&world));
+    world_done(&world);
+}
+
 static void job_update(struct world *world, const char *user, int64_t count)
 {
     struct nm_job *job = world_copy_job(world);
@@ -583,6 +613,7 @@ int main(void)
         cmocka_unit_test(memory_max_counts_only_with_oversubscription),
         cmocka_unit_test(namespaces_share_a_quota),
         cmocka_unit_test(updates_reuse_the_quota_of_replaced_allocs),
+        cmocka_unit_test(update_in_place_gains_no_quota),
         cmocka_unit_test(stopped_allocs_count_until_they_terminate),
         cmocka_unit_test(pool_limit_applies_to_jobs_that_move_there),
         cmocka_unit_test(system_job_creates_one_blocked_eval),
