@@ -35,6 +35,47 @@ bool job_is_regional_copy(struct endpoint_call *call, const struct nm_job *job)
     return jobspec_is_multiregion(stored) && job->create_index == stored->create_index;
 }
 
+static bool multiregion_has_same_counts(const struct nm_multiregion *left,
+                                        const struct nm_multiregion *right)
+{
+    if (left->regions.n != right->regions.n || !left->failover != !right->failover)
+        return false;
+    for (uint32_t i = 0; i < left->regions.n; i++) {
+        const struct nm_multiregion_region *region = left->regions.v[i];
+        const struct nm_multiregion_region *other = right->regions.v[i];
+
+        if (!nm_streq(region->name, other->name) || region->count != other->count)
+            return false;
+    }
+    return true;
+}
+
+bool job_check_regional_copy(struct endpoint_call *call, const struct nm_job *job)
+{
+    const struct nm_job *stored =
+        store_job(endpoint_store(call), endpoint_ns(call), nm_s(job->id));
+    const struct nm_deployment *deployment =
+        store_latest_deployment(endpoint_store(call), stored->namespace, stored->id);
+    const char *reason;
+
+    /* No other region checks the copy, but a failover would run these counts. */
+    if (!multiregion_has_same_counts(job->multiregion, stored->multiregion))
+        reason = "cannot change the regions, their counts or the failover";
+    /* The other regions would wait for the canceled deployment without end. */
+    else if (deployment && deployment->is_multiregion &&
+             fsm_deployment_is_active(deployment) &&
+             deployment->job_create_index == stored->create_index &&
+             (uint64_t)deployment->job_version == stored->version)
+        reason = "must wait for the active deployment of all regions";
+    else
+        return true;
+    endpoint_fail_http(call, 400,
+                       "the job was read from region \"%s\", so it %s. To change all "
+                       "regions, run the job file",
+                       server_region(call->server), reason);
+    return false;
+}
+
 /* Returns each name once, because each region gets a copy of the job. */
 static nomad_strings job_get_other_regions(struct endpoint_call *call,
                                            const struct nm_job *job)

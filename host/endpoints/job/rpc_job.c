@@ -529,6 +529,8 @@ static void job_register_from_request(struct endpoint_call *call)
         job_register(call, in);
         return;
     }
+    if (!job_check_regional_copy(call, in->job))
+        return;
     nm_strings_push(
         call->arena, &call->warnings,
         nm_arena_printf(call->arena,

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A job with `failover` in three regions, one of which is lost and returns. Each region is an agent with a server and a client."""
+import json
 import re
 
 import pytest
@@ -213,6 +214,18 @@ def test_copy_of_a_job_changes_one_region():
     assert east.put('/v1/recommendations/apply', {'Apply': [advice['ID']]})['Errors'] == []
     east.cli('job', 'revert', '-detach', 'web', str(started))
     assert 'Only region "east" changes' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'web'))
+    # A failover would run the count of an invented region, which no policy has admitted.
+    for region, failover in ({'Name': 'nowhere'}, True), ({'Count': 50}, True), ({}, False):
+        copy = east.get('/v1/job/web')
+        copy['Multiregion']['Regions'][0].update(region)
+        if not failover:
+            del copy['Multiregion']['Failover']
+        assert 'cannot change the regions' in east.cli('job', 'run', '-detach', '-json', '-', stdin=json.dumps({'Job': copy}), code=1)
+    # The other region would wait for a deployment that the copy cancels.
+    slow = (JOB % {'seconds': 1000}).replace('"web"', '"slow"').replace('"100ms"', '"4m"')
+    east.cli('job', 'run', '-detach', east.job_file(re.sub(r'region "north" {.*?}', '', slow, flags=re.S)))
+    east.until(lambda: east.get('/v1/job/slow/deployments'), 'the deployment')
+    assert 'must wait for the active deployment' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'slow'), code=1)
     job = west.get('/v1/job/web')
     assert (job['Version'], job['TaskGroups'][0]['Count']) == (0, 3)
     west.kill()
