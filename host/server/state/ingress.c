@@ -834,17 +834,22 @@ static struct ingress_site site_describe(const struct server *server,
     const char *ns = first->job->namespace, *scheme;
     uint64_t owner_index = store_index(server->store, STORE_NAMESPACES);
     struct ingress_site site = { 0 };
+    bool is_certificate_vacant = false;
     int64_t port;
     int tls = NM_INGRESS_TLS_NONE;
 
     /* One certificate serves all paths of the host, so select a TLS mode that satisfies
-     * every instance. */
+     * every instance. A vacant route must not replace the certificate of a service that
+     * works. */
     for (uint32_t i = 0; i < run.n; i++) {
-        const struct nm_ingress *rule = ((struct ingress_entry *)run.v[i])->tls_rule;
-        int wanted = jobspec_ingress_tls_parse(rule->tls);
+        const struct ingress_entry *entry = run.v[i];
+        int wanted = jobspec_ingress_tls_parse(entry->tls_rule->tls);
 
-        if (wanted > tls)
-            site.certificate = rule->certificate;
+        if (wanted > tls ||
+            (wanted == tls && is_certificate_vacant && !entry->is_vacant)) {
+            site.certificate = entry->tls_rule->certificate;
+            is_certificate_vacant = entry->is_vacant;
+        }
         tls = NM_MAX(tls, wanted);
     }
     site.tls = (enum jobspec_ingress_tls)tls;

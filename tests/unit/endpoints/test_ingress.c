@@ -1032,6 +1032,23 @@ static void own_certificate_has_only_own_names(void **state)
     assert_certificates(world, proxy, "certificate denied", 0);
 }
 
+static void job_with_count_0_does_not_choose_the_certificate(void **state)
+{
+    static const struct certificate_case row = { "no proxy", 1,        "default",
+                                                 "a.test",   "a.test", false };
+    struct world *world = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_register_request *blue =
+        request_new_named(world, "blue", WEB("a.test", OWN("deleted")));
+
+    NM_AT(nm_task_group, blue->job->task_groups, 0)->count = 0;
+    world_call(world, RPC_job_register, blue);
+    certificate_store(world, &row);
+    assert_certificates(world, proxy, "certificate missing", 0);
+    service_register(world, proxy, WEB("a.test", OWN("site")));
+    assert_certificates(world, proxy, row.status, 1);
+}
+
 static void key_service_echo(void *arg, const char *provider_id, bool encrypt,
                              const void *data, size_t size, server_kms_done *done,
                              void *done_arg)
@@ -1193,6 +1210,7 @@ int main(void)
         WORLD_TEST(wildcard_never_covers_a_foreign_host),
         WORLD_TEST(tcp_port_has_one_owner),
         WORLD_TEST(own_certificate_has_only_own_names),
+        WORLD_TEST(job_with_count_0_does_not_choose_the_certificate),
         WORLD_TEST(view_waits_for_an_older_root_key),
         WORLD_TEST(jobs_need_nodes_with_their_plugin_and_version),
         WORLD_TEST(system_update_needs_a_node_with_its_plugin),
