@@ -182,6 +182,8 @@ static void service_join_networks(struct compose_service *service)
         }
         service_convert_names(service, name, item);
     }
+    if (service->compose->services.n > 1)
+        import_report(service->import, NULL, DIFFERENCE_NEW_ADDRESS, NULL);
     output_texts(config, "network_aliases", service->names);
     output_text(config, "ipv4_address", input_text(first, "ipv4_address"));
     output_text(config, "ipv6_address", input_text(first, "ipv6_address"));

@@ -133,6 +133,7 @@ FOUND(GUEST_DEPENDENCY, CHANGED, "These dependencies apply to all services that 
 FOUND(LINKS, SETUP, "The names of these links do not resolve. Remove network_mode from both services.")
 FOUND(LINK_RESTART, CHANGED, KEEPS_RUNNING)
 FOUND(ALIASES, CHANGED, "These aliases resolve for all containers in all networks of their service.")
+FOUND(NEW_ADDRESS, CHANGED, "An update or restart can give a container another address, even where Compose keeps it. A proxy such as nginx that resolves names only at its start then fails, or reaches another service. Let the proxy resolve names again, or run 'nomad job restart -on-error=fail -group PROXY JOB' after each update.")
 FOUND(NETWORK_ORDER, CHANGED, "The networks of these services can have another order. The order decides which one has the interface eth0, the mac_address of the service and the default route.")
 FOUND(NETWORK_OPTIONS, CHANGED, "A network that exists keeps its options. If you have changed them, stop the job, remove the network, and create it again.")
 FOUND(NETWORK_EXTERNAL, SETUP, "These networks must exist on the node. Remove the original containers from them, because they have the same names as the new ones.")
