@@ -637,8 +637,12 @@ static void check_load(struct services_check *check)
     const struct check_results *results = services->alloc->check_results;
     const struct nm_saved_check *saved = nm_dict_get(&results->loaded, check->id);
 
-    if (!saved || services->job_changed ||
-        (services->task && services->task->started_ns > results->loaded_ns))
+    if (!saved || services->job_changed)
+        return;
+    /* A restart saves no results, so the last run of the agent can have restarted the
+     * task after a success. */
+    if (services->task && services->task->started_ns >
+                              (saved->since_ns ? saved->since_ns : results->loaded_ns))
         return;
     check->status = CHECK_PENDING;
     if (saved->status == CHECK_SUCCESS || saved->status == CHECK_FAILURE)

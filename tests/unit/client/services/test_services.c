@@ -639,6 +639,12 @@ static void check_of_a_restarted_task_is_retried_before_the_interval_ends(void *
     task_restart_now(task);
     UNTIL(world, request_count >= 2);
     assert_int_equal(fake_started, 2);
+    /* The saved success is that of the first run, and must not end the early probes. */
+    world_stop_client(world, false);
+    request_count = 0;
+    world_start_client(world);
+    UNTIL(world, request_count >= 3);
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
     response_status = 200;
     UNTIL(world, task->services->list->checks->status == CHECK_SUCCESS &&
                      (instance = nm_map_get(world->services, id)) &&
