@@ -1807,7 +1807,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         if (tally->has_services) /* Limits the validity while healthy_ns matters. */
             (void)alloc_has_new_task(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
-            verdict = alloc_judge_fault(tally, alloc, NULL);
+            verdict = alloc_judge_fault(
+                tally, alloc, alloc_has_service_fault(alloc) ? verdict.reason : NULL);
         group_add_instances(tally, group, alloc, verdict);
         group->has_outdated |= alloc->job->version != tally->job->version;
         tally->has_outdated |= group->has_outdated;
