@@ -80,6 +80,9 @@ add_test(NAME modules.names COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/names.py ${CMAKE_SOURCE_DIR})
 add_test(NAME modules.unused COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/unused.py ${CMAKE_SOURCE_DIR})
+add_test(NAME modules.options COMMAND ${Python3_EXECUTABLE}
+  ${CMAKE_CURRENT_SOURCE_DIR}/modules/options.py ${CMAKE_SOURCE_DIR})
+set_tests_properties(modules.options PROPERTIES LABELS "fast;modules")
 add_test(NAME modules.products COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/products.py ${CMAKE_SOURCE_DIR})
 set_tests_properties(modules.products PROPERTIES LABELS "fast;modules")

@@ -220,7 +220,8 @@ int cli_print_csi_plugin(struct cli *cli, const char *id);
 int cli_delete_with_secrets(struct cli *cli, const char *path);
 /* Writes a new file with an example, but never overwrites a file. `what` describes the
  * file: "node pool specification". */
-int cli_write_example(const char *path, const char *text, const char *what);
+int cli_write_example(struct cli *cli, const char *path, const char *text,
+                      const char *what);
 
 /* ---- agent ------------------------------------------------------------------------- */
 /* Sends a request. The path must already be escaped, such as "/v1/jobs?prefix=x"; region,

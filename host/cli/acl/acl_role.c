@@ -109,9 +109,7 @@ int cli_acl_role_info(struct cli *cli)
 
     if (get_role(cli, &role) < 0)
         return cli_fail("Error reading ACL role: %s", cli->err.what);
-    print_role(cli, role); /* not affected by -json, as in Nomad */
-    json_decref(role);
-    return 0;
+    return object_show(cli, role, print_role);
 }
 
 int cli_acl_role_update(struct cli *cli)
@@ -263,8 +261,12 @@ int cli_acl_binding_rule_update(struct cli *cli)
             cli, "Please provide at least one update for the ACL binding rule");
     }
     if (cli_flag(cli, "no-merge")) {
+        json_t *empty =
+            json_pack("{s:s, s:s}", "ID", cli->args[0], "AuthMethod",
+                      json_text(rule, "AuthMethod")); /* no option changes it */
+
         json_decref(rule);
-        rule = json_pack("{s:s}", "ID", cli->args[0]);
+        rule = empty;
     }
     for (size_t i = 0; i < NM_COUNT(rule_options); i++)
         set_string(cli, rule, rule_options[i][0], rule_options[i][1]);

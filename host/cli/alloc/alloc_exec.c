@@ -21,7 +21,7 @@
 
 #define LOCAL_ERROR 1
 #define UNPOLLED_MAX (64u << 10) /* Endless output must not delay the input. */
-#define UNSENT_MAX (256u << 10) /* bytes of input above which stdin is not read */
+#define UNSENT_MAX (256u << 10)  /* bytes of input above which stdin is not read */
 
 struct alloc_exec_session {
     struct cli *cli;
@@ -34,6 +34,7 @@ struct alloc_exec_session {
     const char *escape;
     int escape_at; /* 1: after a line end, 2: after the escape character, 0: otherwise */
     char close_reason[256];
+    char first_output[256]; /* An engine reports a failed start as output. */
 };
 
 static struct termios saved;
@@ -125,6 +126,9 @@ static void send_text(struct alloc_exec_session *session, const char *text, size
 static void session_write(struct alloc_exec_session *session, int fd, const uint8_t *data,
                           size_t size)
 {
+    if (size && !*session->first_output)
+        memcpy(session->first_output, data,
+               NM_MIN(size, sizeof session->first_output - 1));
     while (size && !session->write_errno) {
         ssize_t k = write(fd, data, size);
 
@@ -405,6 +409,21 @@ static int session_run(struct alloc_exec_session *session, const char *path)
     return session->code;
 }
 
+static void session_hint_no_program(const struct alloc_exec_session *session,
+                                    const char *program)
+{
+    static const char missing[] = "executable file";
+    bool is_missing = strstr(session->close_reason, missing) ||
+                      (strstr(session->first_output, "OCI runtime") &&
+                       strstr(session->first_output, missing));
+
+    if (is_missing && !cli_hints_disabled())
+        fprintf(stderr,
+                "\n==> The task has no program \"%s\". Name a program that the task "
+                "contains. Most images have the shell /bin/sh.\n",
+                program);
+}
+
 int cli_alloc_exec(struct cli *cli)
 {
     struct alloc_exec_session session = { .cli = cli,
@@ -433,6 +452,8 @@ int cli_alloc_exec(struct cli *cli)
     if (r == 0) {
         path = exec_path_format(cli, json_text(alloc, "ID"), task, session.tty, command);
         r = session_run(&session, path);
+        if (r)
+            session_hint_no_program(&session, cli->args[1]);
     }
     json_decref(command);
     json_decref(alloc);
@@ -470,7 +491,7 @@ int cli_job_action(struct cli *cli)
     const char *job = nm_s(cli_value(cli, "job")), *group = nm_s(cli_value(cli, "group"));
     const char *alloc = nm_s(cli_value(cli, "alloc")),
                *task = nm_s(cli_value(cli, "task"));
-    const char *t = cli_value(cli, "t"), *ns;
+    const char *ns;
     json_t *a = NULL;
     int r;
 
@@ -495,7 +516,7 @@ int cli_job_action(struct cli *cli)
     if (r)
         return r;
     session.input = cli_flag(cli, "i");
-    session.tty = t && *t ? !strcmp(t, "true") : isatty(0) && isatty(1);
+    session.tty = cli_given(cli, "t") ? cli_flag(cli, "t") : isatty(0) && isatty(1);
     if (session.tty && !session.input)
         return cli_fail("-i must be enabled if running with tty");
     return session_run(&session, action_path(cli, job, alloc, group, session.tty));

@@ -115,7 +115,7 @@ const char *cli_select_task(struct cli *cli, const json_t *a, const char *arg)
 }
 
 /* ---- start position ---------------------------------------------------------------- */
-/* The options -n and -c, which count from the end and need -tail. */
+/* The options -n and -c, which count from the end and imply -tail. */
 struct alloc_logs_tail {
     bool on;
     int64_t lines, bytes; /* bytes: -1 if lines are counted */
@@ -123,14 +123,14 @@ struct alloc_logs_tail {
 
 static int tail_options(struct cli *cli, struct alloc_logs_tail *tail)
 {
-    *tail =
-        (struct alloc_logs_tail){ .on = cli_flag(cli, "tail"), .lines = 10, .bytes = -1 };
+    *tail = (struct alloc_logs_tail){ .lines = 10, .bytes = -1 };
+    tail->on = cli_flag(cli, "tail") || cli_given(cli, "n") || cli_given(cli, "c");
     if (cli_given(cli, "n") && nm_parse_i64(cli_value(cli, "n"), &tail->lines) < 0)
         return cli_fail("-n: '%s' is not a number of lines", cli_value(cli, "n"));
     if (cli_given(cli, "c") &&
         (nm_parse_i64(cli_value(cli, "c"), &tail->bytes) < 0 || tail->bytes < 0))
         return cli_fail("-c: '%s' is not a number of bytes", cli_value(cli, "c"));
-    if (tail->on && cli_given(cli, "n") && cli_given(cli, "c"))
+    if (cli_given(cli, "n") && cli_given(cli, "c"))
         return cli_fail("-n and -c cannot be combined");
     return 0;
 }

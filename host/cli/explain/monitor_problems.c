@@ -40,6 +40,10 @@ const char *cli_exit_advice(const json_t *event)
     if (!strcmp(nm_s(json_text(json_member(event, "Details"), "oom_killed")), "true"))
         return "The task used more memory than its limit: increase memory in its "
                "resources block";
+    /* Some engines do not report that the kernel has killed a task for lack of memory. */
+    if (nm_streq(json_text(json_member(event, "Details"), "exit_code"), "137"))
+        return "The task was killed with SIGKILL. If it needs more memory than its "
+               "limit, increase memory in its resources block";
     if (!event_is_failure(event))
         return "The task finished successfully, but a service must keep running; for "
                "work that finishes, set type = \"batch\"";

@@ -180,23 +180,30 @@ static void job_escape_driver_configs(struct nm_arena *arena, const struct nm_jo
     }
 }
 
-/* Returns the name of a format that 'job import' converts, or NULL. */
-static const char *importable_format(const struct nm_buf *text)
+/* Prints the right command and returns true if the file is for another command. */
+static bool job_file_hint_other_format(struct cli *cli, const char *name,
+                                       const struct nm_buf *text)
 {
+    static const char import[] = "converts it to a job file: nomad job import";
     static const struct {
-        const char *key, *format;
-    } keys[] = { { "services:", "a Compose file" },
-                 { "apiVersion:", "a Kubernetes manifest" } };
+        const char *key, *format, *command;
+    } keys[] = { { "services:", "a Compose file", import },
+                 { "apiVersion:", "a Kubernetes manifest", import },
+                 { "plugin_id", "a volume specification",
+                   "creates the volume: nomad volume create" } };
 
     for (size_t at = 0, end; at < text->n; at = end + 1) {
         for (end = at; end < text->n && text->p[end] != '\n'; end++)
             ;
         for (size_t i = 0; i < NM_COUNT(keys); i++)
             if (end - at >= strlen(keys[i].key) &&
-                !memcmp(text->p + at, keys[i].key, strlen(keys[i].key)))
-                return keys[i].format;
+                !memcmp(text->p + at, keys[i].key, strlen(keys[i].key))) {
+                fprintf(stderr, "\n==> %s is %s. This command %s %s\n", name,
+                        keys[i].format, keys[i].command, cli_shell_quote(cli, name));
+                return true;
+            }
     }
-    return NULL;
+    return false;
 }
 
 /* Prints the errors. Nomad's message for an undeclared variable begins with the missing
@@ -239,12 +246,7 @@ static json_t *job_from_hcl(struct cli *cli, const char *name, const struct nm_b
 
     if (hcl_job_parse((const char *)text->p, text->n, in, cli->arena, &job, &diags) < 0) {
         job_file_print_errors(cli, name, &diags);
-        if (!cli_hints_disabled() && importable_format(text))
-            fprintf(stderr,
-                    "\n==> %s is %s. This command converts it to a job file: nomad job "
-                    "import %s\n",
-                    name, importable_format(text), cli_shell_quote(cli, name));
-        else if (!cli_hints_disabled())
+        if (!cli_hints_disabled() && !job_file_hint_other_format(cli, name, text))
             review_explain_syntax(cli->review, &diags);
         *ret_exit = 1;
     } else {

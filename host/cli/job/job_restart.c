@@ -5,7 +5,7 @@
  * Before the next batch it waits for the checks. Then it waits (-batch-wait) or asks for
  * confirmation. After an error, the command exits (-on-error=fail), asks the user (ask),
  * or reports the error at the end
- * (-yes). */
+ * (ask with -yes). */
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
@@ -289,9 +289,11 @@ static bool restart_confirm_next(struct job_restart *restart, const char *reason
 
 static bool restart_may_continue(struct job_restart *restart, size_t errors_before)
 {
-    if (restart->errors_n > errors_before && !cli_flag(restart->cli, "yes")) {
-        if (!restart->ask_error)
-            return false;
+    bool has_failed = restart->errors_n > errors_before;
+
+    if (has_failed && !restart->ask_error)
+        return false;
+    if (has_failed && !cli_flag(restart->cli, "yes")) {
         if (!restart_confirm_next(restart, "Some allocations could not be restarted."))
             return false;
     } else if (restart->ask_wait && !restart_confirm_next(restart, "Batch restarted.")) {
@@ -398,7 +400,10 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
                 restart->cli, "==> ",
                 "Job restart stopped: %zu of %zu allocations were not restarted", n - to,
                 n);
-            break;
+            if (restart->errors_n)
+                break;
+            puts("\nJob restart canceled.");
+            return 0;
         }
         errors_before = restart->errors_n;
     }

@@ -320,9 +320,10 @@ static void plan_print_dry_run(const json_t *job, const json_t *plan)
 
 /* Formats the options that this command shares with the command that is suggested
  * next. */
-static const char *options_format_variables(struct cli *cli)
+static const char *options_format_shared(struct cli *cli)
 {
-    static const char *const names[] = { "var", "var-file" };
+    static const char *const names[] = { "var",    "var-file",  "address",
+                                         "region", "namespace", "vault-namespace" };
     const char *const *v,
         *text = cli_flag(cli, "allow-invalid-tasks") ? "-allow-invalid-tasks " : "";
 
@@ -352,8 +353,8 @@ static void print_plan(struct cli *cli, const json_t *job, const json_t *plan,
     printf("Job Modify Index: %lld\nTo apply this plan, run:\n\n",
            (long long)json_int(plan, "JobModifyIndex"));
     printf("nomad job run -check-index %lld %s%s\n\n%s",
-           (long long)json_int(plan, "JobModifyIndex"), options_format_variables(cli),
-           path, plan_hint);
+           (long long)json_int(plan, "JobModifyIndex"), options_format_shared(cli), path,
+           plan_hint);
 }
 
 /* Returns the number of allocations that a group replaces at a time; the default is 1. */

@@ -128,6 +128,9 @@ int cli_find_node(struct cli *cli, const char *doing, json_t **ret)
     json_t *stub = NULL;
     int r;
 
+    /* A command that changes a node must not choose between two of them. */
+    if (cli_flag(cli, "self") && id && cli->cmd->run != cli_node_status)
+        return cli_usage_error(cli, "Use either -self or a node ID, not both");
     if (cli_flag(cli, "self") && !(id = node_get_own_id(cli)))
         return 1;
     if (!id)

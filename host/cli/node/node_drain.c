@@ -252,7 +252,7 @@ int cli_node_drain(struct cli *cli)
     if (nm_duration_parse(cli_value(cli, "deadline"), &deadline) < 0)
         return cli_fail("Failed to parse deadline \"%s\": time: invalid duration \"%s\"",
                         cli_value(cli, "deadline"), cli_value(cli, "deadline"));
-    if (deadline < 0)
+    if (deadline <= 0) /* For the servers, 0 means no deadline. */
         return cli_fail("A positive drain duration must be given");
     r = cli_find_node(cli, "toggling drain mode", &n);
     if (r)

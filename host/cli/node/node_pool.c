@@ -296,7 +296,8 @@ int cli_node_pool_init(struct cli *cli)
 
     if (!as_json && strcmp(out, "hcl"))
         return cli_fail("Invalid value for \"-out\"; valid values are [hcl, json]");
-    return cli_write_example(cli->args_n ? cli->args[0]
+    return cli_write_example(cli,
+                             cli->args_n ? cli->args[0]
                              : as_json   ? "pool.nomad.json"
                                          : "pool.nomad.hcl",
                              as_json ? json : hcl, "node pool specification");

@@ -178,25 +178,20 @@ int cli_namespace_status(struct cli *cli)
     return r;
 }
 
-/* Copies the ingress block of a file, in HCL or in the form of the API. */
-static void namespace_copy_ingress(struct cli *cli, json_t *ns, const json_t *spec)
+/* Converts the members of a block of the namespace to the names of the API. */
+static void namespace_convert_block(struct cli *cli, json_t *ns, const char *block,
+                                    const char *where, const char *const (*names)[2],
+                                    size_t count)
 {
-    static const char *const names[][2] = { { "hosts", "Hosts" },
-                                            { "tcp_ports", "TCPPorts" },
-                                            { "proxy_namespace", "ProxyNamespace" } };
-    const json_t *block =
-        json_member(spec, cli_flag(cli, "json") ? "IngressConfiguration" : "ingress");
+    const json_t *members = json_member(ns, block);
 
-    if (!json_is_object(block)) { /* an empty block removes the stored one */
-        json_object_set_new(ns, "IngressConfiguration", json_object());
+    if (!members)
         return;
-    }
-    cli_check_keys(cli, block, names, NM_COUNT(names), "", CLI_HINT, "ingress");
-    json_object_set_new(ns, "IngressConfiguration",
-                        cli_json_rename_members(block, names, NM_COUNT(names)));
+    cli_check_keys(cli, members, names, count, "", CLI_HINT, where);
+    json_object_set_new(ns, block, cli_json_rename_members(members, names, count));
 }
 
-/* Reads a namespace from a file. */
+/* Reads a namespace from a file, which has the names of HCL or those of the API. */
 static json_t *namespace_from_file(struct cli *cli, const char *path)
 {
     static const char *const names[][2] = {
@@ -205,7 +200,12 @@ static json_t *namespace_from_file(struct cli *cli, const char *path)
         { "quota", "Quota" },
         { "meta", "Meta" },
         { "required_extra_claims", "RequiredExtraClaims" },
-        { "optional_extra_claims", "OptionalExtraClaims" }
+        { "optional_extra_claims", "OptionalExtraClaims" },
+        { "capabilities", "Capabilities" },
+        { "node_pool_config", "NodePoolConfiguration" },
+        { "vault", "VaultConfiguration" },
+        { "consul", "ConsulConfiguration" },
+        { "ingress", "IngressConfiguration" }
     };
     static const char *const capabilities[][2] = {
         { "enabled_task_drivers", "EnabledTaskDrivers" },
@@ -216,38 +216,29 @@ static json_t *namespace_from_file(struct cli *cli, const char *path)
     static const char *const lists[][2] = { { "default", "Default" },
                                             { "allowed", "Allowed" },
                                             { "denied", "Denied" } };
-    static const char *const parts[][2] = { { "node_pool_config",
-                                              "NodePoolConfiguration" },
-                                            { "vault", "VaultConfiguration" },
-                                            { "consul", "ConsulConfiguration" } };
+    static const char *const ingress[][2] = { { "hosts", "Hosts" },
+                                              { "tcp_ports", "TCPPorts" },
+                                              { "proxy_namespace", "ProxyNamespace" } };
     json_t *spec = cli_read_spec_file(cli, path, cli_flag(cli, "json")), *ns;
 
     if (!spec)
         return NULL;
-    cli_check_keys(
-        cli, spec, names, NM_COUNT(names),
-        cli_flag(cli, "json")
-            ? "Capabilities NodePoolConfiguration IngressConfiguration "
-              "VaultConfiguration ConsulConfiguration CreateIndex ModifyIndex Hash"
-            : "capabilities node_pool_config vault consul ingress",
-        CLI_HINT, "the namespace");
-    cli_check_keys(cli, json_member(spec, "capabilities"), capabilities,
-                   NM_COUNT(capabilities), "", CLI_HINT, "capabilities");
-    for (size_t i = 0; i < NM_COUNT(parts); i++)
-        cli_check_keys(cli, json_member(spec, parts[i][0]), lists, NM_COUNT(lists), "",
-                       CLI_HINT, parts[i][0]);
+    cli_check_keys(cli, spec, names, NM_COUNT(names), "CreateIndex ModifyIndex Hash",
+                   CLI_HINT, "the namespace");
     ns = cli_json_rename_members(spec, names, NM_COUNT(names));
-    if (json_member(spec, "capabilities"))
-        json_object_set_new(ns, "Capabilities",
-                            cli_json_rename_members(json_member(spec, "capabilities"),
-                                                    capabilities,
-                                                    NM_COUNT(capabilities)));
-    for (size_t i = 0; i < NM_COUNT(parts); i++)
-        if (json_member(spec, parts[i][0]))
-            json_object_set_new(ns, parts[i][1],
-                                cli_json_rename_members(json_member(spec, parts[i][0]),
-                                                        lists, NM_COUNT(lists)));
-    namespace_copy_ingress(cli, ns, spec);
+    namespace_convert_block(cli, ns, "Capabilities", "capabilities", capabilities,
+                            NM_COUNT(capabilities));
+    namespace_convert_block(cli, ns, "NodePoolConfiguration", "node_pool_config", lists,
+                            NM_COUNT(lists));
+    namespace_convert_block(cli, ns, "VaultConfiguration", "vault", lists,
+                            NM_COUNT(lists));
+    namespace_convert_block(cli, ns, "ConsulConfiguration", "consul", lists,
+                            NM_COUNT(lists));
+    namespace_convert_block(cli, ns, "IngressConfiguration", "ingress", ingress,
+                            NM_COUNT(ingress));
+    /* An empty block removes the stored one. */
+    if (!json_member(ns, "IngressConfiguration"))
+        json_object_set_new(ns, "IngressConfiguration", json_object());
     json_decref(spec);
     if (*json_text(ns, "Name"))
         return ns;

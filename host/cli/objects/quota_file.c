@@ -366,7 +366,8 @@ int cli_quota_init(struct cli *cli)
         "      }\n    }\n  ]\n}\n";
     bool as_json = cli_flag(cli, "json");
 
-    return cli_write_example(cli->args_n ? cli->args[0]
+    return cli_write_example(cli,
+                             cli->args_n ? cli->args[0]
                              : as_json   ? "spec.json"
                                          : "spec.hcl",
                              as_json ? json : hcl, "quota specification");

@@ -144,15 +144,14 @@ int cli_check_keys(struct cli *cli, const json_t *spec, const char *const (*name
 json_t *cli_json_rename_members(const json_t *spec, const char *const (*names)[2],
                                 size_t n)
 {
-    json_t *out = json_object();
+    json_t *out = json_object(), *value;
+    const char *key;
 
-    for (size_t i = 0; i < n; i++) {
-        json_t *value = json_member(spec, names[i][0]);
-        if (!value)
-            value = json_member(spec, names[i][1]);
-        if (value)
-            json_object_set(out, names[i][1], value);
-    }
+    /* The case of a key does not matter, as in key_is_known(). */
+    json_object_foreach ((json_t *)(uintptr_t)spec, key, value)
+        for (size_t i = 0; i < n && !json_is_null(value); i++)
+            if (nm_strcaseeq(names[i][0], key) || nm_strcaseeq(names[i][1], key))
+                json_object_set(out, names[i][1], value);
     return out;
 }
 
@@ -163,7 +162,8 @@ int cli_replace_file(const char *path, const struct nm_buf *text, int mode)
     return r < 0 ? cli_fail("Error writing %s: %s", path, cli_errno(r)) : 0;
 }
 
-int cli_write_example(const char *path, const char *text, const char *what)
+int cli_write_example(struct cli *cli, const char *path, const char *text,
+                      const char *what)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0660);
     ssize_t n;
@@ -176,6 +176,7 @@ int cli_write_example(const char *path, const char *text, const char *what)
     close(fd);
     if (n != (ssize_t)strlen(text))
         return cli_fail("Failed to write \"%s\": %s", path, strerror(errno));
-    printf("Example %s written to %s\n", what, path);
+    if (!cli_flag(cli, "quiet"))
+        printf("Example %s written to %s\n", what, path);
     return 0;
 }

@@ -155,6 +155,19 @@ static int variable_print(struct cli *cli, json_t *value, const char *out)
     return r;
 }
 
+/* Implements -ui for one variable, or for the list if `value` is NULL. Without the
+ * option, these commands print no link, because scripts call them often. */
+static void variable_set_link(struct cli *cli, const json_t *value)
+{
+    const char *page = "/ui/variables";
+
+    if (value)
+        page = nm_arena_printf(cli->arena, "%s/var/%s@%s", page, json_text(value, "Path"),
+                               json_text(value, "Namespace"));
+    if (cli_flag(cli, "ui"))
+        cli_web_set_link(cli, "View variables", page);
+}
+
 static bool template_missing(struct cli *cli, const char *out)
 {
     return !strcmp(out, "go-template") && !cli_value(cli, "template");
@@ -179,6 +192,7 @@ int cli_var_get(struct cli *cli)
         return cli->status == 404
                    ? cli_fail("Variable not found")
                    : cli_fail("Error retrieving variable: %s", cli->err.what);
+    variable_set_link(cli, value);
     if (!item)
         r = variable_print(cli, value, out);
     else if (json_is_string(json_member(json_member(value, "Items"),
@@ -223,6 +237,10 @@ int cli_var_list(struct cli *cli)
 
     if (!out)
         return 1;
+    if (template_missing(cli, out))
+        return cli_usage_error(cli,
+                               "A template must be supplied using '-template' when using "
+                               "go-template formatting");
     if (cli_given(cli, "filter"))
         cli_warn(
             "A filter reads all variables. A prefix is faster, if it is sufficient.");
@@ -244,6 +262,7 @@ int cli_var_list(struct cli *cli)
             puts(json_text(value, "Path"));
     else
         r = variable_print(cli, list, out);
+    variable_set_link(cli, NULL);
     if (*nm_s(cli->next_token))
         cli_warn("Next page token: %s", cli->next_token);
     json_decref(list);
@@ -324,22 +343,20 @@ json_t *cli_read_var_spec(struct cli *cli, const char *arg)
                                             { "modify_index", "ModifyIndex" } };
     const char *path = *arg == '@' ? arg + 1 : arg, *in = cli_value(cli, "in");
     bool json = in ? !strcmp(in, "json") : nm_has_suffix(path, ".json");
-    json_t *spec, *value;
+    json_t *spec = cli_read_spec_file(cli, path, json), *value;
 
-    if (!in && !json && !strcmp(path, "-"))
-        json = true;
-    spec = cli_read_spec_file(cli, path, json);
-    if (!spec && strcmp(path, "-"))
+    if (!spec)
         return NULL;
-    if (spec && cli_check_keys(cli, spec, names, NM_COUNT(names),
-                               "create_index create_time modify_time",
-                               json ? CLI_HINT : CLI_REFUSE, "the variable") < 0) {
+    json |= !in && !strcmp(path, "-"); /* Nomad expects JSON on the standard input. */
+    if (cli_check_keys(cli, spec, names, NM_COUNT(names),
+                       "create_index create_time modify_time",
+                       json ? CLI_HINT : CLI_REFUSE, "the variable") < 0) {
         json_decref(spec);
         nm_fail(&cli->err, -EINVAL, "error parsing hcl: %s",
                 nm_arena_str(cli->arena, cli->err.what));
         return NULL;
     }
-    value = spec ? cli_json_rename_members(spec, names, NM_COUNT(names)) : json_object();
+    value = cli_json_rename_members(spec, names, NM_COUNT(names));
     if (*json_text(value, "Path"))
         json_object_set_new(value, "Path",
                             json_string(cli_var_name(cli, json_text(value, "Path"))));
@@ -504,8 +521,10 @@ int cli_var_put(struct cli *cli)
                              "creating", &answer);
     if (r == 0)
         r = variable_print(cli, answer, out);
-    if (r == 0)
+    if (r == 0) {
+        variable_set_link(cli, answer);
         variable_hint_namespace(cli, json_text(answer, "Namespace"));
+    }
     json_decref(value);
     json_decref(answer);
     return r;
@@ -538,5 +557,5 @@ int cli_var_init(struct cli *cli)
              "Path and namespace can also be arguments of 'nomad var put'.");
         cli_warn("Avoid dots in keys: templates need the function index to read them.");
     }
-    return cli_write_example(path, as_json ? json : hcl, "variable specification");
+    return cli_write_example(cli, path, as_json ? json : hcl, "variable specification");
 }

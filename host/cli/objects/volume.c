@@ -378,6 +378,11 @@ int cli_volume_delete(struct cli *cli)
             fputs("\n==> If the node will never return, add -force. The data then stays "
                   "on the node.\n",
                   stderr);
+        if (strstr(cli->err.what, "in use by allocations") && cli_hints_enabled(cli))
+            fprintf(stderr,
+                    "\n==> Stop the jobs of these allocations first. To list them: nomad "
+                    "volume status %s\n",
+                    id);
         hint_volume_place(cli);
         return 1;
     }

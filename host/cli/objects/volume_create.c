@@ -216,6 +216,14 @@ static void volume_set_namespace(struct cli *cli, const json_t *value)
         cli->ns = nm_arena_str(cli->arena, json_text(value, "Namespace"));
 }
 
+/* Prints the warnings of the servers, such as the results of advisory policies. */
+static void volume_print_warnings(struct cli *cli, const json_t *answer)
+{
+    if (*json_text(answer, "Warnings"))
+        cli_warn("Volume Warnings:\n%s\n",
+                 cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
+}
+
 /* ---- host volumes ------------------------------------------------------------------ */
 /* Reads the existing volume of -id, which this command updates. */
 static int volume_set_existing(struct cli *cli, json_t *value)
@@ -297,6 +305,7 @@ static int host_volume_create(struct cli *cli, const json_t *spec, bool create)
     json_decref(body);
     if (r)
         return r;
+    volume_print_warnings(cli, answer);
     value = json_member(answer, "Volume");
     id = nm_arena_str(cli->arena, json_text(value, "ID"));
     printf("%s%s host volume %s with ID %s\n",
@@ -320,7 +329,8 @@ static int csi_volume_create(struct cli *cli, const json_t *spec, bool create)
         return cli_fail("Error decoding the volume definition: %s", cli->err.what);
     volume_set_namespace(cli, value);
     id = nm_arena_str(cli->arena, json_text(value, "ID"));
-    body = json_pack("{s:[o]}", "Volumes", value);
+    body = json_pack("{s:[o], s:b}", "Volumes", value, "PolicyOverride",
+                     cli_flag(cli, "policy-override"));
     r = cli_put(cli, body, &answer, "/v1/volume/csi/%s%s", cli_esc(cli, id),
                 create ? "/create" : "");
     if (r < 0) {
@@ -332,6 +342,7 @@ static int csi_volume_create(struct cli *cli, const json_t *spec, bool create)
         return r;
     }
     json_decref(body);
+    volume_print_warnings(cli, answer);
     json_array_foreach (json_member(answer, "Volumes"), i, made) {
         if (create)
             printf("Created external volume %s with ID %s\n",
@@ -361,7 +372,11 @@ static int volume_make(struct cli *cli, bool create)
         r = csi_volume_create(cli, spec, create);
     else {
         r = cli_fail("Error unknown volume type: %s", type);
-        cli_hint_value(cli, "type", type, "host csi");
+        if (json_member(spec, "job") && !cli_hints_disabled())
+            fprintf(stderr, "\n==> This is a job file. To run it: nomad job run %s\n",
+                    cli_shell_quote(cli, cli->args[0]));
+        else
+            cli_hint_value(cli, "type", type, "host csi");
     }
     json_decref(spec);
     return r;

@@ -335,6 +335,6 @@ int cli_volume_init(struct cli *cli)
     if (access(path, F_OK) == 0)
         return cli_fail("Volume specification \"%s\" already exists", path);
     return cli_write_example(
-        path, host ? (json ? host_json : host_hcl) : (json ? csi_json : csi_hcl),
+        cli, path, host ? (json ? host_json : host_hcl) : (json ? csi_json : csi_hcl),
         "volume specification");
 }

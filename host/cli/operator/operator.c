@@ -184,6 +184,7 @@ int cli_operator_autopilot_set_config(struct cli *cli)
                  { "server-stabilization-time", "ServerStabilizationTime", CLI_DURATION },
                  { "max-trailing-logs", "MaxTrailingLogs", CLI_NUMBER },
                  { "min-quorum", "MinQuorum", CLI_NUMBER } };
+    json_auto_t *updated = NULL;
     json_t *conf = NULL;
     int64_t n;
     int r;
@@ -201,11 +202,14 @@ int cli_operator_autopilot_set_config(struct cli *cli)
         else if (nm_parse_i64(value, &n) == 0)
             json_object_set_new(conf, rows[i].key, json_integer(n));
     }
-    r = cli_put(cli, conf, NULL, AUTOPILOT "?cas=%lld",
+    r = cli_put(cli, conf, &updated, AUTOPILOT "?cas=%lld",
                 (long long)json_int(conf, "ModifyIndex"));
     json_decref(conf);
     if (r < 0)
         return cli_fail("Error setting Autopilot configuration: %s", cli->err.what);
+    if (json_is_false(updated))
+        return cli_fail(
+            "Another caller changed the Autopilot configuration: run the command again");
     puts("Configuration updated!");
     return 0;
 }

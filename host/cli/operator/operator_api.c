@@ -60,6 +60,15 @@ static const char *api_path_get(struct cli *cli)
 static int request_print_as_curl(struct cli *cli, const struct cli_raw *raw,
                                  const char *path, bool input)
 {
+    const char *const target[][2] = { { "namespace", cli->ns },
+                                      { "region", cli->region } };
+    const char *url = nm_arena_printf(cli->arena, "%s%s", cli->address, path);
+
+    for (size_t i = 0; i < NM_COUNT(target); i++)
+        if (!nm_empty(target[i][1]))
+            url = nm_arena_printf(cli->arena, "%s%c%s=%s", url,
+                                  strchr(url, '?') ? '&' : '?', target[i][0],
+                                  cli_esc(cli, target[i][1]));
     puts("curl \\");
     if (strcmp(raw->method, "GET"))
         printf("  -X %s \\\n", raw->method);
@@ -69,7 +78,7 @@ static int request_print_as_curl(struct cli *cli, const struct cli_raw *raw,
         printf("  -H '%s' \\\n", raw->headers[i]);
     if (*cli->token)
         puts("  -H \"X-Nomad-Token: ${NOMAD_TOKEN}\" \\");
-    printf("  %s%s\n", cli->address, path);
+    printf("  %s\n", cli_shell_quote(cli, url));
     return 0;
 }
 

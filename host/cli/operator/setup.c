@@ -27,6 +27,7 @@ struct setup_run {
     struct cli *cli;
     struct cli service; /* for requests to the service */
     const char *keys, *ca, *more;
+    bool is_incomplete; /* the user has skipped an object */
 };
 
 /* Replaces %1 to %3 in the body with JSON texts. */
@@ -94,12 +95,17 @@ static int setup_object_create(struct setup_run *run, const struct setup_object 
 
     if (setup_object_exists(run, object)) {
         printf("[" TICK "] %s already exists.\n", object->title);
+        if (strstr(object->body, "%1") &&
+            (cli_given(run->cli, "jwks-url") || cli_given(run->cli, "jwks-ca-file")))
+            puts("    It keeps its address and its CA. To change them, first run this "
+                 "command with -destroy.");
         return 0;
     }
     r = cli_confirm(run->cli,
                     nm_arena_printf(run->cli->arena, "[?] %s the %s?",
                                     !strcmp(object->verb, "enable") ? "Enable" : "Create",
                                     object->title));
+    run->is_incomplete |= r == 0;
     if (r == 0)
         printf("    %s skipped.\n", object->title);
     if (r <= 0)
@@ -223,7 +229,7 @@ int cli_setup_consul(struct cli *cli)
                "-jwks-url).\n\n",
                run.service.address, run.keys);
     r = setup_run(&run, things, NM_COUNT(things));
-    if (r == 0 && !cli_flag(cli, "destroy"))
+    if (r == 0 && !run.is_incomplete && !cli_flag(cli, "destroy"))
         puts("\nConsul is ready. Next, add service_identity and task_identity to the "
              "consul\n"
              "block of all agents (aud = [\"consul.io\"]), and restart them.");
@@ -341,7 +347,7 @@ int cli_setup_vault(struct cli *cli)
         run.more = r ? "" : policy_text(&run, kv);
         r = r ? r : setup_run(&run, things + 2, NM_COUNT(things) - 2);
     }
-    if (r == 0 && !cli_flag(cli, "destroy"))
+    if (r == 0 && !run.is_incomplete && !cli_flag(cli, "destroy"))
         puts("\nVault is ready. Next, add default_identity to the vault block of all "
              "agents\n"
              "(aud = [\"vault.io\"]), and restart them.");

@@ -11,6 +11,7 @@
 #include "base/memory/hash.h"
 #include "endpoints/access/admit.h"
 #include "endpoints/volume/csi_owner.h"
+#include "endpoints/job/job.h"
 
 #include <math.h>
 
@@ -494,6 +495,7 @@ static void volume_work_on_applied(struct endpoint_call *call, uint64_t index,
     for (uint32_t i = 0; i < work->done.n; i++)
         nm_list_push(call->arena, &response->volumes,
                      jobspec_csi_volume_shown(call->arena, work->done.v[i]));
+    response->warnings = job_format_warnings(call->arena, &call->warnings);
     response->meta.index = index;
     response->meta.known_leader = true;
     endpoint_reply(call);
@@ -593,7 +595,9 @@ static void volume_work_run_step(void *arg)
     }
     if (!old && !work->create && !wanted->topologies.n && wanted->requested_topologies)
         wanted->topologies = wanted->requested_topologies->required;
-    admit_object(work->call, &(struct admit_request){ .csi_volume = work->v },
+    admit_object(work->call,
+                 &(struct admit_request){ .csi_volume = work->v,
+                                          .warnings = &work->call->warnings },
                  volume_work_on_admitted, work);
 }
 

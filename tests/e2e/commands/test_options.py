@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Options of commands have their effect. The tests read the result from the API, from files or from processes, and not from the output."""
 import json
+import os
 import re
 import subprocess
 
@@ -43,6 +44,7 @@ def test_roles_and_tokens(agent):
     agent.cli('acl', 'role', 'update', '-no-merge', '-name=second', '-policy=two', role['ID'])
     members_check(agent.get(path), Name='second', Description='', Policies=[{'Name': 'two'}])
     check_contains(agent.cli('acl', 'role', 'info', '-by-name', 'second'), role['ID'])
+    assert json.loads(agent.cli('acl', 'role', 'info', '-json', role['ID']))['Name'] == 'second'
 
     other = create('role', 'create', '-name=other', '-policy=one')
     token = create('token', 'create', '-global', '-role-name=second', f'-role-id={other["ID"]}')
@@ -70,6 +72,8 @@ def test_auth_methods_and_binding_rules(agent):
     assert agent.get(f'/v1/acl/binding-rule/{rule}')['Description'] == 'old'
     agent.cli('acl', 'binding-rule', 'update', '-description=new', '-selector=value.team == a', '-bind-type=policy', '-bind-name=two', rule)
     members_check(agent.get(f'/v1/acl/binding-rule/{rule}'), Description='new', Selector='value.team == a', BindType='policy', BindName='two')
+    agent.cli('acl', 'binding-rule', 'update', '-no-merge', '-bind-type=role', '-bind-name=one', rule)
+    members_check(agent.get(f'/v1/acl/binding-rule/{rule}'), Description='', Selector='', AuthMethod='login')
 
 
 def test_job_run_and_scale(agent):
@@ -196,3 +200,94 @@ def test_certificates():
     for part in 'DNS:server.east.corp', 'DNS:api.more':
         check_contains(certificate_read('east-server-corp.pem'), part)
     assert is_valid_after('east-server-corp.pem', 4) and not is_valid_after('east-server-corp.pem', 6)
+
+
+def test_namespace_keeps_its_restrictions(agent):
+    restrictions = {'Capabilities': 'DisabledTaskDrivers', 'NodePoolConfiguration': 'Denied',
+                    'VaultConfiguration': 'Denied', 'ConsulConfiguration': 'Denied'}
+    agent.put('/v1/namespace', {'Name': 'team', **{block: {key: ['x']} for block, key in restrictions.items()}})
+    text = agent.cli('namespace', 'inspect', 'team')
+    for options, spec in (['-json'], text), ([], text), (['-json'], text.lower()):
+        assert 'Warning' not in agent.cli('namespace', 'apply', *options, '-', stdin=spec, NOMAD_CLI_SHOW_HINTS='1')
+        stored = agent.get('/v1/namespace/team')
+        assert [stored[block][key] for block, key in restrictions.items()] == [['x']] * 4
+
+
+def test_printed_commands_keep_their_target(agent):
+    agent.cli('namespace', 'apply', 'team')
+    plan = agent.cli('job', 'plan', '-namespace=team', job_file(agent, 'web', FOREVER, group='count = 0'), code=None)
+    agent.cli('job', 'run', '-detach', *re.search(r'^nomad job run (.*)', plan, re.M)[1].split())
+    assert [job['Namespace'] for job in agent.get('/v1/jobs?namespace=*')] == ['team']
+    check_contains(agent.cli('operator', 'api', '-dryrun', '-namespace=team', '-region=east', '/v1/jobs'),
+                   "/v1/jobs?namespace=team&region=east'")
+
+
+def test_restart_that_ends_early(agent):
+    job_submit(agent, 'done', 'true', kind='batch', group='count = 2')
+    job_submit(agent, 'web', FOREVER, group='count = 2\nupdate {\nmax_parallel = 0\n}')
+    agent.until(lambda: len(agent.allocs('done', 'complete')) == len(agent.allocs('web', 'running')) == 2, 'all allocations')
+    check_contains(agent.cli('job', 'restart', '-yes', 'done', code=1), '2 errors')
+    check_contains(agent.cli('job', 'restart', '-yes', '-on-error=fail', 'done', code=1), '1 of 2 allocations were not restarted')
+
+    keyboard, terminal = os.openpty()
+    os.write(keyboard, b'n\n')
+    output = subprocess.run([agent.bin, 'job', 'restart', '-batch-wait=ask', 'web'], stdin=terminal, env=os.environ | agent.cli_env,
+                            check=True, capture_output=True, text=True, timeout=60).stdout
+    assert 'Job restart canceled.' in output and 'successfully' not in output
+
+
+def test_ambiguous_options_change_no_node(agent):
+    node = agent.get('/v1/nodes')[0]['ID']
+    agent.cli('node', 'drain', '-enable', '-yes', '-detach', '-deadline=0s', node, code=1)
+    for command in ['drain', '-enable', '-yes', '-detach'], ['eligibility', '-disable'], ['purge']:
+        check_contains(agent.cli('node', *command, '-self', 'ffff', code=1), 'either -self or a node ID')
+    assert agent.get(f'/v1/node/{node}')['SchedulingEligibility'] == 'eligible'
+
+
+def test_variable_from_standard_input(agent):
+    agent.cli('var', 'put', 'app', '-', stdin='{"Items": {"old": "1"}}')
+    agent.cli('var', 'put', '-force', 'app', '-', 'new=2', stdin='{"Items": {"old": "1",}}', code=1)
+    assert agent.get('/v1/var/app')['Items'] == {'old': '1'}
+    check_contains(agent.cli('var', 'get', '-ui', 'app', NOMAD_CLI_SHOW_HINTS='1'), '/ui/variables/var/app@default')
+    agent.cli('var', 'list', '-out=go-template', code=1)
+    assert agent.cli('var', 'init', '-quiet') == ''
+
+
+def test_output_of_tasks(agent):
+    job_submit(agent, 'web', f'seq 3; {FOREVER}')
+    alloc = agent.wait_for_alloc('web')['ID']
+    agent.until(lambda: agent.cli('alloc', 'logs', alloc, code=None) == '1\n2\n3\n', 'the output')
+    assert agent.cli('alloc', 'logs', '-n=1', alloc) == agent.cli('alloc', 'logs', '-c=2', alloc) == '3\n'
+    engine = 'echo OCI runtime exec failed: executable file not found; exit 127'
+    for command, is_missing in (['absent'], True), (['/bin/sh', '-c', engine], True), (['/bin/sh', '-c', 'absent'], False):
+        output = agent.cli('alloc', 'exec', alloc, *command, code=None, stdin='', NOMAD_CLI_SHOW_HINTS='1')
+        assert ('The task has no program' in output) == is_missing, output
+    job_submit(agent, 'killed', 'exit 137', kind='batch', group='restart {\nattempts = 0\n}\nreschedule {\nattempts = 0\n}')
+    agent.wait_for_alloc('killed', 'failed')
+    check_contains(agent.cli('job', 'status', 'killed', NOMAD_CLI_SHOW_HINTS='1'), 'killed with SIGKILL')
+
+
+def test_policies_for_volumes(agent):
+    volume = 'type = "csi"\nid = "db"\nname = "db"\nplugin_id = "disks"\nexternal_id = "disk"\n' \
+             'capability {\naccess_mode = "single-node-writer"\nattachment_mode = "file-system"\n}\n'
+    Node(agent).register_plugin('disks', node={'ID': 'n', 'MaxVolumes': 9})
+    agent.cli('sentinel', 'apply', '-scope=submit-csi-volume', '-level=soft-mandatory', 'never', '-', stdin='main = false')
+    check_contains(agent.cli('volume', 'register', '-', stdin=volume, code=1), 'never')
+    check_contains(agent.cli('volume', 'register', '-policy-override', '-', stdin=volume), 'Volume Warnings', 'never')
+    assert agent.get('/v1/volume/csi/db')['ExternalID'] == 'disk'
+
+    check_contains(agent.cli('job', 'run', '-', stdin=volume, code=1, NOMAD_CLI_SHOW_HINTS='1'), 'nomad volume create')
+    check_contains(agent.cli('volume', 'create', job_file(agent, 'web', FOREVER), code=1, NOMAD_CLI_SHOW_HINTS='1'), 'nomad job run')
+
+
+def test_remedy_for_volume_in_use(agent):
+    agent.cli('volume', 'create', '-', stdin='type = "host"\nname = "data"\nplugin_id = "mkdir"\n')
+    job_submit(agent, 'web', FOREVER, group='volume "v" {\ntype = "host"\nsource = "data"\n}')
+    alloc = agent.wait_for_alloc('web')['ID']
+    output = agent.cli('volume', 'delete', '-type=host', 'data', code=1, NOMAD_CLI_SHOW_HINTS='1')
+    check_contains(agent.cli(*re.search(r'list them: nomad (.*)', output)[1].split()), alloc[:8])
+
+
+def test_setup_with_skipped_steps():
+    output = Agent().cli('setup', 'consul', stdin='n\n' * 5, CONSUL_HTTP_ADDR='http://127.0.0.1:1')
+    assert 'skipped' in output and 'is ready' not in output
