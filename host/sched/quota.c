@@ -345,6 +345,17 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
     return metric->quota_exhausted.n > 0;
 }
 
+bool quota_limits_memory_max(const struct sched_context *context)
+{
+    const struct nm_quota_resources *resources =
+        context->quota ? context->quota->limit->region_limit : NULL;
+
+    for (uint32_t i = 0; resources && i < resources->node_pools.n; i++)
+        if (NM_AT(nm_node_pool_limit, resources->node_pools, i)->memory_max_mb)
+            return true;
+    return resources && resources->memory_max_mb;
+}
+
 bool quota_is_needed_for_update(const struct sched_context *context,
                                 const struct nm_alloc *alloc,
                                 const struct nm_task_group *group)
@@ -361,13 +372,12 @@ bool quota_is_needed_for_update(const struct sched_context *context,
         !nm_streq(alloc->job->node_pool, context->job->node_pool))
         return true;
     /* The resources of each task are unchanged, but tasks can leave a phase that shared
-     * them, and another node pool can enable memory_max. */
+     * them. An allocation without memory_max does not gain it in place. */
     old = res_of_group(sched_group(alloc->job, group->name), !row->lacks_memory_max);
-    now = res_of_group(group, context->oversubscribe);
+    now = res_of_group(group, context->oversubscribe && !row->lacks_memory_max);
     return now.cpu > old.cpu || now.cores > old.cores || now.memory > old.memory ||
            now.secrets > old.secrets ||
-           (now.memory_max > old.memory_max &&
-            (resources->memory_max_mb || resources->node_pools.n));
+           (now.memory_max > old.memory_max && quota_limits_memory_max(context));
 }
 
 bool quota_is_exceeded(struct sched_context *context)

@@ -40,6 +40,8 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
                         struct nm_alloc_metric *metric);
 /* Records that the allocation with this ID (NULL: none) has a replacement. */
 void quota_add_replaced(struct sched_context *context, const char *id);
+/* Returns true if the quota limits memory_max, in the region or in any node pool. */
+bool quota_limits_memory_max(const struct sched_context *context);
 /* Returns true if an update of the allocation to `group` would use more of the quota, or
  * the limits of another node pool. Such an update is destructive, because only placements
  * are checked. */

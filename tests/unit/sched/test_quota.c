@@ -194,6 +194,50 @@ static void memory_max_counts_only_with_oversubscription(void **state)
     world_done(&world);
 }
 
+/* The operator enables oversubscription, and the job is scaled afterward. */
+static void scaling_replaces_nothing_and_gains_no_memory_max(void **state)
+{
+    static const int64_t limits[] = { 2 * MEMORY, -1 };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(limits); i++) {
+        struct nm_quota_spec *spec;
+        const struct nm_alloc *alloc;
+        struct store_iter it;
+        struct nm_job *job;
+        struct world world;
+
+        world_init_with_quota(&world, 2, "service", 0);
+        spec = NM_COPY(NULL, nm_quota_spec, store_quota(world.st, "team"));
+        NM_AT(nm_quota_limit, spec->limits, 0)->region_limit->memory_max_mb = 9 * MEMORY;
+        store_begin(world.st, ++world.index);
+        store_put(world.st, STORE_QUOTAS, spec);
+        store_end(world.st);
+        nm_unref(spec);
+        job = world_copy_job(&world);
+        job_group(job)->count = 2;
+        job_task(job)->resources->memory_max_mb = limits[i];
+        world_put_job(&world, job);
+        world_evaluate_job(&world, "job-register");
+
+        world.config = NM_MAKE(nm_scheduler_configuration);
+        world.config->memory_oversubscription_enabled = true;
+        job = world_copy_job(&world);
+        job_group(job)->count = 1;
+        world_put_job(&world, job);
+        world_evaluate_job(&world, "job-scaling");
+        assert_int_equal(count_live(&world, "default", "j"), 1);
+        it = store_allocs_by_job(world.st, "default", "j");
+        while ((alloc = store_next(&it)) != NULL) {
+            const struct nm_allocated_task_resources *task =
+                alloc->allocated_resources->tasks.v[0];
+
+            assert_int_equal(task->memory->memory_max_mb, 0);
+        }
+        world_done(&world);
+    }
+}
+
 /* Namespaces with the same quota share its limit. */
 static void namespaces_share_a_quota(void **state)
 {
@@ -611,6 +655,7 @@ int main(void)
         cmocka_unit_test(allocs_beyond_the_quota_wait),
         cmocka_unit_test(limits_of_other_regions_are_ignored),
         cmocka_unit_test(memory_max_counts_only_with_oversubscription),
+        cmocka_unit_test(scaling_replaces_nothing_and_gains_no_memory_max),
         cmocka_unit_test(namespaces_share_a_quota),
         cmocka_unit_test(updates_reuse_the_quota_of_replaced_allocs),
         cmocka_unit_test(update_in_place_gains_no_quota),
