@@ -138,3 +138,26 @@ const struct nm_job *group_find_held_start(const struct reconciler *reconciler,
                                                                               : ctx->job;
     return group_find_released_version(ctx, group, order, NULL);
 }
+
+int64_t group_get_held_count(const struct reconcile_group *group,
+                             const struct nm_job *held)
+{
+    struct sched_context *ctx = group->reconciler->context;
+    struct store_iter it = store_job_versions(ctx->st, held->namespace, held->id);
+    int64_t own_count = group->failover ? group->own_count : group->tg->count;
+    int64_t admitted = sched_group(held, group->tg->name)->count;
+    const struct nm_job *version;
+
+    /* A later version that only changes the count does not have to be stable. */
+    while (admitted < own_count && (version = store_next(&it)) != NULL &&
+           version->version > held->version) {
+        const struct nm_task_group *scaled = sched_group(version, group->tg->name);
+
+        if (!scaled || scaled->count <= admitted)
+            continue;
+        if (jobspec_is_same_release(held, version))
+            admitted = scaled->count;
+        ctx_count_work(ctx, WORK_DECODE * held->task_groups.n);
+    }
+    return group->tg->count - NM_MAX(own_count - admitted, 0);
+}

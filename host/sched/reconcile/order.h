@@ -106,6 +106,10 @@ const struct nm_job *group_find_failover_version(const struct reconcile_group *g
 const struct nm_job *group_find_held_start(const struct reconciler *reconciler,
                                            const struct nm_task_group *group,
                                            const struct nm_group_order *order);
+/* Returns how many allocations the group can have if it starts the version `held`: the
+ * highest count that was admitted for this release, plus those of a failover. */
+int64_t group_get_held_count(const struct reconcile_group *group,
+                             const struct nm_job *held);
 
 /* ---- rebalance.c ------------------------------------------------------------------- */
 /* Returns a sentence about the rebalance block of a group, or "" if it has none. */

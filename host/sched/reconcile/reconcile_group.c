@@ -545,7 +545,7 @@ static void group_find_placements(struct reconcile_group *group,
         group_is_held(group) ? group_find_held_start(reconciler, group->tg, group->order)
                              : NULL;
     size_t retained_at = 0;
-    int64_t wanted;
+    int64_t count, wanted;
 
     assert(!to->n);
     for (size_t i = 0; i < group->n; i++) {
@@ -603,7 +603,8 @@ static void group_find_placements(struct reconcile_group *group,
         *placement = placement_to_replace(group, group->v[i].alloc);
         existing++;
     }
-    wanted = group_limit_running(group, to, NM_MAX(group->tg->count - existing, 0));
+    count = held_start ? group_get_held_count(group, held_start) : group->tg->count;
+    wanted = group_limit_running(group, to, NM_MAX(count - existing, 0));
     if (!wanted)
         return;
     for (int64_t n = reconciler_limit_placements(reconciler, to->n, wanted); n > 0;
