@@ -48,6 +48,7 @@ struct rollout_peer {
     bool accepted;
     bool had_job;    /* the region has accepted this registration at some time [O4] */
     bool has_purged; /* [O5] */
+    bool has_left;   /* a stop or a change of only that region has canceled its part */
     char status[STATUS_MAX];
     char logged[200]; /* last logged error, so that it is logged only once */
 };
@@ -264,6 +265,8 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     peer->index = response->meta.index;
     peer->had_job |= response->accepted;
     peer->has_purged = response->accepted && !response->known;
+    peer->has_left = nm_state_is(response->status, NM_DEPLOYMENT_CANCELED) &&
+                     nm_empty(response->newest_id);
     /* A replaced peer keeps the rollout open, because the failover needs has_purged. */
     peer->accepted = (response->accepted && response->known) ||
                      (peer->had_job && !peer_is_replaced(peer));
@@ -341,9 +344,9 @@ static bool rollout_is_accepted_everywhere(const struct rollout_run *rollout)
     return true;
 }
 
-/* Returns true if the deployment does not wait for this lost region. An empty deployment
- * proves nothing, so it waits for a region that can have paused or rejected the version.
- */
+/* Returns true if the deployment does not wait for this region, which is lost or has left
+ * the rollout. An empty deployment proves nothing, so it waits for a region that can have
+ * paused or rejected the version. */
 static bool peer_is_skipped(const struct rollout_peer *peer,
                             const struct nm_deployment *deployment)
 {
@@ -352,6 +355,8 @@ static bool peer_is_skipped(const struct rollout_peer *peer,
     for (uint32_t i = 0; i < deployment->task_groups.n; i++)
         only_follows &=
             !NM_AT(nm_deployment_state, deployment->task_groups, i)->desired_total;
+    if (peer->has_left)
+        return !only_follows;
     return !peer->accepted &&
            (only_follows ? peer_missed_registration(peer) : peer_is_replaced(peer));
 }

@@ -226,6 +226,12 @@ def test_copy_of_a_job_changes_one_region():
     east.cli('job', 'run', '-detach', east.job_file(re.sub(r'region "north" {.*?}', '', slow, flags=re.S)))
     east.until(lambda: east.get('/v1/job/slow/deployments'), 'the deployment')
     assert 'must wait for the active deployment' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'slow'), code=1)
+    # The other region does not wait for a deployment that a stop has canceled.
+    stuck = JOB.replace('"web"', '"stuck"').replace('count = 1', 'count = 1\ndatacenters = ["nowhere"]')
+    west.cli('job', 'run', '-detach', west.job_file(re.sub(r'region "north" {.*?}', '', stuck % {'seconds': 1000}, flags=re.S)))
+    west.until(lambda: [d['Status'] for d in west.get('/v1/job/stuck/deployments')] == ['blocked'], 'west waits for east')
+    east.cli('job', 'stop', '-detach', 'stuck')
+    west.until(lambda: west.get('/v1/job/stuck/deployment')['Status'] == 'successful', 'west no longer waits')
     job = west.get('/v1/job/web')
     assert (job['Version'], job['TaskGroups'][0]['Count']) == (0, 3)
     west.kill()
