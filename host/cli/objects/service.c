@@ -100,13 +100,13 @@ static void print_registrations(struct cli *cli, const json_t *list)
     cli_table_print(&table, "");
 }
 
-/* Returns the service name that `prefix` matches unambiguously, or NULL after an error
- * message. */
+/* Returns the service name that `prefix` matches unambiguously, and selects its
+ * namespace. Returns NULL after an error message. */
 static const char *service_find(struct cli *cli, const char *prefix)
 {
-    json_t *list = NULL, *ns, *s;
+    json_t *list = NULL, *ns, *s, *found_ns = NULL;
     const char *found = NULL;
-    size_t i, k, n = 0;
+    size_t i, k, match_count = 0, exact_count = 0;
 
     if (cli_get(cli, &list, "/v1/services?prefix=%s", cli_esc(cli, prefix)) < 0) {
         cli_fail("Error listing service registrations: %s", cli->err.what);
@@ -114,26 +114,29 @@ static const char *service_find(struct cli *cli, const char *prefix)
     }
     json_array_foreach (list, i, ns)
         json_array_foreach (json_member(ns, "Services"), k, s) {
-            bool exact = !strcmp(json_text(s, "ServiceName"), prefix);
-            if (!exact && !nm_has_prefix(json_text(s, "ServiceName"), prefix))
+            const char *name = json_text(s, "ServiceName");
+
+            if (!nm_has_prefix(name, prefix))
                 continue;
-            found = exact || !found
-                        ? nm_arena_str(cli->arena, json_text(s, "ServiceName"))
-                        : found;
-            n = exact ? 1 : n + 1;
-            if (exact)
-                break;
+            if (!exact_count) {
+                found = nm_arena_str(cli->arena, name);
+                found_ns = ns;
+            }
+            match_count++;
+            exact_count += nm_streq(name, prefix);
         }
-    if (!n)
+    if (!match_count) {
         cli_fail("Error listing service registrations: No service registrations with "
                  "prefix \"%s\" "
                  "found",
                  prefix);
-    else if (n > 1 && strcmp(found, prefix)) {
+    } else if (match_count > 1 && exact_count != 1) {
         fprintf(stderr, "Prefix matched multiple services\n\n");
         fflush(stderr);
         print_services(cli, list);
         found = NULL;
+    } else {
+        cli->ns = nm_arena_str(cli->arena, json_text(found_ns, "Namespace"));
     }
     json_decref(list);
     return found;
