@@ -311,7 +311,7 @@ static void plan_print_dry_run(const json_t *job, const json_t *plan)
         if (!strcmp(json_text(e, "TriggeredBy"), "rolling-update"))
             printf("- Rolling update, next evaluation will be in %llds.\n",
                    (long long)(json_int(e, "Wait") / NM_SECOND));
-    if (*json_text(plan, "NextPeriodicLaunch")) {
+    if (*json_text(plan, "NextPeriodicLaunch") && !job_json_is_parameterized(job)) {
         time_print_remaining("- If submitted now, next periodic launch would be at ",
                              json_text(plan, "NextPeriodicLaunch"));
         puts(".");

@@ -253,7 +253,7 @@ static void job_add_to_list(struct endpoint_page *page, const void *row)
     if (health)
         stub->health = NM_COPY(page->call->arena, nm_job_health, health);
     /* The time zone is read from a file, so a long list omits the time. */
-    if (in->health && stub->periodic && !stub->stop &&
+    if (in->health && fsm_job_has_launches(row) &&
         response->jobs.n < NEXT_LAUNCH_ROWS_MAX)
         stub->next_launch =
             nm_time_to_ns(jobspec_periodic_next(row, endpoint_now(page->call)));

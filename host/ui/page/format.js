@@ -91,7 +91,8 @@ export const describeCounts = (all) =>
   Object.entries(all).map(([k, n]) => `${integer(n)} ${k}`).join(', ') || 'no allocations';
 
 // These predicates are false for child jobs, which keep the blocks of their parent.
-export const isPeriodic = (job) => !job.ParentID && !!job.Periodic;
+// A parameterized job has no launches. Its schedule applies to the jobs that are dispatched from it.
+export const isPeriodic = (job) => !job.ParentID && !!job.Periodic && !job.ParameterizedJob;
 export const isParameterized = (job) => !job.ParentID && !!job.ParameterizedJob;
 export const isParentJob = (job) => isPeriodic(job) || isParameterized(job);
 

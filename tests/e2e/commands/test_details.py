@@ -147,10 +147,22 @@ def test_rare_job_files():
     unchecked = 'variable "v" {\n default = 1\n validation {\n error_message = "Wrong."\n}\n}\n'
     check_contains(agent.cli('job', 'validate', agent.job_file(unchecked + f'job "j" {{\n{task_text("t")}}}\n'), code=1), 'condition')
 
-    group_run(agent, 'web', ''.join(f'service {{\n name = "{name}"\n provider = "nomad"\n tags = ["of-{name}"]\n}}\n' for name in ('db2', 'db')) +
-              task_text('t', 'exec sleep 600'))
-    agent.until(lambda: agent.get('/v1/service/db'), 'the services')
+    periodic = f'job "p" {{\n type = "batch"\n periodic {{ crons = ["@yearly"] }}\n %s\n{task_text("t")}}}\n'
+    plans = [agent.cli('job', 'plan', agent.job_file(periodic % block), code=1) for block in ('', 'parameterized {}')]
+    check_equal(['next periodic launch' in plan for plan in plans], [True, False])
+
+    def services_run(namespace, *names):
+        blocks = ''.join(f'service {{\n name = "{name}"\n provider = "nomad"\n tags = ["of-{name}"]\n}}\n' for name in names)
+        group_run(agent, 'web', blocks + task_text('t', 'exec sleep 600'), '-namespace', namespace)
+        agent.until(lambda: all(agent.get(f'/v1/service/{name}?namespace={namespace}') for name in names), 'the services')
+
+    services_run('default', 'db2', 'db')
     check_contains(agent.cli('service', 'info', 'db'), '[of-db]')
+    agent.cli('namespace', 'apply', 'other')
+    services_run('other', 'db2', 'cache')
+    for prefix, tag in ('db', '[of-db]'), ('ca', '[of-cache]'):
+        check_contains(agent.cli('service', 'info', '-namespace=*', prefix), tag)
+    check_contains(agent.cli('service', 'info', '-namespace=*', 'db2', code=1), 'matched multiple services', 'other')
 
 
 def test_run_succeeds_after_a_blocked_evaluation():

@@ -455,6 +455,9 @@ def test_failed_allocations_come_first():
     browser.until(ROW_IS, 'the failed pipeline', 'pipe', 'bad', 'failed')
     check_equal(browser.js('''return import(new URL("format.js", document.querySelector("script[src]").src)).then(({ jobState }) =>
         ["degraded", "down"].map((State) => jobState({ Type: "sysbatch", Health: { State, Ended: true } })[1]))'''), ['degraded', 'failed'])
+    check_equal(browser.js('''return import(new URL("format.js", document.querySelector("script[src]").src)).then(({ jobState }) =>
+        [false, true].map((ParameterizedJob) => jobState({ Periodic: true, ParameterizedJob, Health: { State: "healthy" } })[1]))'''),
+                ['scheduled', 'ready to dispatch'])
     browser.until(ROW_IS, 'the crash loop', 'crash', 'bad', r'down\s+Task "tick" fails')
     browser.until(f'{FIRST_CELLS}[3] == "clock"', 'the failed jobs before the running one')
     browser.click('pipe')
