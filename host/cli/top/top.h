@@ -58,7 +58,7 @@ struct top {
     bool awaits_health;    /* a blocking query for `ailing` is running */
     uint64_t health_index; /* of its last answer; 0 after an error */
     int64_t health_due_ns; /* earliest start of the next one; monotonic */
-    bool has_more_ailing;  /* `ailing` is only the first page */
+    bool has_more_ailing;  /* `ailing` has only a page of the faults */
     /* The message for a query that has failed or is overdue, or "". */
     char health_error[256];
     struct nm_arena *text;

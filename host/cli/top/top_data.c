@@ -27,6 +27,7 @@
     "22%20or%20ClientStatus%20%3D%3D%20%22unknown%22"
 
 #define AILING_FILTER "State != healthy and State != stopped and " CLI_HEALTH_IS_CURRENT
+#define FAULT_FILTER "(State == down or State == degraded) and " CLI_HEALTH_IS_CURRENT
 
 static const char *text_intern(struct top *top, const char *text)
 {
@@ -299,15 +300,14 @@ static void health_set_unknown(struct top *top, const char *cause)
              "The health of the jobs is unknown: %.200s", cause);
 }
 
-static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg)
+static void health_store(struct top *top, const struct cli *cli, int result,
+                         const json_t *answer, bool is_partial)
 {
-    struct top *top = arg;
-
     json_decref(top->ailing);
     top->ailing = json_is_array(answer) ? json_deep_copy(answer) : json_array();
     /* The index is 1 until the servers have judged a job. */
-    top->knows_health = result == 0 && !*cli->next_token && cli->index > 1;
-    top->has_more_ailing = result == 0 && *cli->next_token;
+    top->knows_health = result == 0 && !is_partial && cli->index > 1;
+    top->has_more_ailing = result == 0 && is_partial;
     *top->health_error = '\0';
     if (result < 0 && cli->status != 404) /* HashiCorp's agents have no health */
         health_set_unknown(top, cli->err.what);
@@ -315,6 +315,26 @@ static void top_on_health(struct cli *cli, int result, const json_t *answer, voi
     top->health_index = result == 0 ? cli->index : 0;
     if (result < 0)
         top->health_due_ns += AGAIN;
+}
+
+static void top_on_faults(struct cli *cli, int result, const json_t *answer, void *arg)
+{
+    health_store(arg, cli, result, answer, true);
+}
+
+static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg)
+{
+    struct top *top = arg;
+    _cleanup_free_ char *path = NULL;
+
+    if (result < 0 || !*cli->next_token) {
+        health_store(top, cli, result, answer, false);
+        return;
+    }
+    /* Many waiting jobs must not hide the faults on later pages. */
+    path = nm_asprintf("/v1/jobs/health?per_page=%d&filter=%s", PAGE,
+                       cli_esc(top->cli, FAULT_FILTER));
+    cli_pool_get(top->pool, path, NULL, top_on_faults, top);
 }
 
 static void health_request(struct top *top, int64_t now)

@@ -273,6 +273,11 @@ class FaultyAgent(Large):
     def find_answer(self, path, query):
         if path == '/v1/jobs/health' and self.fault == 'pages':
             return [], 'more'
+        if path == '/v1/jobs/health' and self.fault == 'waiting':
+            # Only a query that omits the waiting jobs has the fault on its first page.
+            if 'State == down' in str(query):
+                return [{'Namespace': 'default', 'JobID': 'job-2', 'State': 'down'}], ''
+            return [], 'more'
         if path == '/v1/jobs/health' and self.fault == 'nodes' and self.health_count > 3:
             return [{'Namespace': 'default', 'JobID': 'job-1', 'State': 'down'}], ''
         return super().find_answer(path, query)
@@ -289,7 +294,7 @@ def test_list_does_not_wait_for_silent_nodes():
 
 @pytest.mark.parametrize('fault, text', [('silence', 'health of the jobs is unknown: the agent does not answer'),
                                          ('error', 'health of the jobs is unknown: .*500'),
-                                         ('pages', 'health incomplete'), ('nodes', '1 down')])
+                                         ('pages', 'health incomplete'), ('waiting', 'health incomplete; 1 down'), ('nodes', '1 down')])
 def test_health_is_current_or_marked(fault, text):
     agent = FaultyAgent()
     t = Terminal([PROGRAM, 'top', 'allocations' if fault == 'nodes' else 'jobs'], {'NOMAD_ADDR': agent.addr})

@@ -422,6 +422,12 @@ def test_jobs_are_paged():
     browser.type('Filter jobs', 'JOB.20')
     rows_wait([name for name in names if name.startswith('job.20')], 'the found jobs')
     check_page(browser)
+
+    # Waiting jobs that fill the first answer hide no fault.
+    job_register('held', DependsOn=[{'Job': 'missing'}])
+    agent.until(lambda: agent.get('/v1/jobs/health?job=held')[0]['State'] == 'progressing', 'the waiting job')
+    browser.js('return import(new URL("views/jobs.js", document.querySelector("script[src]").src)).then((jobs) => { window.readJobs = jobs.readJobs; })')
+    browser.until('readJobs({ query: {} }, { attentionCount: 1 }).attention.map((job) => job.ID).join() == "waiting,held"', 'the fault first')
     browser.open('about:blank')
     agent.stop()
 

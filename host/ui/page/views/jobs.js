@@ -98,8 +98,12 @@ export function readJobs(route, state) {
   const first = readList(listUrl('/v1/jobs', route, [parentFilter(route)], `per_page=${FIRST_JOBS}`), 'first jobs');
 
   state.attentionCount ||= ATTENTION_STEP;
-  const candidates = readList(listUrl('/v1/jobs', route, [ATTENTION_FILTER], `per_page=${state.attentionCount}`), 'attention jobs');
-  const attention = format.attentionFirst(withStates(candidates.data).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
+  const readAttention = (slot, filter) => readList(listUrl('/v1/jobs', route, [ATTENTION_FILTER, filter], `per_page=${state.attentionCount}`), slot);
+  const candidates = readAttention('attention jobs');
+  // Many waiting jobs must not hide the faults on later pages.
+  const failed = candidates.more ? readAttention('failed jobs', format.FAILED_FILTER).data : null;
+  const found = new Map([...(candidates.data || []), ...(failed || [])].map((job) => [jobKey(job), job]));
+  const attention = format.attentionFirst(withStates([...found.values()]).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
   return { first, firstJobs: withStates(first.data), candidates, attention };
 }
 
