@@ -309,6 +309,12 @@ struct cli cli_service_open(struct cli *cli, const char *service, const char *ad
 void cli_service_close(struct cli *cli, struct cli *other);
 /* Quotes a word for a shell, if necessary. */
 const char *cli_shell_quote(struct cli *cli, const char *w);
+/* Formats the options that direct a suggested command to the agent and region of this
+ * command, and to the namespace `ns`. `ns` is NULL if the suggested command needs none.
+ * Each option ends with a space. */
+const char *cli_format_target(struct cli *cli, const char *ns);
+/* Formats the same options and the quoted `name` of an object in the namespace `ns`. */
+const char *cli_format_object(struct cli *cli, const char *ns, const char *name);
 /* Prints how to get the next page of a list. */
 void cli_print_next_page(struct cli *cli);
 /* Like cli_put(), with another method. */
@@ -614,6 +620,8 @@ const char *cli_var_path(struct cli *cli, const char *path);
 /* Reads the specification of a variable ("@file", "-") and converts it to the names of
  * the API. Returns NULL with cli->err. */
 json_t *cli_read_var_spec(struct cli *cli, const char *arg);
+/* Like json_member(), but accepts the key in any case, as cli_check_keys() does. */
+json_t *cli_spec_member(const json_t *spec, const char *name);
 /* Asks for confirmation unless -yes or -y is set. Returns 1 for yes, 0 for no, -1 after
  * an error message if there was no answer. */
 int cli_confirm(struct cli *cli, const char *question);

@@ -324,6 +324,34 @@ const char *cli_shell_quote(struct cli *cli, const char *w)
     return w;
 }
 
+const char *cli_format_target(struct cli *cli, const char *ns)
+{
+    const char *text = "", *region = nm_s(cli->region);
+    bool is_default_implied = nm_empty(getenv("NOMAD_NAMESPACE")) ||
+                              nm_streq(getenv("NOMAD_NAMESPACE"), "default");
+    /* A job file can also select the region. In a job, "global" means the agent's. */
+    bool is_region_implied =
+        !cli_given(cli, "region") &&
+        (nm_streq(region, nm_s(getenv("NOMAD_REGION"))) || nm_streq(region, "global"));
+
+    if (cli_given(cli, "address"))
+        text = nm_arena_printf(cli->arena, "-address %s ",
+                               cli_shell_quote(cli, cli->address));
+    if (*region && !is_region_implied)
+        text = nm_arena_printf(cli->arena, "%s-region %s ", text,
+                               cli_shell_quote(cli, region));
+    if (!nm_empty(ns) && !(is_default_implied && nm_streq(ns, "default")))
+        text = nm_arena_printf(cli->arena, "%s-namespace %s ", text,
+                               cli_shell_quote(cli, ns));
+    return text;
+}
+
+const char *cli_format_object(struct cli *cli, const char *ns, const char *name)
+{
+    return nm_arena_printf(cli->arena, "%s%s", cli_format_target(cli, ns),
+                           cli_shell_quote(cli, name));
+}
+
 void cli_print_next_page(struct cli *cli)
 {
     struct nm_buf buffer = { 0 };

@@ -345,7 +345,8 @@ static void hint_other_stream(struct cli *cli, const char *id, const char *task,
                 "\n==> The task wrote nothing to %s, but %s to the other stream: nomad "
                 "alloc logs %s%s %s\n",
                 err ? "stderr" : "stdout", cli_bytes(cli, (double)written[!err]),
-                err ? "" : "-stderr ", cli_id(cli, id), cli_shell_quote(cli, task));
+                err ? "" : "-stderr ", cli_format_object(cli, cli->ns, cli_id(cli, id)),
+                cli_shell_quote(cli, task));
     else if (!written[err])
         fprintf(stderr, "\n==> Task \"%s\" has written nothing yet\n", task);
 }

@@ -8,12 +8,14 @@
 /* Formats the arguments of commands for the job of a deployment: "-namespace x web". */
 static const char *job_arguments_format(struct cli *cli, const json_t *deployment)
 {
-    const char *ns = json_text(deployment, "Namespace");
-    bool other = *ns && strcmp(ns, "default");
+    return cli_format_object(cli, json_text(deployment, "Namespace"),
+                             json_text(deployment, "JobID"));
+}
 
-    return nm_arena_printf(cli->arena, "%s%s%s%s", other ? "-namespace " : "",
-                           other ? cli_shell_quote(cli, ns) : "", other ? " " : "",
-                           cli_shell_quote(cli, json_text(deployment, "JobID")));
+static const char *deployment_arguments_format(struct cli *cli, const json_t *deployment)
+{
+    return cli_format_object(cli, json_text(deployment, "Namespace"),
+                             cli_id(cli, json_text(deployment, "ID")));
 }
 
 bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_when_healthy)
@@ -49,7 +51,7 @@ bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_whe
     fprintf(stderr,
             ": nomad job promote %s\n    To keep the old one: nomad deployment fail %s\n",
             job_arguments_format(cli, deployment),
-            cli_id(cli, json_text(deployment, "ID")));
+            deployment_arguments_format(cli, deployment));
     return true;
 }
 
@@ -59,7 +61,7 @@ void cli_hint_not_promoted(struct cli *cli, const char *deployment)
         fprintf(stderr,
                 "\n==> The canaries must be healthy before they can be promoted. To see "
                 "their state: nomad deployment status %s\n",
-                cli_id(cli, deployment));
+                cli_format_object(cli, cli->ns, cli_id(cli, deployment)));
 }
 
 void cli_hint_not_scaled(struct cli *cli, const char *job)
@@ -74,7 +76,7 @@ void cli_hint_not_scaled(struct cli *cli, const char *job)
                 "\n==> The job can be scaled as soon as its deployment is complete. To "
                 "end the deployment now: nomad deployment fail %s, or to stop the job: "
                 "nomad job stop %s\n",
-                cli_id(cli, json_text(d, "ID")), job_arguments_format(cli, d));
+                deployment_arguments_format(cli, d), job_arguments_format(cli, d));
     json_decref(d);
 }
 
@@ -188,7 +190,7 @@ void cli_hint_no_alloc(struct cli *cli, const char *id)
 {
     const struct nm_error said = cli->err;
     const long status = cli->status;
-    const char *job = cli_shell_quote(cli, id), *same = job_command_find(cli);
+    const char *job = cli_format_object(cli, cli->ns, id), *same = job_command_find(cli);
     json_t *found = NULL;
 
     if (!nm_has_prefix(cli->cmd->path, "alloc ") || !status || status == 403 ||
@@ -242,7 +244,7 @@ void cli_hint_not_dispatched(struct cli *cli, const char *job)
         fprintf(stderr,
                 "\n==> The job requires a file as payload (-: standard input): nomad job "
                 "dispatch %s FILE\n",
-                cli_shell_quote(cli, job));
+                cli_format_object(cli, cli->ns, job));
 }
 
 /* ---- volumes ----------------------------------------------------------------------- */
@@ -317,6 +319,7 @@ void cli_hint_not_made(struct cli *cli, const json_t *value)
     fprintf(stderr,
             "\n==> A volume \"%s\" already exists: nomad volume status -type host %s\n   "
             " Its name must be unique on a node. To change this volume: nomad volume "
-            "create -id ID FILE\n",
-            volume, cli_shell_quote(cli, volume));
+            "create %s-id ID FILE\n",
+            volume, cli_format_object(cli, cli->ns, volume),
+            cli_format_target(cli, cli->ns));
 }

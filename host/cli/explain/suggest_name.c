@@ -109,7 +109,7 @@ int cli_fail_no_version(struct cli *cli, const char *job)
 {
     if (cli_hints_enabled(cli))
         fprintf(stderr, "\n==> To list the existing versions: nomad job history %s\n",
-                cli_shell_quote(cli, job));
+                cli_format_object(cli, cli->ns, job));
     return 1;
 }
 
@@ -202,8 +202,9 @@ static void hint_place(struct cli *cli, const json_t *job)
 void cli_hint_not_taken(struct cli *cli, const json_t *job)
 {
     hint_place(cli, job);
-    cli_hint_unsure(cli, nm_arena_printf(cli->arena, "job status %s",
-                                         cli_shell_quote(cli, json_text(job, "ID"))));
+    cli_hint_unsure(
+        cli, nm_arena_printf(cli->arena, "job status %s",
+                             cli_format_object(cli, cli->ns, json_text(job, "ID"))));
     if (cli->status == 403) /* The job was refused for another reason than its values. */
         return;
     cli_hint_value(cli, "type", json_text(job, "Type"), "service batch system sysbatch");

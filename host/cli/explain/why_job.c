@@ -417,10 +417,11 @@ void cli_hint_job(struct cli *cli, const json_t *job, const json_t *health,
         return;
     fflush(stdout);
     if (json_bool(job, "Stop")) {
-        fprintf(stderr,
-                "\n==> The job was stopped. To run it again: nomad job start "
-                "%s\n",
-                cli_shell_quote(cli, json_text(job, "ID")));
+        fprintf(
+            stderr,
+            "\n==> The job was stopped. To run it again: nomad job start "
+            "%s\n",
+            cli_format_object(cli, json_text(job, "Namespace"), json_text(job, "ID")));
         return;
     }
     hint_tasks(cli, allocs, health);

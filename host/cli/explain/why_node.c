@@ -93,8 +93,9 @@ static void hint_no_node(struct cli *cli, const json_t *job, const json_t *nodes
     if (ineligible && !json_is_true(json_member(ineligible, "Drain")))
         fprintf(cli_hint_stream(cli),
                 "    To allow new allocations on \"%s\": nomad node eligibility -enable "
-                "%.8s\n",
-                json_text(ineligible, "Name"), json_text(ineligible, "ID"));
+                "%s%.8s\n",
+                json_text(ineligible, "Name"), cli_format_target(cli, NULL),
+                json_text(ineligible, "ID"));
 }
 
 /* ---- constraints ------------------------------------------------------------------ */

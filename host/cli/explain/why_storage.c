@@ -38,7 +38,8 @@ static void hint_plugin_alloc(struct cli *cli, const json_t *alloc, const char *
         fprintf(cli_hint_stream(cli),
                 "\n==> Storage plugin \"%s\" is not healthy on node \"%s\"%s%s\n    To "
                 "see its log: nomad alloc logs -stderr %s\n",
-                plugin, json_text(node, "Name"), *reason ? ": " : "", reason, id);
+                plugin, json_text(node, "Name"), *reason ? ": " : "", reason,
+                cli_format_object(cli, cli->ns, id));
         ++*told;
     }
     json_decref(node);
@@ -66,8 +67,8 @@ static void hint_plugin_job(struct cli *cli, const char *ns, const char *job,
     if (!lives && *told < NODES_MAX) {
         fprintf(cli_hint_stream(cli),
                 "\n==> Storage plugin \"%s\": no task of its job \"%s\" is running. To "
-                "see the reason: nomad job status -namespace %s %s\n",
-                plugin, job, ns, cli_shell_quote(cli, job));
+                "see the reason: nomad job status %s-namespace %s %s\n",
+                plugin, job, cli_format_target(cli, NULL), ns, cli_shell_quote(cli, job));
         ++*told;
     }
     json_decref(allocs);

@@ -103,7 +103,8 @@ const char *cli_find_task_output(struct cli *cli, const json_t *alloc, const cha
         return "The task wrote nothing";
     return nm_arena_printf(cli->arena, "To see its output: nomad alloc logs %s%s %s%s",
                            errors || !known ? "-stderr " : "",
-                           cli_id(cli, json_text(alloc, "ID")),
+                           cli_format_object(cli, json_text(alloc, "Namespace"),
+                                             cli_id(cli, json_text(alloc, "ID"))),
                            cli_shell_quote(cli, task),
                            known ? last_lines(cli, json_text(alloc, "ID"), task,
                                               errors ? "stderr" : "stdout")

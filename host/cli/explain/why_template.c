@@ -52,16 +52,15 @@ static const char *policy_command_format(struct cli *cli, const json_t *alloc,
     return nm_arena_printf(
         cli->arena,
         "The job is not allowed to read the variable. To allow it, run: echo %s | nomad "
-        "acl policy apply -namespace %s -job %s %s -",
-        cli_shell_quote(cli, rules), json_text(alloc, "Namespace"),
-        cli_shell_quote(cli, json_text(alloc, "JobID")),
+        "acl policy apply %s-namespace %s -job %s %s -",
+        cli_shell_quote(cli, rules), cli_format_target(cli, NULL),
+        json_text(alloc, "Namespace"), cli_shell_quote(cli, json_text(alloc, "JobID")),
         policy_name(cli, dependency->path));
 }
 
 static const char *variable_hint_format(struct cli *cli, const json_t *alloc,
                                         const struct missing_dependency *dependency)
 {
-    bool other = strcmp(dependency->ns, "default") != 0;
     struct cli at = *cli;
     json_t *found = NULL;
     int r;
@@ -75,9 +74,8 @@ static const char *variable_hint_format(struct cli *cli, const json_t *alloc,
     if (r == 0)
         return "The variable exists now: the task reads it within 30 seconds.";
     return nm_arena_printf(cli->arena,
-                           "Create the variable with: nomad var put %s%s%s%s KEY=VALUE",
-                           other ? "-namespace " : "", other ? dependency->ns : "",
-                           other ? " " : "", cli_shell_quote(cli, dependency->path));
+                           "Create the variable with: nomad var put %s KEY=VALUE",
+                           cli_format_object(cli, dependency->ns, dependency->path));
 }
 
 const char *cli_variable_advice(struct cli *cli, const json_t *alloc, const char *text,

@@ -124,7 +124,7 @@ static int dispatch_wait_end(struct cli *cli, const char *job)
         cli_warn("The job %s. To see the reason: nomad job status %s",
                  stopped ? "was stopped before it finished"
                          : "has ended without an allocation",
-                 cli_shell_quote(cli, job));
+                 cli_format_object(cli, cli->ns, job));
         code = 2;
     }
     json_decref(list);

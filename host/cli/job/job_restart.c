@@ -414,7 +414,8 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
         if (cli_hints_enabled(restart->cli))
             fprintf(stderr,
                     "\n==> This command does not wait until the last tasks are healthy. "
-                    "To see their health: nomad job status -namespace %s %s\n",
+                    "To see their health: nomad job status %s-namespace %s %s\n",
+                    cli_format_target(restart->cli, NULL),
                     cli_shell_quote(restart->cli,
                                     json_text(json_array_get(list, 0), "Namespace")),
                     cli_shell_quote(restart->cli, job));

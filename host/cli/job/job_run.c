@@ -41,7 +41,7 @@ static void job_explain_rejection(struct cli *cli, const json_t *job)
         fprintf(stderr,
                 "\n==> An update cannot change the kind of a job. Use another job name, "
                 "or first remove the job and its history: nomad job stop -purge %s\n",
-                cli_shell_quote(cli, json_text(job, "ID")));
+                cli_format_object(cli, cli->ns, json_text(job, "ID")));
     review_explain_rejection(cli->review, cli->err.what);
     cli_hint_not_taken(cli, job);
 }
@@ -324,9 +324,12 @@ static const char *options_format_shared(struct cli *cli)
 {
     static const char *const names[] = { "var",    "var-file",  "address",
                                          "region", "namespace", "vault-namespace" };
-    const char *const *v,
-        *text = cli_flag(cli, "allow-invalid-tasks") ? "-allow-invalid-tasks " : "";
+    static const char *const flags[] = { "allow-invalid-tasks", "json" };
+    const char *const *v, *text = "";
 
+    for (size_t i = 0; i < NM_COUNT(flags); i++)
+        if (cli_flag(cli, flags[i]))
+            text = nm_arena_printf(cli->arena, "%s-%s ", text, flags[i]);
     for (size_t i = 0; i < NM_COUNT(names); i++)
         for (size_t k = 0, n = cli_list(cli, names[i], &v); k < n; k++)
             text = nm_arena_printf(cli->arena, "%s-%s=%s ", text, names[i],
@@ -353,8 +356,8 @@ static void print_plan(struct cli *cli, const json_t *job, const json_t *plan,
     printf("Job Modify Index: %lld\nTo apply this plan, run:\n\n",
            (long long)json_int(plan, "JobModifyIndex"));
     printf("nomad job run -check-index %lld %s%s\n\n%s",
-           (long long)json_int(plan, "JobModifyIndex"), options_format_shared(cli), path,
-           plan_hint);
+           (long long)json_int(plan, "JobModifyIndex"), options_format_shared(cli),
+           cli_shell_quote(cli, path), plan_hint);
 }
 
 /* Returns the number of allocations that a group replaces at a time; the default is 1. */
@@ -660,10 +663,11 @@ static void hint_child_jobs(struct cli *cli, const char *id, bool queue_ends)
     }
     json_decref(list);
     if (n)
-        fprintf(stderr,
-                "    %zu of its runs %s still active. To stop %s: nomad job stop%s%s\n",
-                n, n == 1 ? "is" : "are", n == 1 ? "it" : "them", names,
-                n > 5 ? " ..." : "");
+        fprintf(
+            stderr,
+            "    %zu of its runs %s still active. To stop %s: nomad job stop %s%s%s\n", n,
+            n == 1 ? "is" : "are", n == 1 ? "it" : "them",
+            cli_format_target(cli, cli->ns), names + 1, n > 5 ? " ..." : "");
 }
 
 static int job_stop_by_argument(struct cli *cli, const char *arg)

@@ -32,8 +32,9 @@ static bool job_hint_stopped(struct cli *cli, const char *job_id)
     if (is_stopped)
         fprintf(stderr,
                 "\n==> This version of job \"%s\" is stopped, so it runs no tasks. To "
-                "start it: nomad job start -namespace %s %s\n",
-                job_id, cli_shell_quote(cli, json_text(status, "Namespace")),
+                "start it: nomad job start %s-namespace %s %s\n",
+                job_id, cli_format_target(cli, NULL),
+                cli_shell_quote(cli, json_text(status, "Namespace")),
                 cli_shell_quote(cli, job_id));
     json_decref(status);
     return is_stopped;

@@ -141,7 +141,7 @@ static int monitor_fail_lost(struct cli *cli, const char *what, const char *kind
         fprintf(stderr,
                 "\n==> Only the monitoring has ended, the servers continue. To see the "
                 "progress: nomad %s status %s\n",
-                kind, cli_id(cli, id));
+                kind, cli_format_object(cli, cli->ns, cli_id(cli, id)));
     if (cli->status == 403 && cli_hints_enabled(cli))
         fputs("\n==> Only the monitoring has ended, the servers continue. Monitoring "
               "needs the capability read-job; -detach omits it\n",
@@ -508,7 +508,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
             fprintf(stderr,
                     "\n==> This command waits while the deployment is paused. To "
                     "continue it: nomad deployment resume %s\n",
-                    id);
+                    cli_format_object(cli, json_text(d, "Namespace"), id));
             lines = 0;
         }
         if (!asked && cli_hint_promotion(cli, d, true)) {

@@ -101,5 +101,5 @@ void plan_hint_failed_allocs(struct cli *cli, const json_t *job, const json_t *p
         fprintf(stderr,
                 "\n==> The job has failed allocations (%zu). To replace them without a "
                 "change of the job: nomad job restart %s\n",
-                failed, cli_shell_quote(cli, id));
+                failed, cli_format_object(cli, cli->ns, id));
 }

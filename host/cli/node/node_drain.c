@@ -85,7 +85,7 @@ static int watch_update_node(struct node_drain_watch *watch)
         return cli_fail(
             "The drain of node \"%s\" was canceled, so allocations can still run on it. "
             "To drain the node again, run: nomad node drain -enable %s",
-            watch->node, watch->node);
+            watch->node, cli_format_object(watch->cli, NULL, watch->node));
     }
     if (!json_member(n, "DrainStrategy")) {
         cli_print_event(watch->cli, "", "Drain complete for node %s", watch->node);

@@ -231,12 +231,12 @@ static json_t *node_pool_from_spec(struct cli *cli, const json_t *spec)
         json_object_set(body, "meta", json_array_get(value, 0));
     if (cli_check_keys(cli, body, names, NM_COUNT(names), "scheduler_config",
                        CLI_UNEXPECTED, "node_pool") < 0 ||
-        cli_check_keys(cli, json_member(body, "scheduler_config"), scheduling,
+        cli_check_keys(cli, cli_spec_member(body, "scheduler_config"), scheduling,
                        NM_COUNT(scheduling), "", CLI_UNEXPECTED, "scheduler_config") < 0)
         return NULL;
     pool = cli_json_rename_members(body, names, NM_COUNT(names));
     json_object_set_new(pool, "Name", json_string(name));
-    value = json_member(body, "scheduler_config");
+    value = cli_spec_member(body, "scheduler_config");
     if (value)
         json_object_set_new(pool, "SchedulerConfiguration",
                             cli_json_rename_members(

@@ -187,6 +187,11 @@ static void namespace_convert_block(struct cli *cli, json_t *ns, const char *blo
 
     if (!members)
         return;
+    if (json_array_size(members) > 1)
+        cli_warn("Warning: only the first %s block has an effect. Merge the blocks",
+                 where);
+    if (json_is_array(members))
+        members = json_array_get(members, 0);
     cli_check_keys(cli, members, names, count, "", CLI_HINT, where);
     json_object_set_new(ns, block, cli_json_rename_members(members, names, count));
 }

@@ -7,7 +7,7 @@
 /* Returns the blocks of a type as a list; the parser returns a map or a list of maps. */
 static json_t *spec_get_blocks(const json_t *in, const char *type)
 {
-    json_t *value = json_member(in, type);
+    json_t *value = cli_spec_member(in, type);
 
     return json_is_array(value) ? json_incref(value)
            : value              ? json_pack("[O]", value)

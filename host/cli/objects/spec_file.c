@@ -61,7 +61,7 @@ json_t *cli_read_spec_file(struct cli *cli, const char *path, bool json)
 
     if (r < 0) {
         nm_fail(&cli->err, r, "open %s: %s", path, cli_errno(r));
-    } else if (json || looks_like_json(&text)) {
+    } else if ((json && text.n) || looks_like_json(&text)) {
         spec = json_loadb((const char *)text.p, text.n, 0, &e);
         if (!spec)
             nm_fail(&cli->err, -EINVAL, "line %d, column %d: %s", e.line, e.column,
@@ -139,6 +139,17 @@ int cli_check_keys(struct cli *cli, const json_t *spec, const char *const (*name
     if (!wrong.n || how == CLI_HINT)
         return r;
     return nm_fail(&cli->err, -EINVAL, "%s", nm_multierror(cli->arena, &wrong));
+}
+
+json_t *cli_spec_member(const json_t *spec, const char *name)
+{
+    const char *key;
+    json_t *value;
+
+    json_object_foreach ((json_t *)(uintptr_t)spec, key, value)
+        if (nm_strcaseeq(key, name) && !json_is_null(value))
+            return value;
+    return NULL;
 }
 
 json_t *cli_json_rename_members(const json_t *spec, const char *const (*names)[2],

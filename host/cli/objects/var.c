@@ -94,6 +94,14 @@ static void text_print_quoted(const char *text)
     putchar('"');
 }
 
+static bool key_needs_quotes(const char *key)
+{
+    for (const char *at = key; *at; at++)
+        if (!isalnum((unsigned char)*at) && *at != '_' && *at != '-')
+            return true;
+    return !isalpha((unsigned char)*key) && *key != '_';
+}
+
 static void variable_print_hcl(struct cli *cli, const json_t *value)
 {
     const char **keys;
@@ -114,7 +122,13 @@ static void variable_print_hcl(struct cli *cli, const json_t *value)
     for (size_t i = 0; i < n; i++)
         width = NM_MAX(width, (int)strlen(keys[i]));
     for (size_t i = 0; i < n; i++) {
-        printf("  %-*s = ", width, keys[i]);
+        if (key_needs_quotes(keys[i])) {
+            fputs("  ", stdout);
+            text_print_quoted(keys[i]);
+            fputs(" = ", stdout);
+        } else {
+            printf("  %-*s = ", width, keys[i]);
+        }
         text_print_quoted(json_text(json_member(value, "Items"), keys[i]));
         putchar('\n');
     }
@@ -334,6 +348,16 @@ static bool argument_is_spec(const char *arg)
     return *arg == '@' || !strcmp(arg, "-");
 }
 
+/* Replaces the path or the namespace of a specification. If the specification names
+ * another one, the command writes a copy, to which the original's index does not apply.
+ */
+static void variable_override(json_t *variable, const char *key, const char *text)
+{
+    if (*json_text(variable, key) && !nm_streq(json_text(variable, key), text))
+        json_object_del(variable, "ModifyIndex");
+    json_object_set_new(variable, key, json_string(text));
+}
+
 json_t *cli_read_var_spec(struct cli *cli, const char *arg)
 {
     static const char *const names[][2] = { { "namespace", "Namespace" },
@@ -349,7 +373,8 @@ json_t *cli_read_var_spec(struct cli *cli, const char *arg)
         return NULL;
     json |= !in && !strcmp(path, "-"); /* Nomad expects JSON on the standard input. */
     if (cli_check_keys(cli, spec, names, NM_COUNT(names),
-                       "create_index create_time modify_time",
+                       "create_index create_time modify_time CreateIndex CreateTime "
+                       "ModifyTime",
                        json ? CLI_HINT : CLI_REFUSE, "the variable") < 0) {
         json_decref(spec);
         nm_fail(&cli->err, -EINVAL, "error parsing hcl: %s",
@@ -360,6 +385,8 @@ json_t *cli_read_var_spec(struct cli *cli, const char *arg)
     if (*json_text(value, "Path"))
         json_object_set_new(value, "Path",
                             json_string(cli_var_name(cli, json_text(value, "Path"))));
+    if (!nm_empty(cli_value(cli, "namespace")))
+        variable_override(value, "Namespace", cli->ns);
     json_decref(spec);
     return value;
 }
@@ -504,7 +531,7 @@ int cli_var_put(struct cli *cli)
     if (!value)
         return cli_fail("Failed to parse variable data: %s", cli->err.what);
     if (has_path)
-        json_object_set_new(value, "Path", json_string(cli_var_name(cli, cli->args[0])));
+        variable_override(value, "Path", cli_var_name(cli, cli->args[0]));
     json_object_del(value, "Lock"); /* only the command var lock uses this member */
     if (!index && !cli_flag(cli, "force"))
         index = nm_arena_printf(cli->arena, "%lld",

@@ -44,6 +44,21 @@ static void hint_unready_nodes(struct cli *cli, const json_t *volumes)
             }
 }
 
+/* Returns the ID of the only node with this prefix, or else the prefix. A node that was
+ * removed can still have volumes and claims, so no match is not an error. */
+static const char *node_id_complete(struct cli *cli, const char *prefix)
+{
+    json_auto_t *nodes = NULL;
+
+    if (strlen(prefix) > 1 &&
+        cli_get(cli, &nodes, "/v1/nodes?prefix=%s",
+                cli_esc(cli, cli_id_prefix(cli->arena, prefix))) == 0 &&
+        json_array_size(nodes) == 1 &&
+        nm_has_prefix(json_text(json_array_get(nodes, 0), "ID"), prefix))
+        return nm_arena_str(cli->arena, json_text(json_array_get(nodes, 0), "ID"));
+    return prefix;
+}
+
 /* ---- status: lists ----------------------------------------------------------------- */
 static void print_host(struct cli *cli, json_t *list)
 {
@@ -81,13 +96,16 @@ static void print_csi(struct cli *cli, json_t *list)
  * exit code. */
 static int volumes_print_list(struct cli *cli, bool host)
 {
-    static const char *const names[][2] = { { "node", "node_id" },
-                                            { "node-pool", "node_pool" } };
-    const char *query = cli_query(cli, names, NM_COUNT(names));
+    static const char *const names[][2] = { { "node-pool", "node_pool" } };
+    const char *query = cli_query(cli, names, NM_COUNT(names)),
+               *node = cli_value(cli, "node");
     bool plain = !cli_flag(cli, "json") && !cli_value(cli, "t");
     json_t *all = NULL;
     int r;
 
+    if (!nm_empty(node))
+        query = nm_arena_printf(cli->arena, "%s&node_id=%s", query,
+                                cli_esc(cli, node_id_complete(cli, node)));
     if (plain)
         puts(host ? "Dynamic Host Volumes" : "Container Storage Interface");
     if (cli_get(cli, &all, "/v1/volumes?type=%s%s%s", host ? "host" : "csi",
@@ -301,7 +319,7 @@ int cli_volume_status(struct cli *cli)
 static void hint_volume_place(struct cli *cli)
 {
     const char *type = cli_given(cli, "type") ? cli_value(cli, "type") : "host",
-               *ns = cli->ns, *own = ns && *ns ? ns : "default", *in;
+               *ns = cli->ns, *own = ns && *ns ? ns : "default";
     json_t *all = NULL, *hits, *value, *hit = NULL;
     size_t i;
 
@@ -316,15 +334,11 @@ static void hint_volume_place(struct cli *cli)
     json_array_foreach (hits, i, value)
         if (!hit || !strcmp(json_text(value, "Namespace"), own))
             hit = value;
-    in = !hit || !strcmp(json_text(hit, "Namespace"), own)
-             ? ""
-             : nm_arena_printf(cli->arena, " -namespace %s",
-                               cli_shell_quote(cli, json_text(hit, "Namespace")));
-    if (hit && (*in || !cli_given(cli, "type")))
-        fprintf(stderr, "\n==> \"%s\" is a %s: nomad volume delete -type %s%s %s\n",
+    if (hit && (!nm_streq(json_text(hit, "Namespace"), own) || !cli_given(cli, "type")))
+        fprintf(stderr, "\n==> \"%s\" is a %s: nomad volume delete -type %s %s\n",
                 cli->args[0],
                 strcmp(type, "host") != 0 ? "volume of another namespace" : "host volume",
-                type, in, cli_shell_quote(cli, cli->args[0]));
+                type, cli_format_object(cli, json_text(hit, "Namespace"), cli->args[0]));
     json_decref(hits);
     json_decref(all);
 }
@@ -351,6 +365,8 @@ int cli_volume_delete(struct cli *cli)
     json_t *stub = NULL;
     int r;
 
+    if (!host && !csi_is_selected(cli))
+        return cli_fail("No such volume type \"%s\"", cli_value(cli, "type"));
     if (strlen(id) != NM_UUID_LEN) {
         r = volume_find(cli, host,
                         host ? "Could not find existing host volume to delete"
@@ -382,7 +398,7 @@ int cli_volume_delete(struct cli *cli)
             fprintf(stderr,
                     "\n==> Stop the jobs of these allocations first. To list them: nomad "
                     "volume status %s\n",
-                    id);
+                    cli_format_object(cli, cli->ns, id));
         hint_volume_place(cli);
         return 1;
     }
@@ -416,16 +432,8 @@ int cli_volume_deregister(struct cli *cli)
 
 int cli_volume_detach(struct cli *cli)
 {
-    const char *node_id = cli->args[1];
-    json_auto_t *nodes = NULL;
+    const char *node_id = node_id_complete(cli, cli->args[1]);
 
-    /* A node that was removed can still have claims, so no match is not an error. */
-    if (strlen(node_id) > 1 &&
-        cli_get(cli, &nodes, "/v1/nodes?prefix=%s",
-                cli_esc(cli, cli_id_prefix(cli->arena, node_id))) == 0 &&
-        json_array_size(nodes) == 1 &&
-        nm_has_prefix(json_text(json_array_get(nodes, 0), "ID"), node_id))
-        node_id = json_text(json_array_get(nodes, 0), "ID");
     if (cli_delete(cli, NULL, "/v1/volume/csi/%s/detach?node=%s",
                    cli_esc(cli, cli->args[0]), cli_esc(cli, node_id)) == 0)
         return 0;

@@ -12,7 +12,7 @@
 static int volume_set_size(struct cli *cli, const json_t *spec, json_t *value,
                            const char *from, const char *to)
 {
-    const json_t *size = json_member(spec, from);
+    const json_t *size = cli_spec_member(spec, from);
     json_int_t n = json_integer_value(size);
     uint64_t read = 0;
 
@@ -34,7 +34,7 @@ static int volume_set_size(struct cli *cli, const json_t *spec, json_t *value,
 static void volume_set_list(const json_t *spec, json_t *value, const char *from,
                             const char *to, const char *const (*names)[2], size_t n)
 {
-    json_t *blocks = json_member(spec, from), *list = json_array(), *b;
+    json_t *blocks = cli_spec_member(spec, from), *list = json_array(), *b;
     size_t i;
 
     if (json_is_object(blocks))
@@ -54,11 +54,33 @@ static int spec_check_block(struct cli *cli, const json_t *spec, const char *blo
                             const char *const (*names)[2], size_t n, const char *also,
                             const char *lead)
 {
-    if (cli_check_keys(cli, json_member(spec, block), names, n, also, CLI_REFUSE,
+    if (cli_check_keys(cli, cli_spec_member(spec, block), names, n, also, CLI_REFUSE,
                        block) == 0)
         return 0;
     return nm_fail(&cli->err, -EINVAL, "%s%s", lead,
                    nm_arena_str(cli->arena, cli->err.what));
+}
+
+/* Rewrites a short form such as `regexp = "x"` in one or several constraint blocks to an
+ * operator and a value. */
+static void constraints_expand(json_t *blocks)
+{
+    static const char *const operators[] = { "regexp",         "version",
+                                             "semver",         "set_contains",
+                                             "distinct_hosts", "distinct_property" };
+    json_t *block, *value;
+    size_t i;
+
+    json_array_foreach (blocks, i, block)
+        constraints_expand(block);
+    for (i = 0; i < NM_COUNT(operators); i++) {
+        value = cli_spec_member(blocks, operators[i]);
+        if (!value || json_is_false(value))
+            continue;
+        json_object_set_new(blocks, "operator", json_string(operators[i]));
+        if (json_is_string(value))
+            json_object_set(blocks, "value", value);
+    }
 }
 
 static json_t *host_volume(struct cli *cli, const json_t *spec)
@@ -81,8 +103,8 @@ static json_t *host_volume(struct cli *cli, const json_t *spec)
 
     if (!strcmp(json_text(spec, "plugin_id"),
                 "mkdir")) /* other plugins have their own parameters */
-        cli_check_keys(cli, json_member(spec, "parameters"), folder, NM_COUNT(folder), "",
-                       CLI_HINT, "the parameters of \"mkdir\"");
+        cli_check_keys(cli, cli_spec_member(spec, "parameters"), folder, NM_COUNT(folder),
+                       "", CLI_HINT, "the parameters of \"mkdir\"");
     cli_check_keys(cli, spec, names, NM_COUNT(names),
                    "type capability constraint capacity capacity_min capacity_max",
                    CLI_HINT, "the volume");
@@ -96,6 +118,7 @@ static json_t *host_volume(struct cli *cli, const json_t *spec)
     value = cli_json_rename_members(spec, names, NM_COUNT(names));
     volume_set_list(spec, value, "capability", "RequestedCapabilities", capability,
                     NM_COUNT(capability));
+    constraints_expand(cli_spec_member(spec, "constraint"));
     volume_set_list(spec, value, "constraint", "Constraints", constraint,
                     NM_COUNT(constraint));
     if (volume_set_size(cli, spec, value, "capacity", "CapacityBytes") < 0 ||
@@ -112,7 +135,7 @@ static json_t *host_volume(struct cli *cli, const json_t *spec)
 /* Returns the block `name`. If the member is a list, returns its first element. */
 static json_t *spec_get_block(const json_t *of, const char *name)
 {
-    json_t *value = json_member(of, name);
+    json_t *value = cli_spec_member(of, name);
 
     return json_is_array(value) ? json_array_get(value, 0) : value;
 }
@@ -127,8 +150,8 @@ static void topologies_append(json_t *to, json_t *from)
     if (json_is_array(from)) {
         json_array_foreach (from, i, value)
             topologies_append(to, value);
-    } else if (json_member(from, "topology")) {
-        topologies_append(to, json_member(from, "topology"));
+    } else if (cli_spec_member(from, "topology")) {
+        topologies_append(to, cli_spec_member(from, "topology"));
     } else if ((segments = spec_get_block(from, "segments")) != NULL) {
         json_array_append_new(to, json_pack("{s:O}", "Segments", segments));
     }
@@ -147,7 +170,7 @@ static void volume_set_topologies(const json_t *spec, json_t *value)
     for (size_t i = 0; i < NM_COUNT(topologies); i++) {
         json_t *list = json_array();
 
-        topologies_append(list, json_member(request, topologies[i][0]));
+        topologies_append(list, cli_spec_member(request, topologies[i][0]));
         if (json_array_size(list))
             json_object_set(out, topologies[i][1], list);
         json_decref(list);
@@ -179,7 +202,7 @@ static json_t *csi_volume(struct cli *cli, const json_t *spec)
                    "capacity_max secrets parameters context",
                    CLI_HINT, "the volume");
     for (size_t i = 0; i < NM_COUNT(topologies); i++)
-        cli_check_keys(cli, json_member(request, topologies[i][0]), NULL, 0,
+        cli_check_keys(cli, cli_spec_member(request, topologies[i][0]), NULL, 0,
                        "topology segments", CLI_HINT, topologies[i][0]);
     if (spec_check_block(cli, spec, "capability", capability, NM_COUNT(capability), "",
                          "") < 0 ||

@@ -309,17 +309,12 @@ static void hint_pending_jobs(struct cli *cli)
         cli_get(cli, &evals, "/v1/evaluations?status=blocked") < 0)
         return;
     json_array_foreach (evals, i, e) {
-        const char *ns = json_text(e, "Namespace");
-        bool other = strcmp(ns, "default") != 0;
-
         if (i < 10)
             names = nm_arena_printf(cli->arena, "%s%s%s", names, i ? ", " : "",
                                     json_text(e, "JobID"));
         if (!first)
             first =
-                nm_arena_printf(cli->arena, "%s%s%s%s", other ? "-namespace " : "",
-                                other ? cli_shell_quote(cli, ns) : "", other ? " " : "",
-                                cli_shell_quote(cli, json_text(e, "JobID")));
+                cli_format_object(cli, json_text(e, "Namespace"), json_text(e, "JobID"));
     }
     if (first) {
         fflush(stdout);

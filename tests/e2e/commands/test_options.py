@@ -291,3 +291,56 @@ def test_remedy_for_volume_in_use(agent):
 def test_setup_with_skipped_steps():
     output = Agent().cli('setup', 'consul', stdin='n\n' * 5, CONSUL_HTTP_ADDR='http://127.0.0.1:1')
     assert 'skipped' in output and 'is ready' not in output
+
+
+def test_copies_of_variables(agent):
+    items = {'db.url': '${x}', '1': 'one', 'plain': ''}
+    agent.cli('namespace', 'apply', 'team')
+    original = agent.put('/v1/var/app?namespace=team', {'Items': items})
+    for form in 'json', 'hcl':
+        text = agent.cli('var', 'get', '-namespace=team', f'-out={form}', 'app')
+        assert 'not known' not in agent.cli('var', 'put', '-namespace=default', f'-in={form}', form, '-', stdin=text, NOMAD_CLI_SHOW_HINTS='1')
+        assert agent.get(f'/v1/var/{form}')['Items'] == items
+    agent.cli('var', 'put', '-force', '-namespace=default', '-', 'plain=new', stdin=text)
+    assert agent.get('/v1/var/app')['Items']['plain'] == 'new'
+    assert agent.get('/v1/var/app?namespace=team') == original
+    agent.cli('var', 'put', '-namespace=default', '-', stdin=text, code=1)  # A copy replaces nothing.
+    agent.cli('var', 'put', '-namespace=team', 'app', '-', stdin=text)  # The index applies to the original.
+    agent.cli('var', 'put', '-namespace=team', 'app', '-', 'a=1', stdin=text.replace('modify_index = ', 'modify_index = 9'), code=1)
+    agent.cli('var', 'put', '-in=json', 'empty', '-', 'a=1', stdin='')
+
+
+def test_hints_keep_their_target(agent):
+    def hint(*options, **env):
+        output = agent.cli('job', 'run', '-detach', *options, batch, code=1, NOMAD_CLI_SHOW_HINTS='1', **env)
+        return re.search(r'history: nomad (.*)', output)[1].split()
+
+    agent.cli('namespace', 'apply', 'team')
+    for namespace in 'default', 'team':
+        agent.cli('job', 'run', '-detach', f'-namespace={namespace}', job_file(agent, 'web', FOREVER, group='count = 0'))
+    batch = job_file(agent, 'web', FOREVER, kind='batch')
+    assert hint() == ['job', 'stop', '-purge', 'web']
+    assert hint('-namespace=default', NOMAD_NAMESPACE='team')[3:] == ['-namespace', 'default', 'web']
+    command = hint('-namespace=team', '-region=global', f'-address={agent.cli_env["NOMAD_ADDR"]}')
+    agent.cli(*command[:2], '-detach', *command[2:], NOMAD_ADDR='http://127.0.0.1:1', NOMAD_REGION='other')
+    assert [job['Namespace'] for job in agent.get('/v1/jobs?namespace=*')] == ['default']
+
+
+def test_blocks_of_specifications(agent):
+    volume = 'type = "host"\nname = "data"\nplugin_id = "mkdir"\nconstraint {\nattribute = "${attr.kernel.name}"\nregexp = "%s"\n}\n'
+    agent.cli('volume', 'create', '-', stdin=volume % '^win', code=1)
+    agent.cli('volume', 'create', '-', stdin=volume % '^lin')
+    node = agent.get('/v1/volumes?type=host')[0]['NodeID']
+    for prefix, count in (node, 1), (node[:7], 1), ('zz', 0):
+        assert len(json.loads(agent.cli('volume', 'status', '-type=host', '-json', f'-node={prefix}'))) == count
+    check_contains(agent.cli('volume', 'delete', '-type=hots', 'data', code=1), 'No such volume type')
+
+    Node(agent).register_plugin('disks', node={'ID': 'n', 'MaxVolumes': 9})
+    agent.cli('volume', 'register', '-', stdin=json.dumps({
+        'type': 'csi', 'ID': 'db', 'Name': 'db', 'PluginID': 'disks', 'ExternalID': 'disk', 'Parameters': {'encrypted': 'true'},
+        'capability': {'access_mode': 'single-node-writer', 'attachment_mode': 'file-system'}}))
+    assert agent.get('/v1/volume/csi/db')['Parameters'] == {'encrypted': 'true'}
+
+    block = 'capabilities {\ndisabled_task_drivers = ["x"]\n}\n'
+    check_contains(agent.cli('namespace', 'apply', '-', stdin='name = "team"\n' + 2 * block), 'only the first')
+    assert agent.get('/v1/namespace/team')['Capabilities']['DisabledTaskDrivers'] == ['x']
