@@ -319,7 +319,15 @@ static void health_store(struct top *top, const struct cli *cli, int result,
 
 static void top_on_faults(struct cli *cli, int result, const json_t *answer, void *arg)
 {
-    health_store(arg, cli, result, answer, true);
+    struct top *top = arg;
+    json_t *health;
+    size_t i;
+
+    health_store(top, cli, result, answer, true);
+    /* The faults are newer, so they come last and decide the state of a row. */
+    json_array_foreach (top->first_ailing, i, health)
+        if (result == 0 && nm_streq(json_text(health, "State"), "progressing"))
+            json_array_insert(top->ailing, 0, health);
 }
 
 static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg)
@@ -331,6 +339,8 @@ static void top_on_health(struct cli *cli, int result, const json_t *answer, voi
         health_store(top, cli, result, answer, false);
         return;
     }
+    json_decref(top->first_ailing);
+    top->first_ailing = json_deep_copy(answer);
     /* Many waiting jobs must not hide the faults on later pages. */
     path = nm_asprintf("/v1/jobs/health?per_page=%d&filter=%s", PAGE,
                        cli_esc(top->cli, FAULT_FILTER));
@@ -750,6 +760,7 @@ void top_stop(struct top *top)
     }
     nm_map_free(top->names);
     json_decref(top->ailing);
+    json_decref(top->first_ailing);
     nm_arena_free(top->text);
     nm_buf_done(&top->line);
     json_decref(top->detail);

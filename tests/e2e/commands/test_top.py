@@ -277,7 +277,7 @@ class FaultyAgent(Large):
             # Only a query that omits the waiting jobs has the fault on its first page.
             if 'State == down' in str(query):
                 return [{'Namespace': 'default', 'JobID': 'job-2', 'State': 'down'}], ''
-            return [], 'more'
+            return [{'Namespace': 'default', 'JobID': 'job-0', 'State': 'progressing'}], 'more'
         if path == '/v1/jobs/health' and self.fault == 'nodes' and self.health_count > 3:
             return [{'Namespace': 'default', 'JobID': 'job-1', 'State': 'down'}], ''
         return super().find_answer(path, query)
@@ -304,6 +304,8 @@ def test_health_is_current_or_marked(fault, text):
         t.wait_for_row(text, timeout=30)
         if fault != 'nodes':
             t.wait_for_row('job-1 .* running')
+        if fault == 'waiting':
+            t.wait_for_row('job-0 .* progressing')
         if fault == 'silence':
             agent.ended.set()
             t.wait_for_row('job-1 .* healthy')
