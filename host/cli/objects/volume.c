@@ -154,9 +154,9 @@ static const char *volume_format_missing(struct cli *cli, const char *doing)
                            doing, cli->args[0]);
 }
 
-/* Finds the volume whose unique ID prefix is the first argument; *ret is its list entry.
- * Returns 0, NOWHERE if there is none, or an exit code after an error message. The
- * warning `held` is printed only if several volumes match. */
+/* Finds the volume whose unique ID prefix is the first argument, and selects its
+ * namespace; *ret is its list entry. Returns 0, NOWHERE if there is none, or an exit code
+ * after an error message. The warning `held` is printed only if several volumes match. */
 static int volume_search(struct cli *cli, bool host, const char *doing, const char *held,
                          json_t **ret)
 {
@@ -181,6 +181,7 @@ static int volume_search(struct cli *cli, bool host, const char *doing, const ch
         r = 1;
     } else {
         *ret = json_incref(json_array_get(hits, 0));
+        cli->ns = nm_arena_str(cli->arena, json_text(*ret, "Namespace"));
     }
     json_decref(hits);
     json_decref(all);
@@ -323,7 +324,9 @@ static void hint_volume_place(struct cli *cli)
     json_t *all = NULL, *hits, *value, *hit = NULL;
     size_t i;
 
-    if (!cli->status || cli->status == 403 || !cli_hints_enabled(cli))
+    /* After a search of this type in all namespaces, no other place is left. */
+    if (!cli->status || cli->status == 403 || !cli_hints_enabled(cli) ||
+        (nm_streq(own, "*") && cli_given(cli, "type")))
         return;
     cli->ns = "*";
     if (cli_get(cli, &all, "/v1/volumes?type=%s&prefix=%s", cli_esc(cli, type),
@@ -367,7 +370,7 @@ int cli_volume_delete(struct cli *cli)
 
     if (!host && !csi_is_selected(cli))
         return cli_fail("No such volume type \"%s\"", cli_value(cli, "type"));
-    if (strlen(id) != NM_UUID_LEN) {
+    if (strlen(id) != NM_UUID_LEN || nm_streq(nm_s(cli->ns), "*")) {
         r = volume_find(cli, host,
                         host ? "Could not find existing host volume to delete"
                              : "Could not find existing CSI volume to delete",

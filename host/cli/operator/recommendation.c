@@ -178,6 +178,8 @@ int cli_recommendation_apply(struct cli *cli)
     eval = json_text(json_array_get(updated, 0), "EvalID");
     if (!json_array_size(errors) && json_array_size(updated) == 1 && *eval &&
         !cli_flag(cli, "detach")) {
+        cli->ns =
+            nm_arena_str(cli->arena, json_text(json_array_get(updated, 0), "Namespace"));
         r = cli_monitor_eval(cli, eval);
     } else {
         print_errors(cli, errors);

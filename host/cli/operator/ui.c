@@ -16,7 +16,7 @@ static const struct {
 static const char *object_find_path(struct cli *cli, const char *id)
 {
     json_t *found = NULL, *body = json_pack("{s:s, s:s}", "Prefix", id, "Context", "all");
-    const char *path = NULL, *exact = NULL;
+    const char *path = NULL, *exact = NULL, *job = NULL, *job_path = NULL, *ns = cli->ns;
     size_t n = 0;
     int r = cli_put(cli, body, &found, "/v1/search");
 
@@ -32,8 +32,10 @@ static const char *object_find_path(struct cli *cli, const char *id)
             continue;
         n += json_array_size(hits);
         path = nm_arena_printf(cli->arena, "%s%s", kinds[i].path, cli_esc(cli, first));
-        if (i == 0 && !nm_empty(cli->ns) && strcmp(cli->ns, "*"))
-            path = cli_web_job_path(cli, first, cli->ns);
+        if (i == 0 && !nm_empty(cli->ns)) {
+            job = nm_arena_str(cli->arena, first);
+            job_path = path;
+        }
         if (!strcmp(first, id))
             exact = path;
     }
@@ -42,7 +44,14 @@ static const char *object_find_path(struct cli *cli, const char *id)
     else if (!n)
         cli_fail("Unable to resolve ID: \"%s\"", id);
     json_decref(found);
-    return exact ? exact : n == 1 ? path : NULL;
+    if (exact || n != 1)
+        path = exact;
+    if (!path || path != job_path)
+        return path;
+    /* The search does not return the namespace of a job. */
+    if (nm_streq(ns, "*") && cli_find_job(cli, job, &job, &ns) != 0)
+        return NULL;
+    return cli_web_job_path(cli, job, ns);
 }
 
 int cli_ui(struct cli *cli)

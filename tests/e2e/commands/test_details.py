@@ -85,6 +85,28 @@ def test_same_job_name_in_two_namespaces():
     check_contains(agent.cli('job', 'stop', '-purge', '-namespace=*', 'web', code=1), 'matched multiple jobs', 'shop')
     agent.cli('job', 'stop', '-purge', '-detach', '-namespace=*', 'web1')
     check_equal(len(agent.get('/v1/jobs?namespace=*')), 21)
+    check_contains(agent.cli('ui', '-show-url', '-namespace=*', 'web', code=1), 'matched multiple jobs')
+
+
+def test_commands_use_the_namespace_of_their_object():
+    agent = Agent().start()
+    agent.cli('namespace', 'apply', 'shop')
+    volume = 'namespace = "%s"\nname = "of-%s"\ntype = "host"\nplugin_id = "mkdir"\n'
+    for namespace in 'default', 'shop':
+        agent.cli('volume', 'create', agent.job_file(volume % (namespace, namespace)))
+    delete = 'volume', 'delete', '-type=host', '-namespace=*'
+    output = agent.cli(*delete, '', code=1, NOMAD_CLI_SHOW_HINTS='1')
+    fail_unless('matched multiple volumes' in output and 'nomad volume delete' not in output, output)
+    agent.cli(*delete, agent.get('/v1/volumes?type=host')[0]['ID'])
+    check_contains(agent.cli('volume', 'status', '-namespace=*', 'of-shop'), '= shop')
+    agent.cli(*delete, 'of-shop')
+    check_equal(agent.get('/v1/volumes?type=host&namespace=*'), [])
+
+    group_run(agent, 'api', 'update { max_parallel = 0 }\n' + task_text('t', 'exec sleep 600'), '-namespace=shop')
+    check_contains(agent.cli('ui', '-show-url', '-namespace=*', 'ap'), '/ui/jobs/api@shop')
+    advice = agent.put('/v1/recommendation?namespace=shop', {'JobID': 'api', 'Group': 'g', 'Task': 't', 'Resource': 'MemoryMB', 'Value': 100000000})
+    check_contains(agent.cli('recommendation', 'apply', '-namespace=*', advice['ID'], code=2, NOMAD_CLI_SHOW_HINTS='1'),
+                   'No node has enough free resources')
 
 
 def test_rare_combinations_of_arguments():
