@@ -147,6 +147,7 @@ static json_t *volumes_filter_prefix(json_t *all, const char *prefix)
 }
 
 #define NOWHERE (-1)
+#define SHORT_ID_LEN 8
 
 static const char *volume_format_missing(struct cli *cli, const char *doing)
 {
@@ -346,13 +347,16 @@ static void hint_volume_place(struct cli *cli)
     json_decref(all);
 }
 
-/* Asks for confirmation if the operation is forced or the argument was only a prefix
- * (host volumes have long IDs). Returns the same as cli_confirm(). */
+/* Asks for confirmation if the operation is forced or the argument was only a prefix. The
+ * short ID of a host volume, as lists print it, needs none. Returns the same as
+ * cli_confirm(). */
 static int volume_confirm(struct cli *cli, bool host, const json_t *stub,
                           const char *what)
 {
     const char *id = json_text(stub, "ID"), *given = cli->args[0];
-    bool guess = !host && strcmp(id, given) && strcmp(json_text(stub, "Name"), given);
+    bool is_short_id = host && strlen(given) >= SHORT_ID_LEN;
+    bool guess =
+        !is_short_id && strcmp(id, given) && strcmp(json_text(stub, "Name"), given);
 
     if (!guess && !nm_has_prefix(what, "force"))
         return 1;

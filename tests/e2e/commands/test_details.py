@@ -99,6 +99,8 @@ def test_commands_use_the_namespace_of_their_object():
     fail_unless('matched multiple volumes' in output and 'nomad volume delete' not in output, output)
     agent.cli(*delete, agent.get('/v1/volumes?type=host')[0]['ID'])
     check_contains(agent.cli('volume', 'status', '-namespace=*', 'of-shop'), '= shop')
+    for prefix in '', agent.get('/v1/volumes?type=host&namespace=shop')[0]['ID'][:2]:
+        check_contains(agent.cli(*delete, prefix, stdin='n\n'), 'Are you sure')
     agent.cli(*delete, 'of-shop')
     check_equal(agent.get('/v1/volumes?type=host&namespace=*'), [])
 
