@@ -158,8 +158,10 @@ def test_emptied_disk():
 
         def server_has_vote(address=f'{lost.ip}:{lost.rpc}'):
             peers = c.find_leader().get('/v1/operator/raft/configuration')['Servers']
+            # The predecessor has the same address, and is a voter until the leader has noticed the change.
+            new = address, (lost.data / 'server/node-id').read_text().strip()
             return (len(peers) == 3 and all(s['Voter'] and s['Node'] != '(unknown)' for s in peers) and
-                    any(s['Address'] == address for s in peers) and c.has_all(lost))
+                    any((s['Address'], s['ID']) == new for s in peers) and c.has_all(lost))
         lost.until(server_has_vote, 'the server votes again')
         print(f'a voter with all data after {time.monotonic() - began:.1f} s')
     c.expect_recovery(lost)
