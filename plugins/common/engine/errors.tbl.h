@@ -9,7 +9,7 @@ E("the image is built for another processor; use another image, or add a constra
   "exec format error", "no matching manifest")
 E("the image has no default command; set command in the config block",
   "no command specified", "no command or entrypoint")
-E("the image does not have this user or group; write a number, such as \"1000\", in user or group_add",
+E("the image does not have this user or group; write a number, such as user = \"1000\" or group_add = [\"1000\"]",
   "unable to find user", "unable to find group")
 E("the mount overlaps the engine's own folder; use another path, or set propagation_mode = \"host-to-task\"",
   "within the daemon root")
