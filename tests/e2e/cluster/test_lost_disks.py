@@ -156,13 +156,14 @@ def test_emptied_disk():
         lost.spawn()
         began = time.monotonic()
 
-        def server_has_vote(address=f'{lost.ip}:{lost.rpc}'):
-            peers = c.find_leader().get('/v1/operator/raft/configuration')['Servers']
+        def server_has_vote(server):
+            peers = server.get('/v1/operator/raft/configuration?stale')['Servers']
             # The predecessor has the same address, and is a voter until the leader has noticed the change.
-            new = address, (lost.data / 'server/node-id').read_text().strip()
+            new = f'{lost.ip}:{lost.rpc}', (lost.data / 'server/node-id').read_text().strip()
             return (len(peers) == 3 and all(s['Voter'] and s['Node'] != '(unknown)' for s in peers) and
-                    any((s['Address'], s['ID']) == new for s in peers) and c.has_all(lost))
-        lost.until(server_has_vote, 'the server votes again')
+                    any((s['Address'], s['ID']) == new for s in peers))
+        # The leader lists a voter before the others know it. They could not yet elect a new leader.
+        lost.until(lambda: all(map(server_has_vote, c.servers)) and c.has_all(lost), 'the server votes again')
         print(f'a voter with all data after {time.monotonic() - began:.1f} s')
     c.expect_recovery(lost)
 
