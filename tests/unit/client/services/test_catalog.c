@@ -345,6 +345,7 @@ static void lost_check_is_a_fault(void **state)
     struct world *world = *state;
 
     world_run_listed_check(world, "tcp");
+    UNTIL(world, nm_has_prefix(check_describe(world), "success"));
     fake_catalog.refuse = -EACCES;
     fake_service(WEB)->check[0] = '\0';
     UNTIL(world, world_has_fault(world, "has lost one of its checks"));
