@@ -125,9 +125,9 @@ struct nomad_changes {
      * If `reason` is NULL, the reason of the last nomad_fail() or failed host service
      * applies. Changes without a reported result have the result of apply as a whole.
      *
-     * To meet the deadline of 60 seconds, report -EINPROGRESS for changes that have an
-     * owner->alloc_id, except for the first change of the batch. The host sends them
-     * again at once, and counts no failure. */
+     * If a batch could exceed the deadline of 60 seconds, report -EINPROGRESS for its
+     * remaining changes. The host sends them again at once, and counts no failure. This
+     * is allowed only for changes with an owner->alloc_id, and not for the first one. */
     void (*result)(void *ref, uint32_t index, int code, const char *reason);
 };
 
