@@ -15,7 +15,13 @@
 /* The priority of a route is the length of its path, plus this value for an exact host.
  */
 #define EXACT_HOST_PRIORITY 1000
+#define GUARD_PRIORITY 500 /* instead of the length: above each path of the host */
 #define MARKER_PRIORITY 10000
+
+/* Expressions for deeper paths would let one namespace use up the memory of Traefik. */
+#define GUARD_SEGMENTS_MAX 8
+/* Texts that only some services take for a slash. Traefik decodes "%5C" for its rules. */
+#define OTHER_SLASHES "%2[Ff]|\\\\"
 
 typedef void route_writer(const struct nomad_proxy_output *output,
                           const struct nomad_proxy_route *route, const char *name);
@@ -84,6 +90,81 @@ static void route_write_routers(const struct nomad_proxy_output *output,
     if (route->strips_path)
         nomad_proxy_print(output, "strip-%s, ", name);
     nomad_proxy_print(output, "retry]\n      service: to-%s\n", name);
+}
+
+static unsigned path_count_segments(const char *path)
+{
+    unsigned count = 0;
+
+    for (; *path; path++)
+        count += *path == '/';
+    return count;
+}
+
+/* Writes an expression for the parts of a path. For "/a/b", it accepts "/", "/a", "/a/"
+ * and "/a/b". */
+static void expression_write_parts(const struct nomad_proxy_output *output,
+                                   const char *path)
+{
+    for (const char *at = path; *at; at++)
+        if (*at == '/')
+            nomad_proxy_print(output, "(?:/");
+        else
+            nomad_proxy_print(output, *at == '.' ? "[%c]" : "%c", *at);
+    for (unsigned open = path_count_segments(path); open; open--)
+        nomad_proxy_print(output, "|/)?");
+}
+
+/* Writes the router that refuses requests such as "/admin%2Fx" and "/admin/..;/x", which
+ * services read in different ways. `routes` are those of one host, without "/". Their
+ * paths share one expression, so that Traefik reads a long request only once. */
+static void guard_write(const struct nomad_proxy_output *output, nomad_blocks routes,
+                        uint32_t number)
+{
+    const struct nomad_proxy_route *route = routes.v[0];
+    bool has_deep_path = false;
+
+    nomad_proxy_print(output, "    guard-%u:\n      entryPoints: %s\n      rule: '",
+                      number, route->has_tls ? "[https]\n      tls: {}" : "[http]");
+    rule_write_host(output, route->host);
+    nomad_proxy_print(output, " && (PathRegexp(`(?s)(?:/|%s)[.][.]?(?:$|[/;]|%s)|^(?:",
+                      OTHER_SLASHES, OTHER_SLASHES);
+    for (uint32_t i = 0; i < routes.n; i++) {
+        route = routes.v[i];
+        if (path_count_segments(route->path) > GUARD_SEGMENTS_MAX) {
+            has_deep_path = true;
+            continue;
+        }
+        expression_write_parts(output, route->path);
+        nomad_proxy_print(output, "|");
+    }
+    nomad_proxy_print(output, "%s)(?:;[^/]*/|(?:;.*)?(?:%s))`)",
+                      has_deep_path ? ".*" : "/", OTHER_SLASHES);
+    for (uint32_t i = 0; i < routes.n; i++) {
+        route = routes.v[i];
+        nomad_proxy_print(output, " || PathPrefix(`%s;`)", route->path);
+    }
+    nomad_proxy_print(output,
+                      ")'\n      priority: %d\n"
+                      "      middlewares: [refuse]\n      service: noop@internal\n",
+                      GUARD_PRIORITY + (*route->host == '*' ? 0 : EXACT_HOST_PRIORITY));
+}
+
+/* Writes a guard for each host that has another path than "/". */
+static void guards_write(const struct nomad_proxy_output *output,
+                         const nomad_blocks *routes)
+{
+    for (uint32_t first = 0, end = 1; end <= routes->n; end++) {
+        const struct nomad_proxy_route *route = routes->v[end - 1];
+        const struct nomad_proxy_route *next = end < routes->n ? routes->v[end] : NULL;
+
+        if (strcmp(route->path, "/") == 0) { /* sorted before the others of its host */
+            first = end;
+        } else if (!next || strcmp(next->host, route->host) != 0) {
+            guard_write(output, (nomad_blocks){ end - first, routes->v + first }, first);
+            first = end;
+        }
+    }
 }
 
 /* The service noop@internal answers with NOMAD_PROXY_MARKER_STATUS. */
@@ -187,6 +268,8 @@ static int traefik_write_routes(struct nomad_instance *instance,
         "  options:\n    default:\n      minVersion: VersionTLS12\n"
         "      sniStrict: true\nhttp:\n  middlewares:\n"
         "    retry:\n      retry: {attempts: %d}\n"
+        "    refuse:\n" /* no request comes from this address */
+        "      ipAllowList: {sourceRange: [255.255.255.255], rejectStatusCode: 400}\n"
         "    redirect:\n      redirectScheme: {scheme: https, port: \"%d\"}\n",
         ATTEMPTS, (int)input->public_https_port);
     routes_write_each(output, &input->routes, route_write_middleware);
@@ -195,6 +278,7 @@ static int traefik_write_routes(struct nomad_instance *instance,
     routes_write_each(output, &input->routes, route_write_service);
     nomad_proxy_print(output, "  routers:\n");
     routes_write_each(output, &input->routes, route_write_routers);
+    guards_write(output, &input->routes);
     marker_write(output, input->proxy_marker);
     marker_write(output, input->marker);
     if (input->tcp_routes.n)

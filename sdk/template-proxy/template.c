@@ -17,12 +17,40 @@
     "  timeout client 1m\n  timeout server 1m\n  option redispatch 1\n"
 
 /* A service takes "/%61dmin" and "//admin" for "/admin", so the routes must do the same.
- * Otherwise the route "/" would get requests that belong to another route. */
+ * Otherwise the route "/" would get requests that belong to another route. Without
+ * "strict", "/%%361dmin" would become "/%61dmin". */
 #define NORMALIZE_PATH                                                                   \
-    "  http-request normalize-uri percent-decode-unreserved\n"                           \
+    "  http-request normalize-uri percent-decode-unreserved strict\n"                    \
     "  http-request normalize-uri path-merge-slashes\n"                                  \
     "  http-request normalize-uri path-strip-dot\n"                                      \
     "  http-request normalize-uri path-strip-dotdot full\n"
+
+/* Texts that only some services take for a slash. */
+#define OTHER_SLASHES "%2[Ff]|%5[Cc]|\\\\"
+
+/* Refuses requests such as "/admin%2Fx" and "/admin/..;/x", which services read in
+ * different ways. For the path "/a/b", the last expression accepts "/", "/a", "/a/" and
+ * "/a/b" before the ambiguous character. */
+static void guard_write(const struct nomad_proxy_output *output,
+                        const struct nomad_proxy_route *route)
+{
+    nomad_proxy_print(output,
+                      "  http-request deny deny_status 400"
+                      " if { var(txn.host) -m str %s }"
+                      " { path -m reg '(/|%s)[.][.]?([/;]|%s|$)' '^",
+                      route->host, OTHER_SLASHES, OTHER_SLASHES);
+    for (const char *at = route->path; *at; at++)
+        nomad_proxy_print(output, *at == '.' ? "[%c]" : "%c", *at);
+    nomad_proxy_print(output, ";' '^");
+    for (const char *at = route->path; *at; at++)
+        if (*at == '/')
+            nomad_proxy_print(output, "(?:/");
+        else
+            nomad_proxy_print(output, *at == '.' ? "[%c]" : "%c", *at);
+    for (const char *at = route->path; at; at = strchr(at + 1, '/'))
+        nomad_proxy_print(output, "|/)?");
+    nomad_proxy_print(output, "(;[^/]*/|(;.*)?(%s))' }\n", OTHER_SLASHES);
+}
 
 /* The frontend finds this backend by its name, in either file. */
 static void marker_write(const struct nomad_proxy_output *output, const char *marker)
@@ -35,13 +63,20 @@ static void frontend_write(const struct nomad_proxy_output *output,
                            const nomad_blocks *routes)
 {
     nomad_proxy_print(
+        output, "frontend routes\n"
+                "  bind \":${NOMAD_PORT_http}\" name http\n"
+                "  bind " DECRYPTED " name https mode 600 accept-proxy\n" NORMALIZE_PATH
+                "  http-request set-var(txn.host) req.hdr(host),field(1,:),lower\n"
+                "  http-request set-header X-Forwarded-For %%[src]\n"
+                "  http-request set-header X-Forwarded-Proto %%[so_name]\n");
+    for (uint32_t i = 0; i < routes->n; i++) {
+        const struct nomad_proxy_route *route = routes->v[i];
+
+        if (strcmp(route->path, "/") != 0)
+            guard_write(output, route);
+    }
+    nomad_proxy_print(
         output,
-        "frontend routes\n"
-        "  bind \":${NOMAD_PORT_http}\" name http\n"
-        "  bind " DECRYPTED " name https mode 600 accept-proxy\n" NORMALIZE_PATH
-        "  http-request set-var(txn.host) req.hdr(host),field(1,:),lower\n"
-        "  http-request set-header X-Forwarded-For %%[src]\n"
-        "  http-request set-header X-Forwarded-Proto %%[so_name]\n"
         "  use_backend marker-%%[var(txn.host)] if { var(txn.host) -m end .invalid }\n");
     /* The first match wins. In reverse order, a path precedes its prefixes. */
     for (uint32_t i = routes->n; i-- > 0;) {

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from lib import Failure, conda_install
+from lib import Failure, check_equal, conda_install
 
 VERSION = '3.7'
 
@@ -47,6 +47,16 @@ def request(port, host, path='/', tls=None):
         raise OSError(repr(e)) from None
     finally:
         connection.close()
+
+
+def check_ambiguous_paths(port, host, path, **options):
+    """Checks that the proxy refuses the requests that services read in different ways, and no similar ones. `path` is a route of the host."""
+    refused = ('@%2Fx', '@%2fx', '@%5Cx', '@\\x', '@;x', '/%2F@', '/;x@', '/.;@', '/x/..;@', '/x%2F%2e%2E%2F@', '@/..%2Fx', '/%%361')
+    for pattern in (*refused, '@/a%2Fb', '@/%2F', '@/a;b', '@x%2F', '/a%2Fb', '/;jsessionid=1', '@?a=%2F..%2F'):
+        target = pattern.replace('@', path)
+        # BusyBox can answer with 400 too. Only its page has this tag.
+        status, text = request(port, host, target, **options)
+        check_equal((target, status == 400 and '<H1>' not in text), (target, pattern in refused))
 
 
 class Visitor:

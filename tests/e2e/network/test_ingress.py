@@ -201,6 +201,7 @@ def hosts_and_paths_select_services(w):
     check_equal(request(80, 'shop.test', '/api'), (200, 'api web:1'))
     check_equal(request(80, 'shop.test', '/apiary'), (200, 'web web:1'))
     check_equal(request(80, 'other.test')[0], 404)
+    traefik.check_ambiguous_paths(80, 'shop.test', '/api')
 
 
 def check_proxy_owns(path):
@@ -249,6 +250,7 @@ def tenant_has_wildcard_certificate_and_port(w):
     tls = own_certificate_store(w, '*.tenant.test')
     w.until_answer((200, 'any web:1'), 443, 'a.tenant.test', tls=tls)
     w.until_answer((200, 'exact web:1'), 443, 'www.tenant.test', '/health', tls=tls)
+    traefik.check_ambiguous_paths(443, 'a.tenant.test', '/health', tls=tls)
     for host in 'tenant.test', 'a.b.tenant.test', 'a.tenant-test', 'a.tenant.test.other':
         check_equal(request(80, host)[0], 404)
 

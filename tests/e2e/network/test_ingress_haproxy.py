@@ -9,7 +9,7 @@ import sys
 
 from lib import Agent, Unavailable, check_contains, check_equal
 from lib.container import package_find
-from lib.traefik import request
+from lib.traefik import check_ambiguous_paths, request
 
 WAIT_S = 120
 AGENT = '''
@@ -80,6 +80,7 @@ def test_haproxy_serves_routes():
                 [(200, 'web')] * 2 + [(200, 'api')] * 2)
     until_equal(lambda: [request(8080, 'shop.test', path) for path in ('/%61pi', '//api', '/./api', '/a/../api', '/../api', '/a/%2e%2E/api')],
                 [(200, 'api')] * 6)
+    agent.until(lambda: check_ambiguous_paths(8080, 'shop.test', '/api') is None, 'refused paths', WAIT_S)
     tls = agent.until(lambda: ssl.create_default_context(cadata=agent.cli('operator', 'authority', 'show', '-pem') or 'none'), 'the authority', WAIT_S)
     until_equal(lambda: request(8443, 'shop.localhost', tls=tls), (200, 'web'))
     until_equal(lambda: request(8080, 'shop.localhost', '/a'), (302, 'https://shop.localhost:8443/a'))
