@@ -45,6 +45,28 @@ static bool networks_contain(const char *networks, const struct nm_ip *ip)
     return false;
 }
 
+static struct nm_ip ip_translate(struct nm_ip ip)
+{
+    if (networks_contain(translated, &ip))
+        return (struct nm_ip){ ip.addr & UINT32_MAX, 32, 32 };
+    return ip;
+}
+
+static bool ip_is_local(const struct nm_ip *ip)
+{
+    return networks_contain(loopback, ip) || networks_contain(nm_metadata_networks, ip);
+}
+
+bool nm_destination_is_local(const char *address)
+{
+    struct nm_ip ip;
+
+    if (nm_ip_parse(address, &ip) < 0)
+        return false;
+    ip = ip_translate(ip);
+    return ip_is_local(&ip);
+}
+
 static struct nm_ip destination_get_ip(const struct sockaddr *address)
 {
     const struct sockaddr_in *four = (const void *)address;
@@ -55,9 +77,7 @@ static struct nm_ip destination_get_ip(const struct sockaddr *address)
         return (struct nm_ip){ ntohl(four->sin_addr.s_addr), 32, 32 };
     for (size_t i = 0; i < sizeof six->sin6_addr.s6_addr; i++)
         ip.addr = ip.addr << 8 | six->sin6_addr.s6_addr[i];
-    if (networks_contain(translated, &ip))
-        return (struct nm_ip){ ip.addr & UINT32_MAX, 32, 32 };
-    return ip;
+    return ip_translate(ip);
 }
 
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
@@ -69,8 +89,7 @@ int nm_destination_check(const struct sockaddr *address, const char *allowed,
     if (address->sa_family != AF_INET && address->sa_family != AF_INET6)
         return nm_fail(reterr, -EPERM, "jobs can request only IP addresses");
     ip = destination_get_ip(address);
-    if (networks_contain(allowed, &ip) ||
-        !(networks_contain(loopback, &ip) || networks_contain(nm_metadata_networks, &ip)))
+    if (networks_contain(allowed, &ip) || !ip_is_local(&ip))
         return 0;
     nm_ip_text(&ip, text);
     return nm_fail(reterr, -EPERM,

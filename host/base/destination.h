@@ -25,5 +25,8 @@ bool nm_networks_next(const char **networks, struct nm_ip *ret);
  * by commas. */
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr);
+/* Returns true if this text is one of these addresses. Each machine reaches a different
+ * program at such an address. */
+bool nm_destination_is_local(const char *address);
 
 #endif

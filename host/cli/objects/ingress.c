@@ -3,6 +3,10 @@
  * status. */
 #include "cli/cli_internal.h"
 
+#define LOCAL_ADDRESS_REMEDY                                                             \
+    "Only a proxy on the same node reaches a loopback or link-local address. Use a "     \
+    "port of another host_network."
+
 static const struct {
     const char *status, *remedy;
 } remedies[] = {
@@ -12,6 +16,8 @@ static const struct {
       "TCP route, the proxy needs this port." },
     { "proxy outdated", "A proxy has not loaded the newest routes. 'nomad alloc status' "
                         "of the proxy shows the reason." },
+    { "unreachable", LOCAL_ADDRESS_REMEDY },
+    { "partly unreachable", LOCAL_ADDRESS_REMEDY },
     { "denied", "The host or port is not assigned to the namespace. 'nomad job plan' "
                 "prints the remedy." },
     { "conflict", "Another service has this path with another strip_path. Write the same "

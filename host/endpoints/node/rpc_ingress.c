@@ -299,7 +299,11 @@ static int routes_run_view(struct endpoint_call *call, struct nm_error *error)
         nm_map_put(views->by_namespace, alloc->namespace, view);
     }
     nm_arena_keep(call->arena, views->arena);
-    response->routes = view->routes;
+    response->routes =
+        (nm_list){ view->routes.n, NM_GET_N(call->arena, view->routes.n + 1, void *) };
+    for (uint32_t i = 0; i < view->routes.n; i++)
+        response->routes.v[i] =
+            ingress_route_restrict(view->routes.v[i], alloc->node_id, call->arena);
     response->certificates = view->certificates;
     return 0;
 }

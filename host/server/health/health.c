@@ -219,7 +219,8 @@ static void health_add_route(struct health_watcher *watcher,
     /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
     if (nm_streq(fault, "ready") || nm_streq(fault, "no instance"))
         fault = NULL;
-    if (!fault || nm_streq(fault, INGRESS_PROXY_OUTDATED)) {
+    if (!fault || nm_streq(fault, INGRESS_PROXY_OUTDATED) ||
+        nm_streq(fault, INGRESS_PARTLY_UNREACHABLE)) {
         enum node_presence presence = route_get_proxy_presence(watcher, route);
 
         routes->has_working |= presence != NODE_LOST;

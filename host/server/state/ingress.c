@@ -14,10 +14,14 @@
  * The instances of each job are condensed to entries, which are cached until the job or
  * its instances change. Rules that involve several jobs read only these entries.
  *
+ * An instance with a "local" address, such as 127.0.0.1, gets requests only from the
+ * proxies of its own node. On another node, any job could listen at this address.
+ *
  * A TCP port is treated as a host whose name is the label of the port. */
 #include <arpa/inet.h>
 
 #include "nomad/proxy.h"
+#include "base/destination.h"
 #include "jobspec/jobspec.h"
 #include "server/internal.h"
 
@@ -196,6 +200,12 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
  * an in-place update the checks of all instances are pending at the same time, and this
  * must not cause an outage. */
 enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
+
+/* Each endpoint of an entry or a route is the first member of this struct. */
+struct ingress_endpoint {
+    struct nm_mesh_endpoint object;
+    const char *only_node_id; /* the instance's node if its address is local, or NULL */
+};
 
 /* One host name and path of one service. */
 struct ingress_entry {
@@ -428,13 +438,17 @@ static void reader_add_instance(struct ingress_reader *reader,
     nm_list entries = reader_add_rules(reader, instance);
     enum rank rank = instance_get_rank(instance);
     struct nm_arena *arena = reader->job->arena;
-    struct nm_mesh_endpoint *endpoint;
+    struct ingress_endpoint *endpoint;
 
     if (rank == RANK_UNUSABLE || !instance_owns_address(reader, instance))
         return;
-    endpoint = NM_NEW(arena, nm_mesh_endpoint);
-    endpoint->address = nm_arena_str(arena, instance->address);
-    endpoint->port = instance->port;
+    endpoint = NM_GET(arena, struct ingress_endpoint);
+    *endpoint = (struct ingress_endpoint){ 0 };
+    nm_object_init(&nm_mesh_endpoint_schema, &endpoint->object, arena);
+    endpoint->object.address = nm_arena_str(arena, instance->address);
+    endpoint->object.port = instance->port;
+    if (nm_destination_is_local(instance->address))
+        endpoint->only_node_id = nm_arena_str(arena, nm_s(instance->node_id));
     for (uint32_t i = 0; i < entries.n; i++) {
         struct ingress_entry *entry = entries.v[i];
         nm_list *endpoints = &entry->endpoints;
@@ -639,6 +653,21 @@ static void ingress_cache_touch_job(struct ingress_cache *cache,
         ingress_job_free(nm_map_del(cache->jobs, key));
 }
 
+/* Returns true if the group of an instance without routes has routes in the newest
+ * version of its job. The instance can then hold back a vacant route. */
+static bool instance_group_declares_routes(const struct store *store,
+                                           const struct nm_service_registration *instance)
+{
+    const struct store_alloc *alloc = store_alloc_record(store, instance->alloc_id);
+    const struct nm_job *job = store_job(store, instance->namespace, instance->job_id);
+    const struct nm_task_group *group;
+
+    if (!alloc || !job)
+        return true;
+    group = sched_group(job, alloc->task_group);
+    return group && jobspec_group_has_ingress_rules(group);
+}
+
 /* Discards the entries of the instance's job. `change` is 1 if the instance was added, -1
  * if it was removed, and otherwise 0. */
 static void ingress_cache_touch(struct ingress_cache *cache,
@@ -657,7 +686,8 @@ static void ingress_cache_touch(struct ingress_cache *cache,
     if (instance_is_backend(instance)) {
         job->backend_count += change;
         job->canary_count += instance->ingress->canary ? change : 0;
-    } else if (change && (job->canary_count || !job->backend_count)) {
+    } else if (change && (job->canary_count || instance_group_declares_routes(
+                                                   cache->server->store, instance))) {
         /* This instance can begin or end a trial, or hold back a vacant route. */
         ingress_cache_wake_proxies(cache);
     }
@@ -786,7 +816,8 @@ struct ingress_site {
     enum jobspec_ingress_tls tls;
     const char *certificate; /* for NM_INGRESS_TLS_OWN */
     bool is_denied, has_proxy, is_supported;
-    const char *origin; /* the URL without a path */
+    const char *origin;     /* the URL without a path */
+    const char *port_label; /* of the proxies */
 };
 
 struct store_iter ingress_scan_proxies(const struct server *server, const char *ns,
@@ -794,6 +825,11 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
 {
     return store_scan(server->store, STORE_SERVICES_BY_INGRESS, 2, scheme,
                       namespace_get_proxy_namespace(server, ns), NULL);
+}
+
+static bool proxy_is_working(const struct nm_service_registration *proxy)
+{
+    return proxy->ingress && !nm_streq(proxy->ingress->health, "failing");
 }
 
 /* Returns the public port of a running proxy for the namespace, or 0. */
@@ -804,7 +840,7 @@ static int64_t proxy_find_port(const struct server *server, const char *ns,
     const struct nm_service_registration *registration;
 
     while ((registration = store_next(&it)) != NULL)
-        if (registration->ingress && !nm_streq(registration->ingress->health, "failing"))
+        if (proxy_is_working(registration))
             return registration->ingress->public_port;
     return 0;
 }
@@ -861,10 +897,11 @@ static struct ingress_site site_describe(const struct server *server,
     site.is_supported =
         proxies_have_features(server, ns, jobspec_ingress_get_features(first->host, tls));
     if (first->rule->tcp_port) {
+        site.port_label = first->host;
         site.has_proxy = proxy_find_port(server, ns, first->host) > 0;
         return site;
     }
-    scheme = tls == NM_INGRESS_TLS_NONE ? "http" : "https";
+    site.port_label = scheme = tls == NM_INGRESS_TLS_NONE ? "http" : "https";
     port = proxy_find_port(server, ns, scheme);
     site.has_proxy = port > 0;
     site.origin = port <= 0 || port == (tls == NM_INGRESS_TLS_NONE ? 80 : 443)
@@ -903,23 +940,90 @@ static bool entry_is_in_conflict(const struct ingress_entry *entry, bool is_stri
            !nm_streq(entry->path, "/");
 }
 
-/* The address of this array marks the routes that are vacant. */
-static void *vacant_endpoints[1];
+/* Each route of ingress_list_routes() is the first member of this struct. */
+struct ingress_route {
+    struct nm_ingress_route object;
+    bool is_vacant;
+};
 
 bool ingress_route_is_vacant(const struct nm_ingress_route *route)
 {
-    return route->endpoints.v == vacant_endpoints;
+    return NM_CONTAINER(route, const struct ingress_route, object)->is_vacant;
+}
+
+static bool endpoint_is_reached_from(const struct ingress_endpoint *endpoint,
+                                     const char *node_id)
+{
+    return !endpoint->only_node_id || nm_streq(endpoint->only_node_id, node_id);
+}
+
+struct nm_ingress_route *ingress_route_restrict(struct nm_ingress_route *route,
+                                                const char *node_id,
+                                                struct nm_arena *arena)
+{
+    const nm_list *all = &route->endpoints;
+    struct nm_ingress_route *copy;
+    uint32_t reached = 0;
+
+    while (reached < all->n && endpoint_is_reached_from(all->v[reached], node_id))
+        reached++;
+    if (reached == all->n)
+        return route;
+    copy = nm_arena_mem(arena, route, sizeof(struct ingress_route));
+    copy->endpoints = (nm_list){ 0 };
+    for (uint32_t i = 0; i < all->n; i++)
+        if (endpoint_is_reached_from(all->v[i], node_id))
+            nm_list_push(arena, &copy->endpoints, all->v[i]);
+    return copy;
+}
+
+/* Returns the status of a route that has endpoints: whether each working proxy reaches
+ * one of them. */
+static const char *route_get_reach(const struct server *server,
+                                   const struct ingress_site *site,
+                                   const struct nm_ingress_route *route)
+{
+    _cleanup_(nm_map_freep) struct nm_map *nodes = NULL;
+    const struct nm_service_registration *proxy;
+    bool is_reached = false, is_missed = false;
+    struct store_iter proxies;
+
+    for (uint32_t i = 0; i < route->endpoints.n; i++) {
+        struct ingress_endpoint *endpoint = route->endpoints.v[i];
+
+        if (!endpoint->only_node_id)
+            return "ready";
+        if (!nodes)
+            nodes = nm_map_new();
+        nm_map_put(nodes, endpoint->only_node_id, endpoint);
+    }
+    proxies = ingress_scan_proxies(server, route->namespace, site->port_label);
+    while (!(is_reached && is_missed) && (proxy = store_next(&proxies)) != NULL) {
+        if (!proxy_is_working(proxy))
+            continue;
+        if (nm_map_get(nodes, nm_s(proxy->node_id)))
+            is_reached = true;
+        else
+            is_missed = true;
+    }
+    if (!is_missed)
+        return "ready";
+    return is_reached ? INGRESS_PARTLY_UNREACHABLE : "unreachable";
 }
 
 /* Returns the route of one service, with its instances of this rank. */
-static struct nm_ingress_route *route_new(struct nm_arena *arena,
+static struct nm_ingress_route *route_new(const struct server *server,
+                                          struct nm_arena *arena,
                                           const struct ingress_site *site,
                                           const struct ingress_entry *entry,
                                           enum rank rank, bool is_stripped)
 {
-    struct nm_ingress_route *route = NM_NEW(arena, nm_ingress_route);
+    struct ingress_route *whole = NM_GET(arena, struct ingress_route);
+    struct nm_ingress_route *route = &whole->object;
     bool is_in_conflict = entry_is_in_conflict(entry, is_stripped);
 
+    *whole = (struct ingress_route){ .is_vacant = entry->is_vacant };
+    nm_object_init(&nm_ingress_route_schema, route, arena);
     if (entry->rule->tcp_port) {
         route->tcp_port = entry->rule->tcp_port;
         route->url = nm_arena_printf(arena, "tcp://:%lld", (long long)route->tcp_port);
@@ -934,7 +1038,7 @@ static struct nm_ingress_route *route_new(struct nm_arena *arena,
     route->namespace = nm_arena_str(arena, entry->job->namespace);
     route->job_id = nm_arena_str(arena, entry->job->id);
     route->service = nm_arena_str(arena, entry->service);
-    route->endpoints.v = entry->is_vacant ? vacant_endpoints : NM_GET_N(arena, 1, void *);
+    route->endpoints.v = NM_GET_N(arena, 1, void *);
     if (site->is_denied || is_in_conflict) {
         route->status = site->is_denied ? INGRESS_DENIED : "conflict";
         return route;
@@ -945,15 +1049,18 @@ static struct nm_ingress_route *route_new(struct nm_arena *arena,
         route->status = "no proxy";
     else if (!site->is_supported)
         route->status = "unsupported";
+    else if (!route->endpoints.n)
+        route->status = "no instance";
     else
-        route->status = route->endpoints.n ? "ready" : "no instance";
+        route->status = route_get_reach(server, site, route);
     return route;
 }
 
-static void routes_add_path(nm_list *routes, struct nm_arena *arena,
-                            const struct ingress_site *site, nm_list path,
-                            bool is_stripped)
+static void routes_add_path(nm_list *routes, const struct server *server,
+                            struct nm_arena *arena, const struct ingress_site *site,
+                            nm_list path)
 {
+    bool is_stripped = path_is_stripped(server, path);
     enum rank best = RANK_UNUSABLE;
 
     for (uint32_t i = 0; i < path.n; i++) {
@@ -963,7 +1070,8 @@ static void routes_add_path(nm_list *routes, struct nm_arena *arena,
             best = entry->rank;
     }
     for (uint32_t i = 0; i < path.n; i++)
-        nm_list_push(arena, routes, route_new(arena, site, path.v[i], best, is_stripped));
+        nm_list_push(arena, routes,
+                     route_new(server, arena, site, path.v[i], best, is_stripped));
 }
 
 bool ingress_route_is_served(const struct nm_ingress_route *route)
@@ -997,7 +1105,7 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
         struct ingress_site site = site_describe(server, tmp, host);
 
         while ((path = entries_take_run(&host, KEY_PATH)).n)
-            routes_add_path(&routes, arena, &site, path, path_is_stripped(server, path));
+            routes_add_path(&routes, server, arena, &site, path);
     }
     return routes;
 }

@@ -28,6 +28,7 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
                                        const char *scheme);
 
 #define INGRESS_PROXY_OUTDATED "proxy outdated"
+#define INGRESS_PARTLY_UNREACHABLE "partly unreachable"
 
 #define INGRESS_DENIED "denied"
 #define INGRESS_OVER_LIMIT "over limit"
@@ -36,6 +37,11 @@ bool ingress_route_is_served(const struct nm_ingress_route *route);
 /* Returns true if a route from ingress_list_routes() exists only because its job is live:
  * the service has no registration. */
 bool ingress_route_is_vacant(const struct nm_ingress_route *route);
+/* Returns a route from ingress_list_routes() without the instances whose addresses are
+ * valid only on other nodes. The result is `route`, or shares its members. */
+struct nm_ingress_route *ingress_route_restrict(struct nm_ingress_route *route,
+                                                const char *node_id,
+                                                struct nm_arena *arena);
 /* Returns true if this write of a job can change routes. Either job can be NULL. */
 bool ingress_job_changes_routes(const struct nm_job *old, const struct nm_job *job);
 /* Returns true if routes can send requests to the instance, provided that its group owns

@@ -239,20 +239,14 @@ static void proxy_namespace_must_exist(void **state)
 }
 
 /* ---- proxies and routes ------------------------------------------------------------ */
-/* Runs a proxy on the first toy, and returns the request for its routes. */
-static struct nm_ingress_view_request *world_run_proxy(struct world *world)
+static void toy_enable_ingress(struct world *world, const struct toy *toy)
 {
-    struct nm_ingress_view_request *req = REQ(world, nm_ingress_view_request);
     struct nm_node_register_request *again = REQ(world, nm_node_register_request);
-    struct nm_job_register_request *job = request_new(world, PORTS, PLUGIN("proxy"));
     static const char networks[] =
         "{\"Networks\":[{\"Mode\":\"host\",\"IP\":\"10.0.0.1\"}],"
         "\"NodeNetworks\":[{\"Mode\":\"host\",\"Addresses\":[{\"Alias\":\"default\","
         "\"Family\":\"ipv4\",\"Address\":\"10.0.0.1\"}]}]}";
     struct nm_arena *arena = nm_arena_of(again);
-    const struct toy *toy = toy_new(world);
-    const struct nm_alloc *alloc;
-    struct store_iter it;
 
     again->node = NM_COPY(arena, nm_node, store_node(world->server->store, toy->id));
     again->opt.auth_token = toy->secret;
@@ -262,6 +256,18 @@ static struct nm_ingress_view_request *world_run_proxy(struct world *world)
                                     strlen(networks), NM_JSON_FULL, arena, NM_UNREAD),
                      0);
     world_call(world, RPC_node_register, again);
+}
+
+/* Runs a proxy on the first toy, and returns the request for its routes. */
+static struct nm_ingress_view_request *world_run_proxy(struct world *world)
+{
+    struct nm_ingress_view_request *req = REQ(world, nm_ingress_view_request);
+    struct nm_job_register_request *job = request_new(world, PORTS, PLUGIN("proxy"));
+    const struct toy *toy = toy_new(world);
+    const struct nm_alloc *alloc;
+    struct store_iter it;
+
+    toy_enable_ingress(world, toy);
     toy_new(world);
     world_call(world, RPC_job_register, job);
     world_advance(world, 2 * NM_SECOND);
@@ -830,6 +836,132 @@ static void job_with_count_0_disturbs_nothing(void **state)
                "Route"));
 }
 
+/* Registers the job with one allocation of each group, on this toy. */
+static void job_run_on(struct world *world, struct nm_job_register_request *request,
+                       const struct toy *toy)
+{
+    struct nm_constraint *constraint = NM_NEW(nm_arena_of(request), nm_constraint);
+
+    constraint->l_target = "${node.unique.id}";
+    constraint->operand = "=";
+    constraint->r_target = toy->id;
+    nm_list_push(nm_arena_of(request), &request->job->constraints, constraint);
+    world_call(world, RPC_job_register, request);
+    world_advance(world, 2 * NM_SECOND);
+}
+
+/* Returns the request with which the allocation of the job "far" on the second toy
+ * registers an instance. */
+static struct nm_service_registration_upsert_request *
+far_instance_new(struct world *world, const struct nm_ingress_view_request *far,
+                 const char *address)
+{
+    struct nm_service_registration_upsert_request *request =
+        instance_new(world, far, "a.test", address, "passing", false);
+    struct nm_service_registration *instance = request->services.v[0];
+
+    instance->id = "far";
+    instance->job_id = "far";
+    instance->node_id = world->toy[1].id;
+    return request;
+}
+
+static void assert_far_health(struct world *world, const char *state, const char *reason)
+{
+    const struct nm_job_health *health;
+
+    world_advance(world, 7 * NM_SECOND);
+    health = store_job_health(world->server->store, "default", "far");
+    assert_string_equal(health->state, state);
+    assert_string_equal(health->reason, reason);
+}
+
+static void local_address_is_used_only_on_its_node(void **state)
+{
+    static const char *const addresses[] = { "::1",         "0.0.0.0",
+                                             "::",          "::ffff:127.0.0.1",
+                                             "169.254.0.1", "fe80::1",
+                                             "127.9.9.9",   "127.0.0.1" };
+    struct world *world = *state;
+    const struct nm_ingress_view_request *near = world_run_proxy(world);
+    struct nm_ingress_view_request *far = REQ(world, nm_ingress_view_request);
+    struct nm_job_register_request *job = request_new(world, PORTS, PLUGIN("proxy"));
+    struct nm_service_registration_upsert_request *request;
+    struct nm_service_registration *port;
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+
+    toy_enable_ingress(world, &world->toy[1]);
+    job->job->id = job->job->name = "far";
+    job_run_on(world, job, &world->toy[1]);
+    allocs = store_allocs_by_job(world->server->store, "default", "far");
+    alloc = store_next(&allocs);
+    far->alloc_id = nm_arena_str(nm_arena_of(far), alloc->id);
+    far->task = "t";
+    far->opt.auth_token = world->toy[1].secret;
+    proxy_register_port(world, near, "passing");
+    world_call(world, RPC_service_upsert, far_instance_new(world, far, "10.0.0.2"));
+    assert_view(world, near, "a.test: 10.0.0.2");
+    for (size_t i = 0; i < NM_COUNT(addresses); i++) {
+        world_call(world, RPC_service_upsert, far_instance_new(world, far, addresses[i]));
+        assert_view(world, near, "a.test:");
+        assert_list(world, "http://a.test/ far unreachable 1;");
+    }
+    assert_view(world, far, "a.test: 127.0.0.1");
+    assert_far_health(world, "down", "Route http://a.test/ is not ready: unreachable");
+
+    request = far_instance_new(world, far, "10.0.0.2");
+    port = request->services.v[0];
+    port->id = port->ingress_role = port->service_name = "http";
+    port->ingress->rules.n = 0;
+    port->ingress->public_port = 80;
+    world_call(world, RPC_service_upsert, request);
+    assert_far_health(world, "degraded",
+                      "Route http://a.test/ is not ready: partly unreachable");
+    proxy_register_port(world, near, "failing");
+    assert_list(world, "http://a.test/ far ready 1;");
+}
+
+static void old_instance_of_a_second_group_wakes_the_proxies(void **state)
+{
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_register_request *app =
+        request_new_named(world, "app", WEB("b.test", ""));
+    struct nm_service_registration_upsert_request *old =
+        instance_new(world, proxy, "", "10.0.0.1", "passing", false);
+    struct nm_service_registration_upsert_request *backend =
+        instance_new(world, proxy, "a.test", "10.0.0.2", "passing", false);
+    struct nm_task_group *second =
+        request_new(world, WEB("a.test", ""), "")->job->task_groups.v[0];
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+    int route_count = -1;
+
+    second->name = "routed";
+    nm_list_push(nm_arena_of(app), &app->job->task_groups, second);
+    job_run_on(world, app, &world->toy[0]);
+    allocs = store_allocs_by_job(world->server->store, "default", "app");
+    while ((alloc = store_next(&allocs)) != NULL) {
+        struct nm_service_registration *instance =
+            (nm_streq(alloc->task_group, "routed") ? backend : old)->services.v[0];
+
+        instance->job_id = "app";
+        instance->alloc_id = nm_arena_str(nm_arena_of(app), alloc->id);
+    }
+    NM_AT(nm_service_registration, old->services, 0)->ingress_role = "";
+    NM_AT(nm_service_registration, old->services, 0)->ingress = NULL;
+    world_call(world, RPC_service_upsert, old);
+    world_call(world, RPC_service_upsert, backend);
+    assert_view(world, proxy, "a.test: 10.0.0.2");
+    proxy->opt.min_query_index =
+        CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    rpc_local(world->rpc, RPC_ingress_view, proxy, view_count_routes, &route_count);
+    instance_delete(world, proxy, "10.0.0.1");
+    world_advance(world, NM_SECOND);
+    assert_int_equal(route_count, 2);
+}
+
 static void proxy_gets_only_its_own_routes(void **state)
 {
     struct world *world = *state;
@@ -1205,6 +1337,8 @@ int main(void)
         WORLD_TEST(live_job_keeps_routes_without_instances),
         WORLD_TEST(new_route_waits_for_its_rollout),
         WORLD_TEST(job_with_count_0_disturbs_nothing),
+        WORLD_TEST(local_address_is_used_only_on_its_node),
+        WORLD_TEST(old_instance_of_a_second_group_wakes_the_proxies),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
         WORLD_TEST(wildcard_never_covers_a_foreign_host),
