@@ -442,8 +442,9 @@ void compose_convert(struct input *file)
         service_write_dependencies(service);
         compose_convert_container(service);
         compose_convert_network(service);
-        compose_convert_routers(service);
     }
+    IMPORT_EACH (struct compose_service, service, compose.services)
+        compose_convert_routers(service);
     compose_check_aliases(&compose);
     compose_convert_mounts(&compose);
     IMPORT_EACH (struct compose_service, service, compose.services)

@@ -33,6 +33,7 @@ struct compose_service {
     enum { STAGE_UNKNOWN, STAGE_SEARCHING, STAGE_KNOWN } stage_state;
     unsigned stage; /* see compose.c */
     bool is_batch, has_dependents;
+    bool can_publish; /* a port of the node can lead into one of its networks */
 };
 
 /* ---- compose_text.c ---------------------------------------------------------------- */

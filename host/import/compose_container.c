@@ -403,12 +403,18 @@ static void service_convert_limits(struct compose_service *service)
 static void service_convert_devices(struct compose_service *service)
 {
     INPUT_EACH (item, input_get(service->node, "devices")) {
-        struct output *block = output_add_block(service->task->config, "devices", NULL);
         char *rest = nm_arena_str(service->import->arena, input_text(item, ""));
         bool is_map = item->kind == INPUT_MAP;
+        const char *source = is_map ? input_text(item, "source") : strsep(&rest, ":");
+        struct output *block;
 
-        output_text(block, "host_path",
-                    is_map ? input_text(item, "source") : strsep(&rest, ":"));
+        if (*source != '/' && strchr(source, '=')) { /* such as nvidia.com/gpu=all */
+            input_report(item, DIFFERENCE_CDI_DEVICE);
+            input_consume(item);
+            continue;
+        }
+        block = output_add_block(service->task->config, "devices", NULL);
+        output_text(block, "host_path", source);
         output_text(block, "container_path",
                     is_map ? input_text(item, "target") : strsep(&rest, ":"));
         output_text(block, "cgroup_permissions",

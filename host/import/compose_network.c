@@ -39,6 +39,7 @@ static void options_add_pairs(struct nm_buf *options, const char *name,
 static const char *service_use_network(struct compose_service *service,
                                        struct input *origin, const char *key)
 {
+    static const char *const portless_drivers[] = { "macvlan", "ipvlan", NULL };
     _cleanup_(nm_buf_done) struct nm_buf options = { 0 };
     struct compose *compose = service->compose;
     struct input *network = NULL, *binding;
@@ -52,6 +53,7 @@ static const char *service_use_network(struct compose_service *service,
         input_get(network, "ipam"); /* accepts the empty map of Compose's JSON */
         input_report(network, DIFFERENCE_NETWORK_EXTERNAL);
         compose->import->needs_one_node = true;
+        service->can_publish = true;
         return name;
     }
     if (nm_streq(name, compose_read_name(compose, NULL, key, &is_external))) {
@@ -62,6 +64,8 @@ static const char *service_use_network(struct compose_service *service,
     }
     if (input_flag(network, "internal", false))
         nm_buf_puts(&options, "--internal ");
+    else if (!input_text_matches(input_peek(network, "driver"), portless_drivers))
+        service->can_publish = true;
     if (input_flag(network, "attachable", false))
         nm_buf_puts(&options, "--attachable ");
     if (input_flag(network, "enable_ipv6", false))
@@ -312,6 +316,7 @@ void compose_convert_network(struct compose_service *service)
     } else if (service->owner == service) {
         output_text(service->task->config, "network_mode", input_text(mode, ""));
         service->task->group->has_host_network = input_accept(mode, "", "host");
+        service->can_publish = !input_accept(mode, "", "none");
         if (!input_text_matches(input_peek(mode, ""), built_in))
             input_report(mode, DIFFERENCE_NETWORK_EXTERNAL);
         input_report(input_get(node, "links"), DIFFERENCE_LINKS);

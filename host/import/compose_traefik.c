@@ -88,6 +88,7 @@ struct traefik_container {
     struct import_task *task;
     const nomad_map *labels;
     struct input *origin;
+    bool can_publish;
 };
 
 /* Returns the value of the label "<router>.<setting>", or "" if it is missing. `router`
@@ -106,13 +107,15 @@ static bool router_has_tls(const struct traefik_container *container, const char
 
     return nm_streq(router_get(container, router, "tls"), "true") ||
            *router_get(container, router, "tls.certresolver") ||
+           *router_get(container, router, "tls.domains[0].main") ||
            strstr(entry_points, "websecure") || strstr(entry_points, "https");
 }
 
 /* Returns the port of the container to which the router leads, or 0. Without a label,
- * Traefik chooses among the ports of the image, which are unknown here. */
+ * Traefik chooses among the ports of the image, which are unknown here. Sets
+ * *ret_label to the name of the label with the port. */
 static int64_t router_find_port(const struct traefik_container *container,
-                                const char *router)
+                                const char *router, const char **ret_label)
 {
     const char *service = router_get(container, router, "service"),
                *wanted = nm_arena_printf(container->import->arena,
@@ -128,6 +131,7 @@ static int64_t router_find_port(const struct traefik_container *container,
             continue;
         if (count++ || nm_parse_i64(container->labels->v[i], &port) < 0)
             return 0;
+        *ret_label = name;
     }
     return port > 0 && port <= PORT_MAX ? port : 0;
 }
@@ -138,7 +142,7 @@ static void router_convert(struct traefik_container *container, const char *rout
                                  .at = router_get(container, router, "rule") };
     struct import_route route = { .origin = container->origin,
                                   .has_tls = router_has_tls(container, router) };
-    int64_t port = router_find_port(container, router);
+    int64_t port = router_find_port(container, router, &route.backend);
 
     if (!nm_map_value(container->labels, "traefik.enable")) {
         route_omit(
@@ -152,6 +156,12 @@ static void router_convert(struct traefik_container *container, const char *rout
             port ? "only Host with lowercase names, followed by PathPrefix, is supported."
                  : "the labels do not show the port. Add " SERVICES "NAME" PORT_SUFFIX
                    ".");
+        return;
+    }
+    if (!container->can_publish) {
+        route_omit(container->origin,
+                   "the proxy needs a port of the node, and no network of the container "
+                   "can publish one. Add a bridge network that is not internal.");
         return;
     }
     INPUT_EACH (label, container->origin)
@@ -234,6 +244,7 @@ void compose_convert_routers(struct compose_service *service)
     struct traefik_container container = { .import = import,
                                            .task = service->task,
                                            .labels = &labels,
+                                           .can_publish = service->owner->can_publish,
                                            .origin = input_get(service->node, "labels") };
 
     for (uint32_t i = 0; i < service->labels.n; i++) {

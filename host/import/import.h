@@ -61,6 +61,7 @@ struct import {
     /* State of the conversion. */
     nm_list differences, jobs, volumes;
     nm_list static_ports;  /* struct import_port */
+    nm_list routes;        /* struct import_route */
     nm_list pulls;         /* struct input: containers of task_record_pull() */
     nomad_strings storage; /* places with data, such as "volume shop_db" */
     nomad_strings writers; /* "JOB/GROUP PLACE" for each group that writes to a place */

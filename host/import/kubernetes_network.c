@@ -281,13 +281,20 @@ static const char *route_convert(struct kubernetes *kubernetes,
         if (other->has_guard && other->service == route->service)
             return "an annotation or class can restrict the access, and the block would "
                    "admit everyone.";
-    if ((*host && !jobspec_ingress_host_is_valid(host)) ||
-        !jobspec_ingress_path_is_valid(route->route.path))
-        return "wildcards and regular expressions are not supported.";
+    if (nm_has_prefix(host, "*."))
+        return "the import converts no host with a wildcard. Write the block yourself. "
+               "For HTTPS, it needs tls = \"own\" and a certificate.";
+    if (*host && !jobspec_ingress_host_is_valid(host))
+        return "the host is not a name in lowercase. Replace any variable in it.";
+    if (!jobspec_ingress_path_is_valid(route->route.path))
+        return "wildcards and regular expressions are not supported in a path.";
     INPUT_EACH (port, input_get(route->service, "spec.ports")) {
         if (!*route->port || (!input_accept(port, "port", route->port) &&
                               !input_accept(port, "name", route->port)))
             continue;
+        route->route.backend =
+            nm_arena_printf(kubernetes->import->arena, "%s:%s", route->service->key,
+                            input_peek(port, "port"));
         IMPORT_EACH (struct kubernetes_pod, pod, kubernetes->pods)
             if (service_selects(route->service, pod)) {
                 task_add_route(pod->owner, port_read_target(port, pod), route->route);

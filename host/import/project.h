@@ -34,6 +34,7 @@ struct import_volume {
 struct import_route {
     struct input *origin;
     const char *host, *path; /* an empty host means any */
+    const char *backend;     /* identifies the destination in the input */
     bool has_tls;
 };
 

@@ -396,9 +396,33 @@ void route_omit(struct input *origin, const char *reason)
     import_report(origin->import, origin, DIFFERENCE_ROUTE_OMITTED, reason);
 }
 
+static const char *route_get_host(const struct import_route *route)
+{
+    return *route->host ? route->host : "localhost";
+}
+
+/* Reports routes among which the proxy would share requests. Kubernetes and Traefik
+ * choose one of them. */
+static void route_check_conflict(struct import_route *route)
+{
+    struct import *import = route->origin->import;
+
+    IMPORT_EACH (struct import_route, other, import->routes)
+        if (nm_streq(route_get_host(other), route_get_host(route)) &&
+            nm_streq(other->path, route->path)) {
+            if (!nm_streq(other->backend, route->backend)) {
+                input_report(other->origin, DIFFERENCE_ROUTE_CONFLICT);
+                input_report(route->origin, DIFFERENCE_ROUTE_CONFLICT);
+            }
+            return;
+        }
+    nm_list_push(import->arena, &import->routes, route);
+}
+
 void task_add_route(struct import_task *task, int64_t port, struct import_route route)
 {
     struct nm_arena *arena = task->import->arena;
+    struct import_route *copy;
     nm_list *routes;
 
     if (task->group->has_host_network) {
@@ -415,7 +439,9 @@ void task_add_route(struct import_task *task, int64_t port, struct import_route 
             other->has_tls |= route.has_tls;
             return;
         }
-    nm_list_push(arena, routes, nm_arena_mem(arena, &route, sizeof route));
+    copy = nm_arena_mem(arena, &route, sizeof route);
+    nm_list_push(arena, routes, copy);
+    route_check_conflict(copy);
 }
 
 /* ---- services ---------------------------------------------------------------------- */
@@ -490,7 +516,7 @@ static void port_write_routes(const struct import_port *port, struct output *ser
         has_root |= nm_streq(route->path, "/");
     IMPORT_EACH (struct import_route, route, port->routes) {
         struct output *block = output_add_block(service, "ingress", NULL);
-        const char *host = *route->host ? route->host : "localhost";
+        const char *host = route_get_host(route);
 
         output_text(output_list(block, "hosts"), NULL, host);
         output_text(output_list(block, "paths"), NULL, route->path);

@@ -97,7 +97,12 @@ class Service:
         yield 'stop_grace_period', max(duration_ns(take('stop_grace_period', '10s')), 1e6), self.task['KillTimeout']
         logging = block(config, 'logging')
         yield 'logging', (take('logging.driver'), take('logging.options', {})), (logging.get('type'), block(logging, 'config'))
-        yield 'devices', [(item['source'], item['target'], item['permissions']) for item in take('devices', [])], [
+        devices = self.fields.get('devices', [])
+        paths = [item for item in devices if item['source'].startswith('/')]
+        # A CDI name remains, and so must be reported.
+        self.fields['devices'] = [None if item in paths else item for item in devices]
+        yield 'devices', [(item['source'], item['target'], item['permissions'])
+                          for item in paths], [
             (item['host_path'], item.get('container_path', item['host_path']), item.get('cgroup_permissions', 'rwm'))
             for item in config.get('devices', [])]
         if config.get('force_pull'):

@@ -39,6 +39,13 @@
     "services: {a: {image: a, expose: [80], labels: ['traefik.http.routers.r.rule=" rule \
     "', traefik.enable=true, "                                                           \
     "traefik.http.services.s.loadbalancer.server.port=80, " labels "]}}"
+#define ROUTED(service)                                                                  \
+    "image: a:1, labels: ['traefik.http.routers.r.rule=Host(`a.test`)', "                \
+    "traefik.enable=true, traefik.http.services." service                                \
+    ".loadbalancer.server.port=80]"
+#define ROUTED_IN(networks, definition)                                                  \
+    "{services: {a: {" ROUTED("s") ", networks: [" networks "]}}, "                      \
+                                   "networks: {n: {" definition "}}}"
 #define BALANCER(annotations, spec)                                                      \
     "{apiVersion: v1, kind: Pod, metadata: {name: w, labels: {app: w}}, spec: "          \
     "{containers: [{name: c, image: c}]}}\n---\n{kind: Service, metadata: {name: w, "    \
@@ -205,6 +212,37 @@ static const struct {
     { TWO_ROUTES("/a/", "", "/a/b"), IMPORT_ACCESS, { "[route-fallback]" } },
     { TWO_ROUTES("/a", "", "/ab"), IMPORT_ACCESS, { "![route-fallback]" } },
     { TWO_ROUTES("/", "", "/"), IMPORT_ACCESS, { "![route-fallback]" } },
+    { TWO_ROUTES("/", "", "/*"), IMPORT_ACCESS, { "[route-conflict]" } },
+    { TWO_ROUTES("/a", "", "/a/"), IMPORT_ACCESS, { "[route-conflict]" } },
+    { TWO_ROUTES("/", "", "/a"), IMPORT_ACCESS, { "![route-conflict]" } },
+    { TWO_ROUTES("/", "a.test", "/"), IMPORT_ACCESS, { "![route-conflict]" } },
+    { INGRESS("{backend: " BACKEND ", " PATH_RULE("/") "}"),
+      IMPORT_ACCESS,
+      { "![route-conflict]" } },
+    { "services: {a: {" ROUTED("s") "}, b: {" ROUTED("t") "}}",
+      IMPORT_ACCESS,
+      { "other hosts. file.yaml:1: services.a.labels file.yaml:1: services.b.labels" } },
+    { "services: {a: {" ROUTED("s") "}, b: {" ROUTED("s") "}}",
+      IMPORT_ACCESS,
+      { "![route-conflict]" } },
+    { ROUTED_IN("n", "internal: true"),
+      IMPORT_CHANGED,
+      { "not internal", "!ingress {" } },
+    { ROUTED_IN("n", "driver: macvlan"),
+      IMPORT_CHANGED,
+      { "not internal", "!ingress {" } },
+    { ROUTED_IN("n, default", "internal: true"), IMPORT_ACCESS, { "ingress {" } },
+    { ROUTED_IN("n", "external: true"), IMPORT_ACCESS, { "ingress {" } },
+    { "services: {a: {" ROUTED("s") ", network_mode: 'service:b'}, b: {image: b:1}}",
+      IMPORT_ACCESS,
+      { "ingress {" } },
+    { TRAEFIK("Host(`a.test`)", "'traefik.http.routers.r.tls.domains[0].main=a.test'"),
+      IMPORT_ACCESS,
+      { "tls = \"acme\"" } },
+    { TWO_ROUTES("/", "*.a.test", "/"), IMPORT_ACCESS, { "Write the block yourself" } },
+    { SERVICE("devices: [nvidia.com/gpu=all, {source: a.b/c=0, target: a.b/c=0}]"),
+      IMPORT_CHANGED,
+      { "CDI name", "services.a.devices.1", "!host_path" } },
     { TWO_ROUTES("/", "a.test", "/a"), IMPORT_ACCESS, { "![route-fallback]" } },
     { INGRESS("{backend: " BACKEND ", " PATH_RULE("/a") "}"),
       IMPORT_ACCESS,
