@@ -147,6 +147,23 @@ static bool list_has_foreign_port(const struct sched_context *context,
     return false;
 }
 
+/* Returns true if a new allocation has the port number of another namespace. */
+static bool list_has_foreign_number(const struct sched_context *context,
+                                    const struct view_node *node, const nm_list *planned)
+{
+    for (uint32_t i = 0; i < planned->n; i++) {
+        const struct nm_alloc *alloc = planned->v[i];
+        const struct nm_job *job = alloc->job ? alloc->job : context->job;
+
+        if (!alloc->create_index && alloc->allocated_resources &&
+            offer_has_foreign_number(node, alloc->namespace,
+                                     sched_group(job, alloc->task_group),
+                                     alloc->allocated_resources))
+            return true;
+    }
+    return false;
+}
+
 static const char *stale_check_node(const struct sched_context *context,
                                     const char *node_id, const nm_list *planned)
 {
@@ -168,6 +185,9 @@ static const char *stale_check_node(const struct sched_context *context,
     reason = view_exhausted_dimension(context->v, slot, &none);
     if (!reason && (node->ports_error || list_has_exclusive(context, planned)))
         reason = node_find_conflict(node);
+    if (!reason && list_has_exclusive(context, planned) &&
+        list_has_foreign_number(context, node, planned))
+        reason = "ports";
     view_show_allocs(context->v, slot, hidden);
     if (!reason && list_has_foreign_port(context, node, planned))
         reason = "ports";

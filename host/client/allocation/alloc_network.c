@@ -116,6 +116,30 @@ static const struct node_port *alloc_find_collision(const struct alloc_runner *a
     return NULL;
 }
 
+/* Returns a port of a stopping allocation of another namespace whose number `alloc` needs
+ * at any address, or NULL. A holder that keeps running was placed under other rules, and
+ * the wait for it would not end. */
+static const struct node_port *
+alloc_find_foreign_number(const struct alloc_runner *alloc, struct nm_map *wanted,
+                          const struct alloc_runner *holder, struct nm_arena *arena)
+{
+    nm_list ports;
+
+    if (!alloc_is_stopped_by_servers(holder) ||
+        nm_streq(alloc->alloc->namespace, holder->alloc->namespace) ||
+        client_assigns_ports_per_address(alloc->client))
+        return NULL;
+    ports = alloc_list_ports(holder, arena);
+    for (uint32_t i = 0; i < ports.n; i++) {
+        const struct node_port *held = ports.v[i];
+        const struct node_port *own = nm_map_get(wanted, strrchr(held->name, ':'));
+
+        if (own && !(own->ignores_collision && held->ignores_collision))
+            return held;
+    }
+    return NULL;
+}
+
 static void alloc_report_port_wait(struct alloc_runner *alloc,
                                    const struct alloc_runner *holder,
                                    const struct node_port *port)
@@ -135,6 +159,7 @@ bool alloc_network_must_wait(struct alloc_runner *alloc)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     _cleanup_(nm_map_freep) struct nm_map *wanted = nm_map_new();
+    _cleanup_(nm_map_freep) struct nm_map *numbers = nm_map_new(); /* keys like ":80" */
     nm_list ports = alloc_list_ports(alloc, arena);
 
     if (alloc->holds_ports || !ports.n)
@@ -143,13 +168,17 @@ bool alloc_network_must_wait(struct alloc_runner *alloc)
         struct node_port *port = ports.v[i];
 
         nm_map_put(wanted, port->name, port);
+        nm_map_put(numbers, strrchr(port->name, ':'), port);
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
         struct alloc_runner *holder = iter.val;
-        const struct node_port *port =
-            holder->holds_ports ? alloc_find_collision(alloc, wanted, holder, arena)
-                                : NULL;
+        const struct node_port *port;
 
+        if (!holder->holds_ports)
+            continue;
+        port = alloc_find_collision(alloc, wanted, holder, arena);
+        if (!port)
+            port = alloc_find_foreign_number(alloc, numbers, holder, arena);
         if (!port)
             continue;
         alloc_wait_for(alloc, holder);

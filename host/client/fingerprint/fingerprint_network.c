@@ -242,6 +242,8 @@ void fp_network(struct client *client, struct nm_node *node)
     const char *dev = client->o.network_interface;
     struct nm_ifaces host;
 
+    if (!client_assigns_ports_per_address(client))
+        fp_attr(node, "nomad.ports.per_address", "false");
     nm_ifaces_read(own_arena, &host);
     ifaces_sort_by_family(client, &host);
     if (nm_empty(dev))

@@ -49,6 +49,12 @@ bool client_is_hardened(const struct client *client)
     return !nm_strcaseeq(value, "false") && !nm_streq(value, "0");
 }
 
+bool client_assigns_ports_per_address(const struct client *client)
+{
+    return !client_is_hardened(client) ||
+           nm_streq(client_option(client, "ports.per_address", NULL, ""), "true");
+}
+
 static bool option_allows_namespace(const struct client *client, const char *option,
                                     const char *namespace)
 {

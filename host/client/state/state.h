@@ -103,6 +103,8 @@ const char *client_option(const struct client *client, const char *name,
                           const char *older, const char *otherwise);
 /* Returns true if the option "driver.hardened" is set. */
 bool client_is_hardened(const struct client *client);
+/* Returns true if namespaces can hold the same port number at different addresses. */
+bool client_assigns_ports_per_address(const struct client *client);
 /* Returns true if jobs of the namespace can use metadata services. */
 bool client_allows_metadata(const struct client *client, const char *namespace);
 /* Returns true if read-only volumes of jobs in the namespace can receive later mounts. */

@@ -14,6 +14,7 @@ struct offer_state {
     const struct nm_node *node;
     struct view_node *vn;
     struct node_ports ports;
+    struct node_ports foreign_ports; /* the result of node_list_foreign_ports() */
     struct node_devices devices;
     struct resources_cores free_cores;
     struct nm_allocated_resources *out;
@@ -25,6 +26,26 @@ static bool request_needs_ports(const struct group_request *request)
     return request->has_network || request->has_task_network;
 }
 
+/* Returns the ports that other namespaces hold, if the node gives each port number to one
+ * namespace. A holder at a second address would receive the traffic for a listener at the
+ * wildcard address, and make the node deny its loopback interface to both holders. */
+static struct node_ports node_list_foreign_ports(const struct view_node *node,
+                                                 const char *ns, struct nm_arena *arena)
+{
+    struct node_ports ports = { .arena = arena };
+
+    if (!nm_streq(nm_map_value(&node->node->attributes, "nomad.ports.per_address"),
+                  "false"))
+        return ports;
+    for (uint32_t i = 0; i < node->n; i++) {
+        const struct store_alloc *held = node->allocs[i];
+
+        if (held->is_exclusive && !nm_streq(held->namespace, ns))
+            ports_mark_used(&ports, store_alloc_open(held)->allocated_resources);
+    }
+    return ports;
+}
+
 static const char *offer_load_used(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
@@ -33,8 +54,12 @@ static const char *offer_load_used(struct offer_state *state)
     if (request_needs_ports(request) && vn->ports_error)
         return nm_arena_printf(state->arena, "reserved node port collision: %s",
                                vn->ports_error);
-    if (request_needs_ports(request))
+    if (request_needs_ports(request)) {
         ports_init_from(&state->ports, &vn->ports, state->arena);
+        state->foreign_ports =
+            node_list_foreign_ports(vn, request->job->namespace, state->arena);
+        state->ports.avoided = &state->foreign_ports;
+    }
     if (request->has_devices)
         devices_init(&state->devices, state->selector->context, state->node,
                      state->arena);
@@ -185,29 +210,94 @@ static int alloc_find_exclusive_port(const struct store_alloc *held,
     return -1;
 }
 
+/* Returns a wanted port that another namespace holds and does not share, or -1. */
+static int node_find_exclusive_port(const struct view_node *node, const char *ns,
+                                    const struct node_ports *wanted)
+{
+    int port = -1;
+
+    for (uint32_t i = 0; wanted->n && port < 0 && i < node->n; i++) {
+        const struct store_alloc *held = node->allocs[i];
+
+        if (held->is_exclusive && !nm_streq(held->namespace, ns))
+            port = alloc_find_exclusive_port(held, wanted);
+    }
+    return port;
+}
+
 const char *offer_check_shared_ports(const struct view_node *node, const char *ns,
                                      const struct nm_task_group *group,
                                      const struct nm_allocated_resources *resources,
                                      struct nm_arena *arena)
 {
     struct node_ports wanted = { .arena = arena };
-    int port = -1;
+    int port;
 
     if (!group_list_static_ports(group, arena).shared.n)
         return NULL;
     ports_mark_used(&wanted, resources);
-    for (uint32_t i = 0; port < 0 && i < node->n; i++) {
-        const struct store_alloc *held = node->allocs[i];
-
-        if (held->is_exclusive && !nm_streq(held->namespace, ns))
-            port = alloc_find_exclusive_port(held, &wanted);
-    }
+    port = node_find_exclusive_port(node, ns, &wanted);
     if (port < 0)
         return NULL;
     return nm_arena_printf(
         arena,
         "network: a job of another namespace uses port %d without ignore_collision",
         port);
+}
+
+/* Returns a port of the resources whose number is in `foreign`, or -1. Ignores ports that
+ * the group and all their holders share with ignore_collision. */
+static int node_find_foreign_number(const struct view_node *node, const char *ns,
+                                    const struct nm_task_group *group,
+                                    const struct nm_allocated_resources *resources,
+                                    const struct node_ports *foreign)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct static_ports declared = group_list_static_ports(group, arena);
+    struct node_ports wanted = { .arena = arena }, shared = { .arena = arena };
+
+    ports_mark_used(&wanted, resources);
+    for (size_t i = 0; i < wanted.n; i++) {
+        int port = wanted.v[i].lo;
+
+        if (!ports_is_used(foreign, PORT_ANY_ADDRESS, port))
+            continue;
+        if (!ports_is_used(&declared.shared, "", port))
+            return port;
+        ports_add_port(&shared, PORT_ANY_ADDRESS, port);
+    }
+    return node_find_exclusive_port(node, ns, &shared);
+}
+
+bool offer_has_foreign_number(const struct view_node *node, const char *ns,
+                              const struct nm_task_group *group,
+                              const struct nm_allocated_resources *resources)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct node_ports foreign = node_list_foreign_ports(node, ns, arena);
+
+    return foreign.n &&
+           node_find_foreign_number(node, ns, group, resources, &foreign) >= 0;
+}
+
+static const char *offer_check_foreign_ports(const struct offer_state *state)
+{
+    const struct group_request *request = &state->selector->request;
+    const char *ns = request->job->namespace;
+    const char *reason =
+        offer_check_shared_ports(state->vn, ns, request->tg, state->out, state->arena);
+    int port;
+
+    if (reason || !state->foreign_ports.n)
+        return reason;
+    port = node_find_foreign_number(state->vn, ns, request->tg, state->out,
+                                    &state->foreign_ports);
+    if (port < 0)
+        return NULL;
+    return nm_arena_printf(state->arena,
+                           "network: a job of another namespace uses port %d at another "
+                           "address (client option ports.per_address)",
+                           port);
 }
 
 /* ---- devices and cores ------------------------------------------------------------- */
@@ -451,10 +541,7 @@ static const char *offer_assign_exclusive(struct offer_state *state, uint32_t sl
         reason = offer_add_group_network(state);
     for (uint32_t i = 0; i < tg->tasks.n && !reason; i++)
         reason = offer_add_task(state, NM_AT(nm_task, tg->tasks, i));
-    if (reason)
-        return reason;
-    return offer_check_shared_ports(state->vn, state->selector->request.job->namespace,
-                                    tg, state->out, state->arena);
+    return reason ? reason : offer_check_foreign_ports(state);
 }
 
 static const char *offer_find_exhausted(const struct node_selector *selector,

@@ -182,7 +182,8 @@ static void ports_add_range(struct node_ports *ports, const char *ip, int64_t lo
 
 static bool range_has_port(const struct port_range *range, const char *ip, int64_t port)
 {
-    return port >= range->lo && port <= range->hi && nm_streq(range->ip, ip);
+    return port >= range->lo && port <= range->hi &&
+           (nm_streq(range->ip, ip) || nm_streq(ip, PORT_ANY_ADDRESS));
 }
 
 static bool bucket_has_port(const struct port_range *range, const char *ip, int64_t port)
@@ -421,6 +422,10 @@ static bool offer_has_port(const struct ports_offer *offer, int64_t port)
 static bool offer_can_use_port(const struct ports_offer *offer, const char *ip,
                                int64_t port)
 {
+    const struct node_ports *avoided = offer->node_ports->avoided;
+
+    if (avoided && ports_is_used(avoided, PORT_ANY_ADDRESS, port))
+        return false;
     if (ports_is_used(offer->node_ports, ip, port) || offer_has_port(offer, port))
         return false;
     for (uint32_t i = 0; offer->ask && i < offer->ask->reserved_ports.n; i++) {

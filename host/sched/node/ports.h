@@ -13,6 +13,7 @@
 #define PORT_END 65536         /* all ports are below this */
 #define PORT_DYNAMIC_MIN 20000 /* dynamic range if a node reports none */
 #define PORT_DYNAMIC_MAX 32000
+#define PORT_ANY_ADDRESS "*" /* makes ports_is_used() search all addresses */
 
 struct port_range {
     const char *ip;
@@ -31,6 +32,8 @@ struct node_ports {
     const struct port_range **buckets;
     size_t bucket_count;
     int64_t min, max; /* dynamic range, both ends included */
+    /* Numbers that must not become dynamic ports at any address, or NULL. */
+    const struct node_ports *avoided;
 };
 
 /* Adds the reserved ports of the node. Returns -EINVAL with Nomad's text if they cannot

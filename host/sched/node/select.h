@@ -59,7 +59,7 @@ struct node_selector {
     struct resource_amounts plain_need;         /* the sums of plain_offer */
     /* During the check of an update in place: memory of the request that is not taken. */
     int64_t unreserved_mb;
-    struct nm_resources *plain_shared;          /* its part for the whole group */
+    struct nm_resources *plain_shared; /* its part for the whole group */
     struct listed_score {
         uint32_t slot;
         struct rank_score score;
@@ -209,6 +209,11 @@ const char *offer_check_shared_ports(const struct view_node *node, const char *n
                                      const struct nm_task_group *group,
                                      const struct nm_allocated_resources *resources,
                                      struct nm_arena *arena);
+/* Returns true if the resources of the group have a port number that the node gives to
+ * another namespace at all its addresses. */
+bool offer_has_foreign_number(const struct view_node *node, const char *ns,
+                              const struct nm_task_group *group,
+                              const struct nm_allocated_resources *resources);
 /* Returns true if the ports, cores and devices for the group are free on the node. */
 bool offer_finds_exclusive(struct node_selector *selector, uint32_t slot);
 /* Returns true if the group gets the same resources on every node. */

@@ -541,7 +541,13 @@ def test_ports_of_other_namespaces_are_not_taken():
         with pytest.raises(PermissionError):
             task_socket('second', address=(host, 8009))
 
-    # The same number at a second address gives a namespace only this address.
+    # The same number at a second address needs the operator's option, and gives a namespace only this address.
+    job_submit(agent, 'early', config, namespace='second', group='network {\n port "p" {\n static = 8007\n host_network = "loopback"\n}\n}')
+    agent.until(lambda: 'ports.per_address' in json.dumps(agent.get('/v1/job/early/evaluations?namespace=second')), 'the refusal')
+    agent.cli('job', 'stop', '-detach', '-namespace=second', 'early')
+    agent.stop()
+    (agent.etc / 'ports.hcl').write_text('client {\n options = { "ports.per_address" = "true" }\n}\n')
+    agent.start()
     holder_start(agent, 'thief-2', config, [8007], network='loopback')
     for kind in kinds:
         check_equal([host for host in ('127.0.0.2', '::1') if socket_receives(task_socket('thief-2', kind, (host, 8007)), 0.05)], [])

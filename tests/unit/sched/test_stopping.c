@@ -172,6 +172,79 @@ static void other_namespace_cannot_wait_for_a_port(void **state)
     }
 }
 
+/* Gives the node a second address, and two dynamic ports at each address. */
+static void world_add_address(struct world *world, const char *alias, bool is_hardened)
+{
+    struct nm_node *node = world_copy_node(world, "n1");
+    struct nm_arena *arena = nm_arena_of(node);
+    struct nm_node_network_resource *network = node->node_resources->node_networks.v[0];
+    struct nm_node_network_address *address = NM_NEW(arena, nm_node_network_address);
+
+    address->alias = alias;
+    address->address = "fd00::1";
+    nm_list_push(arena, &network->addresses, address);
+    node->node_resources->min_dynamic_port = 20000;
+    node->node_resources->max_dynamic_port = 20001;
+    if (is_hardened)
+        nm_map_set(arena, &node->attributes, "nomad.ports.per_address", "false");
+    world_put_node(world, node);
+}
+
+/* The port 0 is a dynamic port. */
+static struct nm_job *job_new_in_network(const char *ns, const char *id, int64_t number,
+                                         const char *alias, bool is_shared)
+{
+    struct nm_job *job = job_new_with_port(ns, id, number, false, is_shared);
+    struct nm_network_resource *network = job_group(job)->networks.v[0];
+
+    NM_AT(nm_port, network->reserved_ports, 0)->host_network = alias;
+    if (!number) {
+        network->dynamic_ports = network->reserved_ports;
+        network->reserved_ports = (nm_list){ 0 };
+    }
+    return job;
+}
+
+static int world_run_in_network(struct world *world, const char *ns, const char *id,
+                                int64_t number, const char *alias, bool is_shared)
+{
+    return world_run_job(world, job_new_in_network(ns, id, number, alias, is_shared));
+}
+
+static void second_address_is_free_on_other_nodes(void **state)
+{
+    world_add_address(*state, "default", false);
+    assert_int_equal(world_run_in_network(*state, "default", "a", 80, "", false), 1);
+    assert_int_equal(world_run_in_network(*state, "other", "b", 80, "", false), 1);
+}
+
+static void port_is_held_at_the_second_address(void **state)
+{
+    world_add_address(*state, "default", true);
+    assert_int_equal(world_run_in_network(*state, "default", "a", 80, "", false), 1);
+    assert_int_equal(world_run_in_network(*state, "other", "b", 80, "", false), 0);
+    assert_int_equal(world_run_in_network(*state, "default", "c", 80, "", false), 1);
+}
+
+static void port_is_held_in_other_host_networks(void **state)
+{
+    struct world *world = *state;
+
+    world_add_address(world, "second", true);
+    for (int port = 80; port < 84; port++) {
+        bool owner_shares = port & 1, shares = port & 2;
+
+        assert_int_equal(
+            world_run_in_network(world, "default", "a", port, "", owner_shares), 1);
+        assert_int_equal(
+            world_run_in_network(world, "other", "b", port, "second", shares),
+            owner_shares && shares);
+    }
+    assert_int_equal(world_run_in_network(world, "default", "a", 0, "", false), 1);
+    assert_int_equal(world_run_in_network(world, "other", "b", 0, "second", false), 1);
+    assert_int_equal(world_run_in_network(world, "other", "c", 0, "second", false), 0);
+}
+
 struct late_alloc {
     struct world *world;
     /* These are stored at the last pause. An end changes the order on the node. */
@@ -190,9 +263,9 @@ static bool pause_and_store_alloc(void *arg)
     return world_pause(late->world);
 }
 
-static void paused_evaluation_shares_no_port_of_another_namespace(void **state)
+/* The holder of a port appears at each pause of the evaluation of another namespace. */
+static void world_check_late_holder(struct world *world, const char *alias, bool shares)
 {
-    struct world *world = *state;
     int stale_count = 0;
 
     for (int pauses = 1;; pauses++) {
@@ -216,7 +289,7 @@ static void paused_evaluation_shares_no_port_of_another_namespace(void **state)
         world_run_job(world, job_new_with_port("other", "short", 999 + pauses, 0, 0));
         late.ended = world_copy_alloc(world, NM_AT(nm_alloc, world->out.placed, 0)->id);
         late.ended->client_status = "complete";
-        job = job_new_with_port("other", "stranger", pauses, false, true);
+        job = job_new_in_network("other", "stranger", pauses, alias, shares);
         eval->namespace = job->namespace;
         eval->job_id = job->id;
         world_put_job(world, job);
@@ -231,6 +304,17 @@ static void paused_evaluation_shares_no_port_of_another_namespace(void **state)
         stale_count += world->out.stale != NULL;
     }
     assert_true(stale_count > 0);
+}
+
+static void paused_evaluation_shares_no_port_of_another_namespace(void **state)
+{
+    world_check_late_holder(*state, "", true);
+}
+
+static void paused_evaluation_takes_no_port_at_the_second_address(void **state)
+{
+    world_add_address(*state, "second", true);
+    world_check_late_holder(*state, "second", false);
 }
 
 static void update_in_place_changes_who_shares_a_port(void **state)
@@ -261,6 +345,10 @@ int main(void)
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
         WORLD_TEST(paused_evaluation_shares_no_port_of_another_namespace),
+        WORLD_TEST(second_address_is_free_on_other_nodes),
+        WORLD_TEST(port_is_held_at_the_second_address),
+        WORLD_TEST(port_is_held_in_other_host_networks),
+        WORLD_TEST(paused_evaluation_takes_no_port_at_the_second_address),
         WORLD_TEST(update_in_place_changes_who_shares_a_port),
     };
 

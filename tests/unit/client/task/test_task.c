@@ -733,6 +733,26 @@ static void address_stays_denied_between_two_holders(void **state)
         strstr(fake_port_reports, "8080 default 127.0.0.1\n8080 * 127.0.0.1\n"));
 }
 
+static void other_namespace_waits_for_a_port_at_another_address(void **state)
+{
+    static const char *keys[] = { "driver.hardened" }, *values[] = { "true" };
+    struct world *world = *state;
+    struct nm_alloc *stranger = alloc_new(ALLOC_2, "service",
+                                          "{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\","
+                                          "\"Driver\":\"fake\",\"Config\":{}}]}");
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    world_put_port(world, ALLOC_1, "127.0.0.1", false);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    world_set_desired_status(world, ALLOC_1, "stop");
+    stranger->namespace = "other";
+    world_put_alloc(world, alloc_add_port(stranger, "127.0.0.2", false));
+    UNTIL(world, alloc_waits_for_port(world, ALLOC_2));
+    world_stop_without_delay(world, ALLOC_1);
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
+}
+
 static void purged_alloc_gives_up_its_port(void **state)
 {
     struct world *world = *state;
@@ -1117,6 +1137,7 @@ int main(void)
         WORLD_TEST(replacement_gets_the_sticky_disk),
         WORLD_TEST(allocs_get_a_port_one_after_another),
         WORLD_TEST(address_stays_denied_between_two_holders),
+        WORLD_TEST(other_namespace_waits_for_a_port_at_another_address),
         WORLD_TEST(purged_alloc_gives_up_its_port),
         WORLD_TEST(sticky_disk_outlasts_the_wait_for_a_port),
         WORLD_TEST(canary_reports_its_empty_sticky_disk),
