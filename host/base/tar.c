@@ -55,10 +55,11 @@ static void tar_put_record(struct nm_buf *out, const char *key, const char *valu
     nm_buf_printf(out, "%zu %s=%s\n", n, key, value);
 }
 
-void nm_tar_put_header(struct nm_buf *tar, const char *name, const char *link, char type,
-                       int64_t size, const struct stat *st)
+/* Appends a header. `more` has the first records of its extended header, and is freed. */
+static void tar_put_extended(struct nm_buf *tar, struct nm_buf more, const char *name,
+                             const char *link, char type, int64_t size,
+                             const struct stat *st)
 {
-    struct nm_buf more = { 0 };
     char text[24];
 
     if (strlen(name) > 100)
@@ -81,6 +82,42 @@ void nm_tar_put_header(struct nm_buf *tar, const char *name, const char *link, c
     }
     nm_buf_done(&more);
     tar_put_ustar(tar, name, link, type, size, st);
+}
+
+void nm_tar_put_header(struct nm_buf *tar, const char *name, const char *link, char type,
+                       int64_t size, const struct stat *st)
+{
+    tar_put_extended(tar, (struct nm_buf){ 0 }, name, link, type, size, st);
+}
+
+void nm_tar_put_sparse_header(struct nm_buf *tar, const char *name,
+                              const struct nm_tar_extent *extents, size_t extent_count,
+                              const struct stat *st)
+{
+    struct nm_buf records = { 0 }, map = { 0 };
+    int64_t data_bytes = 0;
+    char file_size[24];
+
+    assert(extent_count <= NM_TAR_EXTENTS_MAX);
+    snprintf(file_size, sizeof file_size, "%lld", (long long)st->st_size);
+    nm_buf_printf(&map, "%zu\n", extent_count + 1);
+    for (size_t i = 0; i < extent_count; i++) {
+        int64_t length = extents[i].end - extents[i].start;
+
+        nm_buf_printf(&map, "%lld\n%lld\n", (long long)extents[i].start,
+                      (long long)length);
+        data_bytes += length;
+    }
+    nm_buf_printf(&map, "%s\n0\n", file_size); /* GNU tar ends the file at this extent */
+    nm_tar_pad(&map);
+    tar_put_record(&records, "GNU.sparse.major", "1");
+    tar_put_record(&records, "GNU.sparse.minor", "0");
+    tar_put_record(&records, "GNU.sparse.name", name);
+    tar_put_record(&records, "GNU.sparse.realsize", file_size);
+    tar_put_extended(tar, records, "GNUSparseFile.0/entry", "", '0',
+                     (int64_t)map.n + data_bytes, st);
+    nm_buf_put(tar, map.p, map.n);
+    nm_buf_done(&map);
 }
 
 void nm_tar_add(struct nm_buf *tar, const char *name, int64_t time_ns, const void *data,

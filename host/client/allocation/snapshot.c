@@ -6,7 +6,10 @@
  * The tar is created piece by piece, and only one piece is in memory. Files may change
  * meanwhile: their content is cut or filled with zeros to the size in the header. Errors
  * are written to a last entry, NOMAD-<id>-ERROR.log, as Nomad does, because a tar that
- * was partly sent cannot be withdrawn. */
+ * was partly sent cannot be withdrawn.
+ *
+ * The header of a file with holes lists its extents, and only these are sent. libarchive
+ * cannot do this work: its writer must be given the zeros of each hole. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -19,10 +22,22 @@
 #define BLOCK 512
 #define PIECE (128 * BLOCK)
 #define DEPTH_MAX 128
+#define EXTENTS_PER_PIECE 8
 
 struct snapshot_level {
     DIR *dir;
     size_t name_n; /* length of the folder's own name in path */
+};
+
+/* The regular file that is being sent. */
+struct snapshot_file {
+    int fd; /* -1 between files */
+    struct stat st;
+    int64_t scanned; /* The extents before this offset are known. */
+    /* Smaller holes are sent as zeros. The value grows if there are too many extents. */
+    int64_t hole_min;
+    size_t extent_count, sent_count;
+    struct nm_tar_extent extents[NM_TAR_EXTENTS_MAX];
 };
 
 struct client_snapshot {
@@ -32,12 +47,58 @@ struct client_snapshot {
     struct snapshot_level level[DEPTH_MAX];
     size_t depth;
     char path[PATH_MAX]; /* relative path of the current entry */
-    int fd;              /* the file that is being read, or -1 */
-    int64_t remaining;   /* bytes of the file that remain */
+    struct snapshot_file file;
     bool finished;
     struct nm_error err; /* the first error */
     struct nm_buf out;
 };
+
+/* ---- holes ------------------------------------------------------------------------- */
+static void file_append_extent(struct snapshot_file *file, struct nm_tar_extent extent)
+{
+    size_t count = file->extent_count;
+
+    if (count && extent.start - file->extents[count - 1].end < file->hole_min)
+        file->extents[count - 1].end = extent.end;
+    else
+        file->extents[file->extent_count++] = extent;
+}
+
+/* Joins the extents around the smallest holes, until the list has a free place. */
+static void file_join_extents(struct snapshot_file *file)
+{
+    while (file->extent_count == NM_TAR_EXTENTS_MAX) {
+        file->hole_min *= 2;
+        file->extent_count = 0;
+        for (size_t i = 0; i < NM_TAR_EXTENTS_MAX; i++)
+            file_append_extent(file, file->extents[i]);
+    }
+}
+
+/* Finds the next extent. If the file system cannot answer, the rest of the file counts as
+ * data. Each call advances, even if a task changes the file. */
+static void file_scan_extent(struct snapshot_file *file)
+{
+    int64_t size = file->st.st_size, start = lseek(file->fd, file->scanned, SEEK_DATA);
+    int64_t end = size;
+
+    if (start >= size || (start < 0 && errno == ENXIO)) {
+        file->scanned = size;
+        return;
+    }
+    if (start < file->scanned) {
+        start = file->scanned;
+    } else {
+        end = lseek(file->fd, start, SEEK_HOLE);
+        if (end < 0)
+            end = errno == ENXIO ? start : size;
+    }
+    end = NM_MAX(end, start + 1);
+    file->scanned = end + NM_MIN(-end & (BLOCK - 1), size - end);
+    file_join_extents(file);
+    file_append_extent(file,
+                       (struct nm_tar_extent){ start - start % BLOCK, file->scanned });
+}
 
 /* ---- entries ----------------------------------------------------------------------- */
 static void snapshot_set_error(struct client_snapshot *snapshot, int code)
@@ -80,6 +141,34 @@ static void snapshot_open_folder(struct client_snapshot *snapshot, size_t name_n
     close(fd);
 }
 
+static void snapshot_open_file(struct client_snapshot *snapshot, const struct stat *st)
+{
+    struct snapshot_file *file = &snapshot->file;
+
+    file->fd = snapshot_open(snapshot, O_RDONLY);
+    file->st = *st;
+    file->hole_min = BLOCK;
+    file->scanned = 0;
+    file->extent_count = file->sent_count = 0;
+    if (file->fd < 0 || st->st_blocks < st->st_size / S_BLKSIZE)
+        return;
+    file->scanned = st->st_size;
+    file_append_extent(file, (struct nm_tar_extent){ 0, st->st_size });
+    nm_tar_put_header(&snapshot->out, snapshot->path, "", '0', st->st_size, st);
+}
+
+/* Finds some extents of a file with holes, and writes its header after the last one. */
+static void snapshot_scan_piece(struct client_snapshot *snapshot)
+{
+    struct snapshot_file *file = &snapshot->file;
+
+    for (int i = 0; i < EXTENTS_PER_PIECE && file->scanned < file->st.st_size; i++)
+        file_scan_extent(file);
+    if (file->scanned == file->st.st_size)
+        nm_tar_put_sparse_header(&snapshot->out, snapshot->path, file->extents,
+                                 file->extent_count, &file->st);
+}
+
 /* Adds the file, folder or link at snapshot->path. */
 static void snapshot_add_path(struct client_snapshot *snapshot)
 {
@@ -102,31 +191,46 @@ static void snapshot_add_path(struct client_snapshot *snapshot)
         nm_tar_put_header(&snapshot->out, snapshot->path, "", '5', 0, &st);
         snapshot_open_folder(snapshot, strlen(snapshot->path));
     } else if (S_ISREG(st.st_mode)) {
-        snapshot->fd = snapshot_open(snapshot, O_RDONLY);
-        snapshot->remaining = snapshot->fd < 0 ? 0 : st.st_size;
-        if (snapshot->fd >= 0)
-            nm_tar_put_header(&snapshot->out, snapshot->path, "", '0',
-                              snapshot->remaining, &st);
+        snapshot_open_file(snapshot, &st);
     } /* sockets, pipes and devices are skipped */
+}
+
+/* Appends the next piece of an extent, and removes this piece from the extent. */
+static void snapshot_read_extent(struct client_snapshot *snapshot,
+                                 struct nm_tar_extent *extent)
+{
+    char piece[PIECE];
+    size_t size = (size_t)NM_MIN((int64_t)sizeof piece, extent->end - extent->start);
+    size_t filled = 0;
+    ssize_t count = 1;
+
+    while (filled < size && count > 0) {
+        count = pread(snapshot->file.fd, piece + filled, size - filled,
+                      extent->start + (off_t)filled);
+        filled += (size_t)NM_MAX(count, 0);
+    }
+    if (count < 0)
+        snapshot_set_error(snapshot, -errno);
+    memset(piece + filled, 0, size - filled); /* the file became shorter */
+    nm_buf_put(&snapshot->out, piece, size);
+    extent->start += (int64_t)size;
 }
 
 static void snapshot_read_piece(struct client_snapshot *snapshot)
 {
-    char buf[PIECE];
-    size_t want = (size_t)NM_MIN((int64_t)sizeof buf, snapshot->remaining);
-    ssize_t n = want ? read(snapshot->fd, buf, want) : 0;
+    struct snapshot_file *file = &snapshot->file;
 
-    if (n < 0)
-        snapshot_set_error(snapshot, -errno);
-    n = NM_MAX(n, 0);
-    memset(buf + n, 0, want - (size_t)n); /* the file became shorter */
-    nm_buf_put(&snapshot->out, buf, want);
-    snapshot->remaining -= (int64_t)want;
-    if (snapshot->remaining)
+    if (file->sent_count < file->extent_count) {
+        struct nm_tar_extent *extent = &file->extents[file->sent_count];
+
+        snapshot_read_extent(snapshot, extent);
+        file->sent_count += extent->start == extent->end;
+    }
+    if (file->sent_count < file->extent_count)
         return;
     nm_tar_pad(&snapshot->out);
-    nm_closep(&snapshot->fd);
-    snapshot->fd = -1;
+    nm_closep(&file->fd);
+    file->fd = -1;
 }
 
 /* Continues with the next entry of the innermost folder, or with the next top folder. */
@@ -203,7 +307,7 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot = nm_alloc(sizeof *snapshot);
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
-    snapshot->fd = -1;
+    snapshot->file.fd = -1;
     if (alloc->lacks_own_disk)
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
     client_ref(client);
@@ -216,10 +320,12 @@ const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n
     *ret_n = 0;
     if (snapshot->finished)
         return NULL;
-    if (snapshot->fd >= 0)
-        snapshot_read_piece(snapshot);
-    else
+    if (snapshot->file.fd < 0)
         snapshot_next_entry(snapshot);
+    else if (snapshot->file.scanned < snapshot->file.st.st_size)
+        snapshot_scan_piece(snapshot);
+    else
+        snapshot_read_piece(snapshot);
     if (snapshot->finished)
         snapshot_write_end(snapshot);
     *ret_n = snapshot->out.n;
@@ -230,7 +336,7 @@ void client_snapshot_free(struct client_snapshot *snapshot)
 {
     while (snapshot->depth)
         closedir(snapshot->level[--snapshot->depth].dir);
-    nm_closep(&snapshot->fd);
+    nm_closep(&snapshot->file.fd);
     nm_buf_done(&snapshot->out);
     alloc_runner_unref(snapshot->alloc);
     client_unref(snapshot->client);

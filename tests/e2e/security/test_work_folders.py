@@ -29,12 +29,19 @@ def test_migration_keeps_links_and_holes():
     for name, target in ('current', '/alloc/data/v2'), ('python', '/usr/bin/python3'), ('out', '../../../../x/./y'):
         (top / 't/local' / name).symlink_to(target)
     expected = tree_describe(top)
+    with open(top / 'alloc/data/größe', 'wb') as huge:  # Its zeros would need hours.
+        huge.seek(1 << 39)
+        huge.write(b'middle')
+        huge.truncate(1 << 40)
     for number in range(600):  # The old node skips pipes, and pauses between batches of them.
         os.mkfifo(top / f'alloc/data/pipe{number}')
     successor = alloc_drain(server, alloc)
     _, top = alloc_find_folder(clients, successor)
     assert 'Disk Not Migrated' not in dict(task_events(server, successor))
     assert server.cli('alloc', 'logs', successor) == 'rows\nready\n'
+    with open(top / 'alloc/data/größe', 'rb') as huge:
+        assert os.pread(huge.fileno(), 8, (1 << 39) - 1) == b'\0middle\0' and huge.seek(0, os.SEEK_END) == 1 << 40
+    os.unlink(huge.name)
     assert tree_describe(top) == expected
     assert (top / 'alloc/data/big').stat().st_blocks * 512 < 1 << 20
 

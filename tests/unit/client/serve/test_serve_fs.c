@@ -3,6 +3,7 @@
  * access to a secret or to a file outside of the allocation. */
 #include "world.h"
 
+#include "base/tar.h"
 #include "client/state/state.h"
 
 #define ALLOC "11111111-0000-4000-8000-000000000001"
@@ -448,6 +449,81 @@ static void snapshot_reports_an_unmounted_disk(void **state)
     assert_true(has_error);
 }
 
+/* Writes the snapshot to the file "disk.tar" in the folder of the test. */
+static void snapshot_save(struct world *world, size_t bytes_max)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/disk.tar", world->dir);
+    struct client_snapshot *snapshot = client_snapshot_new(world->client, ALLOC);
+    FILE *file = fopen(path, "w");
+    size_t size, total = 0;
+    const void *piece;
+
+    while (total <= bytes_max && (piece = client_snapshot_next(snapshot, &size)) != NULL)
+        total += fwrite(piece, 1, size, file);
+    client_snapshot_free(snapshot);
+    assert_int_equal(fclose(file), 0);
+    assert_in_range(total, 0, bytes_max);
+}
+
+static void snapshot_skips_holes(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    _cleanup_free_ char *create = nm_asprintf(
+        "set -e; cd %s/%s/t/local; truncate -s 100G huge; truncate -s 1000001 empty; "
+        "truncate -s 3000001 last; seq 50000 >>last; "
+        "seq 9 >first; truncate -s 1M first; seq 9 >>first; truncate -s 2M first",
+        world->launcher.root, ALLOC);
+    _cleanup_free_ char *compare = nm_asprintf(
+        "set -e; cd %s; tar xf disk.tar; cd t/local; "
+        "[ $(stat -c %%s huge) = $((100 << 30)) ]; "
+        "for name in x empty last first; do cmp $name %s/%s/t/local/$name; done",
+        world->dir, world->launcher.root, ALLOC);
+
+    assert_int_equal(system(create), 0);
+    snapshot_save(world, 16 << 20);
+    assert_int_equal(system(compare), 0);
+}
+
+static void snapshot_joins_too_many_extents(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/%s/t/local/x", world->launcher.root, ALLOC);
+    _cleanup_free_ char *compare =
+        nm_asprintf("tar xOf %s/disk.tar t/local/x | cmp - %s", world->dir, path);
+    _cleanup_close_ int fd = open(path, O_WRONLY | O_CLOEXEC);
+    off_t offset = 0;
+
+    for (int i = 0; i < NM_TAR_EXTENTS_MAX + 10; i++) {
+        offset += i % 10000 ? 8192 : 32 << 20;
+        assert_int_equal(pwrite(fd, &offset, sizeof offset, offset), sizeof offset);
+    }
+    snapshot_save(world, (size_t)offset - (64 << 20));
+    assert_int_equal(system(compare), 0);
+}
+
+/* A task replaces a folder by a link after the snapshot has opened the folder. */
+static void snapshot_follows_no_new_link(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    struct client_snapshot *snapshot = client_snapshot_new(world->client, ALLOC);
+    _cleanup_free_ char *replace = nm_asprintf(
+        "cd %s/%s/t && mv local old && ln -s secrets local", world->launcher.root, ALLOC);
+    bool has_error = false, has_secret = false;
+    const char *piece;
+    size_t size;
+
+    while ((piece = client_snapshot_next(snapshot, &size)) != NULL) {
+        if (nm_streq(piece, "t/local"))
+            assert_int_equal(system(replace), 0);
+        has_error |= nm_has_suffix(piece, "-ERROR.log");
+        has_secret |= memmem(piece, size, "password", strlen("password")) != NULL;
+    }
+    client_snapshot_free(snapshot);
+    assert_true(has_error);
+    assert_false(has_secret);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -462,6 +538,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(snapshot_returns_after_each_skipped_entry,
                                         world_new, world_free),
         cmocka_unit_test_setup_teardown(snapshot_reports_an_unmounted_disk, world_new,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(snapshot_skips_holes, world_new, world_free),
+        cmocka_unit_test_setup_teardown(snapshot_joins_too_many_extents, world_new,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(snapshot_follows_no_new_link, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(secrets_cannot_be_read_by_any_path, world_new,
                                         world_free),
