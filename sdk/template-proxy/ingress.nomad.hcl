@@ -16,12 +16,36 @@ job "ingress" {
       name     = "ingress-http"
       provider = "nomad"
       port     = "http"
+
+      # A check of type tcp would also pass for a proxy that hangs.
+      check {
+        name     = "ping"
+        type     = "http"
+        path     = "/"
+        interval = "2s"
+        timeout  = "5s"
+        header {
+          Host = ["ping.invalid"]
+        }
+      }
     }
 
     service {
       name     = "ingress-https"
       provider = "nomad"
       port     = "https"
+
+      check {
+        name     = "ping"
+        type     = "http"
+        port     = "http"
+        path     = "/"
+        interval = "2s"
+        timeout  = "5s"
+        header {
+          Host = ["ping.invalid"]
+        }
+      }
     }
 
     task "haproxy" {

@@ -77,6 +77,8 @@ static void frontend_write(const struct nomad_proxy_output *output,
     }
     nomad_proxy_print(
         output,
+        /* The checks of ingress.nomad.hcl request this host. */
+        "  http-request return status 200 if { var(txn.host) -m str ping.invalid }\n"
         "  use_backend marker-%%[var(txn.host)] if { var(txn.host) -m end .invalid }\n");
     /* The first match wins. In reverse order, a path precedes its prefixes. */
     for (uint32_t i = routes->n; i-- > 0;) {

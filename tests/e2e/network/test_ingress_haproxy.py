@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """HAProxy as the ingress, with a plugin that is built from the installed SDK alone."""
+import contextlib
+import os
 import pathlib
 import shutil
 import signal
@@ -86,6 +88,18 @@ def test_haproxy_serves_routes():
     until_equal(lambda: request(8080, 'shop.localhost', '/a'), (302, 'https://shop.localhost:8443/a'))
     until_equal(lambda: [(route['Host'], route['Status']) for route in agent.get('/v1/ingress/routes?job=web')],
                 [('*.shop.test', 'unsupported'), ('shop.localhost', 'ready'), ('shop.test', 'ready')])
+
+    def signal_and_read(number):
+        """Signals the proxy in the sandbox of this test each time, because a reload replaces its workers."""
+        for pid in subprocess.check_output(['pgrep', '-x', 'haproxy']).split():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), number)
+        return {route['Status'] for route in agent.get('/v1/ingress/routes?job=web') if route['Host'] != '*.shop.test'}
+
+    # The kernel still accepts connections for a proxy that hangs.
+    until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
+    until_equal(lambda: signal_and_read(signal.SIGCONT), {'ready'})
+    until_equal(lambda: request(8080, 'shop.test'), (200, 'web'))
 
     for port in 8080, 8443:  # Tasks of other jobs have the same user as the proxy.
         script = f'import socket; socket.create_server(("127.0.0.1", {port}), reuse_port=True)'
