@@ -66,6 +66,35 @@ void cli_hint_health(struct cli *cli, const json_t *health)
     fprintf(stderr, "\n==> %s\n", cli->last_health);
 }
 
+static int health_read_page(struct cli *cli, const char *filter, const char *kind,
+                            json_t **ret)
+{
+    return cli_get(cli, ret, "/v1/jobs/health?per_page=%d&filter=%s", HINTED_JOBS_MAX,
+                   cli_esc(cli, nm_arena_printf(cli->arena, "%s and %s", filter, kind)));
+}
+
+/* Reads a page of the current jobs that match the filter. If they do not fit, the jobs
+ * without a parent come first, because one parent can have any number of children. */
+static int health_read_hinted(struct cli *cli, const char *filter, json_t **ret,
+                              bool *ret_has_more)
+{
+    json_t *first = NULL, *health;
+    int r = health_read_page(cli, filter, CLI_HEALTH_IS_CURRENT, ret);
+    size_t i;
+
+    *ret_has_more = r == 0 && *cli->next_token;
+    if (!*ret_has_more)
+        return r;
+    first = nm_take(ret);
+    r = health_read_page(cli, filter, "ParentID == \"\"", ret);
+    json_array_foreach (first, i, health)
+        if (r == 0 && *json_text(health, "ParentID") &&
+            json_array_size(*ret) < HINTED_JOBS_MAX)
+            json_array_append(*ret, health);
+    json_decref(first);
+    return r;
+}
+
 void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
 {
     static const char *const states[] = { "down", "degraded", "progressing" };
@@ -73,14 +102,14 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
 
     fflush(stdout);
     for (size_t i = 0; i < NM_COUNT(states) && cli_hints_enabled(cli); i++) {
-        const char *filter = nm_arena_printf(
-            cli->arena, "State == %s and " CLI_HEALTH_IS_CURRENT "%s", states[i],
-            only_with_services ? " and HasServices == true" : "");
+        const char *filter =
+            nm_arena_printf(cli->arena, "State == %s%s", states[i],
+                            only_with_services ? " and HasServices == true" : "");
         json_t *list = NULL, *health;
+        bool has_more;
         size_t k;
 
-        if (cli_get(cli, &list, "/v1/jobs/health?per_page=%d&filter=%s", HINTED_JOBS_MAX,
-                    cli_esc(cli, filter)) < 0) {
+        if (health_read_hinted(cli, filter, &list, &has_more) < 0) {
             health_hint_failure(cli);
             return;
         }
@@ -88,7 +117,7 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
             fprintf(stderr, "%s==> %s\n", gap, health_format(cli, health));
             gap = "";
         }
-        if (*cli->next_token)
+        if (has_more)
             fprintf(stderr, "==> More jobs are %s\n", states[i]);
         json_decref(list);
     }

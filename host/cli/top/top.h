@@ -54,10 +54,11 @@ struct top {
     struct nm_map *rows[TOP_LISTS]; /* rows by ID */
     struct nm_map *names;           /* texts that are shared by many rows */
     json_t *ailing; /* the health of the jobs that are not healthy; NULL: no answer yet */
-    json_t *first_ailing;  /* the first page, while the faults are read separately */
+    json_t *next_ailing;   /* the answers that will replace `ailing`, by job */
+    size_t health_step;    /* the position of the last query in health_filters */
     bool knows_health;     /* all other jobs are healthy */
     bool awaits_health;    /* a blocking query for `ailing` is running */
-    uint64_t health_index; /* of its last answer; 0 after an error */
+    uint64_t health_index; /* of its first answer; 0 after an error */
     int64_t health_due_ns; /* earliest start of the next one; monotonic */
     bool has_more_ailing;  /* `ailing` can lack jobs of later pages */
     /* The message for a query that has failed or is overdue, or "". */

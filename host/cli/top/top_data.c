@@ -26,8 +26,13 @@
     "ClientStatus%20%3D%3D%20%22running%22%20or%20ClientStatus%20%3D%3D%20%22pending%"   \
     "22%20or%20ClientStatus%20%3D%3D%20%22unknown%22"
 
-#define AILING_FILTER "State != healthy and State != stopped and " CLI_HEALTH_IS_CURRENT
-#define FAULT_FILTER "(State == down or State == degraded) and " CLI_HEALTH_IS_CURRENT
+/* If an answer has a further page, the next filter is also read. So waiting jobs hide no
+ * fault, and the many children of one job hide no other job. */
+static const char *const health_filters[] = {
+    "State != healthy and State != stopped and " CLI_HEALTH_IS_CURRENT,
+    "(State == down or State == degraded) and " CLI_HEALTH_IS_CURRENT,
+    "(State == down or State == degraded) and ParentID == \"\"",
+};
 
 static const char *text_intern(struct top *top, const char *text)
 {
@@ -300,62 +305,73 @@ static void health_set_unknown(struct top *top, const char *cause)
              "The health of the jobs is unknown: %.200s", cause);
 }
 
-static void health_store(struct top *top, const struct cli *cli, int result,
-                         const json_t *answer, bool is_partial)
+static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg);
+
+static void health_send_query(struct top *top, uint64_t index)
 {
+    _cleanup_free_ char *path = nm_asprintf(
+        "/v1/jobs/health?per_page=%d&filter=%s&index=%llu&wait=5s", PAGE,
+        cli_esc(top->cli, health_filters[top->health_step]), (unsigned long long)index);
+
+    cli_pool_get(top->pool, path, NULL, top_on_health, top);
+}
+
+/* Shows the collected answers, or none if the last query has failed. */
+static void health_store(struct top *top, const struct cli *cli, int result)
+{
+    const char *key;
+    json_t *health;
+
     json_decref(top->ailing);
-    top->ailing = json_is_array(answer) ? json_deep_copy(answer) : json_array();
+    top->ailing = json_array();
+    json_object_foreach (top->next_ailing, key, health)
+        if (result == 0)
+            json_array_append(top->ailing, health);
+    json_decref(nm_take(&top->next_ailing));
     /* The index is 1 until the servers have judged a job. */
-    top->knows_health = result == 0 && !is_partial && cli->index > 1;
-    top->has_more_ailing = result == 0 && is_partial;
+    top->knows_health = result == 0 && !top->health_step && cli->index > 1;
+    top->has_more_ailing = result == 0 && top->health_step;
     *top->health_error = '\0';
     if (result < 0 && cli->status != 404) /* HashiCorp's agents have no health */
         health_set_unknown(top, cli->err.what);
     top->awaits_health = false;
-    top->health_index = result == 0 ? cli->index : 0;
-    if (result < 0)
+    if (result < 0) {
+        top->health_index = 0;
         top->health_due_ns += AGAIN;
-}
-
-static void top_on_faults(struct cli *cli, int result, const json_t *answer, void *arg)
-{
-    struct top *top = arg;
-    json_t *health;
-    size_t i;
-
-    health_store(top, cli, result, answer, true);
-    /* The faults are newer, so they come last and decide the state of a row. */
-    json_array_foreach (top->first_ailing, i, health)
-        if (result == 0 && nm_streq(json_text(health, "State"), "progressing"))
-            json_array_insert(top->ailing, 0, health);
+    }
 }
 
 static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg)
 {
     struct top *top = arg;
-    _cleanup_free_ char *path = NULL;
+    json_t *health;
+    size_t i;
 
-    if (result < 0 || !*cli->next_token) {
-        health_store(top, cli, result, answer, false);
+    if (!top->health_step) {
+        top->next_ailing = json_object();
+        top->health_index = cli->index;
+    }
+    json_array_foreach (answer, i, health) {
+        _cleanup_free_ char *key = nm_asprintf("%s/%s", json_text(health, "Namespace"),
+                                               json_text(health, "JobID"));
+
+        json_object_set_new(top->next_ailing, key, json_deep_copy(health));
+    }
+    if (result == 0 && *cli->next_token &&
+        top->health_step + 1 < NM_COUNT(health_filters)) {
+        top->health_step++;
+        health_send_query(top, 0);
         return;
     }
-    json_decref(top->first_ailing);
-    top->first_ailing = json_deep_copy(answer);
-    /* Many waiting jobs must not hide the faults on later pages. */
-    path = nm_asprintf("/v1/jobs/health?per_page=%d&filter=%s", PAGE,
-                       cli_esc(top->cli, FAULT_FILTER));
-    cli_pool_get(top->pool, path, NULL, top_on_faults, top);
+    health_store(top, cli, result);
 }
 
 static void health_request(struct top *top, int64_t now)
 {
-    _cleanup_free_ char *path = nm_asprintf(
-        "/v1/jobs/health?per_page=%d&filter=%s&index=%llu&wait=5s", PAGE,
-        cli_esc(top->cli, AILING_FILTER), (unsigned long long)top->health_index);
-
     top->awaits_health = true;
     top->health_due_ns = now + HEALTH_PAUSE_NS;
-    cli_pool_get(top->pool, path, NULL, top_on_health, top);
+    top->health_step = 0;
+    health_send_query(top, top->health_index);
 }
 
 /* ---- events ------------------------------------------------------------------------ */
@@ -760,7 +776,7 @@ void top_stop(struct top *top)
     }
     nm_map_free(top->names);
     json_decref(top->ailing);
-    json_decref(top->first_ailing);
+    json_decref(top->next_ailing);
     nm_arena_free(top->text);
     nm_buf_done(&top->line);
     json_decref(top->detail);

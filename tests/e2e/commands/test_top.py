@@ -278,6 +278,10 @@ class FaultyAgent(Large):
             if 'State == down' in str(query):
                 return [{'Namespace': 'default', 'JobID': 'job-2', 'State': 'down'}], ''
             return [{'Namespace': 'default', 'JobID': 'job-0', 'State': 'progressing'}], 'more'
+        if path == '/v1/jobs/health' and self.fault == 'children':
+            if 'Ended' in str(query):
+                return [{'Namespace': 'default', 'JobID': 'a/dispatch-1', 'ParentID': 'a', 'State': 'down'}], 'more'
+            return [{'Namespace': 'default', 'JobID': 'job-2', 'State': 'down'}], ''
         if path == '/v1/jobs/health' and self.fault == 'nodes' and self.health_count > 3:
             return [{'Namespace': 'default', 'JobID': 'job-1', 'State': 'down'}], ''
         return super().find_answer(path, query)
@@ -292,9 +296,19 @@ def test_list_does_not_wait_for_silent_nodes():
         agent.ended.set()
 
 
+def test_children_hide_no_other_job():
+    agent = FaultyAgent()
+    agent.fault = 'children'
+    agent.ended.set()
+    result = subprocess.run([PROGRAM, 'top', 'jobs'], env={'NOMAD_ADDR': agent.addr, 'NOMAD_CLI_SHOW_HINTS': '1'}, capture_output=True, text=True)
+    assert re.search('job-2 .* down', result.stdout)
+    assert '==> Job "job-2" is down\n==> Job "a/dispatch-1" is down\n==> More jobs are down' in result.stderr
+
+
 @pytest.mark.parametrize('fault, text', [('silence', 'health of the jobs is unknown: the agent does not answer'),
                                          ('error', 'health of the jobs is unknown: .*500'),
-                                         ('pages', 'health incomplete'), ('waiting', 'health incomplete; 1 down'), ('nodes', '1 down')])
+                                         ('pages', 'health incomplete'), ('waiting', 'health incomplete; 1 down'), ('nodes', '1 down'),
+                                         ('children', 'health incomplete; 2 down')])
 def test_health_is_current_or_marked(fault, text):
     agent = FaultyAgent()
     t = Terminal([PROGRAM, 'top', 'allocations' if fault == 'nodes' else 'jobs'], {'NOMAD_ADDR': agent.addr})

@@ -428,6 +428,13 @@ def test_jobs_are_paged():
     agent.until(lambda: agent.get('/v1/jobs/health?job=held')[0]['State'] == 'progressing', 'the waiting job')
     browser.js('return import(new URL("views/jobs.js", document.querySelector("script[src]").src)).then((jobs) => { window.readJobs = jobs.readJobs; })')
     browser.until('readJobs({ query: {} }, { attentionCount: 1 }).attention.map((job) => job.ID).join() == "waiting,held"', 'the fault first')
+
+    # Neither do dispatched jobs that have failed later.
+    job_register('export', ParameterizedJob={})
+    child = agent.put('/v1/job/export/dispatch')['DispatchedJobID']
+    for count in 1, 500:
+        browser.until('((ids) => ids[0] == "waiting" && ids.includes(arguments[1]))(readJobs({ query: {} }, { attentionCount: arguments[0] })'
+                      '.attention.map((job) => job.ID))', 'the dispatched job after the other fault', count, child)
     browser.open('about:blank')
     agent.stop()
 

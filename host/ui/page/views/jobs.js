@@ -28,6 +28,7 @@ const STATUS_OF_CHOICE = { running: 'running', ended: 'dead' };
 
 export const jobKey = (job) => `${job.Namespace}/${job.ID}`;
 const newestFirst = (a, b) => b.ModifyIndex - a.ModifyIndex;
+const childrenLast = (a, b) => !!a.ParentID - !!b.ParentID || newestFirst(a, b);
 
 // Returns the address of a list with the namespace and the search of the route, and further filters.
 function listUrl(path, route, filters, query) {
@@ -100,10 +101,11 @@ export function readJobs(route, state) {
   state.attentionCount ||= ATTENTION_STEP;
   const readAttention = (slot, filter) => readList(listUrl('/v1/jobs', route, [ATTENTION_FILTER, filter], `per_page=${state.attentionCount}`), slot);
   const candidates = readAttention('attention jobs');
-  // Many waiting jobs must not hide the faults on later pages.
-  const failed = candidates.more ? readAttention('failed jobs', format.FAILED_FILTER).data : null;
-  const found = new Map([...(candidates.data || []), ...(failed || [])].map((job) => [jobKey(job), job]));
-  const attention = format.attentionFirst(withStates([...found.values()]).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
+  // Waiting jobs must not hide the faults on later pages, and the many dispatched jobs of one parent must not hide other jobs.
+  const failed = candidates.more ? readAttention('failed jobs', format.FAILED_FILTER) : {};
+  const failedParents = failed.more ? readAttention('failed parents', `${format.FAILED_FILTER} and ParentID == ""`) : {};
+  const found = new Map([candidates, failed, failedParents].flatMap((res) => res.data || []).map((job) => [jobKey(job), job]));
+  const attention = format.attentionFirst(withStates([...found.values()]).sort(childrenLast), (job) => job.state).filter((job) => format.needsAttention(job.state));
   return { first, firstJobs: withStates(first.data), candidates, attention };
 }
 
