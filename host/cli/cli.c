@@ -244,7 +244,13 @@ static int command_run(struct cli *cli)
     r = cli->cmd->run(cli);
     if (r)
         cli_hint_refused(cli);
+    /* Output for programs, such as that of -json, has no place for the token. */
+    if (r == 0 && !nm_empty(cli->next_token) && cli_value(cli, "per-page") &&
+        !cli_hints_disabled())
+        cli_warn("Next page token: %s", cli->next_token);
     cli_web_print_hint(cli);
+    if (r == 0)
+        cli_hint_unread_options(cli);
     json_decref(cli->submission);
     curl_easy_cleanup(cli->curl);
     curl_global_cleanup();

@@ -58,6 +58,7 @@ struct cli {
         const struct cli_option *option;
         const char **v;
         size_t n;
+        bool *is_read; /* set by each read, also in a copy of this struct */
     } given[CLI_OPTIONS_MAX];
     size_t given_n;
     char **args;
@@ -92,6 +93,12 @@ bool cli_given(const struct cli *cli, const char *name);
 size_t cli_list(const struct cli *cli, const char *name, const char *const **ret);
 const struct cli_option *cli_common_options(enum cli_common common, size_t *ret_n);
 int cli_parse_options(struct cli *cli, int argc, char **argv);
+/* Prints a hint for each given option that the finished command has not read. */
+void cli_hint_unread_options(struct cli *cli);
+/* Warns if the value in a file overrides another value of the option. */
+void cli_warn_overridden(struct cli *cli, const char *option, const char *value);
+/* Returns an exit code after an error message if the namespace is "*", or else 0. */
+int cli_check_one_namespace(struct cli *cli);
 void cli_print_help(const struct cli_command *cmd);
 /* prints the usage error and returns the exit code */
 int cli_usage_error(const struct cli *cli, const char *what);
@@ -313,6 +320,8 @@ const char *cli_shell_quote(struct cli *cli, const char *w);
  * command, and to the namespace `ns`. `ns` is NULL if the suggested command needs none.
  * Each option ends with a space. */
 const char *cli_format_target(struct cli *cli, const char *ns);
+/* Formats the words of a command without arguments, followed by the same options. */
+const char *cli_format_command(struct cli *cli, const char *words, const char *ns);
 /* Formats the same options and the quoted `name` of an object in the namespace `ns`. */
 const char *cli_format_object(struct cli *cli, const char *ns, const char *name);
 /* Prints how to get the next page of a list. */
@@ -601,6 +610,8 @@ int cli_check_keys(struct cli *cli, const json_t *spec, const char *const (*name
 void cli_print_version(void);
 /* Prints ID and name of several nodes with the same prefix. */
 void cli_print_node_names(struct cli *cli, json_t *list);
+/* Returns true if an array of strings contains the text. */
+bool cli_list_contains(const json_t *list, const char *text);
 /* Prints the names of several matches of a prefix. Returns 1. */
 int cli_print_ambiguous(struct cli *cli, const json_t *matches);
 /* Registers the page of the web UI that shows the same content as this command. With -ui
@@ -635,6 +646,8 @@ void cli_hint_quota(struct cli *cli, const json_t *job, const json_t *failed);
 void cli_hint_region(struct cli *cli); /* lists the existing regions */
 /* Prints a hint for an empty list: without a token the list can be incomplete. */
 void cli_hint_empty(struct cli *cli);
+/* Returns false if the servers can omit objects of some namespaces for the caller. */
+bool cli_token_reads_all_namespaces(struct cli *cli);
 /* Prints a hint if the servers can have omitted allocations of a node for this token. */
 void cli_hint_hidden_allocs(struct cli *cli);
 /* Prints a hint if a deleted object did not exist, which Nomad reports as success. list:

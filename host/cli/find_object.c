@@ -2,6 +2,8 @@
 /* Finds the object that a command's argument refers to. */
 #include "cli/cli_internal.h"
 
+#include <ctype.h>
+
 /* Filters of Nomad's client library for the kinds of jobs. */
 static const struct {
     const char *kind, *filter;
@@ -28,6 +30,8 @@ int cli_find_kind_of_job(struct cli *cli, const char *kind, const char *prefix,
 
     for (i = 0; strcmp(kinds[i].kind, kind); i++)
         assert(i + 1 < NM_COUNT(kinds));
+    if (!*prefix) /* An unset variable of a script must not select the only job. */
+        return cli_fail("The job ID is empty");
     /* The job of the same name in another namespace can be on any page. */
     if (cli_get(cli, &list, "/v1/jobs?%s%sprefix=%s", kinds[i].filter,
                 is_everywhere ? "" : "per_page=20&", cli_esc(cli, prefix)) < 0) {
@@ -142,17 +146,35 @@ static int id_fail_rejected(struct cli *cli, const char *doing, const char *what
     return r;
 }
 
+/* Removes the objects that match only cli_id_prefix(), which can lack the last digit. */
+static void list_keep_prefix(json_t *list, const char *prefix)
+{
+    for (size_t i = json_array_size(list); i-- > 0;) {
+        const char *id = json_text(json_array_get(list, i), "ID"), *rest = prefix;
+
+        for (;; id++, rest++) {
+            id += strspn(id, "-");
+            rest += strspn(rest, "-");
+            if (!*rest || tolower((unsigned char)*rest) != tolower((unsigned char)*id))
+                break;
+        }
+        if (*rest)
+            json_array_remove(list, i);
+    }
+}
+
 int cli_find_id(struct cli *cli, const char *doing, const char *what, const char *route,
                 const char *id, void (*many)(struct cli *cli, json_t *list), json_t **ret)
 {
     bool status = cli->cmd->run == cli_node_status; /* this command has its own message */
     json_t *list = NULL;
 
-    if (strlen(id) == 1)
+    if (strlen(id) < 2)
         return cli_fail("Identifier must contain at least two characters.");
     if (cli_get(cli, &list, "%s?prefix=%s", route,
                 cli_esc(cli, cli_id_prefix(cli->arena, id))) < 0)
         return id_fail_rejected(cli, doing, what, id);
+    list_keep_prefix(list, id);
     if (json_array_size(list) == 0) {
         json_decref(list);
         if (!strcmp(what, "deployment"))

@@ -77,6 +77,7 @@ static void option_set(struct cli *cli, const struct cli_option *option,
     if (i == cli->given_n) {
         assert(cli->given_n < CLI_OPTIONS_MAX);
         cli->given[cli->given_n++].option = option;
+        cli->given[i].is_read = NM_GET(cli->arena, bool);
     }
     if (option->kind != CLI_LIST)
         cli->given[i].n = 0; /* the last value is used */
@@ -141,23 +142,33 @@ static void hint_similar_option(struct cli *cli, const char *word, size_t len)
                 (int)len, word, near);
 }
 
-/* Prints a hint if an argument is an option of the command: options end at the first
- * argument. */
-static void hint_late_option(const struct cli *cli)
+/* Returns an option of the command that is among its arguments, or NULL. Options end at
+ * the first argument. */
+static const struct cli_option *arguments_find_option(const struct cli *cli)
 {
-    for (int i = 1; i < cli->args_n && !cli_hints_disabled(); i++) {
+    for (int i = 1; i < cli->args_n; i++) {
         const char *word = cli->args[i], *name = word + strspn(word, "-");
         const struct cli_option *option =
             name > word ? find_option(cli->cmd, name, strcspn(name, "=")) : NULL;
 
-        if (option) {
-            fprintf(stderr,
-                    "\n==> Options must come before the arguments. Move -%s before the "
-                    "first argument\n",
-                    option->name);
-            return;
-        }
+        if (option)
+            return option;
     }
+    return NULL;
+}
+
+static const char *late_option_format(struct cli *cli, const struct cli_option *option)
+{
+    return nm_arena_printf(
+        cli->arena,
+        "Options must come before the arguments. Move -%s before the first argument",
+        option->name);
+}
+
+/* Returns true if the arguments contain the command line of another program. */
+static bool command_passes_arguments(const struct cli_command *cmd)
+{
+    return cmd->run == cli_alloc_exec || cmd->run == cli_var_lock;
 }
 
 /* Parses the option at argv[*at]. Returns 0 or an exit code. */
@@ -218,9 +229,34 @@ static const char *arguments_format_count_error(struct cli *cli)
                : cut + 3;
 }
 
+/* Checks the arguments. `are_literal` is true after "--". Returns 0 or an exit code. */
+static int arguments_check(struct cli *cli, bool are_literal)
+{
+    const struct cli_option *late = arguments_find_option(cli);
+    const struct cli_command *cmd = cli->cmd;
+
+    if (cli->args_n < cmd->args_min ||
+        (cmd->args_max >= 0 && cli->args_n > cmd->args_max)) {
+        int code = cli_usage_error(cli, arguments_format_count_error(cli));
+
+        if (late && !cli_hints_disabled())
+            fprintf(stderr, "\n==> %s\n", late_option_format(cli, late));
+        return code;
+    }
+    /* Otherwise "job stop web -namespace=test" would stop the job of "default". */
+    if (late && !are_literal && !command_passes_arguments(cmd))
+        return cli_usage_error(cli, late_option_format(cli, late));
+    /* Nomad accepts these arguments. `system gc` has its own message. */
+    if (cli->args_n && !*cmd->usage && cmd->run != cli_system_gc && !cli_hints_disabled())
+        fprintf(stderr, "==> This command takes no arguments, so it ignores \"%s\"\n",
+                cli->args[0]);
+    return 0;
+}
+
 /* Parses options and arguments. Returns 0, an exit code, or -1 if help was printed. */
 int cli_parse_options(struct cli *cli, int argc, char **argv)
 {
+    bool are_literal = false;
     int at = 0;
 
     for (; at < argc; at++) {
@@ -228,6 +264,7 @@ int cli_parse_options(struct cli *cli, int argc, char **argv)
         if (argv[at][0] != '-' || !argv[at][1])
             break;
         if (!strcmp(argv[at], "--")) {
+            are_literal = true;
             at++;
             break;
         }
@@ -242,13 +279,19 @@ int cli_parse_options(struct cli *cli, int argc, char **argv)
     }
     cli->args = argv + at;
     cli->args_n = argc - at;
-    if (cli->args_n < cli->cmd->args_min ||
-        (cli->cmd->args_max >= 0 && cli->args_n > cli->cmd->args_max)) {
-        int code = cli_usage_error(cli, arguments_format_count_error(cli));
+    return arguments_check(cli, are_literal);
+}
 
-        hint_late_option(cli);
-        return code;
-    }
+/* Each read of an option calls this function, which marks the option as read. */
+size_t cli_list(const struct cli *cli, const char *name, const char *const **ret)
+{
+    for (size_t i = 0; i < cli->given_n; i++)
+        if (!strcmp(cli->given[i].option->name, name)) {
+            *cli->given[i].is_read = true;
+            *ret = cli->given[i].v;
+            return cli->given[i].n;
+        }
+    *ret = NULL;
     return 0;
 }
 
@@ -258,21 +301,23 @@ void cli_set_option(struct cli *cli, const char *name, const char *value)
 
     if (option)
         option_set(cli, option, value);
+    (void)cli_given(cli, name); /* No hint applies to an option that the program sets. */
 }
 
 bool cli_given(const struct cli *cli, const char *name)
 {
-    for (size_t i = 0; i < cli->given_n; i++)
-        if (!strcmp(cli->given[i].option->name, name))
-            return true;
-    return false;
+    const char *const *values;
+
+    return cli_list(cli, name, &values) > 0;
 }
 
 const char *cli_value(const struct cli *cli, const char *name)
 {
-    for (size_t i = 0; i < cli->given_n; i++)
-        if (!strcmp(cli->given[i].option->name, name))
-            return cli->given[i].v[cli->given[i].n - 1];
+    const char *const *values;
+    size_t count = cli_list(cli, name, &values);
+
+    if (count)
+        return values[count - 1];
     for (size_t i = 0; i < cli->cmd->options_n; i++)
         if (!strcmp(cli->cmd->options[i].name, name))
             return cli->cmd->options[i].dflt;
@@ -286,14 +331,42 @@ bool cli_flag(const struct cli *cli, const char *name)
     return value && (*value == '1' || *value == 't' || *value == 'T');
 }
 
-size_t cli_list(const struct cli *cli, const char *name, const char *const **ret)
+void cli_hint_unread_options(struct cli *cli)
 {
-    for (size_t i = 0; i < cli->given_n; i++)
-        if (!strcmp(cli->given[i].option->name, name)) {
-            *ret = cli->given[i].v;
-            return cli->given[i].n;
-        }
-    *ret = NULL;
+    /* These options matter only in some situations, so scripts always set them. */
+    static const char *const conditional[] = {
+        "allow-invalid-tasks", "backoff", "detach", "early-return", "verbose", "y", "yes"
+    };
+
+    for (size_t i = 0; i < cli->given_n && cli->cmd->common != CLI_LOCAL; i++) {
+        const struct cli_option *option = cli->given[i].option;
+        bool is_own = false;
+
+        for (size_t k = 0; k < cli->cmd->options_n; k++)
+            is_own |= option == &cli->cmd->options[k];
+        if (!is_own || *cli->given[i].is_read ||
+            nm_is_one_of(option->name, conditional, NM_COUNT(conditional)) ||
+            nm_has_prefix(option->doc, "Ignored") || !cli_hints_enabled(cli))
+            continue;
+        fflush(stdout);
+        fprintf(stderr, "\n==> The option -%s had no effect\n", option->name);
+    }
+}
+
+void cli_warn_overridden(struct cli *cli, const char *option, const char *value)
+{
+    const char *given = cli_value(cli, option);
+
+    if (*value && !nm_empty(given) && !nm_streq(given, value) && !cli_hints_disabled())
+        cli_warn("==> The file sets the %s \"%s\", so -%s=%s has no effect\n", option,
+                 value, option, given);
+}
+
+int cli_check_one_namespace(struct cli *cli)
+{
+    if (nm_streq(nm_s(cli->ns), "*"))
+        return cli_fail(
+            "This command needs one namespace instead of \"*\": set -namespace");
     return 0;
 }
 
@@ -330,9 +403,9 @@ const char *cli_format_target(struct cli *cli, const char *ns)
     bool is_default_implied = nm_empty(getenv("NOMAD_NAMESPACE")) ||
                               nm_streq(getenv("NOMAD_NAMESPACE"), "default");
     /* A job file can also select the region. In a job, "global" means the agent's. */
-    bool is_region_implied =
-        !cli_given(cli, "region") &&
-        (nm_streq(region, nm_s(getenv("NOMAD_REGION"))) || nm_streq(region, "global"));
+    const char *usual_region =
+        nm_empty(getenv("NOMAD_REGION")) ? "global" : getenv("NOMAD_REGION");
+    bool is_region_implied = !cli_given(cli, "region") && nm_streq(region, usual_region);
 
     if (cli_given(cli, "address"))
         text = nm_arena_printf(cli->arena, "-address %s ",
@@ -343,6 +416,14 @@ const char *cli_format_target(struct cli *cli, const char *ns)
     if (!nm_empty(ns) && !(is_default_implied && nm_streq(ns, "default")))
         text = nm_arena_printf(cli->arena, "%s-namespace %s ", text,
                                cli_shell_quote(cli, ns));
+    return text;
+}
+
+const char *cli_format_command(struct cli *cli, const char *words, const char *ns)
+{
+    char *text = nm_arena_printf(cli->arena, "%s %s", words, cli_format_target(cli, ns));
+
+    text[strlen(text) - 1] = '\0'; /* the last space */
     return text;
 }
 
@@ -381,4 +462,5 @@ void cli_print_next_page(struct cli *cli)
     printf("\nThere are more results. To show the next page, run:\n\n%s\n",
            nm_buf_cstr(&buffer));
     nm_buf_done(&buffer);
+    cli->next_token = "";
 }

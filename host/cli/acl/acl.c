@@ -312,6 +312,9 @@ int cli_acl_policy_apply(struct cli *cli)
     if (r < 0)
         return cli_fail("Error writing ACL policy: %s", cli->err.what);
     printf("Successfully wrote \"%s\" ACL policy!\n", cli->args[0]);
+    if (cli_given(cli, "namespace") && nm_empty(cli_value(cli, "job")) &&
+        cli_hints_enabled(cli))
+        cli_warn("\n==> The option -namespace has no effect without -job");
     return 0;
 }
 
@@ -325,7 +328,7 @@ int cli_acl_policy_delete(struct cli *cli)
         return cli_fail("Error deleting ACL policy: %s", cli->err.what);
     printf("Successfully deleted %s policy!\n", cli->args[0]);
     if (none)
-        cli_hint_nothing(cli, "policy", "nomad acl policy list");
+        cli_hint_nothing(cli, "policy", "acl policy list");
     return 0;
 }
 

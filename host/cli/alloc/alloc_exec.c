@@ -502,6 +502,8 @@ int cli_job_action(struct cli *cli)
                                "A group name is required if no allocation is provided");
     if (!*task)
         return cli_usage_error(cli, "A task name is required");
+    if (cli->args_n > 1 && !cli_hints_disabled())
+        cli_warn("==> An action takes no arguments, so it ignores \"%s\"", cli->args[1]);
     r = cli_find_job(cli, job, &job, &ns);
     if (r)
         return r;

@@ -132,9 +132,8 @@ void cli_hint_nothing(struct cli *cli, const char *what, const char *list)
 {
     fflush(stdout);
     fprintf(stderr,
-            "\n==> The %s \"%s\" did not exist. To list the existing ones: "
-            "%s\n",
-            what, cli->args[0], list);
+            "\n==> The %s \"%s\" did not exist. To list the existing ones: nomad %s\n",
+            what, cli->args[0], cli_format_command(cli, list, cli->ns));
 }
 
 void cli_hint_bootstrapped(struct cli *cli)
@@ -292,7 +291,8 @@ static void hint_plugin(struct cli *cli, const char *plugin)
 
     json_array_foreach (nodes, i, stub) {
         node = NULL;
-        if (has || i == NODES_ASKED)
+        has |= i == NODES_ASKED; /* One of the other nodes can have it. */
+        if (has)
             break;
         if (cli_get(cli, &node, "/v1/node/%s", json_text(stub, "ID")) == 0)
             has = has_plugin(cli, node, wanted, &there, &missing);

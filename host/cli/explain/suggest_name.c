@@ -60,7 +60,8 @@ int cli_fail_no_job(struct cli *cli, const char *kind, const char *given)
     json_decref(jobs);
     cli->ns = ns;
     if (!logged)
-        fputs("\n==> To list all jobs: nomad job status\n", stderr);
+        fprintf(stderr, "\n==> To list all jobs: nomad %s\n",
+                cli_format_command(cli, "job status", ns));
     return 1;
 }
 
@@ -185,7 +186,7 @@ static void hint_place(struct cli *cli, const json_t *job)
     else if (strstr(what, "is in nonexistent namespace"))
         hint_missing_object(cli, ns, "/v1/namespaces",
                             nm_arena_printf(cli->arena, "nomad namespace apply %s",
-                                            cli_shell_quote(cli, ns)));
+                                            cli_format_object(cli, NULL, ns)));
     else if (strstr(what, "is in nonexistent node pool"))
         hint_missing_object(
             cli, pool, "/v1/node/pools",

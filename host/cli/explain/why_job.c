@@ -482,7 +482,7 @@ void cli_hint_quota(struct cli *cli, const json_t *job, const json_t *failed)
         fprintf(stderr,
                 ": %s.\n"
                 "    To see the limits and the usage: nomad quota status %s\n",
-                what, cli_shell_quote(cli, name));
+                what, cli_format_object(cli, NULL, name));
     }
     json_decref(ns);
 }

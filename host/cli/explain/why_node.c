@@ -465,8 +465,8 @@ static void hint_namespace(struct cli *cli, const json_t *job)
             "because a job can exhaust their disk or memory.\n"
             "    To add a client: nomad cluster invite -clients 1\n"
             "    Or list all namespaces that you trust: nomad node meta apply "
-            "-node-id ID " JOBSPEC_NODE_NAMESPACES "=default,NAME\n",
-            json_text(job, "Namespace"));
+            "%s-node-id ID " JOBSPEC_NODE_NAMESPACES "=default,NAME\n",
+            json_text(job, "Namespace"), cli_format_target(cli, NULL));
 }
 
 void cli_hint_filtered(struct cli *cli, const json_t *job, const json_t *group,

@@ -37,7 +37,9 @@ static void hint_token(struct cli *cli)
             "or belongs to another cluster. Use the Secret ID, not the Accessor ID\n",
             from);
     else
-        fputs("\nTo see the rights of this token: nomad acl token self\n", stderr);
+        fprintf(stderr, "\nTo see the rights of this token: nomad %s%s\n",
+                cli_format_command(cli, "acl token self", NULL),
+                cli_given(cli, "token") ? " -token TOKEN" : "");
 }
 
 void cli_hint_region(struct cli *cli)
@@ -98,7 +100,7 @@ static const char *command_find_list_command(struct cli *cli)
             nm_arena_printf(cli->arena, "%.*s %s", (int)(last - path), path, words[k]);
         for (size_t i = 0; i < n; i++)
             if (!strcmp(all[i].path, look))
-                return look;
+                return cli_format_command(cli, look, cli->ns);
     }
     return "";
 }
@@ -134,7 +136,7 @@ static void hint_error_truncated(struct cli *cli)
                 "\n==> The error message was truncated. To see all of it: nomad job "
                 "validate %s%s\n",
                 cli_given(cli, "json") ? "-json " : "",
-                cli_shell_quote(cli, cli->args[0]));
+                cli_format_object(cli, cli->ns, cli->args[0]));
     else
         fputs("\n==> The error message was truncated\n", stderr);
 }

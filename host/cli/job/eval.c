@@ -218,6 +218,29 @@ static int broker_check_paused(struct cli *cli)
     return cli_fail("Eval broker is not paused");
 }
 
+/* Deletes the evaluations that `body` selects, and prints their number. The servers limit
+ * the deletions of one request, and keep evaluations whose allocations run. */
+static int evals_delete(struct cli *cli, json_t *body, int64_t match_count)
+{
+    int64_t count = 0, last_count;
+
+    do {
+        json_auto_t *answer = NULL;
+
+        if (cli_request(cli, "DELETE", body, &answer, "/v1/evaluations") < 0)
+            return cli_fail("Error deleting evaluation%s: %s",
+                            match_count == 1 ? "" : "s", cli->err.what);
+        last_count = json_int(answer, "Count");
+        count += last_count;
+    } while (last_count && count < match_count);
+    printf("Successfully deleted %lld evaluation%s\n", (long long)count,
+           count == 1 ? "" : "s");
+    if (count < match_count)
+        cli_warn("Evaluations that were kept, because their allocations are active: %lld",
+                 (long long)(match_count - count));
+    return 0;
+}
+
 int cli_eval_delete(struct cli *cli)
 {
     const char *filter = cli_value(cli, "filter");
@@ -225,7 +248,7 @@ int cli_eval_delete(struct cli *cli)
     int64_t count = 1;
     int r;
 
-    if (!cli->args_n && !filter)
+    if (!cli->args_n && nm_empty(filter))
         return cli_fail("Error validating command args and flags: evaluation ID or "
                         "filter flag required");
     if (cli->args_n && filter)
@@ -248,14 +271,9 @@ int cli_eval_delete(struct cli *cli)
         return r < 0;
     body = filter ? json_pack("{s:s}", "Filter", filter)
                   : json_pack("{s:[s]}", "EvalIDs", cli->args[0]);
-    r = cli_request(cli, "DELETE", body, NULL, "/v1/evaluations");
+    r = evals_delete(cli, body, count);
     json_decref(body);
-    if (r < 0)
-        return cli_fail("Error deleting evaluation%s: %s", count == 1 ? "" : "s",
-                        cli->err.what);
-    printf("Successfully deleted %lld evaluation%s\n", (long long)count,
-           count == 1 ? "" : "s");
-    return 0;
+    return r;
 }
 
 const char *cli_eval_time(struct cli *cli, const char *eval_id)

@@ -145,6 +145,10 @@ int cli_job_explain(struct cli *cli)
                    "name after the job ID.\n",
                    all - GROUPS_MAX);
         hint_waiting(cli, id, job);
+    } else if (!r && cli->args_n < 2 && all > GROUPS_MAX) {
+        cli_warn("The result has only the first %d of %zu groups. To get another one, "
+                 "add its name after the job ID.",
+                 GROUPS_MAX, all);
     }
     json_decref(groups);
     json_decref(job);

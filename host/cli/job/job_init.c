@@ -163,8 +163,8 @@ static const char *template_text(struct cli *cli, const char *name)
         cli_fail("Error retrieving variable: %s", cli->err.what);
     else if (!json_member(json_member(value, "Items"), "template"))
         cli_fail("Job template \"%s%s\" has no item named \"template\"; add one with the "
-                 "text of the template: nomad var put -force %s%s template=@file",
-                 dir, name, dir, name);
+                 "text of the template: nomad var put -force %s%s%s template=@file",
+                 dir, name, cli_format_target(cli, cli->ns), dir, name);
     else
         text =
             nm_arena_str(cli->arena, json_text(json_member(value, "Items"), "template"));
@@ -183,6 +183,8 @@ int cli_job_init(struct cli *cli)
         return list_templates(cli);
     if (access(path, F_OK) == 0)
         return cli_fail("Job '%s' already exists", path);
+    if (name && cli_check_one_namespace(cli))
+        return 1;
     text = name                       ? template_text(cli, name)
            : cli_flag(cli, "connect") ? mesh_example
                                       : example;

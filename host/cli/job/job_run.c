@@ -60,6 +60,8 @@ static bool job_json_is_parameterized(const json_t *job)
  * environment. */
 static void job_set_target(struct cli *cli, const json_t *job)
 {
+    cli_warn_overridden(cli, "region", json_text(job, "Region"));
+    cli_warn_overridden(cli, "namespace", json_text(job, "Namespace"));
     if (*json_text(job, "Region"))
         cli->region = nm_arena_str(cli->arena, json_text(job, "Region"));
     if (*json_text(job, "Namespace"))
@@ -134,6 +136,20 @@ static json_t *register_body(struct cli *cli, json_t *job, int *ret)
 static json_t *job_regions(const json_t *job)
 {
     return (json_t *)(uintptr_t)json_member(json_member(job, "Multiregion"), "Regions");
+}
+
+/* Returns the regions that a registration would change, or NULL if it changes only the
+ * selected region. That is also the case for a multiregion job that was read from it. */
+static json_t *job_get_changed_regions(struct cli *cli, const json_t *job)
+{
+    json_auto_t *stored = NULL;
+
+    if (job_regions(job) && json_int(job, "CreateIndex") &&
+        cli_get(cli, &stored, "/v1/job/%s", cli_esc(cli, json_text(job, "ID"))) == 0 &&
+        json_array_size(job_regions(stored)) &&
+        json_int(stored, "CreateIndex") == json_int(job, "CreateIndex"))
+        return NULL;
+    return job_regions(job);
 }
 
 /* Prints the start order and follows the evaluation. Returns the exit code. */
@@ -324,7 +340,8 @@ static const char *options_format_shared(struct cli *cli)
 {
     static const char *const names[] = { "var",    "var-file",  "address",
                                          "region", "namespace", "vault-namespace" };
-    static const char *const flags[] = { "allow-invalid-tasks", "json" };
+    static const char *const flags[] = { "allow-invalid-tasks", "json",
+                                         "policy-override" };
     const char *const *v, *text = "";
 
     for (size_t i = 0; i < NM_COUNT(flags); i++)
@@ -477,7 +494,7 @@ int cli_job_plan(struct cli *cli)
     if (!job)
         return 255;
     job_set_target(cli, job);
-    if (!json_array_size(job_regions(job))) {
+    if (!json_array_size(job_get_changed_regions(cli, job))) {
         worst = job_plan_in_region(cli, job);
         json_decref(job);
         return worst;
@@ -561,10 +578,10 @@ static bool region_refuses_update(struct cli *cli, json_t *job)
 static bool job_update_is_refused(struct cli *cli, json_t *job)
 {
     const char *own_region = cli->region;
-    json_t *region;
+    json_t *regions = job_get_changed_regions(cli, job), *region;
     size_t i;
 
-    json_array_foreach (job_regions(job), i, region) {
+    json_array_foreach (regions, i, region) {
         cli->region = nm_arena_str(cli->arena, json_text(region, "Name"));
         if (region_refuses_update(cli, job)) {
             cli_warn("Region \"%s\" refuses the update.\n", cli->region);
@@ -572,7 +589,7 @@ static bool job_update_is_refused(struct cli *cli, json_t *job)
         }
     }
     cli->region = own_region;
-    return !json_array_size(job_regions(job)) && region_refuses_update(cli, job);
+    return !json_array_size(regions) && region_refuses_update(cli, job);
 }
 
 int cli_job_validate(struct cli *cli)
@@ -725,10 +742,14 @@ static int job_stop_by_argument(struct cli *cli, const char *arg)
 
 int cli_job_stop(struct cli *cli)
 {
+    const char *ns = cli->ns; /* A search in "*" selects the namespace of its match. */
     int worst = 0;
 
     for (int i = 0; i < cli->args_n; i++) {
-        int r = job_stop_by_argument(cli, cli->args[i]);
+        int r;
+
+        cli->ns = ns;
+        r = job_stop_by_argument(cli, cli->args[i]);
         worst = worst ? worst : r;
     }
     return worst;

@@ -427,8 +427,10 @@ static void job_print_children(struct cli *cli, const json_t *job)
     cli_table_print(&table, "");
     json_decref(s);
     cli_print_job_order(cli, job);
-    if (cli_get(cli, &list, "/v1/jobs?prefix=%s", cli_esc(cli, prefix)) < 0)
+    if (cli_get(cli, &list, "/v1/jobs?prefix=%s", cli_esc(cli, prefix)) < 0) {
+        cli_warn("\nThe child jobs cannot be listed: %s", cli->err.what);
         return;
+    }
     if (json_array_size(list)) {
         cli_heading(json_member(job, "Periodic") ? "Previously Launched Jobs"
                                                  : "Dispatched Jobs");

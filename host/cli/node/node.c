@@ -4,18 +4,18 @@
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
-static int64_t running_allocs(struct cli *cli, const char *node)
+static const char *node_format_running_count(struct cli *cli, const char *node)
 {
     json_t *list = NULL, *a;
     int64_t n = 0;
     size_t i;
 
     if (cli_get(cli, &list, "/v1/node/%s/allocations", node) < 0)
-        return 0;
+        return "unknown";
     json_array_foreach (list, i, a)
         n += nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_RUNNING);
     json_decref(list);
-    return n;
+    return nm_arena_printf(cli->arena, "%lld", (long long)n);
 }
 
 static void print_nodes(struct cli *cli, json_t *list)
@@ -38,8 +38,8 @@ static void print_nodes(struct cli *cli, json_t *list)
             snprintf(mid, sizeof mid, "%s|%s|", json_text(n, "Address"),
                      json_text(n, "Version"));
         if (allocs)
-            snprintf(tail, sizeof tail, "|%lld",
-                     (long long)running_allocs(cli, json_text(n, "ID")));
+            snprintf(tail, sizeof tail, "|%s",
+                     node_format_running_count(cli, json_text(n, "ID")));
         cli_row(&table, "%s|%s|%s|%s|%s|%s%s%s|%s|%s%s", cli_id(cli, json_text(n, "ID")),
                 json_text(n, "NodePool"), json_text(n, "Datacenter"),
                 json_text(n, "Name"), json_text(n, "NodeClass"), os_text, mid,
@@ -90,13 +90,20 @@ int cli_print_nodes(struct cli *cli)
     return r;
 }
 
-void cli_hint_hidden_allocs(struct cli *cli)
+bool cli_token_reads_all_namespaces(struct cli *cli)
 {
     json_auto_t *token = NULL;
 
+    if (cli_get(cli, &token, "/v1/acl/token/self") < 0)
+        return strstr(cli->err.what, "ACL support disabled") != NULL;
+    return nm_streq(json_text(token, "Type"), "management") ||
+           nm_streq(json_text(token, "AccessorID"), "acls-disabled");
+}
+
+void cli_hint_hidden_allocs(struct cli *cli)
+{
     fflush(stdout);
-    if (cli_hints_enabled(cli) && cli_get(cli, &token, "/v1/acl/token/self") == 0 &&
-        nm_streq(json_text(token, "Type"), "client"))
+    if (cli_hints_enabled(cli) && !cli_token_reads_all_namespaces(cli))
         fputs("\n==> This result includes only the namespaces in which the token has the "
               "capability read-job. Allocations of other namespaces can still run.\n",
               stderr);

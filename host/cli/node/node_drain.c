@@ -105,8 +105,12 @@ static void drain_print_result(struct cli *cli, const char *node, size_t staying
                         "The drain has ended, but %zu allocation%s can still run on node "
                         "\"%s\"",
                         staying_count, staying_count == 1 ? "" : "s", node);
-    else
+    else if (cli_token_reads_all_namespaces(cli))
         cli_print_event(cli, "", "All allocations on node \"%s\" have stopped", node);
+    else
+        cli_print_event(
+            cli, "",
+            "The allocations on node \"%s\" that this token can read have stopped", node);
     cli_hint_hidden_allocs(cli);
 }
 
@@ -175,6 +179,9 @@ static int options_check(const struct cli *cli)
                                "-deadline can't be combined with -force or -no-deadline");
     if (force && endless)
         return cli_usage_error(cli, "-force and -no-deadline are mutually exclusive");
+    if (cli_flag(cli, "monitor") && (cli_given(cli, "deadline") || force || endless))
+        cli_warn(
+            "With -monitor, the deadline does not change. To change it, use -enable");
     return 0;
 }
 

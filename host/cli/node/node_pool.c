@@ -219,6 +219,13 @@ static json_t *node_pool_from_spec(struct cli *cli, const json_t *spec)
         name = key;
         body = json_is_array(value) ? json_array_get(value, 0) : value;
     }
+    if (json_object_size(labelled) > 1 ||
+        json_array_size(json_member(labelled, nm_s(name))) > 1) {
+        nm_fail(&cli->err, -EINVAL,
+                "%s: the file has several node_pool blocks; write one file for each",
+                cli->args[0]);
+        return NULL;
+    }
     if (!name) {
         nm_fail(&cli->err, -EINVAL,
                 "%s: Missing node_pool block; A node_pool block with a label is "

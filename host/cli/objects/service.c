@@ -170,6 +170,8 @@ int cli_service_info(struct cli *cli)
 
 int cli_service_delete(struct cli *cli)
 {
+    if (cli_check_one_namespace(cli))
+        return 1;
     if (cli_delete(cli, NULL, "/v1/service/%s/%s", cli_esc(cli, cli->args[0]),
                    cli_esc(cli, cli->args[1])) < 0)
         return cli_fail("Error deleting service registration: %s", cli->err.what);

@@ -196,7 +196,7 @@ int cli_var_get(struct cli *cli)
     json_t *value = NULL;
     int r = 0;
 
-    if (!out)
+    if (!out || cli_check_one_namespace(cli))
         return 1;
     if (template_missing(cli, out))
         return cli_usage_error(cli,
@@ -279,6 +279,7 @@ int cli_var_list(struct cli *cli)
     variable_set_link(cli, NULL);
     if (*nm_s(cli->next_token))
         cli_warn("Next page token: %s", cli->next_token);
+    cli->next_token = "";
     json_decref(list);
     return r;
 }
@@ -338,7 +339,7 @@ int cli_var_purge(struct cli *cli)
     if (r == 0)
         printf("Successfully purged variable \"%s\"!\n", cli->args[0]);
     if (r == 0 && none)
-        cli_hint_nothing(cli, "variable", "nomad var list");
+        cli_hint_nothing(cli, "variable", "var list");
     return r;
 }
 
@@ -504,8 +505,8 @@ static void variable_hint_namespace(struct cli *cli, const char *ns)
         cli->status == 404)
         fprintf(stderr,
                 "\n==> The namespace \"%s\" does not exist, so no job reads this "
-                "variable yet. To list the existing ones: nomad namespace list\n",
-                ns);
+                "variable yet. To list the existing ones: nomad %s\n",
+                ns, cli_format_command(cli, "namespace list", NULL));
 }
 
 int cli_var_put(struct cli *cli)
@@ -520,7 +521,7 @@ int cli_var_put(struct cli *cli)
 
     if (r)
         return r;
-    index = cli_value(cli, "check-index");
+    index = cli_flag(cli, "force") ? NULL : cli_value(cli, "check-index");
     if (index && cli_parse_uint(cli, index, &n) < 0)
         return cli_fail("Error parsing check-index value \"%s\": %s", index,
                         cli->err.what);
@@ -536,8 +537,6 @@ int cli_var_put(struct cli *cli)
     if (!index && !cli_flag(cli, "force"))
         index = nm_arena_printf(cli->arena, "%lld",
                                 (long long)json_int(value, "ModifyIndex"));
-    if (cli_flag(cli, "force"))
-        index = NULL;
     if (*json_text(value, "Namespace") && !*cli->ns)
         cli->ns = nm_arena_str(cli->arena, json_text(value, "Namespace"));
     r = add_items(cli, value, has_path + has_spec);

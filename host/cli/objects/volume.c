@@ -92,24 +92,33 @@ static void print_csi(struct cli *cli, json_t *list)
     cli_table_print(&table, "");
 }
 
+/* Returns the parameters for -node and -node-pool, each with a leading "&". CSI volumes
+ * have no node pool. */
+static const char *volumes_format_filter(struct cli *cli, bool host)
+{
+    const char *pool = host ? cli_value(cli, "node-pool") : NULL;
+    const char *node = cli_value(cli, "node"), *query = "";
+
+    if (!nm_empty(pool))
+        query = nm_arena_printf(cli->arena, "&node_pool=%s", cli_esc(cli, pool));
+    if (!nm_empty(node))
+        query = nm_arena_printf(cli->arena, "%s&node_id=%s", query,
+                                cli_esc(cli, node_id_complete(cli, node)));
+    return query;
+}
+
 /* Prints the list of host volumes, or of CSI volumes, with a heading. Returns 0 or an
  * exit code. */
 static int volumes_print_list(struct cli *cli, bool host)
 {
-    static const char *const names[][2] = { { "node-pool", "node_pool" } };
-    const char *query = cli_query(cli, names, NM_COUNT(names)),
-               *node = cli_value(cli, "node");
+    const char *query = volumes_format_filter(cli, host);
     bool plain = !cli_flag(cli, "json") && !cli_value(cli, "t");
     json_t *all = NULL;
     int r;
 
-    if (!nm_empty(node))
-        query = nm_arena_printf(cli->arena, "%s&node_id=%s", query,
-                                cli_esc(cli, node_id_complete(cli, node)));
     if (plain)
         puts(host ? "Dynamic Host Volumes" : "Container Storage Interface");
-    if (cli_get(cli, &all, "/v1/volumes?type=%s%s%s", host ? "host" : "csi",
-                *query ? "&" : "", *query ? query + 1 : "") < 0)
+    if (cli_get(cli, &all, "/v1/volumes?type=%s%s", host ? "host" : "csi", query) < 0)
         return cli_fail("Error querying %s volumes: %s", host ? "host" : "CSI",
                         cli->err.what);
     if (!cli_print_formatted(cli, all, &r)) {
@@ -164,8 +173,8 @@ static int volume_search(struct cli *cli, bool host, const char *doing, const ch
     json_t *all = NULL, *hits;
     int r = 0;
 
-    if (cli_get(cli, &all, "/v1/volumes?type=%s&prefix=%s", host ? "host" : "csi",
-                cli_esc(cli, cli->args[0])) < 0)
+    if (cli_get(cli, &all, "/v1/volumes?type=%s&prefix=%s%s", host ? "host" : "csi",
+                cli_esc(cli, cli->args[0]), volumes_format_filter(cli, host)) < 0)
         return cli_fail("%s: %s", doing, cli->err.what);
     hits = volumes_filter_prefix(all, cli->args[0]);
     if (!json_array_size(hits)) {
@@ -367,7 +376,8 @@ static int volume_confirm(struct cli *cli, bool host, const json_t *stub,
 
 int cli_volume_delete(struct cli *cli)
 {
-    bool host = !strcmp(cli_value(cli, "type"), "host"), force = cli_flag(cli, "force");
+    bool host = !strcmp(cli_value(cli, "type"), "host");
+    bool force = host && cli_flag(cli, "force");
     const char *id = cli->args[0];
     json_t *stub = NULL;
     int r;
@@ -441,6 +451,9 @@ int cli_volume_detach(struct cli *cli)
 {
     const char *node_id = node_id_complete(cli, cli->args[1]);
 
+    if (cli_check_one_namespace(cli))
+        return 1;
+
     if (cli_delete(cli, NULL, "/v1/volume/csi/%s/detach?node=%s",
                    cli_esc(cli, cli->args[0]), cli_esc(cli, node_id)) == 0)
         return 0;
@@ -486,17 +499,39 @@ int cli_volume_claim_list(struct cli *cli)
     return r;
 }
 
+/* Returns the ID of the only claim with this short ID, and selects its namespace. Returns
+ * `given` if there is no such claim. */
+static const char *claim_id_complete(struct cli *cli, const char *given)
+{
+    json_auto_t *all = NULL;
+    json_t *claim, *found = NULL;
+    size_t i, count = 0;
+
+    if (strlen(given) < SHORT_ID_LEN || cli_get(cli, &all, "/v1/volumes/claims") < 0)
+        return given;
+    json_array_foreach (all, i, claim)
+        if (nm_has_prefix(json_text(claim, "ID"), given)) {
+            found = claim;
+            count++;
+        }
+    if (count != 1)
+        return given;
+    cli->ns = nm_arena_str(cli->arena, json_text(found, "Namespace"));
+    return nm_arena_str(cli->arena, json_text(found, "ID"));
+}
+
 int cli_volume_claim_delete(struct cli *cli)
 {
+    const char *id = claim_id_complete(cli, cli->args[0]);
     int r = cli_confirm(
-        cli, nm_arena_printf(cli->arena, "Are you sure you want to delete the claim %s?",
-                             cli->args[0]));
+        cli,
+        nm_arena_printf(cli->arena, "Are you sure you want to delete the claim %s?", id));
 
     if (r <= 0)
         return r < 0;
-    if (cli_delete(cli, NULL, "/v1/volumes/claim/%s", cli_esc(cli, cli->args[0])) < 0)
+    if (cli_delete(cli, NULL, "/v1/volumes/claim/%s", cli_esc(cli, id)) < 0)
         return cli_fail("Error deleting claim: %s", cli->err.what);
-    printf("Task group host volume claim %s successfully deleted\n", cli->args[0]);
+    printf("Task group host volume claim %s successfully deleted\n", id);
     return 0;
 }
 

@@ -235,6 +235,7 @@ static json_t *csi_volume(struct cli *cli, const json_t *spec)
  * requests. */
 static void volume_set_namespace(struct cli *cli, const json_t *value)
 {
+    cli_warn_overridden(cli, "namespace", json_text(value, "Namespace"));
     if (*json_text(value, "Namespace"))
         cli->ns = nm_arena_str(cli->arena, json_text(value, "Namespace"));
 }
@@ -255,7 +256,7 @@ static int volume_set_existing(struct cli *cli, json_t *value)
     json_t *list = NULL;
     int r = 0;
 
-    if (!id)
+    if (nm_empty(id)) /* An empty prefix would select the only volume. */
         return 0;
     if (cli_get(cli, &list, "/v1/volumes?type=host&prefix=%s", cli_esc(cli, id)) < 0)
         return cli_fail("Could not find existing volume to update: %s", cli->err.what);
@@ -397,7 +398,7 @@ static int volume_make(struct cli *cli, bool create)
         r = cli_fail("Error unknown volume type: %s", type);
         if (json_member(spec, "job") && !cli_hints_disabled())
             fprintf(stderr, "\n==> This is a job file. To run it: nomad job run %s\n",
-                    cli_shell_quote(cli, cli->args[0]));
+                    cli_format_object(cli, cli->ns, cli->args[0]));
         else
             cli_hint_value(cli, "type", type, "host csi");
     }
@@ -493,6 +494,8 @@ static json_t *option_get_pairs(struct cli *cli, const char *option)
             json_object_set_new(object,
                                 nm_arena_strn(cli->arena, v[i], (size_t)(eq - v[i])),
                                 json_string(eq + 1));
+        else
+            cli_warn("A value of -%s is ignored, because it is not KEY=VALUE", option);
     }
     return object;
 }

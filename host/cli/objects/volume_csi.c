@@ -332,6 +332,8 @@ int cli_volume_init(struct cli *cli)
     bool host = !strcmp(cli_value(cli, "type"), "host"), json = cli_flag(cli, "json");
     const char *path = cli->args_n ? cli->args[0] : json ? "volume.json" : "volume.hcl";
 
+    if (!host && !nm_streq(cli_value(cli, "type"), "csi"))
+        return cli_fail("No such volume type \"%s\"", cli_value(cli, "type"));
     if (access(path, F_OK) == 0)
         return cli_fail("Volume specification \"%s\" already exists", path);
     return cli_write_example(

@@ -22,28 +22,37 @@ static bool print_plain(const char *text, size_t length, void *arg)
     return true;
 }
 
+/* Replaces a prefix in -node-id with the full ID. Returns 0 or an exit code. */
+static int option_complete_node_id(struct cli *cli)
+{
+    const char *node = nm_s(cli_value(cli, "node-id"));
+    json_auto_t *found = NULL;
+    int r;
+
+    if (!*node || nm_is_uuid(node))
+        return 0;
+    r = cli_find_id(cli, "querying node", "node", "/v1/nodes", node, cli_print_node_names,
+                    &found);
+    if (r == 0)
+        cli_set_option(cli, "node-id", nm_arena_str(cli->arena, json_text(found, "ID")));
+    return r;
+}
+
 int cli_monitor(struct cli *cli)
 {
     struct cli_frames frames = { .out = stdout };
-    const char *node = nm_s(cli_value(cli, "node-id"));
-    json_t *found = NULL;
-    int r;
+    int r = option_complete_node_id(cli);
 
-    if (*node && !nm_is_uuid(node)) {
-        r = cli_find_id(cli, "querying node", "node", "/v1/nodes", node,
-                        cli_print_node_names, &found);
-        if (r)
-            return r;
-        node = nm_arena_str(cli->arena, json_text(found, "ID"));
-        json_decref(found);
-    }
+    if (r)
+        return r;
     cli_exit_on_interrupt();
     r = cli_stream(cli, cli_frames_receive, &frames,
                    "/v1/agent/monitor?log_include_location=%s&log_json=%s"
                    "&log_level=%s&node_id=%s&server_id=%s",
                    cli_flag(cli, "log-include-location") ? "true" : "false",
                    cli_flag(cli, "json") ? "true" : "false",
-                   cli_esc(cli, nm_s(cli_value(cli, "log-level"))), cli_esc(cli, node),
+                   cli_esc(cli, nm_s(cli_value(cli, "log-level"))),
+                   cli_esc(cli, nm_s(cli_value(cli, "node-id"))),
                    cli_esc(cli, nm_s(cli_value(cli, "server-id"))));
     nm_buf_done(&frames.text);
     if (r < 0) {
@@ -62,7 +71,11 @@ int cli_monitor_export(struct cli *cli)
                                             { "follow", "follow" },
                                             { "on-disk", "on_disk" } };
 
-    const char *query = cli_query(cli, names, NM_COUNT(names));
+    const char *query;
+
+    if (option_complete_node_id(cli))
+        return 1;
+    query = cli_query(cli, names, NM_COUNT(names));
 
     if (!cli_value(cli, "service-name") && !cli_flag(cli, "on-disk"))
         cli_fail("==> One of -service-name or -on-disk must be set");

@@ -251,8 +251,10 @@ int cli_operator_snapshot_restore(struct cli *cli)
         (cli->status != 200 && cli_set_response_error(cli, &raw.answer) < 0)) {
         r = cli_fail("Failed to get restore snapshot: %s", cli->err.what);
         cli_hint_unsure(
-            cli,
-            "job status (after a restore, changes newer than the snapshot are gone)");
+            cli, nm_arena_printf(
+                     cli->arena,
+                     "%s (after a restore, changes newer than the snapshot are gone)",
+                     cli_format_command(cli, "job status", NULL)));
     } else
         r = puts("Snapshot Restored") < 0;
     nm_buf_done(&raw.head);

@@ -52,6 +52,15 @@ int cli_sentinel_delete(struct cli *cli)
     return 0;
 }
 
+/* Returns true if a stored policy with this name can refuse requests. */
+static bool policy_is_mandatory(struct cli *cli, const char *name)
+{
+    json_auto_t *policy = NULL;
+
+    return cli_get(cli, &policy, "/v1/sentinel/policy/%s", cli_esc(cli, name)) == 0 &&
+           nm_has_suffix(json_text(policy, "EnforcementLevel"), "-mandatory");
+}
+
 int cli_sentinel_apply(struct cli *cli)
 {
     const char *name = cli->args[0], *path = cli->args[1],
@@ -59,6 +68,7 @@ int cli_sentinel_apply(struct cli *cli)
                *description = cli_value(cli, "description");
     struct nm_buf text = { 0 };
     json_t *body;
+    bool is_lowered;
     int r;
 
     if (!cli_value(cli, "scope"))
@@ -73,10 +83,14 @@ int cli_sentinel_apply(struct cli *cli)
     nm_buf_done(&text);
     if (!body)
         return cli_fail("The policy in %s is not valid UTF-8 text", path);
+    is_lowered = !cli_given(cli, "level") && policy_is_mandatory(cli, name);
     r = cli_request(cli, "PUT", body, NULL, "/v1/sentinel/policy/%s", cli_esc(cli, name));
     json_decref(body);
     if (r < 0)
         return cli_fail("Error writing Sentinel policy: %s", cli->err.what);
     printf("Successfully wrote \"%s\" Sentinel policy!\n", name);
+    if (is_lowered)
+        cli_warn("Warning: the policy was mandatory. It is now advisory and refuses "
+                 "nothing. To enforce it, repeat the command with -level");
     return 0;
 }

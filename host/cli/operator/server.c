@@ -249,7 +249,7 @@ static int node_find_id(struct cli *cli, const char **ret)
     int r;
 
     *ret = "";
-    if (!id)
+    if (nm_empty(id))
         return 0;
     r = cli_find_id(cli, "querying node", "node", "/v1/nodes", id, cli_print_node_names,
                     &n);

@@ -49,6 +49,14 @@ static const struct {
     { "quotas", "Quotas", cli_quota_status },
 };
 
+bool cli_list_contains(const json_t *list, const char *text)
+{
+    for (size_t i = 0; i < json_array_size(list); i++)
+        if (nm_streq(nm_s(json_string_value(json_array_get(list, i))), text))
+            return true;
+    return false;
+}
+
 int cli_print_ambiguous(struct cli *cli, const json_t *matches)
 {
     cli_fail("Multiple matches found for id \"%s\"", cli->args[0]);
@@ -93,7 +101,7 @@ int cli_status(struct cli *cli)
             continue;
         all += json_array_size(hits);
         is_only = i;
-        if (!strcmp(nm_s(json_string_value(json_array_get(hits, 0))), cli->args[0])) {
+        if (cli_list_contains(hits, cli->args[0])) {
             exact++;
             is_exact = i;
         }

@@ -163,8 +163,7 @@ static size_t certificate_names(struct cli *cli, const struct tls_kind *kind,
                                 const char *region, const char *domain, const char **ret)
 {
     const char *const *more;
-    size_t n = NM_MIN(cli_list(cli, "additional-dnsname", &more), (size_t)NAMES_MAX),
-           at = 0;
+    size_t n = cli_list(cli, "additional-dnsname", &more), at = 0;
     bool global = !strcmp(region, "global"), own = strcmp(domain, "nomad") != 0;
 
     for (size_t i = 0; i < n; i++)
@@ -183,8 +182,7 @@ static size_t option_get_addresses(struct cli *cli, const struct tls_kind *kind,
                                    const char **ret)
 {
     const char *const *more;
-    size_t n = NM_MIN(cli_list(cli, "additional-ipaddress", &more), (size_t)NAMES_MAX),
-           at = 0;
+    size_t n = cli_list(cli, "additional-ipaddress", &more), at = 0;
 
     for (size_t i = 0; i < n; i++)
         if (*more[i])
@@ -225,7 +223,7 @@ static int certificate_sign(struct cli *cli, const struct tls_kind *kind,
                             const char *region, const char *domain, struct nm_buf *cert,
                             struct nm_buf *key)
 {
-    const char *dns[NAMES_MAX + 4], *ips[NAMES_MAX + 1];
+    const char *dns[NAMES_MAX + 4], *ips[NAMES_MAX + 1], *const *more;
     const char *ca_path = path_insert_domain(cli, cli_value(cli, "ca"), domain);
     const char *key_path = path_insert_domain(cli, cli_value(cli, "key"), domain);
     struct cert_leaf leaf = { .dns = dns,
@@ -234,6 +232,11 @@ static int certificate_sign(struct cli *cli, const struct tls_kind *kind,
     struct nm_buf ca = { 0 }, ca_key = { 0 };
     int days = option_get_days(cli, 365), r = days ? 0 : 1, x;
 
+    if (cli_list(cli, "additional-dnsname", &more) > NAMES_MAX ||
+        cli_list(cli, "additional-ipaddress", &more) > NAMES_MAX)
+        return cli_fail(
+            "At most %d additional names and %d additional addresses are possible",
+            NAMES_MAX, NAMES_MAX);
     leaf.common_name =
         nm_arena_printf(cli->arena, "%s.%s.%s", kind->option, region, domain);
     leaf.dns_n = certificate_names(cli, kind, region, domain, dns);

@@ -30,6 +30,8 @@ static const char *object_find_path(struct cli *cli, const char *id)
         const char *first = nm_s(json_string_value(json_array_get(hits, 0)));
         if (!json_array_size(hits))
             continue;
+        if (cli_list_contains(hits, id)) /* With "*", it need not be the first match. */
+            first = id;
         n += json_array_size(hits);
         path = nm_arena_printf(cli->arena, "%s%s", kinds[i].path, cli_esc(cli, first));
         if (i == 0 && !nm_empty(cli->ns)) {

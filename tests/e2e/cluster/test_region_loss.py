@@ -214,6 +214,8 @@ def test_copy_of_a_job_changes_one_region():
     assert east.put('/v1/recommendations/apply', {'Apply': [advice['ID']]})['Errors'] == []
     east.cli('job', 'revert', '-detach', 'web', str(started))
     assert 'Only region "east" changes' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'web'))
+    plan = west.cli('job', 'plan', '-json', '-', stdin=east.cli('job', 'inspect', 'web'), code=None)
+    assert plan.count('Job Modify Index') == 1 and 'Region: "west"' not in plan
     # A failover would run the count of an invented region, which no policy has admitted.
     for region, failover in ({'Name': 'nowhere'}, True), ({'Count': 50}, True), ({}, False):
         copy = east.get('/v1/job/web')

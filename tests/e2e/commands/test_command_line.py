@@ -258,6 +258,13 @@ def test_drain_reports_what_still_runs(agent):
     token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['nodes']})['SecretID']
     for args in ['drain', '-monitor', node], ['status', '-allocs'], ['status', '-short', node]:
         check_contains(cli_with_hints(agent, 'node', *args, code=0, NOMAD_TOKEN=token), 'capability read-job')
+    check_contains(agent.cli('node', 'drain', '-monitor', node, NOMAD_TOKEN=token), 'that this token can read have stopped')
+
+
+def test_drain_without_access_control():
+    text = cli_with_hints(PlainAgent(BUILD).start(), 'node', 'drain', '-enable', '-self', '-yes', code=0)
+    check_contains(text, 'All allocations on node')
+    check_lacks(text, 'read-job')
 
 
 def test_volume_on_ineligible_node(agent):

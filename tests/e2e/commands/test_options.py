@@ -344,3 +344,83 @@ def test_blocks_of_specifications(agent):
     block = 'capabilities {\ndisabled_task_drivers = ["x"]\n}\n'
     check_contains(agent.cli('namespace', 'apply', '-', stdin='name = "team"\n' + 2 * block), 'only the first')
     assert agent.get('/v1/namespace/team')['Capabilities']['DisabledTaskDrivers'] == ['x']
+
+
+def test_options_after_arguments(agent):
+    job_submit(agent, 'web', FOREVER, group='count = 0')
+    for command in (['job', 'stop', '-detach', 'web', '-namespace=team'], ['var', 'put', 'app', 'a=1', '-namespace=team'],
+                    ['node', 'meta', 'apply', 'rack=7', '-node-id=ffff'], ['job', 'action', '-job=web', 'clean', '-namespace=team']):
+        check_contains(agent.cli(*command, code=1), 'must come before the arguments')
+    assert not agent.get('/v1/job/web')['Stop'] and agent.get('/v1/vars') == []
+    agent.cli('var', 'put', '--', 'app', '-namespace=team')
+    assert agent.get('/v1/var/app')['Items'] == {'-namespace': 'team'}
+    assert '-verbose' in agent.cli('var', 'lock', 'lock', 'echo', '-verbose')
+
+
+def test_input_without_effect(agent):
+    def run(command, **more):
+        return agent.cli(*command.split(), NOMAD_CLI_SHOW_HINTS='1', **more)
+
+    node = agent.get('/v1/nodes')[0]['ID']
+    job = f'job "web" {{\nnamespace = "default"\n{group_text("g", "count = 0")}}}'
+    check_contains(run('job run -detach -namespace=team -', stdin=job), '-namespace=team has no effect')
+    for option, command in [('filter', f'node status -filter=x {node}'), ('monitor', 'deployment status -monitor'),
+                            ('all', 'job deployments -latest -all web'), ('check-index', 'var put -force -check-index=1 app a=1'),
+                            ('template', 'var get -template=x app'), ('node-pool', 'volume status -type=csi -node-pool=x')]:
+        check_contains(run(command), f'-{option} had no effect')
+    for command in ('node status -os -allocs -verbose', 'var get -t={{.Path}} app', 'var lock -early-return -backoff=1s lock true',
+                    'job run -detach -namespace=default -allow-invalid-tasks -', 'job stop -yes -purge -detach web'):
+        assert 'no effect' not in run(command, stdin=job)
+    check_contains(run(f'node meta read {node}'), f'ignores "{node}"')
+    for form in '-json', '':
+        assert len(re.findall('page.token', run(f'node pool list -per-page=1 {form}'))) == 1
+
+    apply = 'sentinel apply -scope=submit-job %s rule -'
+    for level, warns in ('-level=hard-mandatory', False), ('', True), ('', False):
+        assert ('now advisory' in run(apply % level, stdin='main = true')) == warns
+    run('node pool apply -', stdin='node_pool "a" {}\nnode_pool "b" {}\n', code=1)
+    run('tls ca create')
+    check_contains(run('tls cert create -cli ' + ' '.join(f'-additional-dnsname=n{i}' for i in range(257)), code=1), 'At most 256')
+
+
+def test_prefixes_select_only_matches(agent):
+    node = agent.get('/v1/nodes')[0]['ID']
+    job_submit(agent, 'web', FOREVER, group='count = 0')
+    agent.cli('job', 'stop', '-yes', '-detach', '', code=1)
+    for prefix in '', node[:2] + ('1' if node[2] == '0' else '0'):
+        agent.cli('node', 'eligibility', '-disable', prefix, code=1)
+    assert agent.get(f'/v1/node/{node}')['SchedulingEligibility'] == 'eligible' and not agent.get('/v1/job/web')['Stop']
+    for prefix in node[:3], node[:9], node[:10], node:
+        check_contains(agent.cli('node', 'status', '-short', prefix), node)
+
+    agent.cli('volume', 'create', '-', stdin='type = "host"\nname = "data"\nplugin_id = "mkdir"\n')
+    agent.cli('volume', 'status', f'-node={node[:8]}', 'data')
+    agent.cli('volume', 'status', '-node=zz', 'data', code=1)
+    job_submit(agent, 'db', FOREVER, group='volume "v" {\ntype = "host"\nsource = "data"\nsticky = true\n}')
+    claim = agent.until(lambda: agent.get('/v1/volumes/claims'), 'the claim')[0]['ID']
+    check_contains(agent.cli('volume', 'claim', 'delete', '-y', claim[:8]), claim)
+
+
+def test_commands_in_all_namespaces(agent):
+    agent.cli('namespace', 'apply', 'team')
+    for namespace, name in ('default', 'web-old'), ('team', 'web'), ('default', 'db'):
+        agent.cli('job', 'run', '-detach', f'-namespace={namespace}', job_file(agent, name, FOREVER, group='count = 0'))
+    assert re.search(r'Namespace += team', agent.cli('status', '-namespace=*', 'web'))
+    check_contains(agent.cli('ui', '-show-url', '-namespace=*', 'web'), 'web@team')
+    agent.cli('job', 'stop', '-yes', '-detach', '-namespace=*', 'db', 'web')
+    assert sorted(job['ID'] for job in agent.get('/v1/jobs?namespace=*') if job['Stop']) == ['db', 'web']
+    for command in 'var get app', 'service delete web id', 'volume detach db ffff':
+        check_contains(agent.cli(*command.split(), code=1, NOMAD_NAMESPACE='*'), 'needs one namespace')
+    check_contains(agent.cli('var', 'purge', '-namespace=team', 'absent', NOMAD_CLI_SHOW_HINTS='1'), 'nomad var list -namespace team\n')
+
+
+def test_count_of_deleted_evaluations(agent):
+    job_submit(agent, 'idle', FOREVER, group='count = 0')
+    job_submit(agent, 'web', FOREVER, group='update {\nmax_parallel = 0\n}')
+    agent.wait_for_alloc('web')
+    agent.until(lambda: all(item['Status'] == 'complete' for item in agent.get('/v1/evaluations')), 'complete evaluations')
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=true')
+    before = len(agent.get('/v1/evaluations'))
+    output = agent.cli('eval', 'delete', '-yes', '-filter=Status == complete')
+    assert len(agent.get('/v1/evaluations')) == 1
+    check_contains(output, f'deleted {before - 1} evaluation', 'are active: 1')

@@ -435,6 +435,9 @@ def test_jobs_are_paged():
     for count in 1, 500:
         browser.until('((ids) => ids[0] == "waiting" && ids.includes(arguments[1]))(readJobs({ query: {} }, { attentionCount: arguments[0] })'
                       '.attention.map((job) => job.ID))', 'the dispatched job after the other fault', count, child)
+    verdict = browser.js('''return import(new URL("views/overview.js", document.querySelector("script[src]").src))
+        .then(({ verdict }) => JSON.stringify(verdict([{ more: "next" }], { job: [{ state: ["bad"] }] })))''')
+    assert 'At least 1 job needs attention' in verdict
     browser.open('about:blank')
     agent.stop()
 

@@ -92,7 +92,7 @@ function jobsCard(route, { first, firstJobs, attention }) {
 
 function deploymentsCard() {
   const res = read(`/v1/deployments?namespace=*&reverse=true&per_page=100&filter=${ACTIVE_FILTER}`, ['Deployment']);
-  return !!res.data?.length && card('Running deployments', null, foldedList(res.data.map((deployment) => h('li', {},
+  return !!res.data?.length && card('Running deployments', res.more && h('small', {}, `The newest ${res.data.length}`), foldedList(res.data.map((deployment) => h('li', {},
     h('span', {}, jobLink(deployment.JobID, deployment.Namespace), ` version ${deployment.JobVersion}`,
       h('small', { class: 'reason' }, deployment.StatusDescription)),
     allocStrip(deploymentProgress(Object.values(deployment.TaskGroups || {})))))));
@@ -114,10 +114,10 @@ function eventsCard() {
 }
 
 // Returns one status for all that the token can read, or null while a part is unknown.
-function verdict(responses, problems) {
+export function verdict(responses, problems) {
   const kinds = Object.entries(problems).filter(([, list]) => list.length);
   const all = kinds.flatMap(([, list]) => list);
-  const subject = kinds.map(([kind, list]) => format.plural(list.length, kind)).join(' and ');
+  const subject = (responses.some((res) => res.more) ? 'At least ' : '') + kinds.map(([kind, list]) => format.plural(list.length, kind)).join(' and ');
   if (all.length) return statusMark([all.some(({ state }) => state[0] === 'bad') ? 'bad' : 'wait', `${subject} ${all.length === 1 ? 'needs' : 'need'} attention`]);
   const scope = isAllowed('MANAGEMENT', '*') ? '' : ' that your token can read';
   return responses.every((res) => (res.error ? res.error.status === 403 : res.data)) ? statusMark(['good', `Nothing${scope} needs attention`]) : null;
