@@ -9,6 +9,7 @@
 #include "endpoints/access/admit.h"
 
 #include "acl/acl.h"
+#include "base/memory/hash.h"
 #include "jobspec/admission/governance.h"
 #include "endpoints/access/policy.h"
 
@@ -237,10 +238,17 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
 }
 
 /* ---- the decision ------------------------------------------------------------------ */
+/* Passes the warnings that the caller lacks: plugins repeat them for a patched job. */
 static void admit_pass_warnings(struct admit_call *admit)
 {
-    for (uint32_t i = 0; admit->request.warnings && i < admit->warnings.n; i++)
-        nm_strings_push(admit->arena, admit->request.warnings, admit->warnings.v[i]);
+    _cleanup_(nm_places_done) struct nm_places known = { 0 };
+    nomad_strings *all = admit->request.warnings;
+
+    for (uint32_t i = 0; all && i < all->n; i++)
+        nm_places_put(&known, all->v[i], i);
+    for (uint32_t i = 0; all && i < admit->warnings.n; i++)
+        if (nm_places_get(&known, admit->warnings.v[i]) == NM_NOWHERE)
+            nm_strings_push(admit->arena, all, admit->warnings.v[i]);
 }
 
 static int admit_check_size(const struct admit_call *admit, struct nm_error *reterr)
@@ -437,8 +445,7 @@ static void admit_start(struct admit_call *admit)
     }
     if (plugins->decide) {
         admit_find_policies(admit);
-        with_plugins = !admit->request.is_patched &&
-                       plugins->applies(admit->operation, plugins->arg);
+        with_plugins = plugins->applies(admit->operation, plugins->arg);
     }
     if (!with_plugins && !admit->policies.n) {
         admit_finish(admit);

@@ -33,8 +33,7 @@ struct admit_request {
      * is derived. A soft-mandatory policy that also refuses this job is only a warning,
      * because a user with the right may have overridden it. Can be NULL. */
     const struct nm_job *origin;
-    bool accepts_patch; /* policy plugins can change the job */
-    bool is_patched;    /* the plugins have changed the job, and are not asked again */
+    bool accepts_patch; /* policy plugins can change the job; otherwise they only judge */
     /* Another region has checked the rights of the user, and sends the job. The policies
      * see the token that the job names, and `override` is the user's option. */
     bool from_region, override;
@@ -43,7 +42,8 @@ struct admit_request {
 };
 
 /* Receives the decision; `error` is NULL unless the object is refused. If `patched` is
- * set, the job is not admitted yet: validate `patched`, and admit it with is_patched. */
+ * set, the job is not admitted yet: validate `patched`, and admit it without
+ * accepts_patch. */
 typedef void admit_cb(void *arg, const struct nm_error *error, struct nm_job *patched);
 
 /* Checks the caller's rights for the volumes of a job, the drivers and node pools of the

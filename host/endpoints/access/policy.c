@@ -220,11 +220,43 @@ static struct nm_value *value_merge_patch(struct nm_arena *arena,
     return to;
 }
 
+/* Prepares `patch`, which was written for `original`, for the result of earlier patches.
+ * A patch replaces a list as a whole, and would so undo their changes of that list. A
+ * list that this patch only repeats gets their result. Fails if both change a list. */
+static int patch_rebase(struct nm_value *patch, const struct nm_value *original,
+                        const struct nm_value *current, struct nm_error *reterr)
+{
+    if (patch->type != NM_MAP || current->type != NM_MAP)
+        return 0;
+    for (size_t i = 0; i < patch->n; i++) {
+        struct nm_value *wanted = patch->v[i], *now = nm_value_get(current, patch->k[i]);
+        const struct nm_value *was = original && original->type == NM_MAP
+                                         ? nm_value_get(original, patch->k[i])
+                                         : NULL;
+
+        if (!now || now == was)
+            continue;
+        if (patch_rebase(wanted, was, now, reterr) < 0)
+            return reterr->code;
+        if (wanted->type != NM_LIST || now->type != NM_LIST ||
+            (was && nm_value_equal(now, was)))
+            continue;
+        if (was && nm_value_equal(wanted, was))
+            patch->v[i] = now;
+        else if (!nm_value_equal(wanted, now))
+            return nm_fail(reterr, -EINVAL,
+                           "two patches change the list %.100s, and one would undo the "
+                           "other: ask the operator to combine them in one rule",
+                           patch->k[i]);
+    }
+    return 0;
+}
+
 struct nm_job *policy_patch_job(struct nm_arena *arena, const struct nm_job *job,
                                 const nomad_strings *patches, struct nm_error *reterr)
 {
     struct nm_job *patched = NM_NEW(arena, nm_job);
-    struct nm_value *value, *patch;
+    struct nm_value *original = NULL, *value, *patch;
     struct nm_buf json = { 0 };
     const char *text;
     int r;
@@ -233,10 +265,13 @@ struct nm_job *policy_patch_job(struct nm_arena *arena, const struct nm_job *job
     nm_json_encode(&nm_job_schema, job, NM_JSON_HTTP, &json);
     text = nm_arena_str(arena, nm_buf_cstr(&json));
     nm_buf_done(&json);
-    r = nm_value_from_json(arena, text, strlen(text), &value, reterr);
+    r = nm_value_from_json(arena, text, strlen(text), &original, reterr);
+    value = original;
     for (uint32_t i = 0; r >= 0 && i < patches->n; i++) {
         text = patches->v[i];
         r = nm_value_from_json(arena, text, strlen(text), &patch, reterr);
+        if (r >= 0)
+            r = patch_rebase(patch, original, value, reterr);
         if (r >= 0)
             value = value_merge_patch(arena, value, patch);
     }

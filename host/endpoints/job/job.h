@@ -52,6 +52,7 @@ struct job_admission {
     bool is_stored_version;
     bool is_regional_copy;        /* see job_is_regional_copy() */
     struct admit_request request; /* only the flags are set by the caller */
+    bool is_patched;              /* policy plugins have changed the job */
     struct job_checked result;
     nomad_strings warnings; /* of the validation and of the policies */
 };

@@ -679,7 +679,7 @@ static void job_on_admitted(void *arg, const struct nm_error *error,
         return;
     }
     if (patched) {
-        admission->request.is_patched = true;
+        admission->is_patched = true;
         if (job_validate_start(call, patched, &admission->result, job_on_validated))
             job_on_validated(call);
         return;
@@ -700,11 +700,11 @@ static void job_on_validated(struct endpoint_call *call)
         return;
     }
     /* Keep the warnings from before a patch: the patched job has its defaults already. */
-    if (!admission->request.is_patched)
+    if (!admission->is_patched)
         admission->warnings = result->warnings;
     admission->request.job = result->job;
     admission->request.warnings = &admission->warnings;
-    admission->request.accepts_patch = true;
+    admission->request.accepts_patch = !admission->is_patched;
     admit_object(call, &admission->request, job_on_admitted, call);
 }
 

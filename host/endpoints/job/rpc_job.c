@@ -268,7 +268,9 @@ int job_prepare_update(struct endpoint_call *call,
                                        error);
     if (r < 0)
         return r;
-    job_keep_scaled_values(call, in, job, old);
+    /* The policies have seen these values, and a second copy would undo their patch. */
+    if (!call->job_admission->is_patched)
+        job_keep_scaled_values(call, in, job, old);
     /* check again: the counts may now come from the stored job */
     r = jobspec_check_count(job, server_get_options(call->server)->admission, error);
     if (r < 0)

@@ -64,6 +64,7 @@ class Opa:
     def __init__(self):
         self.port, = free_ports(1)
         self.questions, self.server = [], None
+        self.rules = {'/v1/data/nomad/admission': lambda question: self.decide_request(question)}
 
     def start(self):
         outer = self
@@ -75,7 +76,7 @@ class Opa:
             def do_POST(self):
                 q = json.loads(self.rfile.read(int(self.headers['Content-Length'])))['input']
                 outer.questions.append(q)
-                body = json.dumps({'result': outer.decide_request(q)} if self.path == '/v1/data/nomad/admission' else {}).encode()
+                body = json.dumps({'result': outer.rules[self.path](q)} if self.path in outer.rules else {}).encode()
                 self.send_response(200)
                 self.send_header('Content-Type', 'application/json')
                 self.send_header('Content-Length', str(len(body)))
@@ -180,6 +181,45 @@ def test_policy_decides():
         check_contains(job_submit(agent, 'patched', 'anna', code=1), 'owner : Result: false')
         agent.put('/v1/job/good/scale', {'Count': 0, 'Target': {'Group': 'g'}})
         check_equal((opa.questions[-1]['operation'], opa.questions[-1]['job']['TaskGroups'][0]['Count']), ('job.register', 0))
+    opa.stop()
+
+
+def test_job_does_not_escape_by_patches():
+    """A job can neither undo the patch of a rule, nor use the patch of one rule to avoid another rule."""
+    def limit(q):
+        """Lowers the count and the memory of the jobs of guests, and repeats the groups of other jobs."""
+        groups = q['job']['TaskGroups']
+        if q['job']['Meta']['owner'].startswith('guest'):
+            groups[0]['Count'] = 0
+            groups[0]['Tasks'][0]['Resources']['MemoryMB'] = 16
+        return {'deny': [], 'patch': {'TaskGroups': groups}}
+
+    def add_helper(q):
+        """Adds a task with the memory that the job asks for."""
+        groups, memory = q['job']['TaskGroups'], q['job']['Meta']['owner'].partition('+')[2]
+        if not memory:
+            return True
+        groups[0]['Tasks'].append({'Name': 'helper', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'},
+                                   'Resources': {'CPU': 20, 'MemoryMB': int(memory)}})
+        return {'deny': [], 'warn': ['the job gets a helper'], 'patch': {'TaskGroups': groups}}
+
+    def group_get(job):
+        group = agent.get(f'/v1/job/{job}')['TaskGroups'][0]
+        return group['Count'], [task['Resources']['MemoryMB'] for task in group['Tasks']]
+
+    opa = Opa().start()
+    opa.rules.update({'/v1/data/limit': limit, '/v1/data/helper': add_helper, '/v1/data/last': limit})
+    with closing(agent_start(opa, 'paths = ["nomad/admission", "limit", "helper", "last"]')) as agent:
+        job_submit(agent, 'kept', 'anna', 64)
+        job_submit(agent, 'kept', 'anna', 32, 0, '-preserve-resources')
+        check_equal(group_get('kept'), (1, [64]))
+        job_submit(agent, 'kept', 'guest', 32, 0, '-preserve-counts', '-preserve-resources')
+        check_equal(group_get('kept'), (0, [16]))
+
+        check_equal(job_submit(agent, 'small', 'anna+20').count('gets a helper'), 1)
+        check_equal(group_get('small'), (1, [32, 20]))
+        check_contains(job_submit(agent, 'large', 'anna+2000', code=1), 'task helper wants more than 1000 MB')
+        check_contains(' '.join(job_submit(agent, 'both', 'guest+20', code=1).split()), 'two patches change the list TaskGroups')
     opa.stop()
 
 
