@@ -94,9 +94,7 @@ static void mounts_add_layers(json_t *mounts, const char *folders)
     }
 }
 
-/* Returns a value for "Tmpfs" that keeps the engine from creating and filling a volume
- * for each VOLUME of the image. An export ignores mounts. */
-static json_t *image_cover_volumes(const json_t *image)
+json_t *image_cover_volumes(const json_t *image)
 {
     json_t *volumes = json_object_get(json_object_get(image, "Config"), "Volumes");
     json_t *covers = json_object(), *unused;
@@ -135,7 +133,7 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
     json_t *host = json_pack("{s:o,s:s}", "Mounts", mounts, "NetworkMode", "none");
     int code = 0;
 
-    if (engine_has_plain_export(task->instance)) {
+    if (engine_has_plain_export(task->instance)) { /* An export ignores mounts. */
         json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
     } else {
         mounts_add_layers(mounts, json_text(layers, "UpperDir"));

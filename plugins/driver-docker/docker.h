@@ -224,6 +224,12 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info);
 #define NO_SEARCH_ERROR                                                                  \
     "cannot search images for device files: use Docker Engine 23 or the storage driver " \
     "overlay2, or set allow_privileged of the agent's plugin \"docker\""
+/* devices.c: returns a value for "Tmpfs" that keeps the engine from creating and filling
+ * a volume for each VOLUME of the image. */
+json_t *image_cover_volumes(const json_t *image);
+/* populate.c: returns "HostConfig" for a helper container of the task's image. An image
+ * can hide a helper behind its own program, so the limits of `task_body` apply. */
+json_t *helper_host_config(const json_t *task_body);
 #define HELPER_ID_SIZE 80
 #define HELPER_ERROR "Failed to create a helper container"
 /* populate.c: creates a short-lived container, and frees `body`. If the engine refuses,

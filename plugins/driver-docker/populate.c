@@ -69,8 +69,7 @@ static int copier_add_capabilities(struct nomad_task *task, json_t *list)
     return 0;
 }
 
-/* An image can hide the keeper behind its own program, so the task's limits apply. */
-static json_t *copier_host_config(const json_t *task_body)
+json_t *helper_host_config(const json_t *task_body)
 {
     static const char *const inherited[] = {
         "CgroupParent", "CpuPeriod",  "CpuQuota",    "CpuShares", "CpusetCpus",
@@ -201,7 +200,7 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
     if (!folders->n)
         return 0;
     command = json_pack("[s,s]", PROGRAM_FOLDER "/keeper", "copy");
-    host = copier_host_config(task_body);
+    host = helper_host_config(task_body);
     code = copier_add_capabilities(task, json_object_get(host, "CapAdd"));
     for (uint32_t i = 0; code == 0 && i < folders->n; i++)
         code = copier_add_volume(task, folders->v[i], command,

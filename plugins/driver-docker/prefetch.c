@@ -209,6 +209,91 @@ static int image_check_volumes(struct nomad_task *task, const char *id,
     return code;
 }
 
+/* Returns true if the engine must search the image for a user or group. */
+static bool account_has_name(const char *account)
+{
+    return account[strspn(account, "0123456789:")] && !strstr(account, "${");
+}
+
+/* Returns true if only the image can define the names in user and group_add. An engine
+ * that imitates Docker also reads them from mounts. */
+static bool task_needs_image_accounts(const struct nomad_task *task,
+                                      const json_t *targets)
+{
+    const struct config *config = task->config;
+    bool has_name = account_has_name(task->user);
+
+    for (uint32_t i = 0; i < config->group_add.n; i++)
+        has_name |= account_has_name(config->group_add.v[i]);
+    return has_name && task_mounts_are_known(task) && !json_object_get(targets, "/etc") &&
+           !json_object_get(targets, "/etc/passwd") &&
+           !json_object_get(targets, "/etc/group");
+}
+
+/* Fails if the image lacks the user or a group of the task. The engine searches them only
+ * at a start, so this function starts a container whose program cannot exist. */
+static int image_check_accounts(struct nomad_task *task, const char *image_id,
+                                const json_t *request)
+{
+    const struct config *config = task->config;
+    const char *user = account_has_name(task->user) ? task->user : "0";
+    json_t *host = helper_host_config(request), *body;
+    struct http_answer answer;
+    char id[HELPER_ID_SIZE];
+    int code = image_describe(task, image_id, &answer);
+
+    json_object_set_new(host, "Tmpfs", image_cover_volumes(answer.json));
+    json_put_strings(host, "GroupAdd", &config->group_add);
+    body = json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:o}", "Image", image_id, "Entrypoint",
+                     "/dev/null/none", "User", user, "WorkingDir", "/", "Env",
+                     GPU_VARIABLE "=void", "HostConfig", host);
+    answer_done(&answer);
+    if (code < 0) {
+        json_decref(body);
+        return code;
+    }
+    helper_try_create(task, body, &answer, id);
+    if (*id) {
+        answer_done(&answer);
+        engine_request(task, task->instance, "POST", NULL, &answer,
+                       "/containers/%s/start", id);
+        engine_remove(task, id);
+    }
+    if (strstr(answer.message, "no matching entries in"))
+        code = nomad_fail(task, -ENOENT, "%s%s", engine_explain_error(answer.message),
+                          engine_shorten_error(answer.message));
+    answer_done(&answer);
+    return code;
+}
+
+/* Fails if the node lacks the source of a bind mount. The engine can have other files
+ * than this driver, and checks them before it searches the image. */
+static int mount_check_source(struct nomad_task *task, const struct mount *mount)
+{
+    struct http_answer answer = { 0 };
+    char source[PATH_MAX];
+    json_t *body;
+    int code = 0;
+
+    if (strcmp(mount->type, "bind") || *mount->source != '/' ||
+        strstr(mount->source, task->alloc_id))
+        return 0;
+    snprintf(source, sizeof source, "%s", mount->source);
+    engine_normalize_path(source);
+    body = json_pack("{s:s,s:{s:[{s:s,s:s,s:s}]}}", "Image", NO_IMAGE, "HostConfig",
+                     "Mounts", "Type", "bind", "Source", source, "Target", "/probe");
+    engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
+    if (strstr(answer.message, "bind source path does not exist"))
+        code = nomad_fail(task, -ENOENT,
+                          "the source %s of a mount does not exist on the node; create "
+                          "it, or correct source; if a task of the group creates it, set "
+                          "update.prefetch = false",
+                          source);
+    answer_done(&answer);
+    json_decref(body);
+    return code;
+}
+
 /* Fails if the engine certainly lacks the runtime of the task. */
 static int runtime_check(struct nomad_task *task, const struct config *config)
 {
@@ -381,6 +466,8 @@ int image_prefetch(struct nomad_task *task)
             code = image_check_devices(task, &rights, id);
         if (code == -EPERM)
             code = -EINVAL;
+        if (code == 0 && task_needs_image_accounts(task, targets))
+            code = image_check_accounts(task, id, request);
         image_release(task->instance, id);
     }
     /* These failures count as downloads, because an earlier task can repair them. */
@@ -392,6 +479,10 @@ int image_prefetch(struct nomad_task *task)
         code = network_check(task, known.network_mode);
     for (uint32_t i = 0; code == 0 && i < config->extra_networks.n; i++)
         code = network_check(task, config->extra_networks.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->mount.n; i++)
+        code = mount_check_source(task, config->mount.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->mounts.n; i++)
+        code = mount_check_source(task, config->mounts.v[i]);
     if (code == 0) /* The engine has the same status for temporary failures. */
         code = storage_check(task, &config->storage_opt);
     free(id);

@@ -15,6 +15,10 @@ E("the mount overlaps the engine's own folder; use another path, or set propagat
   "within the daemon root")
 E("the source of a mount does not exist on the node; create it, or correct source",
   "bind source path does not exist")
+E("the source of a volume mount is a name, not a path; for a path, write type = \"bind\"",
+  "for a local volume name")
+E("the engine does not have this volume driver; install its plugin, or correct volume_driver or driver_config",
+  "looking up volume plugin")
 E("a mount connects a folder with a file; make sure that the source exists, and has the type of the target",
   "mount a directory onto a file")
 E("two mounts have the same target; remove one from volumes, mount or volume_mount",

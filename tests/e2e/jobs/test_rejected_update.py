@@ -569,6 +569,32 @@ def test_engine_checks_storage_options_before_the_stop():
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 
+def test_engine_checks_users_and_bind_sources_before_the_stop():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    (engine.dir / 'root/etc/passwd').write_text('app:x:1000:1000::/:/bin/sh\n')
+    (engine.dir / 'root/etc/group').write_text('staff:x:50:\n')
+    engine.create_image('web:2')
+    agent = Agent(config='plugin "docker" {\n config {\n volumes { enabled = true }\n}\n}').start()
+
+    def submit(user, **options):
+        config = {'image': 'web:2', 'network_mode': 'none', 'args': ['sh', '-c', 'id; sleep 600']}
+        return update_submit(agent, {'Driver': 'docker', 'User': user, 'Config': config | options})
+
+    def bind(source):
+        return [{'type': 'bind', 'source': source, 'target': '/a'}]
+
+    old = submit('')
+    wait_for_event(agent, old, 'Started')
+    for user, options, reason in (('ap', {}, 'find user ap'), ('1000:staf', {}, 'find group staf'), ('', {'group_add': ['50', 'dock']}, 'find group dock'),
+                                  ('', {'mount': bind('/srv/missing')}, 'source /srv/missing'), ('', {'mounts': bind('/srv/other')}, 'source /srv/other')):
+        new = f'/v1/allocation/{submit(user, **options)}'
+        agent.until(lambda: reason in str(agent.get(new)['TaskStates']), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit('app', group_add=['staff'], mount=bind('/usr/missing/..'), mounts=[bind('local')[0] | {'target': '/b'}]), '50(staff)')
+    agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
+
+
 def test_engine_checks_log_options_before_the_stop():
     engine = Engine().start()
     engine.create_image('web:1')
