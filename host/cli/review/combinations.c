@@ -381,6 +381,41 @@ static void config_check_network(struct job_review *review,
                           "Remove it; the network block has hostname and dns.");
 }
 
+/* Returns true if the servers can add a proxy to the tasks of the group. */
+static bool group_has_mesh(const struct nm_task_group *group)
+{
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+
+        if (service && service->connect)
+            return true;
+    }
+    return false;
+}
+
+/* Reports the ports of a group whose containers all leave its network. */
+static void network_check_members(struct job_review *review,
+                                  const struct job_setting *block)
+{
+    const struct nm_network_resource *network = block->object;
+    const nm_list *tasks = &block->group->tasks;
+
+    if (!tasks->n || !nm_streq(network->mode, "bridge") || group_has_mesh(block->group) ||
+        !(network->dynamic_ports.n || network->reserved_ports.n))
+        return;
+    for (uint32_t i = 0; i < tasks->n; i++) {
+        const struct nm_task *task = tasks->v[i];
+
+        if (!task || !nm_streq(task->driver, "docker") ||
+            !review_pattern_matches("^[^$:]+$",
+                                    nm_value_get_str(task->config, "network_mode", "")))
+            return;
+    }
+    review_report(review, HCL_WARNING, setting_find_child(block, "mode"),
+                  "The ports lead to the network of the group, but network_mode puts "
+                  "each task into another network. Remove this mode or network_mode.");
+}
+
 static void config_check_class(struct job_review *review,
                                const struct job_setting *config)
 {
@@ -397,14 +432,7 @@ static bool group_has_only_raw_exec(const struct nm_task_group *group)
     for (uint32_t i = 0; i < tasks->n; i++)
         if (!tasks->v[i] || !nm_streq(NM_AT(nm_task, *tasks, i)->driver, "raw_exec"))
             return false;
-    /* The servers can add a proxy with another driver. */
-    for (uint32_t i = 0; i < group->services.n; i++) {
-        const struct nm_service *service = group->services.v[i];
-
-        if (service && service->connect)
-            return false;
-    }
-    return true;
+    return !group_has_mesh(group);
 }
 
 static void network_check_drivers(struct job_review *review,
@@ -627,6 +655,7 @@ void review_check_combinations(struct job_review *review,
         config_check_class(review, setting);
     } else if (nm_streq(setting->path, "group.network")) {
         network_check_drivers(review, setting);
+        network_check_members(review, setting);
     } else if (setting->field && setting->field->sub == &nm_port_schema &&
                nm_streq(setting->parent->path, "group.network")) {
         port_check_use(review, setting);
