@@ -658,6 +658,7 @@ static void volume_work_start(struct endpoint_call *call, const nm_list *volumes
         volume->allocations = (nm_list){ 0 };
         volume->access_mode = volume->attachment_mode = "";
         volume->create_index = volume->modify_index = 0;
+        volume->resource_exhausted = (struct nm_time){ .sec = NM_TIME_ZERO_SEC };
         nm_list_push(call->arena, &work->volumes, volume);
         /* Each repetition would copy the stored volume into the log entry again. */
         if (csi_volume_validate(work, volume, &error) == 0 &&

@@ -171,8 +171,11 @@ static void volume_register(struct world *world)
     SEND(world, RPC_csi_volume_register, MANAGEMENT_TOKEN,
          "{'Volumes':[{'ID':'db','PluginID':'disks','RequestedCapabilities':[{" MODES
          "}],'Secrets':{'key':'" PASSWORD "'},'MountOptions':{'FSType':'ext4',"
-         "'MountFlags':['nosuid','pass=" PASSWORD "']},'Parameters':{'a':'b'}}]}");
+         "'MountFlags':['nosuid','pass=" PASSWORD "']},'Parameters':{'a':'b'},"
+         "'ResourceExhausted':'2030-01-01T00:00:00Z'}]}");
     assert_false(response_has_password(world, RPC_csi_volume_register));
+    assert_true(nm_time_is_zero(
+        store_csi_volume(world->server->store, "default", "db")->resource_exhausted));
 }
 
 static void volume_is_reserved_for_its_allocations(void **state)
