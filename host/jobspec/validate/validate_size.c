@@ -39,9 +39,10 @@ struct validate_size {
     uint64_t longest_task_name; /* in bytes; part of the names of variables for ports */
     int64_t shortest_ttl_ns;    /* of the identities */
     const char *long_duration;  /* API name of a member above DURATION_MAX_NS, or NULL */
-    /* API name of a member above INT64_MAX, or NULL. The command line could not parse any
-     * response with this job, such as the allocations of a node. */
-    const char *huge_number;
+    /* API names of members that do not fit their type, or NULL. The command line and the
+     * clients of Nomad could not decode any response with this job, such as the
+     * allocations of a node. */
+    const char *huge_number, *wrong_object;
     /* Start of a free-form text with a null character, or NULL. Policies would judge the
      * whole text, but drivers and these limits read only its start. */
     const char *cut_text;
@@ -233,6 +234,34 @@ static const char *object_get_name(const struct nomad_schema *schema, const void
     return schema == &nm_task_schema ? ((const struct nm_task *)object)->name : NULL;
 }
 
+/* Records the member if it does not fit its type in Nomad. The decoder of MessagePack
+ * accepts such values, because it must read all that was stored earlier. */
+static void size_check_type(struct validate_size *size, const struct nomad_schema *schema,
+                            uint32_t row, const void *member)
+{
+    const struct nomad_field *field = nm_row(schema, row);
+    uint32_t flags = nm_row_flags(schema, row);
+    int bits = nm_integer_bits(flags);
+    const struct nm_value *const *value = member;
+    const int64_t *number = member;
+    const nm_ints *ports = member;
+
+    if (flags & NM_C_SERVER)
+        return;
+    if (flags & NM_C_KEYS && *value && (*value)->type != NM_MAP &&
+        (*value)->type != NM_NULL)
+        size->wrong_object = field->api;
+    if (field->kind == NM_K_UINT && (*number < 0 || (bits < 64 && *number >> bits)))
+        size->huge_number = field->api;
+    if (field->kind == NM_K_INT && bits < 64 &&
+        (*number < -(INT64_C(1) << (bits - 1)) || *number >= INT64_C(1) << (bits - 1)))
+        size->huge_number = field->api;
+    /* The only numbers that a job file has in a list are ports. */
+    for (uint32_t i = 0; (int)field->kind == NM_K_INTS && i < ports->n; i++)
+        if ((uint64_t)ports->v[i] > UINT16_MAX)
+            size->huge_number = field->api;
+}
+
 /* Adds an object, which can be NULL, with everything in it. Omits the groups of a job. */
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
                             const void *object)
@@ -251,9 +280,7 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
     for (uint32_t i = 0; i < schema->n; i++) {
         const struct nomad_field *field = nm_row(schema, i);
 
-        if (field->kind == NM_K_UINT && !(nm_row_flags(schema, i) & NM_C_SERVER) &&
-            *(const uint64_t *)NM_CAT_OFFSET(object, field) > INT64_MAX)
-            size->huge_number = field->api;
+        size_check_type(size, schema, i, NM_CAT_OFFSET(object, field));
         if (field->sub != &nm_task_group_schema)
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
@@ -312,6 +339,10 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
             return nm_fail_http(reterr, 400,
                                 "task group \"%.128s\": the number %s is too large",
                                 nm_s(group->name), size.huge_number);
+        if (size.wrong_object)
+            return nm_fail_http(reterr, 400,
+                                "task group \"%.128s\": %s must be an object",
+                                nm_s(group->name), size.wrong_object);
         size.of[LONGEST_NAME] = NM_MAX(strlen(nm_s(job->id)), strlen(nm_s(group->name)));
         size.of[LONGEST_NAME] = NM_MAX(size.of[LONGEST_NAME], size.longest_task_name);
         size.shared_bytes += size.of[PORTS] * size.longest_task_name;

@@ -158,6 +158,73 @@ static void size_of_a_group_is_limited(void **state)
         }
 }
 
+/* Gives the member the last value that fits its type, or the first one that does not.
+ * Returns false if the row has no such values. */
+static bool member_set_extreme(struct nm_arena *arena, const struct nomad_schema *schema,
+                               uint32_t row, void *member, int excess)
+{
+    const struct nomad_field *field = &schema->fields[row];
+    uint32_t flags = nm_columns(schema)[row].flags;
+    int bits = nm_integer_bits(flags) - (field->kind == NM_K_INT);
+
+    if (flags & NM_C_KEYS) {
+        *(struct nm_value **)member = excess ? nm_value_list(arena) : nm_value_map(arena);
+    } else if ((int)field->kind == NM_K_INTS && !(flags & NM_C_SERVER)) {
+        *(nm_ints *)member = (nm_ints){ 1, NM_GET(arena, int64_t) };
+        ((nm_ints *)member)->v[0] = UINT16_MAX + excess;
+    } else if (bits < 63) {
+        *(int64_t *)member = (INT64_C(1) << bits) - 1 + excess;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Tries each member of an object in `job` and of its possible children. Returns the
+ * number of members with a narrow type. */
+static unsigned object_try_extremes(struct nm_job *job, const struct nomad_schema *schema,
+                                    void *object)
+{
+    struct nm_arena *arena = nm_arena_of(job);
+    unsigned count = 0;
+
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = &schema->fields[i];
+        void *member = (char *)object + field->offset, *child;
+
+        if (field->sub == &nm_task_group_schema) {
+            count += object_try_extremes(job, field->sub, job->task_groups.v[0]);
+        } else if (field->sub) {
+            child = nm_new_(field->sub, arena);
+            if (field->kind == NM_K_BLOCK)
+                *(void **)member = child;
+            else if (field->kind == NM_K_LIST)
+                nm_list_push(arena, member, child);
+            else
+                nm_dict_put(arena, member, "key", child);
+            count += object_try_extremes(job, field->sub, child);
+        } else if (member_set_extreme(arena, schema, i, member, 1)) {
+            if (jobspec_check_size(job, NM_UNREAD) == 0)
+                fail_msg("%s.%s accepts too much", schema->name, field->api);
+            member_set_extreme(arena, schema, i, member, 0);
+            assert_int_equal(jobspec_check_size(job, NM_UNREAD), 0);
+            count++;
+        }
+    }
+    return count;
+}
+
+/* A client of Nomad receives no allocations while one of them has such a value. */
+static void members_must_fit_their_types(void **state)
+{
+    _cleanup_unref_ struct nm_job *job = NM_MAKE(nm_job);
+    struct nm_arena *arena = nm_arena_of(job);
+
+    (void)state;
+    nm_list_push(arena, &job->task_groups, NM_NEW(arena, nm_task_group));
+    assert_true(object_try_extremes(job, &nm_job_schema, job) > 30);
+}
+
 /* ---- single objects ---------------------------------------------------------------- */
 struct cells {
     char *c[16];
@@ -364,6 +431,7 @@ int main(void)
         cmocka_unit_test(number_of_errors_is_limited),
         cmocka_unit_test(amounts_of_resources_are_limited),
         cmocka_unit_test(size_of_a_group_is_limited),
+        cmocka_unit_test(members_must_fit_their_types),
         cmocka_unit_test(object_errors_match_recorded_ones),
     };
 
