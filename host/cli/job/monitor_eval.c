@@ -247,15 +247,13 @@ static int replacements_follow(struct cli *cli, const json_t *job)
 
 /* Returns the exit code for the groups with max_parallel = 0, which have no deployment
  * that could fail. */
-static int eval_monitor_replacements(struct cli *cli, const json_t *eval)
+static int eval_monitor_replacements(struct cli *cli, const json_t *eval,
+                                     const json_t *job)
 {
-    json_t *job = NULL, *group;
+    json_t *group;
     size_t at_once = 0, i;
     int code = 0;
 
-    if (!nm_streq(json_text(eval, "TriggeredBy"), "job-register") ||
-        cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, json_text(eval, "JobID"))) < 0)
-        return 0;
     json_array_foreach (json_member(job, "TaskGroups"), i, group)
         at_once += group_updates_at_once(group);
     if (at_once && json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex"))
@@ -264,6 +262,32 @@ static int eval_monitor_replacements(struct cli *cli, const json_t *eval)
     if (!code && at_once == json_array_size(json_member(job, "TaskGroups")) &&
         json_object_size(json_member(eval, "FailedTGAllocs")))
         code = 2;
+    return code;
+}
+
+/* Returns the exit code for a submission that has failed although its evaluation is
+ * complete, or 0. The scheduler reads the newest version of a job, so its result can
+ * belong to a later submission. */
+static int eval_monitor_submission(struct cli *cli, const json_t *eval)
+{
+    const char *id = json_text(eval, "JobID");
+    json_t *job = NULL;
+    int code = 0;
+
+    if (!nm_streq(json_text(eval, "TriggeredBy"), "job-register"))
+        return 0;
+    if (cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, id)) < 0) {
+        if (cli->status == 404 && cli->cmd->run == cli_job_run)
+            code = cli_fail("Job \"%s\" was purged after this submission", id);
+    } else if (json_int(job, "JobModifyIndex") > json_int(eval, "CreateIndex") &&
+               json_int(job, "JobModifyIndex") < json_int(eval, "ModifyIndex")) {
+        code = cli_fail("Job \"%s\" was %s before this evaluation finished. Its version "
+                        "is now %lld",
+                        id, json_bool(job, "Stop") ? "stopped" : "changed again",
+                        (long long)json_int(job, "Version"));
+    } else {
+        code = eval_monitor_replacements(cli, eval, job);
+    }
     json_decref(job);
     return code;
 }
@@ -331,7 +355,7 @@ static int eval_monitor(struct cli *cli, const char *eval_id, bool with_deployme
         if (eval_is_ended(allocs.status)) {
             code = eval_print_result(cli, eval);
             if (with_deployment && code != 1)
-                update_code = eval_monitor_replacements(cli, eval);
+                update_code = eval_monitor_submission(cli, eval);
             deployment = eval_get_deployment(cli, eval);
             if (code == 2 || allocs.has_created)
                 placement_index = json_int(eval, "CreateIndex");
@@ -527,6 +551,12 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
             /* Monitor the rollback, but ignore its result: the requested version has
              * failed even if the rollback succeeds. */
             cli_monitor_deployment(cli, back);
+            fflush(stdout);
+            if (cli_hints_enabled(cli))
+                fprintf(stderr,
+                        "\n==> Deployment \"%s\" has failed. The last result above "
+                        "belongs to the version that has replaced it\n",
+                        cli_id(cli, id));
         }
         if (nm_state_is(status, NM_DEPLOYMENT_FAILED) ||
             nm_state_is(status, NM_DEPLOYMENT_CANCELED) ||

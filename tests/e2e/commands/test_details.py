@@ -189,6 +189,23 @@ def test_rare_job_files():
     check_contains(agent.cli('service', 'info', '-namespace=*', 'db2', code=1), 'matched multiple services', 'other')
 
 
+def test_run_fails_if_its_version_is_replaced_before_the_evaluation():
+    agent = Agent(jobs=False).start(node=False)
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=true')
+
+    def run_start(name, script='true'):
+        before = len(agent.get('/v1/evaluations'))
+        run = agent.cli_start('job', 'run', agent.job_file(f'job "{name}" {{\n group "g" {{\n count = 0\n{task_text("t", script)}}}\n}}\n'))
+        agent.until(lambda: len(agent.get('/v1/evaluations')) > before, f'the evaluation of {name}')
+        return run
+    runs = [run_start('changed'), run_start('stopped'), run_start('purged'), run_start('repeated')]
+    runs += [run_start('changed', 'false'), run_start('repeated')]
+    agent.cli('job', 'stop', '-detach', 'stopped')
+    agent.cli('job', 'stop', '-detach', '-purge', 'purged')
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=false')
+    check_equal([run.wait(180) for run in runs], [1, 1, 1, 0, 0, 0])
+
+
 def test_run_succeeds_after_a_blocked_evaluation():
     agent = Agent().start()
     agent.cli('node', 'eligibility', '-disable', '-self')
