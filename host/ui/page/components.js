@@ -216,6 +216,9 @@ export function isAllowed(need, ns, object) {
   return res.data ? res.data[need] !== false : res.error?.status !== 403;
 }
 
+// Returns the words that limit a statement about a list, because the servers omit what the token cannot read.
+export const tokenScope = () => (isAllowed('MANAGEMENT', '*') ? '' : ' that your token can read');
+
 // Returns { value, options } for a field with the namespaces in which the token has a right. The value
 // is `preferred` if possible. If no namespace is known to be usable, the servers decide about `preferred`.
 export async function namespaceOptions(need, preferred) {

@@ -5,6 +5,7 @@ import urllib.parse
 import pytest
 
 from lib import Agent, cluster_start, fail_unless
+from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, job_submit
 from web_lib import (EDITOR, JOB, LOG_LINES, ROW_IS, TICKS, browser_start, check_accessibility, check_page, editor_set, expect_equal,
                      page_navigate)
 
@@ -93,6 +94,26 @@ def test_page_shows_the_past():
     browser.until(ROW_IS, 'the job without a node', 'clock', 'bad', 'down', timeout=120)
     browser.see('1 node need', timeout=120)
     browser.see('client1 Node heartbeat missed')
+    page_navigate(browser, f'allocations/{alloc["ID"]}')
+    browser.until('document.querySelector(".head .mark")?.innerText == "lost"', 'the lost allocation')
+    expect_equal(browser.js('return document.querySelector(".task .mark").innerText'), 'lost', 'the status of its task')
+
+
+def test_job_without_fault_has_no_notice():
+    """A restart by the operator, and the failed allocation of a corrected version, are not present failures."""
+    agent = Agent().start()
+    job_submit(agent, 'restarted', 'exec sleep 600')
+    agent.cli('alloc', 'restart', agent.wait_for_alloc('restarted')['ID'])
+    agent.until(lambda: (task := agent.allocs('restarted')[0]['TaskStates']['t'])['Restarts'] and task['State'] == 'running', 'the restart')
+    job_submit(agent, 'corrected', 'exit 1', kind='batch', group=NO_RESTART + NO_RESCHEDULE)
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/jobs/corrected')
+    browser.see('Task t fails.')
+    job_submit(agent, 'corrected', 'true', kind='batch', group=NO_RESTART + NO_RESCHEDULE)
+    for name, status in ('corrected', 'complete'), ('restarted', 'running'):
+        page_navigate(browser, f'jobs/{name}')
+        browser.until('document.querySelector("table[aria-label=Allocations]")?.innerText.includes(arguments[0]) && '
+                      '!document.querySelector(".notice")', f'the job {name} without a notice', status)
 
 
 def test_periodic_row_has_newest_runs():

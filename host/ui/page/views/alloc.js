@@ -33,14 +33,20 @@ function taskEvents(taskState) {
     time(e.Time), ' ', h('b', {}, e.Type), ' ', h('span', {}, e.DisplayMessage))));
 }
 
+// Returns the status of a task. The stored state is only the last report if its node is missing.
+function taskStatus(alloc, { State, Failed }) {
+  if (State === 'dead') return Failed ? 'failed' : 'complete';
+  return ['lost', 'unknown'].includes(alloc.ClientStatus) ? alloc.ClientStatus : State;
+}
+
 function taskSection(alloc, name, taskState, stats) {
   const restart = () => perform(`${name} is restarted`, () => call('PUT', `/v1/client/allocation/${alloc.ID}/restart`, { TaskName: name }));
-  const word = taskState.State === 'dead' ? (taskState.Failed ? 'failed' : 'complete') : taskState.State;
+  const word = taskStatus(alloc, taskState);
   return h('section', { key: name, class: 'task' },
     h('header', {}, h('h3', {}, name), statusMark([format.tone(word), word]),
       taskState.Restarts ? h('span', { class: 'soft' }, `${format.plural(taskState.Restarts, 'restart')}, last ${format.age(taskState.LastRestart)} ago`) : null,
       h('div', { class: 'tools' }, allowedLink('READ_LOGS', alloc.Namespace, paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(name)}`), 'Logs'),
-        taskState.State === 'running' ? [
+        word === 'running' ? [
           canExec(alloc, name) ? link(paths.alloc(alloc.ID, `exec?task=${encodeURIComponent(name)}`), 'Terminal') : deniedButton('Terminal'),
           allowedButton('ALLOC_LIFECYCLE', alloc.Namespace, 'Restart', restart)] : null)),
     stats && taskCharts(alloc, name, taskState.State === 'running', stats),
@@ -95,7 +101,7 @@ export function allocView(route, state) {
         ['Created', time(alloc.CreateTime)], ['ID', h('code', {}, alloc.ID)],
         alloc.NextAllocation ? ['Replaced by', link(paths.alloc(alloc.NextAllocation), h('code', {}, format.shortId(alloc.NextAllocation)))] : null,
         alloc.PreviousAllocation ? ['Replaces', link(paths.alloc(alloc.PreviousAllocation), h('code', {}, format.shortId(alloc.PreviousAllocation)))] : null]),
-      alloc.ClientDescription && alloc.ClientStatus !== 'running' ? h('p', { class: 'soft' }, alloc.ClientDescription) : null,
+      alloc.ClientDescription && !['running', 'lost'].includes(alloc.ClientStatus) ? h('p', { class: 'soft' }, alloc.ClientDescription) : null,
       tabs('Parts of the allocation', tab, [
         ['', 'Overview', paths.alloc(id)],
         ['logs', 'Logs', paths.alloc(id, 'logs'), isAllowed('READ_LOGS', alloc.Namespace)],

@@ -85,14 +85,14 @@ function explainsFailure(e, over) {
   return FAILURE_EVENTS.includes(e.Type) && (e.Type === 'Terminated' ? e.Details?.exit_code !== '0' : !over);
 }
 
-// Returns the latest failure of a task of the allocation, or null.
+// Returns the latest failure of a task that has not recovered from it, or null.
 export function findTaskFailure(alloc) {
   for (const [task, st] of Object.entries(alloc.TaskStates || {})) {
     const events = [...(st.Events || [])].reverse();
     const started = events.findIndex((x) => x.Type === 'Started');
     const isFailing = format.isTaskFailing(st); // A service is restarted after the exit code 0, too.
     const e = events.find((x, i) => explainsFailure(x, started >= 0 && started < i) || (isFailing && x.Type === 'Terminated'));
-    if (e && (st.Failed || st.Restarts || st.State === 'pending'))
+    if (e && (st.Failed || isFailing || st.State === 'pending'))
       return { task, text: e.DisplayMessage || e.Type, time: e.Time, restarts: st.Restarts, waits: st.State === 'pending' && !isFailing };
   }
   return null;
@@ -108,9 +108,11 @@ function variableRemedy(text, current) {
 }
 
 // Returns one notice for each distinct failure of a task. Of the replaced allocations, it considers
-// only the newest, and only while no current one explains a failure.
-function failureNotices(allocs) {
-  const failures = allocs.filter((alloc) => alloc.DesiredStatus === 'run' && ['failed', 'pending', 'running'].includes(alloc.ClientStatus))
+// only the newest, and only while no current one explains a failure. Failed allocations stay in the
+// list after a job has recovered, so they count only while its status needs attention.
+function failureNotices(allocs, status) {
+  const statuses = ['pending', 'running', format.needsAttention(status) && 'failed'];
+  const failures = allocs.filter((alloc) => alloc.DesiredStatus === 'run' && statuses.includes(alloc.ClientStatus))
     .map((alloc) => ({ alloc, ...findTaskFailure(alloc) })).filter(({ task }) => task);
   const current = failures.filter(({ alloc }) => !alloc.NextAllocation);
   const byCause = new Map();
@@ -223,13 +225,13 @@ function recommendationSection(job) {
   ], list, (r) => r.ID)];
 }
 
-function overviewTab(job, route, state, summary) {
+function overviewTab(job, route, state, summary, status) {
   const asked = [read(jobUrl(job.ID, job.Namespace, '/evaluations'), ['Evaluation']), read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment'])];
   const [evals, last] = asked.map((x) => x.data);
   const allocs = allocTable(state, job.Namespace, jobFilter(job), { job: true });
   if (asked.some((x) => x.data === undefined && !x.error)) return h('div', { class: 'loading' }); // Waiting for both prevents a shift of the layout.
   return [
-    placementNotice(job, evals), failureNotices(allocs.data), addressList(allocs.data),
+    placementNotice(job, evals), failureNotices(allocs.data, status), addressList(allocs.data),
     h('h2', {}, 'Groups'), groupTable(job, summary), orderSection(job, summary), recommendationSection(job),
     last ? [h('h2', { key: 'dh' }, 'Latest deployment'), deploymentSection(last)] : null,
     format.isParentJob(job) ? childJobs(job, state) : [h('h2', { key: 'ah' }, 'Allocations'), allocs.view],
@@ -352,7 +354,7 @@ export function jobView(route, state) {
         !format.isParentJob(job) && jobActions(job).length && ['actions', 'Actions'],
         ['timeline', 'Timeline'], ['versions', 'Versions'], ['deployments', 'Deployments'], ['evaluations', 'Evaluations'], ['definition', 'Definition'],
       ].filter(Boolean).map(([name, text, allowed]) => [name, text, paths.job(job.ID, job.Namespace, name), allowed])),
-      (TABS[tab] || overviewTab)(job, route, state, summary),
+      (TABS[tab] || overviewTab)(job, route, state, summary, status),
     ],
   };
 }

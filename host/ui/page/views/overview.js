@@ -4,7 +4,7 @@
 import { h } from '../view.js';
 import { poll, read } from '../api.js';
 import * as format from '../format.js';
-import { allocStrip, allowedLink, deploymentProgress, isAllowed, jobLink, link, paths, placeholder, statusMark, table, time } from '../components.js';
+import { allocStrip, allowedLink, deploymentProgress, jobLink, link, paths, placeholder, statusMark, table, time, tokenScope } from '../components.js';
 import { STEP_S, usageChart } from '../chart.js';
 import { JOB_COLUMNS, emptyList, jobKey, readJobs } from './jobs.js';
 import { cpuCapacity, memoryCapacity } from './nodes.js';
@@ -119,8 +119,7 @@ export function verdict(responses, problems) {
   const all = kinds.flatMap(([, list]) => list);
   const subject = (responses.some((res) => res.more) ? 'At least ' : '') + kinds.map(([kind, list]) => format.plural(list.length, kind)).join(' and ');
   if (all.length) return statusMark([all.some(({ state }) => state[0] === 'bad') ? 'bad' : 'wait', `${subject} ${all.length === 1 ? 'needs' : 'need'} attention`]);
-  const scope = isAllowed('MANAGEMENT', '*') ? '' : ' that your token can read';
-  return responses.every((res) => (res.error ? res.error.status === 403 : res.data)) ? statusMark(['good', `Nothing${scope} needs attention`]) : null;
+  return responses.every((res) => (res.error ? res.error.status === 403 : res.data)) ? statusMark(['good', `Nothing${tokenScope()} needs attention`]) : null;
 }
 
 export function overviewView(route, state) {

@@ -3,7 +3,7 @@
 import { h } from '../view.js';
 import { poll, read } from '../api.js';
 import * as format from '../format.js';
-import { link, addressLink, emptyState, statusMark, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
+import { link, addressLink, emptyState, statusMark, namespaceSelect, searchField, table, paths, placeholder, tokenScope } from '../components.js';
 
 const CHECKED_INSTANCES_MAX = 20; // Each instance needs a request to its node.
 
@@ -22,7 +22,7 @@ export function servicesView(route) {
         ['Namespace', (s) => s.ns, 'wide'],
       ], rows, (s) => `${s.ns}/${s.ServiceName}`)
         : all.length ? emptyState('No service matches', 'The filter searches names and tags.')
-          : emptyState('No services', 'A group with ', h('code', {}, 'service { provider = "nomad" }'), ' is found here by its name.')),
+          : emptyState(`No services${tokenScope()}`, 'A group with ', h('code', {}, 'service { provider = "nomad" }'), ' is found here by its name.')),
     ],
   };
 }

@@ -5,7 +5,7 @@ import { h } from '../view.js';
 import { call, get, getOptional, poll, session } from '../api.js';
 import * as format from '../format.js';
 import {
-  allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time,
+  allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time, tokenScope,
 } from '../components.js';
 
 const POLL_MS = 4000; // Events of volumes need rights that few tokens have.
@@ -151,7 +151,7 @@ function listSection(title, res, word, renderTable) {
   const rows = (res.data || []).filter((item) => [item.Name, item.ID, item.PluginID].join(' ').toLowerCase().includes(word));
   const note = (text) => h('p', { class: 'soft' }, text);
   const error = res.error && (res.error.status === 403 && session.token ? note('Your token cannot list these.') : errorNotice(res.error));
-  return h('section', {}, h('h2', {}, title), error || (rows.length ? renderTable(rows) : note('None.')));
+  return h('section', {}, h('h2', {}, title), error || (rows.length ? renderTable(rows) : note(`None${tokenScope()}.`)));
 }
 
 export function storageView(route) {

@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { ApiError, call, poll, invalidate } from '../api.js';
 import * as format from '../format.js';
-import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, formPath, moreButton, namespaceField, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
+import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, formPath, moreButton, namespaceField, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder, tokenScope } from '../components.js';
 
 const PAGE_SIZE = 200;
 const POLL_MS = 5000; // Events of variables need a management token.
@@ -27,7 +27,7 @@ export function variablesView(route, state) {
         ['Changed', (v) => time(v.ModifyTime), 'num'],
       ], res.data, (v) => `${v.Namespace}/${v.Path}`), moreButton(res, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
         : q ? emptyState('No variable matches', 'The filter searches paths, and is case-sensitive.')
-          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', isAllowed('WRITE_VARIABLE', ns) ? [link(formPath('/ui/variables/new', route), 'Make one'), '.'] : null)),
+          : emptyState(`No variables${tokenScope()}`, 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', isAllowed('WRITE_VARIABLE', ns) ? [link(formPath('/ui/variables/new', route), 'Make one'), '.'] : null)),
     ],
   };
 }
