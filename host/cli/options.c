@@ -142,33 +142,40 @@ static void hint_similar_option(struct cli *cli, const char *word, size_t len)
                 (int)len, word, near);
 }
 
-/* Returns an option of the command that is among its arguments, or NULL. Options end at
- * the first argument. */
-static const struct cli_option *arguments_find_option(const struct cli *cli)
+/* Returns the name of an option that is among the arguments, or NULL. Options end at the
+ * first argument. For `job stop`, unknown options also count: "job stop web -n test"
+ * would stop two jobs. */
+static const char *arguments_find_option(const struct cli *cli)
 {
     for (int i = 1; i < cli->args_n; i++) {
         const char *word = cli->args[i], *name = word + strspn(word, "-");
-        const struct cli_option *option =
-            name > word ? find_option(cli->cmd, name, strcspn(name, "=")) : NULL;
+        size_t length = strcspn(name, "=");
 
-        if (option)
-            return option;
+        if (name > word && length &&
+            (cli->cmd->run == cli_job_stop || find_option(cli->cmd, name, length)))
+            return nm_arena_strn(cli->arena, name, length);
     }
     return NULL;
 }
 
-static const char *late_option_format(struct cli *cli, const struct cli_option *option)
+static const char *late_option_format(struct cli *cli, const char *name)
 {
     return nm_arena_printf(
         cli->arena,
         "Options must come before the arguments. Move -%s before the first argument",
-        option->name);
+        name);
 }
 
-/* Returns true if the arguments contain the command line of another program. */
+static bool word_asks_for_help(const char *word)
+{
+    return nm_streq(word, "-h") || nm_streq(word, "-help") || nm_streq(word, "--help");
+}
+
+/* Returns true if the arguments are for another program or another parser. */
 static bool command_passes_arguments(const struct cli_command *cmd)
 {
-    return cmd->run == cli_alloc_exec || cmd->run == cli_var_lock;
+    return cmd->run == cli_alloc_exec || cmd->run == cli_var_lock ||
+           cmd->run == cli_plugin;
 }
 
 /* Parses the option at argv[*at]. Returns 0 or an exit code. */
@@ -229,12 +236,19 @@ static const char *arguments_format_count_error(struct cli *cli)
                : cut + 3;
 }
 
-/* Checks the arguments. `are_literal` is true after "--". Returns 0 or an exit code. */
+/* Checks the arguments. `are_literal` is true after "--". Returns 0, an exit code, or -1
+ * if help was printed. */
 static int arguments_check(struct cli *cli, bool are_literal)
 {
-    const struct cli_option *late = arguments_find_option(cli);
+    const char *late = arguments_find_option(cli);
     const struct cli_command *cmd = cli->cmd;
+    bool can_be_options = !are_literal && !command_passes_arguments(cmd);
 
+    for (int i = 0; can_be_options && i < cli->args_n; i++)
+        if (word_asks_for_help(cli->args[i])) {
+            cli_print_help(cmd);
+            return -1;
+        }
     if (cli->args_n < cmd->args_min ||
         (cmd->args_max >= 0 && cli->args_n > cmd->args_max)) {
         int code = cli_usage_error(cli, arguments_format_count_error(cli));
@@ -244,7 +258,7 @@ static int arguments_check(struct cli *cli, bool are_literal)
         return code;
     }
     /* Otherwise "job stop web -namespace=test" would stop the job of "default". */
-    if (late && !are_literal && !command_passes_arguments(cmd))
+    if (late && can_be_options)
         return cli_usage_error(cli, late_option_format(cli, late));
     /* Nomad accepts these arguments. `system gc` has its own message. */
     if (cli->args_n && !*cmd->usage && cmd->run != cli_system_gc && !cli_hints_disabled())
@@ -268,8 +282,7 @@ int cli_parse_options(struct cli *cli, int argc, char **argv)
             at++;
             break;
         }
-        if (!strcmp(argv[at], "-h") || !strcmp(argv[at], "-help") ||
-            !strcmp(argv[at], "--help")) {
+        if (word_asks_for_help(argv[at])) {
             cli_print_help(cli->cmd);
             return -1;
         }

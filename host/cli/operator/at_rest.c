@@ -23,7 +23,12 @@ static int at_rest_call(struct cli *cli, enum cli_at_rest what, FILE *converted,
             cli_value(cli, what == CLI_SNAPSHOT_EXPORT ? "accept-loss" : "filter"),
     };
 
-    nm_parse_u64(nm_s(cli_value(cli, "last-index")), &options.last_index);
+    if (cli_given(cli, "last-index") &&
+        nm_parse_u64(cli_value(cli, "last-index"), &options.last_index) < 0)
+        return nm_fail(&cli->err, -EINVAL,
+                       "-last-index cannot be negative. To see the last index: nomad "
+                       "operator raft info %s",
+                       cli_shell_quote(cli, cli->args[0]));
     if (!cli->hooks->at_rest)
         return nm_fail(&cli->err, -ENOTSUP,
                        "this program cannot read the files of agents");

@@ -37,6 +37,7 @@ struct debug_capture {
     struct nm_buf files; /* list of the files, separated by line ends */
     pid_t streams[STREAMS_MAX];
     size_t streams_n;
+    bool is_incomplete; /* a file could not be written */
     int64_t duration, interval, pprof_interval, pprof_duration;
 };
 
@@ -79,6 +80,7 @@ static int debug_create_file(struct debug_capture *capture, const char *name)
 
     parents_create(path, strlen(capture->dir) + 1);
     fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    capture->is_incomplete |= fd < 0;
     if (fd < 0)
         cli_fail("Failed to write %s: %s", path, cli_errno(errno));
     else
@@ -94,6 +96,7 @@ static void debug_write_file(struct debug_capture *capture, const char *name,
     for (ssize_t w; fd >= 0 && size; data = (const char *)data + w, size -= (size_t)w)
         if ((w = write(fd, data, size)) < 0) {
             cli_fail("Failed to write %s: %s", name, cli_errno(errno));
+            capture->is_incomplete = true;
             return;
         }
 }
@@ -470,11 +473,18 @@ static void debug_get_state(struct debug_capture *capture, int number)
 
     printf("    Capture interval %04d\n", number);
     fflush(stdout);
-    for (size_t i = 0; i < NM_COUNT(asks) && !stopped; i++)
-        debug_fetch(capture, capture->cli,
-                    nm_arena_printf(capture->cli->arena, "interval/%04d/%s", number,
-                                    asks[i].file),
-                    asks[i].lines, asks[i].path);
+    for (size_t i = 0; i < NM_COUNT(asks) && !stopped; i++) {
+        struct cli *cli = capture->cli;
+        const char *name =
+            nm_arena_printf(cli->arena, "interval/%04d/%s", number, asks[i].file);
+        const char *path = asks[i].path;
+
+        if (cli_flag(cli, "stale"))
+            path = nm_arena_printf(cli->arena, "%s%cstale=", path,
+                                   strchr(path, '?') ? '&' : '?');
+        if (!debug_fetch(capture, cli, name, asks[i].lines, path) && asks[i].lines)
+            cli_warn("Failed to retrieve %s: %s", name, cli->err.what);
+    }
 }
 
 static void debug_get_cluster(struct debug_capture *capture)
@@ -489,8 +499,9 @@ static void debug_get_cluster(struct debug_capture *capture)
     char *text;
 
     for (size_t i = 0; i < cli->given_n; i++)
-        /* tokens are not written to the archive */
-        if (!strstr(cli->given[i].option->name, "token"))
+        /* Tokens and passwords are not written to the archive. */
+        if (!strstr(cli->given[i].option->name, "token") &&
+            !nm_streq(cli->given[i].option->name, "consul-auth"))
             json_object_set_new(flags, cli->given[i].option->name,
                                 json_string(cli->given[i].v[cli->given[i].n - 1]));
     text = json_dumps(flags, JSON_INDENT(2));
@@ -741,5 +752,9 @@ int cli_operator_debug(struct cli *cli)
     if (!cli_value(cli, "output"))
         debug_remove_files(&capture);
     nm_buf_done(&capture.files);
+    if (r == 0 && capture.is_incomplete) {
+        cli_fail("The result is incomplete, because some files could not be written");
+        return 2;
+    }
     return r;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands setup consul and setup vault: configure these services so that they accept the
  * identities of Nomad's tasks. A table row for each object in Consul or Vault describes
- * how to find, create and delete it. Existing objects are not changed. */
+ * how to find, create and delete it. Existing objects are not changed, except for the
+ * address of the public keys in Vault if an option sets it. */
 #include "cli/cli_internal.h"
 
 #define JWKS_PATH "/.well-known/jwks.json"
@@ -99,6 +100,8 @@ static int setup_object_create(struct setup_run *run, const struct setup_object 
             (cli_given(run->cli, "jwks-url") || cli_given(run->cli, "jwks-ca-file")))
             puts("    It keeps its address and its CA. To change them, first run this "
                  "command with -destroy.");
+        if (strstr(object->body, "%3"))
+            puts("    It keeps its rules. To replace them, first delete the policy.");
         return 0;
     }
     r = cli_confirm(run->cli,
@@ -274,7 +277,7 @@ static int check_vault(struct cli *cli)
 
 /* Returns a policy with which tasks can read the secret with the name of their job, and
  * the secrets below that path. In policy templates, Vault identifies the auth mount by
- * its accessor. */
+ * its accessor. Returns NULL if the accessor cannot be read. */
 static const char *policy_text(struct setup_run *run, const char *kv)
 {
     static const char rules[] =
@@ -287,7 +290,7 @@ static const char *policy_text(struct setup_run *run, const char *kv)
         "path \"%s/metadata/*\" {\n  capabilities = [\"list\"]\n}\n";
     _cleanup_(nm_buf_done) struct nm_buf answer = { 0 };
     json_t *mounts = NULL;
-    const char *id = "jwt-nomad";
+    const char *id = NULL;
 
     if (service_request(run, "GET", "/v1/sys/auth", NULL, &answer) == 0)
         mounts = json_loadb((const char *)answer.p, answer.n, 0, NULL);
@@ -295,23 +298,27 @@ static const char *policy_text(struct setup_run *run, const char *kv)
         id = nm_arena_str(run->cli->arena,
                           json_text(json_member(mounts, "jwt-nomad/"), "accessor"));
     json_decref(mounts);
-    return nm_arena_printf(run->cli->arena, rules, kv, id, id, kv, id, id, kv);
+    return id ? nm_arena_printf(run->cli->arena, rules, kv, id, id, kv, id, id, kv)
+              : NULL;
 }
 
 int cli_setup_vault(struct cli *cli)
 {
-    static const struct setup_object things[] = {
+    bool sets_keys = cli_given(cli, "jwks-url") || cli_given(cli, "jwks-ca-file");
+    const struct setup_object things[] = {
         { "JWT credential backend", "/v1/sys/auth", "\"jwt-nomad/\"", "POST",
           "/v1/sys/auth/jwt-nomad", "enable", "/v1/sys/auth/jwt-nomad",
           "{\"type\":\"jwt\",\"description\":\"Login of Nomad's tasks\"}" },
-        { "JWT auth method", NULL, NULL, "POST", "/v1/auth/jwt-nomad/config", "create",
-          NULL,
+        { "JWT auth method", sets_keys ? NULL : "/v1/auth/jwt-nomad/config",
+          "\"jwks_url\"", "POST", "/v1/auth/jwt-nomad/config", "create", NULL,
           "{\"jwks_url\":%1,\"jwks_ca_pem\":%2,\"jwt_supported_algs\":[\"RS256\","
           "\"EdDSA\"],"
           "\"default_role\":\"" METHOD "\"}" },
-        { "ACL policy", NULL, NULL, "PUT", "/v1/sys/policies/acl/" METHOD, "create",
-          "/v1/sys/policies/acl/" METHOD, "{\"policy\":%3}" },
-        { "role", NULL, NULL, "POST", "/v1/auth/jwt-nomad/role/" METHOD, "create", NULL,
+        { "ACL policy", "/v1/sys/policies/acl/" METHOD, NULL, "PUT",
+          "/v1/sys/policies/acl/" METHOD, "create", "/v1/sys/policies/acl/" METHOD,
+          "{\"policy\":%3}" },
+        { "role", "/v1/auth/jwt-nomad/role/" METHOD, NULL, "POST",
+          "/v1/auth/jwt-nomad/role/" METHOD, "create", NULL,
           "{\"role_type\":\"jwt\",\"bound_audiences\":[\"vault.io\"],\"user_claim\":\"/"
           "nomad_job_id\","
           "\"user_claim_json_pointer\":true,\"claim_mappings\":{\"nomad_namespace\":"
@@ -345,7 +352,12 @@ int cli_setup_vault(struct cli *cli)
     } else {
         r = setup_run(&run, things, 2);
         run.more = r ? "" : policy_text(&run, kv);
-        r = r ? r : setup_run(&run, things + 2, NM_COUNT(things) - 2);
+        if (!run.more && !run.is_incomplete)
+            r = cli_fail("[" CROSS
+                         "] Could not find the accessor of jwt-nomad, which the policy "
+                         "needs. The token must be able to read sys/auth");
+        if (r == 0 && run.more)
+            r = setup_run(&run, things + 2, NM_COUNT(things) - 2);
     }
     if (r == 0 && !run.is_incomplete && !cli_flag(cli, "destroy"))
         puts("\nVault is ready. Next, add default_identity to the vault block of all "

@@ -25,12 +25,15 @@ struct format_state {
     nomad_strings errors;
 };
 
-/* Replaces a file atomically with a temporary file and a rename. */
-static int file_replace(const char *path, const struct nm_buf *text)
+/* Replaces a file, or the target of a symbolic link, atomically with a temporary file and
+ * a rename. */
+static int file_replace(const char *given, const struct nm_buf *text)
 {
-    _cleanup_free_ char *tmp = nm_asprintf("%s.fmt-%d", path, (int)getpid());
+    _cleanup_free_ char *path = realpath(given, NULL);
+    _cleanup_free_ char *tmp =
+        path ? nm_asprintf("%s.fmt-%d", path, (int)getpid()) : NULL;
     struct stat st;
-    int fd = stat(path, &st) == 0
+    int fd = path && stat(path, &st) == 0
                  ? open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)
                  : -1;
     int r = 0;
@@ -72,7 +75,7 @@ static void fmt_process_file(struct format_state *format, const char *path,
         fmt_print_error(format, nm_buf_cstr(&text));
     } else if (!strcmp(path, "-")) {
         fwrite(out.p, 1, out.n, cli_content(stdout));
-        format->changed = out.n != in.n || memcmp(out.p, in.p, in.n);
+        format->changed |= out.n != in.n || memcmp(out.p, in.p, in.n);
     } else if (out.n != in.n || memcmp(out.p, in.p, in.n)) {
         format->changed = true;
         if (cli_flag(format->cli, "list"))

@@ -338,9 +338,18 @@ static int screen_print(struct top_screen *screen)
     }
     if (*screen->t.error)
         return cli_fail("Error querying the cluster: %s", screen->t.error);
+    /* A later list only updates the first one, so the result does not depend on it. */
+    if (screen->t.loading && screen->t.lists == 1)
+        return cli_fail("Error querying the cluster: the agent has not sent the whole "
+                        "list within %d seconds",
+                        (int)(PLAIN_NS / NM_SECOND));
     top_sort(&screen->t);
     nm_parse_i64(cli_value(screen->t.cli, "n"), &n);
     top_print(&screen->t, n > 0 ? (size_t)n : SIZE_MAX);
+    fflush(stdout);
+    if (!cli_given(screen->t.cli, "n") && screen->t.n > (size_t)n)
+        cli_warn("The list has only the first %lld of %zu rows. To get all, add -n=0",
+                 (long long)n, screen->t.n);
     if (screen->t.view != TOP_NODES)
         hint_pending_jobs(screen->t.cli);
     return 0;

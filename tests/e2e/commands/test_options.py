@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Options of commands have their effect. The tests read the result from the API, from files or from processes, and not from the output."""
+import http.server
 import json
 import os
 import re
 import subprocess
+import threading
 
 import pytest
 
-from lib import Agent, check_contains, process_is_alive
+from lib import PROGRAM, Agent, check_contains, process_is_alive
 from lib.script_jobs import job_file, job_submit
 from lib.wire_node import Node
 
@@ -351,10 +353,14 @@ def test_options_after_arguments(agent):
     for command in (['job', 'stop', '-detach', 'web', '-namespace=team'], ['var', 'put', 'app', 'a=1', '-namespace=team'],
                     ['node', 'meta', 'apply', 'rack=7', '-node-id=ffff'], ['job', 'action', '-job=web', 'clean', '-namespace=team']):
         check_contains(agent.cli(*command, code=1), 'must come before the arguments')
+    check_contains(agent.cli('job', 'stop', '-detach', 'web', '-n', 'team', code=1), 'must come before the arguments')
+    for command in 'job stop -detach web -help', 'var put app a=1 -h', 'job action -job=web clean --help':
+        check_contains(agent.cli(*command.split()), 'Usage: nomad')
     assert not agent.get('/v1/job/web')['Stop'] and agent.get('/v1/vars') == []
     agent.cli('var', 'put', '--', 'app', '-namespace=team')
     assert agent.get('/v1/var/app')['Items'] == {'-namespace': 'team'}
     assert '-verbose' in agent.cli('var', 'lock', 'lock', 'echo', '-verbose')
+    assert 'first -help' in agent.cli('var', 'lock', 'lock', 'echo', 'first', '-help')
 
 
 def test_input_without_effect(agent):
@@ -424,3 +430,41 @@ def test_count_of_deleted_evaluations(agent):
     output = agent.cli('eval', 'delete', '-yes', '-filter=Status == complete')
     assert len(agent.get('/v1/evaluations')) == 1
     check_contains(output, f'deleted {before - 1} evaluation', 'are active: 1')
+
+
+def test_formatting_of_several_inputs():
+    agent = Agent()
+    target, link = agent.dir / 'target.hcl', agent.dir / 'link.hcl'
+    target.write_text('a=1\n')
+    link.symlink_to(target.name)
+    agent.cli('fmt', '-check', str(link), '-', stdin='a = 1\n', code=1)
+    agent.cli('fmt', str(link))
+    assert link.is_symlink() and target.read_text() == 'a = 1\n'
+
+
+def test_debug_without_leader():
+    class Follower(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(500 if self.path.startswith('/v1/jobs') and 'stale' not in self.path else 200)
+            self.end_headers()
+            self.wfile.write(b'{"Members": [{"Name": "one"}]}' if 'members' in self.path else b'[]')
+
+    def debug(name, option, limit='unlimited'):
+        return subprocess.run(['sh', '-c', f'trap "" XFSZ; ulimit -f {limit}; exec "$@"', 'sh', PROGRAM, 'operator', 'debug',
+                               f'-address=http://127.0.0.1:{server.server_port}', '-duration=1ms', '-interval=1ms',
+                               f'-output={folder / name}', option], capture_output=True, text=True)
+
+    folder = Agent().dir
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Follower)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    result = debug('plain', '-consul-auth=user:canary')
+    assert result.returncode == 0 and 'Failed to retrieve interval/0000/jobs.json' in result.stderr
+    assert 'canary' not in next(folder.glob('plain/*/cluster/cli-flags.json')).read_text()
+    assert debug('stale', '-stale').returncode == 0
+    assert next(folder.glob('stale/*/interval/0000/jobs.json')).read_text() == ''
+    assert debug('full', '-stale', limit=0).returncode == 2
+    server.shutdown()
+
+
+def test_debug_of_healthy_cluster(agent):
+    assert 'Failed' not in agent.cli('operator', 'debug', '-stale', '-duration=1ms', '-interval=1ms', '-pprof-duration=0s', '-output=.')

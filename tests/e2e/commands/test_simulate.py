@@ -116,6 +116,7 @@ def test_predict_and_replay():
     data = str(server.data)
     check_contains(server.cli('operator', 'replay', data), 'node small registered', 'job registered', 'on small: score', 'on large: score',
                    'drain of node small started', 'alloc is being migrated', 'found no node for 1 allocations of group g (exhausted: memory)')
+    check_contains(server.cli('operator', 'raft', 'state', '-last-index=-1', data, code=1), 'cannot be negative')
     earlier = server.cli('operator', 'replay', '-last-index', str(before), data)
     fail_unless('on large' not in earlier and f'Allocations at Index {before}' in earlier and earlier.count('running') == 2, earlier)
     fail_unless('web' not in server.cli('operator', 'replay', '-job', 'huge', data), 'the replay of one job shows another')

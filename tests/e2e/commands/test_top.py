@@ -262,7 +262,9 @@ class FaultyAgent(Large):
     def answer_request(self, h):
         is_health = h.path.startswith('/v1/jobs/health')
         self.health_count += is_health
-        if '/stats' in h.path or (is_health and self.fault == 'silence'):
+        if h.path.startswith('/v1/nodes') and self.fault == 'denied':
+            return h.send_error(403)
+        if self.fault == 'frozen' or '/stats' in h.path or (is_health and self.fault == 'silence'):
             self.ended.wait()
         if is_health and self.fault == 'error':
             return h.send_error(500)
@@ -294,6 +296,18 @@ def test_list_does_not_wait_for_silent_nodes():
         assert re.search('job-1 .* healthy', text)
     finally:
         agent.ended.set()
+
+
+@pytest.mark.parametrize('fault, view, code, text', [('frozen', 'jobs', 1, 'has not sent the whole list'), ('denied', 'nodes', 1, '403'),
+                                                     ('denied', 'allocations', 0, 'first 50 of 70 rows')])
+def test_list_is_complete_or_marked(fault, view, code, text):
+    agent = FaultyAgent()
+    agent.fault = fault
+    if fault != 'frozen':
+        agent.ended.set()
+    result = subprocess.run([PROGRAM, 'top', view], env={'NOMAD_ADDR': agent.addr, 'NOMAD_CLI_SHOW_HINTS': '0'}, capture_output=True, text=True)
+    agent.ended.set()
+    assert result.returncode == code and text in result.stderr
 
 
 def test_children_hide_no_other_job():

@@ -189,6 +189,15 @@ def test_setup_grants_secrets():
 EOT
       }''')
     agent.until(lambda: task_output(agent, alloc) == 'own own/more\n', 'the task reads both secrets')
+
+    # A second run keeps the changes of the operator.
+    paths = 'sys/policies/acl/nomad-workloads', 'auth/jwt-nomad/role/nomad-workloads', 'auth/jwt-nomad/config'
+    vault.call('PUT', paths[0], {'policy': 'path "secret/data/shared" { capabilities = ["read"] }'})
+    vault.call('POST', paths[1], {'role_type': 'jwt', 'token_period': '5m'})
+    before = [vault.call('GET', path)['data'] for path in paths]
+    for options in [f'-jwks-url={agent.addr}/.well-known/jwks.json', f'-jwks-ca-file={agent.etc}/tls/ca.pem'], []:
+        agent.cli('setup', 'vault', '-y', *options, VAULT_ADDR=vault.addr, VAULT_TOKEN='root')
+        assert [vault.call('GET', path)['data'] for path in paths] == before
     agent.close()
 
 
