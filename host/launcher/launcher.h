@@ -257,8 +257,9 @@ struct launcher_network {
     bool hairpin; /* tasks can reach themselves through the node's ports */
     /* "<address of the node> <port> <port inside>" for TCP and UDP; terminated by NULL */
     const char *const *ports;
-    /* Fail if a process listens on one of them. With a policy, that decides instead. */
-    bool only_unused_ports;
+    /* Keep the bridge out of the named networks of Docker, and fail if a process listens
+     * on one of the ports. With a policy, that decides about the ports instead. */
+    bool is_hardened;
     /* Rules that send connections to a proxy in the network; terminated by NULL. Each is
      * "redirect " and one of: "in <port>", "out <port>", "dns <address> <port>", "skip-in
      * <port>", "skip-out <port>", "skip-net <network>", "skip-user <user ID>". */
@@ -282,7 +283,7 @@ struct launcher_delegation {
     const char *path;            /* folders with programs, separated by ":" */
     const char *const *args;     /* "NAME=value" without ";"; terminated by NULL */
     const char *const *ports;    /* as in struct launcher_network */
-    bool only_unused_ports;      /* as in struct launcher_network */
+    bool only_unused_ports;      /* checks ports as launcher_network.is_hardened does */
     bool is_dry_run;             /* only checks the request, and needs no namespace */
 };
 void launcher_delegate_netns(struct launcher *launcher,

@@ -291,7 +291,7 @@ static void request_send_network(struct launcher *launcher, enum launcher_op op,
                                  void *arg)
 {
     struct request_builder builder = { .f = { .op = (uint16_t)op,
-                                              .v = { network->only_unused_ports } } };
+                                              .v = { network->is_hardened } } };
 
     request_add_string(&builder, network->name);
     if (network->bridge || network->redirects) {

@@ -279,7 +279,7 @@ static struct launcher_network alloc_network_describe(const struct alloc_runner 
         network.net6 = options->bridge_net6;
         network.hairpin = options->bridge_hairpin;
         network.ports = forwards_format(forwards, arena);
-        network.only_unused_ports = client_is_hardened(alloc->client);
+        network.is_hardened = client_is_hardened(alloc->client);
     }
     network.redirects = transparent_make_rules(alloc, arena);
     return network;

@@ -34,7 +34,9 @@ static void bridge_on_rules_checked(const struct launcher_answer *answer, void *
 static void bridge_check_rules(void *arg)
 {
     struct client *client = arg;
-    const struct launcher_network all = { .name = "", .bridge = client->o.bridge_name };
+    const struct launcher_network all = { .name = "",
+                                          .bridge = client->o.bridge_name,
+                                          .is_hardened = client_is_hardened(client) };
     const char *const none[] = { NULL };
     const struct launcher_delegation all_networks = { .netns = "",
                                                       .network = "",

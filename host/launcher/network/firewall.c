@@ -11,9 +11,14 @@
  *                                that of the node, also for connections from the node
  *                                itself or from a neighbor to a forwarded port
  *     filter  FORWARD            -> NMD-<bridge>-FWD       first NOMAD-ADMIN, the
- *                                                          operator's own rules
+ *                                                          operator's own rules; on a
+ *                                                          hardened node then the
+ *                                                          isolation of Docker's networks
  *             INPUT              -> NMD-<bridge>-LO        route_localnet admits packets
  *                                                          for 127.0.0.1: only responses
+ *
+ * Address translation precedes routing, so the kernel does not notice that a packet from
+ * another host was addressed to 127.0.0.1. The rules must not forward such a packet.
  *
  * With nftables the table nomad_<bridge> has the same rules, and the ports are in a map.
  * A rule can jump only within its table. NOMAD-ADMIN is therefore in the table "inet
@@ -242,25 +247,55 @@ static void iptables_put_nat(struct nm_buf *buffer, const char *br, const char *
         br, net, net);
 }
 
+/* The chains that separate the networks of Docker up to version 28. From version 28.2,
+ * Docker drops such packets in the table raw, which our ACCEPT cannot override. */
+static const char *const isolation_chains[] = { "DOCKER-ISOLATION-STAGE-1",
+                                                "DOCKER-ISOLATION-STAGE-2" };
+
+/* Appends (-A) or checks (-C) the rules that treat the bridge as another network of
+ * Docker. Published ports and docker0, which all jobs can join, stay reachable. */
+static void iptables_put_isolation(struct nm_buf *buffer, const char *what,
+                                   const char *bridge)
+{
+    for (size_t i = 0; i < NM_COUNT(isolation_chains); i++)
+        nm_buf_printf(buffer,
+                      "%s NMD-%s-FWD -i %s ! -o docker0 -m conntrack ! --ctstate "
+                      "RELATED,ESTABLISHED,DNAT -j %s\n",
+                      what, bridge, bridge, isolation_chains[i]);
+}
+
+/* Appends the rules that keep 127.0.0.0/8 inside the node, despite route_localnet. */
+static void iptables_put_loopback(struct nm_buf *buffer, const char *bridge)
+{
+    for (const char *side = "io"; *side; side++)
+        nm_buf_printf(
+            buffer, "-A NMD-%s-FWD -%c %s -m conntrack --ctorigdst 127.0.0.0/8 -j DROP\n",
+            bridge, *side, bridge);
+    nm_buf_printf(buffer, "-A NMD-%s-LO -i %s -s 127.0.0.0/8 -j DROP\n", bridge, bridge);
+    nm_buf_printf(buffer,
+                  "-A NMD-%s-LO -i %s -d 127.0.0.0/8 -m conntrack ! --ctstate "
+                  "RELATED,ESTABLISHED,DNAT -j DROP\n",
+                  bridge, bridge);
+}
+
 static void iptables_put_filter(struct nm_buf *buffer, const char *br, bool six,
-                                bool is_new)
+                                bool is_hardened, bool is_new)
 {
     nm_buf_printf(buffer, "*filter\n:NMD-%s-FWD - [0:0]\n:NMD-%s-LO - [0:0]\n", br, br);
     if (is_new)
         iptables_put_hooks(buffer, "filter", "-I", br);
-    nm_buf_printf(buffer, "-A NMD-%s-FWD -j " ADMIN "\n-A NMD-%s-FWD -i %s -j ACCEPT\n",
-                  br, br, br);
+    nm_buf_printf(buffer, "-A NMD-%s-FWD -j " ADMIN "\n", br);
+    if (!six)
+        iptables_put_loopback(buffer, br);
+    if (is_hardened)
+        iptables_put_isolation(buffer, "-A", br);
+    nm_buf_printf(buffer, "-A NMD-%s-FWD -i %s -j ACCEPT\n", br, br);
     nm_buf_printf(
         buffer,
         "-A NMD-%s-FWD -o %s -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n", br,
         br);
     nm_buf_printf(buffer, "-A NMD-%s-FWD -o %s -m conntrack --ctstate DNAT -j ACCEPT\n",
                   br, br);
-    if (!six)
-        nm_buf_printf(buffer,
-                      "-A NMD-%s-LO -i %s -d 127.0.0.0/8 -m conntrack ! --ctstate "
-                      "RELATED,ESTABLISHED,DNAT -j DROP\n",
-                      br, br);
     nm_buf_puts(buffer, "COMMIT\n");
 }
 
@@ -277,9 +312,10 @@ static void nft_put_table(struct nm_buf *buffer, const char *br, const char *net
     for (size_t i = 0; i < 2; i++)
         nm_buf_printf(
             buffer,
-            "chain %s { type nat hook %s priority -100; fib daddr type local dnat %s to "
-            "meta l4proto . %s daddr . th dport map @ports; }\n",
-            i ? "own" : "in", i ? "output" : "prerouting", ip, ip);
+            "chain %s { type nat hook %s priority -100; %sfib daddr type local dnat %s "
+            "to meta l4proto . %s daddr . th dport map @ports; }\n",
+            i ? "own" : "in", i ? "output" : "prerouting",
+            i || six ? "" : "ip daddr != 127.0.0.0/8 ", ip, ip);
     nm_buf_printf(buffer,
                   "chain out { type nat hook postrouting priority 100; %s saddr %s "
                   "oifname != \"%s\" "
@@ -293,8 +329,8 @@ static void nft_put_table(struct nm_buf *buffer, const char *br, const char *net
         nm_buf_printf(
             buffer,
             "chain lo { type filter hook input priority 0; iifname != \"%s\" accept; "
-            "ip daddr != 127.0.0.0/8 accept; ct state { established, related } accept; "
-            "ct status dnat accept; drop; }\n",
+            "ip saddr 127.0.0.0/8 drop; ip daddr != 127.0.0.0/8 accept; "
+            "ct state { established, related } accept; ct status dnat accept; drop; }\n",
             br);
     nm_buf_puts(buffer, "}\n");
 }
@@ -326,8 +362,8 @@ static void nft_put_admin_jumps(struct nm_buf *buffer, const char *bridge,
 
 /* Writes the chains of a bridge. Unless `is_new`, keeps its ports and inserts no `hooks`.
  */
-static int firewall_create_rules(const char *bridge, const struct nm_ip *net, bool is_new,
-                                 struct nm_error *reterr)
+static int firewall_create_rules(const char *bridge, const struct nm_ip *net,
+                                 bool is_hardened, bool is_new, struct nm_error *reterr)
 {
     _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
     bool six = net->width == 128;
@@ -343,19 +379,22 @@ static int firewall_create_rules(const char *bridge, const struct nm_ip *net, bo
         nft_put_admin_jumps(&buffer, bridge, six ? "ipv6" : "ipv4");
     } else {
         (void)firewall_run_iptables(six, "filter", "-N", ADMIN);
+        /* Docker can start later, and then fills the existing chains. */
+        for (size_t i = 0; is_hardened && i < NM_COUNT(isolation_chains); i++)
+            (void)firewall_run_iptables(six, "filter", "-N", isolation_chains[i]);
         iptables_put_nat(&buffer, bridge, firewall_format_net(net, text), six, is_new);
-        iptables_put_filter(&buffer, bridge, six, is_new);
+        iptables_put_filter(&buffer, bridge, six, is_hardened, is_new);
     }
     return firewall_load_rules(six, &buffer, reterr);
 }
 
-int firewall_add_bridge(const char *bridge, const struct nm_ip *net,
+int firewall_add_bridge(const char *bridge, const struct nm_ip *net, bool is_hardened,
                         struct nm_error *reterr)
 {
-    return firewall_create_rules(bridge, net, true, reterr);
+    return firewall_create_rules(bridge, net, is_hardened, true, reterr);
 }
 
-static bool firewall_has_bridge(const char *bridge, bool six)
+static bool firewall_has_bridge(const char *bridge, bool six, bool is_hardened)
 {
     _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
 
@@ -369,20 +408,23 @@ static bool firewall_has_bridge(const char *bridge, bool six)
         iptables_put_hooks(&buffer, "nat", "-C", bridge);
         nm_buf_puts(&buffer, "COMMIT\n*filter\n");
         iptables_put_hooks(&buffer, "filter", "-C", bridge);
+        if (is_hardened)
+            iptables_put_isolation(&buffer, "-C", bridge);
         nm_buf_puts(&buffer, "COMMIT\n");
     }
     return firewall_load_rules(six, &buffer, NM_UNREAD) == 0;
 }
 
-int firewall_repair(const char *bridge, const struct nm_ip *net, struct nm_error *reterr)
+int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardened,
+                    struct nm_error *reterr)
 {
     bool six = net->width == 128;
     char ports[40];
     int code;
 
-    if (firewall_has_bridge(bridge, six))
+    if (firewall_has_bridge(bridge, six, is_hardened))
         return 0;
-    code = firewall_create_rules(bridge, net, false, reterr);
+    code = firewall_create_rules(bridge, net, is_hardened, false, reterr);
     if (code < 0)
         return code;
     if (firewall_uses_nft())
@@ -395,8 +437,8 @@ int firewall_repair(const char *bridge, const struct nm_ip *net, struct nm_error
             return nm_fail(reterr, -EIO, "cannot add a rule to the chain %s",
                            hooks[i].from);
     /* A reload of the firewall can have emptied the chains meanwhile. The next check
-     * would not notice this, because it reads only the hooks. */
-    code = firewall_create_rules(bridge, net, false, reterr);
+     * would not notice this, because it does not read all rules. */
+    code = firewall_create_rules(bridge, net, is_hardened, false, reterr);
     return code < 0 ? code : 1;
 }
 
@@ -447,6 +489,10 @@ void firewall_remove_bridge(const char *bridge, const struct nm_ip *net)
         iptables_remove_hooks(bridge, six);
     (void)firewall_run_iptables(six, "filter", "-X",
                                 ADMIN); /* fails while the chain has operator rules */
+    /* If Docker uses the chains, it refers to the first one, and its deletion fails. */
+    for (size_t i = 0; i < NM_COUNT(isolation_chains); i++)
+        if (!firewall_run_iptables(six, "filter", "-X", isolation_chains[i]))
+            break;
 }
 
 /* ---- ports ------------------------------------------------------------------------- */

@@ -20,12 +20,14 @@ const char *firewall_find_tool(void);
  * namespace of this process. */
 int firewall_load_rules(bool six, const struct nm_buf *text, struct nm_error *reterr);
 /* Creates the rules of a new bridge. Packets from `net` (given by any address in it)
- * leave the node with the node's address. */
-int firewall_add_bridge(const char *bridge, const struct nm_ip *net,
+ * leave the node with the node's address. If `is_hardened`, they do not reach the named
+ * networks of Docker. */
+int firewall_add_bridge(const char *bridge, const struct nm_ip *net, bool is_hardened,
                         struct nm_error *reterr);
 /* Restores rules that another program has deleted. Existing port rules are kept. Returns
  * 1 after a repair, 0 if no rules are missing, or an error code. */
-int firewall_repair(const char *bridge, const struct nm_ip *net, struct nm_error *reterr);
+int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardened,
+                    struct nm_error *reterr);
 /* Does the same for the rules of ports, which must have one address family. */
 int firewall_repair_ports(const char *bridge, const struct port_map *ports, size_t count,
                           struct nm_error *reterr);

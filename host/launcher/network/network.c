@@ -44,6 +44,7 @@ struct network_plan {
     struct nm_ip net[2];       /* IPv4, IPv6: the bridge's address; width 0: none */
     struct nm_ip ip[2];        /* addresses inside */
     bool hairpin;
+    bool is_hardened;       /* as in struct launcher_network; not a part of the record */
     struct port_map *ports; /* those of IPv4, then those of IPv6 */
     size_t ports_n[2];
     struct launcher_redirect redirect;
@@ -277,7 +278,7 @@ static void lease_find_own(struct network_plan *plan, bool give)
 }
 
 /* ---- bridges ----------------------------------------------------------------------- */
-static void sysctl_enable(const char *fmt, const char *name)
+static void sysctl_set(const char *fmt, const char *name, bool value)
 {
     char path[256];
     int fd;
@@ -285,7 +286,7 @@ static void sysctl_enable(const char *fmt, const char *name)
     snprintf(path, sizeof path, fmt, name);
     fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd >= 0) {
-        (void)!write(fd, "1", 1);
+        (void)!write(fd, value ? "1" : "0", 1);
         close(fd);
     }
 }
@@ -305,7 +306,8 @@ static int bridge_create(struct launcher_state *launcher, const struct network_p
 
     for (int six = 0; six < 2 && code == 0; six++)
         if (plan->net[six].width)
-            code = firewall_add_bridge(plan->bridge, &plan->net[six], error);
+            code = firewall_add_bridge(plan->bridge, &plan->net[six], plan->is_hardened,
+                                       error);
     if (code < 0)
         return code;
     code = rtnl_add_bridge(fd, plan->bridge);
@@ -335,11 +337,13 @@ static int bridge_set_up(struct launcher_state *launcher, const struct network_p
     if (code < 0)
         return nm_fail(error, code, "cannot set up the bridge '%s': %s", plan->bridge,
                        nm_code_text(code));
-    sysctl_enable("/proc/sys/net/ipv4/ip_forward%s", "");
+    sysctl_set("/proc/sys/net/ipv4/ip_forward%s", "", true);
     /* Ports also work on 127.0.0.1. */
-    sysctl_enable("/proc/sys/net/ipv4/conf/%s/route_localnet", plan->bridge);
+    sysctl_set("/proc/sys/net/ipv4/conf/%s/route_localnet", plan->bridge, true);
+    /* A task with CAP_NET_RAW could otherwise become the IPv6 router of the node. */
+    sysctl_set("/proc/sys/net/ipv6/conf/%s/accept_ra", plan->bridge, false);
     if (plan->net[1].width)
-        sysctl_enable("/proc/sys/net/ipv6/conf/%s/forwarding", "all");
+        sysctl_set("/proc/sys/net/ipv6/conf/%s/forwarding", "all", true);
     return link;
 }
 
@@ -420,7 +424,8 @@ static int ports_wait(const struct network_plan *plan, int six,
     int code = firewall_wait(work, error);
 
     /* Another program may have deleted the rules. */
-    if (code < 0 && firewall_repair(plan->bridge, &plan->net[six], NM_UNREAD) > 0)
+    if (code < 0 &&
+        firewall_repair(plan->bridge, &plan->net[six], plan->is_hardened, NM_UNREAD) > 0)
         code = firewall_add_ports(plan->bridge, six, plan_get_ports(plan, six),
                                   plan->ports_n[six], work, error);
     return code < 0 ? code : firewall_wait(work, error);
@@ -605,13 +610,13 @@ static struct nm_ip bridge_list_ports(struct launcher_state *launcher, const cha
 
 /* Returns 1 if rules were missing, 0 if none were missing, or an error code. */
 static int bridge_repair_family(struct launcher_state *launcher, const char *bridge,
-                                int six, struct nm_error *error)
+                                int six, bool is_hardened, struct nm_error *error)
 {
     _cleanup_(nm_buf_done) struct nm_buf list = { 0 };
     struct nm_ip net = bridge_list_ports(launcher, bridge, six, &list);
     const struct port_map *ports = (const void *)list.p;
     size_t count = list.n / sizeof *ports;
-    int chains = net.width ? firewall_repair(bridge, &net, error) : 0;
+    int chains = net.width ? firewall_repair(bridge, &net, is_hardened, error) : 0;
     int code = chains < 0 ? chains : firewall_repair_ports(bridge, ports, count, error);
 
     if (code < 0 || (code == 0 && chains == 0))
@@ -622,7 +627,7 @@ static int bridge_repair_family(struct launcher_state *launcher, const char *bri
 
 /* Restores the rules of a bridge and its ports from the records. */
 static int bridge_repair(struct launcher_state *launcher, const char *bridge,
-                         struct nm_error *error)
+                         bool is_hardened, struct nm_error *error)
 {
     _cleanup_free_ char *path = nm_asprintf(LEASES_DIR "/%s/.last", bridge);
     _cleanup_close_ int lock = -1;
@@ -640,7 +645,7 @@ static int bridge_repair(struct launcher_state *launcher, const char *bridge,
         !status.st_nlink)
         return 0;
     for (int six = 0; six < 2; six++) {
-        code = bridge_repair_family(launcher, bridge, six, error);
+        code = bridge_repair_family(launcher, bridge, six, is_hardened, error);
         if (code < 0)
             return code;
         repaired |= code > 0;
@@ -776,6 +781,7 @@ static int network_check_request(struct launcher_state *launcher,
 {
     int code = plan_parse(request->v, request->f.strings_n, request->arena, plan, error);
 
+    plan->is_hardened = request->f.v[0];
     plan->from = nm_arena_strn(request->arena, request->bytes, request->f.bytes_n);
     /* The path can name any namespace of the machine. Accept it only if the operator has
      * already given root to a plugin. */
@@ -792,7 +798,7 @@ static int network_check_request(struct launcher_state *launcher,
         return code;
     if (network_is_complete(launcher, plan, request->arena))
         return 1;
-    if (!launcher->policy && !request->f.v[0])
+    if (!launcher->policy && !plan->is_hardened)
         return 0;
     return ports_check_unused(launcher, plan->ports, plan->ports_n[0] + plan->ports_n[1],
                               error);
@@ -844,7 +850,7 @@ int op_netns(struct launcher_state *launcher, const struct op_request *request,
              struct nm_error *error)
 {
     if (!*request->v[V_NAME] && request->f.strings_n > V_BRIDGE)
-        return bridge_repair(launcher, request->v[V_BRIDGE], error);
+        return bridge_repair(launcher, request->v[V_BRIDGE], request->f.v[0], error);
     return network_provide(launcher, request, error);
 }
 

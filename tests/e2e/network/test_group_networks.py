@@ -19,7 +19,7 @@ import pytest
 
 from lib import ROOT, Agent, Failure, Unavailable, check_equal, fail_unless, free_ports, launcher_allow, process_find_children, process_is_alive
 from lib.engine import Engine
-from lib.network import CLIENT_CONFIG, ethernet_create, has_iptables, iptables_remove
+from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create, has_iptables, iptables_remove
 
 ALLOCS = 200  # allocations that are started and stopped at once
 CONFIG = CLIENT_CONFIG + '''
@@ -352,6 +352,72 @@ def test_containers_share_network():
     check_equal(page_wait(a, alloc), 'container\n')
     jobs_purge(a)
     a.until(lambda: not engine.run_client('ps', '-aq'), 'the removal of all containers')
+    agent_end(a)
+
+
+def network_get_page(netns, address, timeout=30):
+    """Returns the page that a process in a network namespace receives from an address, or an empty text."""
+    return subprocess.run(['ip', 'netns', 'exec', netns, 'timeout', str(timeout), 'busybox', 'wget', '-qO-', f'http://{address}/'],
+                          check=False, capture_output=True, text=True).stdout.strip()
+
+
+def network_send_loopback_to(netns, gateway):
+    """Makes a network namespace send its packets for 127.0.0.1 to a gateway, and accept the answers. A container can send such
+    packets with the sysctl route_localnet and SO_BINDTODEVICE."""
+    subprocess.run(['ip', 'netns', 'exec', netns, 'sh', '-ec', 'cd /proc/sys/net/ipv4/conf/all; echo 1 | tee route_localnet accept_local; '
+                    f'ip route replace table local 127.0.0.1 via {gateway}; ip route del table local local 127.0.0.1 || true'], check=True)
+
+
+def test_named_networks_are_closed_to_the_bridge():
+    """On a hardened node, a group reaches the containers of a named network only at the ports that they publish for other hosts."""
+    a = agent_start('client {\n  options = { "driver.hardened" = "true" }\n}\n')
+    engine = Engine(bridge=True, firewall=True).start()
+    engine.create_image('web:1')
+    engine.run_client('network', 'create', 'shop')
+    engine.run_client('network', 'create', '--internal', 'inner')
+    public, private = free_ports(2)
+    pages = {}
+    for name, ports in ('shop', ['-p', f'{public}:80', '-p', f'127.0.0.1:{private}:80']), ('inner', []), ('bridge', []):
+        engine.run_client('run', '-d', '--name', name, '--network', name, *ports, 'web:1', 'sh', '-c', web_script(name))
+        pages[name] = engine.run_client('inspect', '-f', '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}', f'/{name}')
+        a.until(lambda n=name: urllib.request.urlopen(f'http://{pages[n]}/', timeout=2), f'the page of {name}')
+    job_submit(a, 'web', task_config('web', web_script('group')))
+    alloc = alloc_wait(a, 'web')
+    check_equal(page_wait(a, alloc), 'group\n')
+    network_send_loopback_to(alloc['ID'], '172.26.64.1')
+    check_equal([network_get_page(alloc['ID'], at, timeout=1) for at in (pages['shop'], pages['inner'], f'127.0.0.1:{private}')], [''] * 3)
+    check_equal([network_get_page(alloc['ID'], at) for at in (pages['bridge'], f'{NODE_IP}:{public}')], ['bridge', 'shop'])
+    port, = alloc['AllocatedResources']['Shared']['Ports']
+    check_equal(engine.run_client('exec', 'shop', 'busybox', 'wget', '-qO-', f'http://{NODE_IP}:{port["Value"]}/'), 'group')
+    subprocess.run(['iptables', '-w', '-I', 'NOMAD-ADMIN', '-i', 'nomad', '-d', pages['shop'], '-j', 'ACCEPT'], check=True)
+    check_equal(network_get_page(alloc['ID'], pages['shop']), 'shop')
+    subprocess.run(['iptables', '-w', '-F', 'NOMAD-ADMIN'], check=True)
+    fail_unless('were missing' not in a.tail(1000), 'the client has restored complete rules')
+    agent_end(a)
+    engine.run_client('network', 'create', 'later')  # The client has left the chains of the engine.
+
+
+def test_loopback_stays_inside_the_node(each_firewall):
+    """Other hosts do not reach a port that is forwarded from 127.0.0.1. Tasks pose neither as the loopback interface nor as a router."""
+    a = agent_start('client {\n  host_network "local" {\n    cidr = "127.0.0.1/32"\n  }\n}\n')
+    job_submit(a, 'web', task_config('web', web_script('here')), network={'Mode': 'bridge', 'DynamicPorts': [
+        {'Label': 'private', 'To': 80, 'HostNetwork': 'local'}, {'Label': 'public', 'To': 80}]})
+    alloc = alloc_wait(a, 'web')
+    pages = {port['Label']: f'{port["HostIP"]}:{port["Value"]}' for port in alloc['AllocatedResources']['Shared']['Ports']}
+    a.until(lambda: urllib.request.urlopen(f'http://{pages["private"]}/', timeout=2), 'the page at the loopback address')
+    subprocess.run(['sh', '-ec', 'ip netns add lan; ip link set switch netns lan; ip -n lan link set switch up; '
+                    'ip -n lan address add 10.0.0.1/24 dev switch'], check=True)
+    network_send_loopback_to('lan', NODE_IP)
+    check_equal([network_get_page('lan', pages['public']), network_get_page('lan', pages['private'], timeout=1)], ['here', ''])
+    network_send_loopback_to(alloc['ID'], '172.26.64.1')
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as service:
+        service.bind(('172.26.64.1', 0))
+        service.settimeout(30)
+        for source in '127.0.0.5', alloc['NetworkStatus']['Address']:
+            subprocess.run(['ip', 'netns', 'exec', alloc['ID'], sys.executable, '-c', 'import socket; s = socket.socket(type=socket.SOCK_DGRAM); '
+                            f's.bind(("{source}", 0)); s.sendto(b"x", {service.getsockname()})'], check=True)
+        check_equal(service.recvfrom(1)[1][0], alloc['NetworkStatus']['Address'])
+    check_equal(pathlib.Path('/proc/sys/net/ipv6/conf/nomad/accept_ra').read_text(), '0\n')
     agent_end(a)
 
 
