@@ -13,6 +13,7 @@
 #define TYPE "type.googleapis.com/envoy."
 #define CONSUL "local_agent"
 #define ADMIN "self_admin"
+#define PROMETHEUS_PATH "/stats/prometheus"
 #define CONNECT_TIMEOUT "1s"
 
 static json_t *address_to_json(const struct envoy_address *address)
@@ -72,15 +73,21 @@ static json_t *cluster_new_consul(const struct envoy_start *start)
 }
 
 /* ---- listeners for monitoring ------------------------------------------------------ */
-/* Returns a listener that forwards requests for `path` to `own_path` of Envoy's admin
- * interface. */
+/* Returns a route from exactly `path` to `own_path` of Envoy's admin interface. A prefix
+ * would also match "/metrics/../../config_dump", which shows the token of the proxy. */
+static json_t *route_new(const char *path, const char *own_path)
+{
+    return json_pack("{s:{s:s},s:{s:s,s:s}}", "match", "path", path, "route", "cluster",
+                     ADMIN, "prefix_rewrite", own_path);
+}
+
+/* Returns a listener with the route of route_new(). For "/stats", it also serves the
+ * format of Prometheus. */
 static json_t *listener_new(const char *name, const struct envoy_address *address,
                             const char *path, const char *own_path)
 {
-    json_t *routes =
-        json_pack("[{s:{s:s},s:{s:s,s:s}},{s:{s:s},s:{s:i}}]", "match", "prefix", path,
-                  "route", "cluster", ADMIN, "prefix_rewrite", own_path, "match",
-                  "prefix", "/", "direct_response", "status", 404);
+    json_t *routes = json_pack("[o,{s:{s:s},s:{s:i}}]", route_new(path, own_path),
+                               "match", "prefix", "/", "direct_response", "status", 404);
     json_t *router =
         json_pack("{s:s,s:{s:s}}", "name", "envoy.filters.http.router", "typed_config",
                   "@type", TYPE "extensions.filters.http.router.v3.Router");
@@ -92,6 +99,8 @@ static json_t *listener_new(const char *name, const struct envoy_address *addres
         "virtual_hosts", "name", name, "domains", "*", "routes", routes, "http_filters",
         router);
 
+    if (strcmp(path, "/stats") == 0)
+        json_array_insert_new(routes, 0, route_new(PROMETHEUS_PATH, PROMETHEUS_PATH));
     return json_pack("{s:s,s:o,s:[{s:[{s:s,s:o}]}]}", "name", name, "address",
                      address_to_json(address), "filter_chains", "filters", "name",
                      "envoy.filters.network.http_connection_manager", "typed_config",
@@ -118,8 +127,7 @@ static const char *listeners_add(const struct envoy_start *start, json_t *all)
 {
     static const char *const rows[][4] = {
         { "envoy_ready_bind_addr", "envoy_ready", "/ready", "/ready" },
-        { "envoy_prometheus_bind_addr", "envoy_prometheus", "/metrics",
-          "/stats/prometheus" },
+        { "envoy_prometheus_bind_addr", "envoy_prometheus", "/metrics", PROMETHEUS_PATH },
         { "envoy_stats_bind_addr", "envoy_stats", "/stats", "/stats" },
     };
     char host[256], name[32];

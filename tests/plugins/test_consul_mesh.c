@@ -408,6 +408,9 @@ static const json_t *start_get(const char *path)
     return value;
 }
 
+#define THIRD_ROUTES                                                                     \
+    "static_resources.listeners.2.filter_chains.0.filters.0.typed_config."               \
+    "route_config.virtual_hosts.0.routes"
 #define CONSUL_ADDRESS                                                                   \
     "static_resources.clusters.0.load_assignment.endpoints.0.lb_endpoints.0.endpoint."   \
     "address"
@@ -458,6 +461,11 @@ static void proxy_uses_tls_and_settings(void **state)
     json_is(start_get("static_resources.listeners.2.address.socket_address.port_value"),
             "9102");
     json_is(start_get("stats_sinks.0.name"), "\"envoy.stat_sinks.dog_statsd\"");
+    consul.proxy = "{\"ID\":\"p\",\"Proxy\":{\"Config\":{\"envoy_stats_bind_addr\":"
+                   "\"0.0.0.0:9102\"}}}";
+    assert_int_equal(proxy_ask(mock, "host", "/alloc"), 0);
+    json_is(start_get(THIRD_ROUTES ".0.match"), "{\"path\":\"/stats/prometheus\"}");
+    json_is(start_get(THIRD_ROUTES ".1.match"), "{\"path\":\"/stats\"}");
     consul.proxy =
         "{\"ID\":\"p\",\"Proxy\":{\"Config\":{\"envoy_stats_bind_addr\":\"9102\"}}}";
     assert_int_equal(proxy_ask(mock, "host", "/alloc"), -EINVAL);

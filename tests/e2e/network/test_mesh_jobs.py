@@ -5,6 +5,7 @@ Consul 1.8.7 registers the services. It cannot talk to current versions of Envoy
 configuration with the real one (envoy.py). The tests test_real_peers* send requests through real proxies, with a newer Consul."""
 import contextlib
 import http.client
+import json
 import socket
 import ssl
 import subprocess
@@ -155,6 +156,24 @@ def checker_start():
     return consul, agent_start(consul)
 
 
+def admin_check_closed(agent, alloc):
+    """Runs Envoy with the listener for metrics of the proxy of "web". It must not lead to the other pages of the admin interface."""
+    def request(path):
+        with contextlib.closing(http.client.HTTPConnection('127.0.0.1', 9102, timeout=30)) as connection:
+            connection.request('GET', path)
+            return connection.getresponse().status
+    path, = agent.data.glob(f'*/{alloc["ID"]}/connect-proxy-web/secrets/envoy_bootstrap.json')
+    start = json.loads(path.read_text())
+    resources = start['static_resources']
+    resources['listeners'] = [listener for listener in resources['listeners'] if listener['name'] == 'envoy_prometheus']
+    config = json.dumps({'admin': start['admin'], 'static_resources': resources})
+    proxy = subprocess.Popen([envoy.program(), '--config-yaml', config, '--disable-hot-restart', '--concurrency', '1', '-l', 'error'])
+    agent.until(lambda: request('/metrics') == 200, 'the metrics of Envoy')
+    check_equal([request(f'/metrics{rest}') for rest in ('?usedonly', '/../../config_dump', '/%2e%2e/%2e%2e/config_dump')], [200, 404, 404])
+    proxy.kill()
+    proxy.wait()
+
+
 def test_sidecars():
     """Services are registered with their proxies. Envoy accepts the configuration, and reaches Consul. The task starts when its proxy is
     ready, and finds its upstreams in variables."""
@@ -184,6 +203,7 @@ def test_sidecars():
     exposed = next(p for p in api['AllocatedResources']['Shared']['Ports'] if p['Label'].startswith('svc_api_ck_'))
     proxy = consul.until(lambda: consul.call('GET', 'health/connect/api')[0]['Service']['Proxy'], 'the proxy of api')
     check_equal([(p['Path'], p['LocalPathPort'], p['ListenerPort']) for p in proxy['Expose']['Paths']], [('/', 9001, exposed['To'])])
+    admin_check_closed(agent, web)
 
     agent.cli('job', 'stop', '-detach', 'mesh')
     consul.until(lambda: not consul.call('GET', 'health/connect/web') and not consul.service_health('web'), 'the removal of web and its proxy')
