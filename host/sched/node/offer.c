@@ -10,6 +10,9 @@
 struct offer_state {
     struct node_selector *selector;
     struct nm_arena *arena;
+    /* Holds the used ports of the node during one offer. In `arena`, which can last for
+     * the whole evaluation, their size would be multiplied by the number of offers. */
+    struct nm_arena *scratch;
     struct nm_rng *rng;
     const struct nm_node *node;
     struct view_node *vn;
@@ -56,8 +59,9 @@ static const char *offer_load_used(struct offer_state *state)
                                vn->ports_error);
     if (request_needs_ports(request)) {
         ports_init_from(&state->ports, &vn->ports, state->arena);
+        state->ports.list_arena = state->scratch;
         state->foreign_ports =
-            node_list_foreign_ports(vn, request->job->namespace, state->arena);
+            node_list_foreign_ports(vn, request->job->namespace, state->scratch);
         state->ports.avoided = &state->foreign_ports;
     }
     if (request->has_devices)
@@ -508,7 +512,7 @@ void offer_add_device_score(struct node_selector *selector, uint32_t slot,
 
     if (!selector->has_device_affinities)
         return;
-    state.arena = arena = nm_arena_new();
+    state.arena = state.scratch = arena = nm_arena_new();
     state.node = state.vn->node;
     if (offer_load_used(&state))
         return;
@@ -529,8 +533,10 @@ void offer_add_device_score(struct node_selector *selector, uint32_t slot,
 static const char *offer_assign_exclusive(struct offer_state *state, uint32_t slot)
 {
     const struct nm_task_group *tg = state->selector->request.tg;
+    _cleanup_(nm_arena_freep) struct nm_arena *scratch = nm_arena_new();
     const char *reason;
 
+    state->scratch = scratch;
     state->vn = &state->selector->context->v->node[slot];
     state->node = state->vn->node;
     state->out = NM_NEW(state->arena, nm_allocated_resources);

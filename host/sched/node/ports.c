@@ -153,17 +153,17 @@ static void ports_hash_range(struct node_ports *ports, struct port_range *range)
 /* Leaves the old list and its buckets unchanged, because they can be shared. */
 static void ports_grow(struct node_ports *ports)
 {
+    struct nm_arena *arena = ports->list_arena ? ports->list_arena : ports->arena;
     const struct port_range *old = ports->v;
 
     ports->cap = ports->cap ? ports->cap * 2 : 16;
-    ports->v = NM_GET_N(ports->arena, ports->cap, struct port_range);
+    ports->v = NM_GET_N(arena, ports->cap, struct port_range);
     if (ports->n)
         memcpy(ports->v, old, ports->n * sizeof *old);
     if (ports->n < HASHED_RANGES_MIN)
         return;
     ports->bucket_count = NM_MIN(ports->cap, (size_t)PORT_END);
-    ports->buckets =
-        NM_GET_N(ports->arena, ports->bucket_count + 1, const struct port_range *);
+    ports->buckets = NM_GET_N(arena, ports->bucket_count + 1, const struct port_range *);
     for (size_t i = 0; i < ports->n; i++)
         ports_hash_range(ports, &ports->v[i]);
 }

@@ -25,6 +25,7 @@ struct port_range {
  * node and the allocations. */
 struct node_ports {
     struct nm_arena *arena;
+    struct nm_arena *list_arena; /* replaces `arena` for `v` and `buckets`, or NULL */
     const struct nm_node *node;
     struct port_range *v;
     size_t n, cap;

@@ -245,6 +245,28 @@ static void port_is_held_in_other_host_networks(void **state)
     assert_int_equal(world_run_in_network(world, "other", "c", 0, "second", false), 0);
 }
 
+/* Each offer lists the used ports of the node, and those of the other namespace. */
+static void offers_keep_no_lists_of_ports(void **state)
+{
+    static const char *const namespaces[] = { "default", "other" };
+    struct world *world = *state;
+    struct nm_node *node = world_copy_node(world, "n1");
+
+    nm_map_set(nm_arena_of(node), &node->attributes, "nomad.ports.per_address", "false");
+    world_put_node(world, node);
+    /* With sanitizers, each pause makes the evaluation unpack the allocations again. */
+    world->never_pauses = true;
+    for (size_t i = 0; i < NM_COUNT(namespaces); i++) {
+        struct nm_job *job = job_new_in_network(namespaces[i], "j", 0, "", false);
+
+        job_group(job)->count = 400;
+        job_group(job)->ephemeral_disk->size_mb = 0;
+        job_task(job)->resources->cpu = job_task(job)->resources->memory_mb = 1;
+        assert_int_equal(world_run_job(world, job), 400);
+        assert_in_range(nm_arena_size(world->arena), 0, 8u << 20);
+    }
+}
+
 struct late_alloc {
     struct world *world;
     /* These are stored at the last pause. An end changes the order on the node. */
@@ -348,6 +370,7 @@ int main(void)
         WORLD_TEST(second_address_is_free_on_other_nodes),
         WORLD_TEST(port_is_held_at_the_second_address),
         WORLD_TEST(port_is_held_in_other_host_networks),
+        WORLD_TEST(offers_keep_no_lists_of_ports),
         WORLD_TEST(paused_evaluation_takes_no_port_at_the_second_address),
         WORLD_TEST(update_in_place_changes_who_shares_a_port),
     };

@@ -28,6 +28,7 @@ struct world {
     int64_t now;
     struct nm_scheduler_configuration *config;
     struct sched_output out;
+    bool never_pauses; /* A test sets this to process each evaluation in one step. */
 };
 
 static inline void world_on_change(int table, const void *old_, const void *new_,
@@ -415,13 +416,13 @@ static inline bool world_pause(void *arg)
 }
 
 /* Processes the evaluation without applying its plan. The scheduler pauses as often as
- * possible. */
+ * possible, unless the world has `never_pauses`. */
 static inline void world_process_eval(struct world *w, const struct nm_eval *eval,
                                       bool annotate, const struct nm_job *job)
 {
     const struct sched_pace pace = { world_pause, w, 1 };
     struct sched_input in = { .eval = eval,
-                              .pace = &pace,
+                              .pace = w->never_pauses ? NULL : &pace,
                               .now_ns = w->now,
                               .rng = &w->rng,
                               .config = w->config,
