@@ -341,8 +341,11 @@ static void variable_check(const struct reference_scope *scope,
 static bool reference_is_valid(const char *text)
 {
 #define WORD "([A-Za-z_]|[^[:ascii:]])([\\w-]|[^[:ascii:]])*"
+#define MEMBER "\\.(" WORD "|\\d+)|\\[\\s*\"[^\"]*\"\\s*\\]"
+    /* ${LIST[0]} is meant for a shell, so a number cannot be the first index. */
     return review_pattern_matches(
-        "^\\s*" WORD "(\\." WORD "|\\[\\s*\"[^\"]*\"\\s*\\])*\\s*\\}", text);
+        "^\\s*" WORD "((" MEMBER ")(\\[\\s*\\d+\\s*\\])*)*\\s*\\}", text);
+#undef MEMBER
 #undef WORD
 }
 

@@ -4,7 +4,7 @@
  * supported:
  *
  *     template = { text | "$${" | "%%{" | "${" name "}" }
- *     name     = word { "." word | "[" '"' text '"' "]" } */
+ *     name     = word { "." ( word | digits ) | "[" ( '"' text '"' | digits ) "]" } */
 #include <ctype.h>
 
 #include "jobspec/environment/taskenv.h"
@@ -106,17 +106,41 @@ static int config_lookup_name(struct taskenv_config_parse *parse,
                    parts[count - 1]);
 }
 
+/* Parses digits, which name the member without their leading zeros. Returns NULL if the
+ * text has no digit. */
+static const char *config_parse_number(struct taskenv_config_parse *parse)
+{
+    const char *start = parse->p;
+
+    parse->p += strspn(start, "0123456789");
+    if (parse->p == start)
+        return NULL;
+    while (*start == '0' && start + 1 < parse->p)
+        start++;
+    return nm_arena_strn(parse->arena, start, (size_t)(parse->p - start));
+}
+
+static const char *config_parse_word(struct taskenv_config_parse *parse)
+{
+    size_t length = config_word_length(parse->p);
+
+    parse->p += length;
+    return length ? nm_arena_strn(parse->arena, parse->p - length, length) : NULL;
+}
+
 static int config_parse_index(struct taskenv_config_parse *parse, const char **ret)
 {
     const char *end;
 
     parse->p++;
     config_skip_spaces(parse);
-    if (*parse->p != '"' || !(end = strchr(parse->p + 1, '"')))
+    if (*parse->p == '"' && (end = strchr(parse->p + 1, '"')) != NULL) {
+        *ret = nm_arena_strn(parse->arena, parse->p + 1, (size_t)(end - parse->p - 1));
+        parse->p = end + 1;
+    } else if ((*ret = config_parse_number(parse)) == NULL) {
         return nm_fail(parse->err, NM_EINVALID,
-                       "Invalid index; The index of a name must be a text in quotes.");
-    *ret = nm_arena_strn(parse->arena, parse->p + 1, (size_t)(end - parse->p - 1));
-    parse->p = end + 1;
+                       "Invalid index; The index must be a number or a text in quotes.");
+    }
     config_skip_spaces(parse);
     if (*parse->p++ != ']')
         return nm_fail(parse->err, NM_EINVALID, "Missing close bracket on index");
@@ -154,14 +178,15 @@ static int config_parse_reference(struct taskenv_config_parse *parse)
             "the file.");
     config_skip_spaces(parse);
     do {
-        size_t len = config_word_length(parse->p);
+        const char *part = config_parse_word(parse);
 
-        if (len == 0 || n == NM_COUNT(parts))
+        if (!part && n)
+            part = config_parse_number(parse);
+        if (!part || n == NM_COUNT(parts))
             return nm_fail(parse->err, NM_EINVALID,
                            "Invalid expression; Expected the start of an "
                            "expression, but found an invalid expression token.");
-        parts[n++] = nm_arena_strn(parse->arena, parse->p, len);
-        parse->p += len;
+        parts[n++] = part;
         while (*parse->p == '[' && n < NM_COUNT(parts)) {
             r = config_parse_index(parse, &parts[n++]);
             if (r < 0)

@@ -334,6 +334,34 @@ static void references_in_a_configuration_are_limited(void **state)
                      -E2BIG);
 }
 
+/* The results are those of Nomad 1.11.3. */
+static void names_in_a_configuration_can_have_numbers(void **state)
+{
+    static const char *const invalid[] = { "${rack.1a}", "${rack.2}", "${1}", "${rack.}",
+                                           "${rack[]}" };
+    struct fixture *fixture = *state;
+    struct nm_arena *arena = fixture->arena;
+    const struct nm_value *minimal = nm_value_get(fixture->doc, "env")->v[0];
+    const char *keys[] = { "rack.1", "rack.1a", "row.0.b" },
+               *values[] = { "x", "-", "y" };
+    struct task_env_input in = {
+        .alloc =
+            object_from_value(arena, &nm_alloc_schema, nm_value_get(minimal, "alloc")),
+        .node = object_from_value(arena, &nm_node_schema, nm_value_get(minimal, "node")),
+        .hook_env = &(nomad_map){ 3, keys, values }
+    };
+    const struct task_env *env = task_env_build(&in, arena);
+    struct nm_value *text =
+        nm_value_str(arena, "${rack.1}${rack[1]}${rack.01}${row.0.b}");
+    struct nm_value *result;
+
+    assert_int_equal(task_env_config(env, arena, text, &result, NM_UNREAD), 0);
+    assert_string_equal(result->s, "xxxy");
+    for (size_t i = 0; i < NM_COUNT(invalid); i++)
+        assert_true(task_env_config(env, arena, nm_value_str(arena, invalid[i]), &result,
+                                    NM_UNREAD) < 0);
+}
+
 /* Quadratic work would compare names 10^11 times, and exceed the test's time limit. */
 static void work_for_an_environment_is_linear(void **state)
 {
@@ -368,6 +396,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(interpolations_match_recorded_ones,
                                         taskenv_fixture_new, taskenv_fixture_free),
         cmocka_unit_test_setup_teardown(references_in_a_configuration_are_limited,
+                                        taskenv_fixture_new, taskenv_fixture_free),
+        cmocka_unit_test_setup_teardown(names_in_a_configuration_can_have_numbers,
                                         taskenv_fixture_new, taskenv_fixture_free),
         cmocka_unit_test_setup_teardown(work_for_an_environment_is_linear,
                                         taskenv_fixture_new, taskenv_fixture_free),
