@@ -261,12 +261,47 @@ static int docker_init(struct nomad_instance *in)
     return 0;
 }
 
+/* Returns true if the source of a volume is a path. A volume plugin can accept such a
+ * name, and its volumes can have slashes in their names. */
+static bool volume_source_is_path(const struct config *config, const struct mount *mount)
+{
+    static const char *const prefixes[] = { "/", "./", "../", "local/", "secrets/" };
+
+    if (strcmp(mount->type, "volume") || *config->volume_driver ||
+        (mount->volume_options && mount->volume_options->driver_config))
+        return false;
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (!strncmp(mount->source, prefixes[i], strlen(prefixes[i])))
+            return true;
+    return false;
+}
+
+static bool bind_propagation_is_invalid(const struct mount *mount)
+{
+    const char *mode = mount->bind_options ? mount->bind_options->propagation : "";
+
+    if (strcmp(mount->type, "bind") || !*mode || strstr(mode, "${"))
+        return false;
+    mode += *mode == 'r';
+    return strcmp(mode, "private") && strcmp(mode, "slave") && strcmp(mode, "shared");
+}
+
 /* Fails if the start would reject the mount, whatever the values of its variables are. */
-static int mount_validate(struct nomad_instance *in, const char *name,
-                          const struct mount *mount)
+static int mount_validate(struct nomad_instance *in, const struct config *config,
+                          const char *name, const struct mount *mount)
 {
     bool is_tmpfs = !strcmp(mount->type, "tmpfs");
 
+    if (volume_source_is_path(config, mount))
+        return nomad_fail(in, -EINVAL,
+                          "%s.source: the source of a mount of the type volume is a "
+                          "name; for the path \"%s\", write type = \"bind\"",
+                          name, mount->source);
+    if (bind_propagation_is_invalid(mount))
+        return nomad_fail(in, -EINVAL,
+                          "%s.bind_options.propagation: Docker does not know this mode; "
+                          "write rprivate, rslave or rshared instead of \"%s\"",
+                          name, mount->bind_options->propagation);
     if (is_tmpfs && *mount->source && !strstr(mount->source, "${"))
         return nomad_fail(in, -EINVAL,
                           "%s: a tmpfs mount cannot have a source; remove it", name);
@@ -288,10 +323,10 @@ static int docker_validate(struct nomad_instance *in, const void *task_config)
         return nomad_fail(in, -EINVAL, "the image '%s' is a URL; write registry/name:tag",
                           config->image);
     for (uint32_t i = 0; i < config->mount.n; i++)
-        if (mount_validate(in, "mount", config->mount.v[i]) < 0)
+        if (mount_validate(in, config, "mount", config->mount.v[i]) < 0)
             return -EINVAL;
     for (uint32_t i = 0; i < config->mounts.n; i++)
-        if (mount_validate(in, "mounts", config->mounts.v[i]) < 0)
+        if (mount_validate(in, config, "mounts", config->mounts.v[i]) < 0)
             return -EINVAL;
     if (docker_validate_ports(in, config) < 0)
         return -EINVAL;

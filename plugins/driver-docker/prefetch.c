@@ -75,6 +75,10 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
         return nomad_fail(task, -EINVAL, "cgroupns is invalid; write host or private");
     if (json_integer_value(json_object_get(host, "ShmSize")) < 0)
         return nomad_fail(task, -EINVAL, "shm_size is negative; write a number of bytes");
+    json_array_foreach (json_object_get(request, "Env"), i, item)
+        if (*json_string_value(item) == '=')
+            return nomad_fail(task, -EINVAL,
+                              "env: a variable has no name; write a name, or remove it");
     json_array_foreach (json_object_get(host, "ExtraHosts"), i, item)
         if (!host_entry_is_valid(json_string_value(item)))
             return nomad_fail(task, -EINVAL,
@@ -225,44 +229,138 @@ static bool task_needs_image_accounts(const struct nomad_task *task,
 
     for (uint32_t i = 0; i < config->group_add.n; i++)
         has_name |= account_has_name(config->group_add.v[i]);
-    return has_name && task_mounts_are_known(task) && !json_object_get(targets, "/etc") &&
+    return has_name && !json_object_get(targets, "/etc") &&
            !json_object_get(targets, "/etc/passwd") &&
            !json_object_get(targets, "/etc/group");
 }
 
+/* Starts and removes a container of the task's image. `program` must be a path that
+ * cannot be executed. Takes over `host`. The caller frees the answer of the engine. */
+static void image_probe(struct nomad_task *task, const json_t *image, const char *program,
+                        const char *user, json_t *host, struct http_answer *ret)
+{
+    json_t *body =
+        json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:o}", "Image", json_text(image, "Id"),
+                  "Entrypoint", program, "User", user, "WorkingDir", "/", "Env",
+                  GPU_VARIABLE "=void", "HostConfig", host);
+    char id[HELPER_ID_SIZE];
+
+    helper_try_create(task, body, ret, id);
+    if (!*id)
+        return;
+    answer_done(ret);
+    engine_request(task, task->instance, "POST", NULL, ret, "/containers/%s/start", id);
+    engine_remove(task, id);
+}
+
 /* Fails if the image lacks the user or a group of the task. The engine searches them only
- * at a start, so this function starts a container whose program cannot exist. */
-static int image_check_accounts(struct nomad_task *task, const char *image_id,
+ * at a start. */
+static int image_check_accounts(struct nomad_task *task, const json_t *image,
                                 const json_t *request)
 {
     const struct config *config = task->config;
     const char *user = account_has_name(task->user) ? task->user : "0";
-    json_t *host = helper_host_config(request), *body;
-    struct http_answer answer;
-    char id[HELPER_ID_SIZE];
-    int code = image_describe(task, image_id, &answer);
+    json_t *host = helper_host_config(request);
+    struct http_answer answer = { 0 };
+    int code = 0;
 
-    json_object_set_new(host, "Tmpfs", image_cover_volumes(answer.json));
+    json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
     json_put_strings(host, "GroupAdd", &config->group_add);
-    body = json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:o}", "Image", image_id, "Entrypoint",
-                     "/dev/null/none", "User", user, "WorkingDir", "/", "Env",
-                     GPU_VARIABLE "=void", "HostConfig", host);
-    answer_done(&answer);
-    if (code < 0) {
-        json_decref(body);
-        return code;
-    }
-    helper_try_create(task, body, &answer, id);
-    if (*id) {
-        answer_done(&answer);
-        engine_request(task, task->instance, "POST", NULL, &answer,
-                       "/containers/%s/start", id);
-        engine_remove(task, id);
-    }
+    image_probe(task, image, "/dev/null/none", user, host, &answer);
     if (strstr(answer.message, "no matching entries in"))
         code = nomad_fail(task, -ENOENT, "%s%s", engine_explain_error(answer.message),
                           engine_shorten_error(answer.message));
     answer_done(&answer);
+    return code;
+}
+
+/* Returns true if only the image and the mounts can provide the files of the container.
+ * Other runtimes than runc, devices and the option init can add programs. */
+static bool container_has_plain_root(struct nomad_task *task, const json_t *image)
+{
+    const struct config *config = task->config;
+    struct http_answer info = { 0 };
+    bool is_plain;
+
+    if (*config->runtime || *config->pid_mode || config->devices.n || config->init ||
+        json_object_size(json_object_get(json_object_get(image, "Config"), "Volumes")))
+        return false;
+    is_plain = engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
+               !strcmp(json_text(info.json, "DefaultRuntime"), "runc") &&
+               json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME);
+    answer_done(&info);
+    return is_plain;
+}
+
+/* Fails if the image lacks the program with this absolute path.
+ *
+ * The probe asks the runtime for "PROGRAM/.", which is never an executable file. It has
+ * /dev/null at the target of each mount. A path that reaches a mount, also through links,
+ * therefore has another error than a missing file. */
+static int image_check_program(struct nomad_task *task, const json_t *image,
+                               const json_t *request, json_t *targets,
+                               const char *program)
+{
+    json_t *host = helper_host_config(request), *unused;
+    json_t *path = json_sprintf("%s/.", program);
+    struct http_answer answer = { 0 };
+    const char *target;
+    int code = 0;
+
+    json_object_foreach (targets, target, unused)
+        json_array_append_new(json_object_get(host, "Mounts"),
+                              json_pack("{s:s,s:s,s:s,s:b}", "Type", "bind", "Source",
+                                        "/dev/null", "Target", target, "ReadOnly", true));
+    image_probe(task, image, json_string_value(path), "0", host, &answer);
+    if (strstr(answer.message, "/.: no such file or directory"))
+        code = nomad_fail(task, -ENOENT,
+                          "the image does not have the program %s; correct command, "
+                          "entrypoint or image",
+                          program);
+    answer_done(&answer);
+    json_decref(path);
+    return code;
+}
+
+/* Fails if the container has no command, or if the image certainly lacks its program. */
+static int image_check_command(struct nomad_task *task, const json_t *image,
+                               const json_t *request, json_t *targets)
+{
+    const json_t *defaults = json_object_get(image, "Config");
+    const json_t *entrypoint = json_object_get(request, "Entrypoint");
+    const json_t *command = json_object_get(request, "Cmd");
+    const char *program;
+
+    if (!json_is_object(defaults))
+        return 0;
+    if (!json_array_size(entrypoint) &&
+        json_array_size(json_object_get(defaults, "Entrypoint")))
+        return 0;
+    if (json_array_size(entrypoint))
+        command = entrypoint;
+    if (!command && !json_array_size(json_object_get(defaults, "Cmd")))
+        return nomad_fail(task, -ENOENT,
+                          "the image has no default command; set command in the config "
+                          "block");
+    /* A template can still change PATH, in which the runtime searches other names. */
+    program = json_string_value(json_array_get(command, 0));
+    if (!program || *program != '/' || !container_has_plain_root(task, image))
+        return 0;
+    return image_check_program(task, image, request, targets, program);
+}
+
+/* Fails if the image cannot run the process of the task. */
+static int image_check_process(struct nomad_task *task, const char *id,
+                               const json_t *request, json_t *targets)
+{
+    struct http_answer image;
+    int code = image_describe(task, id, &image);
+
+    if (code == 0 && task_needs_image_accounts(task, targets))
+        code = image_check_accounts(task, image.json, request);
+    if (code == 0)
+        code = image_check_command(task, image.json, request, targets);
+    answer_done(&image);
     return code;
 }
 
@@ -466,8 +564,8 @@ int image_prefetch(struct nomad_task *task)
             code = image_check_devices(task, &rights, id);
         if (code == -EPERM)
             code = -EINVAL;
-        if (code == 0 && task_needs_image_accounts(task, targets))
-            code = image_check_accounts(task, id, request);
+        if (code == 0 && task_mounts_are_known(task)) /* Then all options are known. */
+            code = image_check_process(task, id, request, targets);
         image_release(task->instance, id);
     }
     /* These failures count as downloads, because an earlier task can repair them. */

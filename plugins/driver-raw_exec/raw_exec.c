@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/task/ids.h"
 
@@ -257,13 +258,31 @@ static int raw_exec_stats(struct nomad_task *task, struct nomad_stats *ret_stats
         task, &((struct raw_exec_state *)task->state)->exec, ret_stats);
 }
 
+/* Fails if the node lacks an absolute path. The folder of the allocation does not exist
+ * yet, and /proc has other contents for the task. */
+static int node_check_path(struct nomad_task *task, const char *option, const char *path)
+{
+    if (*path != '/' || strstr(path, task->alloc_id) || !strncmp(path, "/proc/", 6) ||
+        access(path, F_OK) == 0 || errno != ENOENT)
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "%s does not exist on the node; create it, or correct %s; if a "
+                      "task of the group creates it, set update.prefetch = false",
+                      path, option);
+}
+
 static int raw_exec_prefetch(struct nomad_task *task)
 {
     const struct raw_exec_settings *settings = task->instance->config;
+    const struct raw_exec_config *config = task->config;
     int r = ids_check_early(task, "root", settings->denied_host_uids,
                             settings->denied_host_gids, NULL);
 
-    return r < 0 ? r : raw_exec_request_process(task, &(struct nomad_exec){ 0 });
+    if (r == 0)
+        r = raw_exec_request_process(task, &(struct nomad_exec){ 0 });
+    if (r == 0)
+        r = node_check_path(task, "command", config->command);
+    return r < 0 ? r : node_check_path(task, "work_dir", config->work_dir);
 }
 
 static const struct nomad_driver driver = {

@@ -252,12 +252,43 @@ static void sysctl_check(struct job_review *review, const struct job_setting *se
             "will fail. Set this parameter on the node, or remove network_mode.");
 }
 
+/* A volume plugin can accept a path as the name of a volume. */
+static void mount_source_check(struct job_review *review,
+                               const struct job_setting *source)
+{
+    const struct job_setting *type = setting_find_child(source->parent, "type");
+    const struct job_setting *options =
+        setting_find_child(source->parent, "volume_options");
+
+    if (nm_streq(source->task->driver, "docker") &&
+        (!type || nm_streq(type->text, "volume")) &&
+        !setting_find_child(options, "driver_config") &&
+        !nm_value_get(source->task->config, "volume_driver") &&
+        review_pattern_matches("^(\\.?\\.?|local|secrets)/", source->text))
+        review_report(review, HCL_ERROR, source,
+                      "This mount has the type volume, so its source is a name. For a "
+                      "path, write type = \"bind\".");
+}
+
+static void env_name_check(struct job_review *review, const struct job_setting *setting)
+{
+    if (nm_streq(setting->task->driver, "docker") && !strcspn(setting->name, "="))
+        review_report(review, HCL_ERROR, setting,
+                      "The variable has no name, so the task will fail. Write a name, "
+                      "or remove the variable.");
+}
+
 static void option_check(struct job_review *review, const struct job_setting *setting)
 {
     if (nm_streq(setting->parent->path, "group.task.config.ulimit"))
         ulimit_check(review, setting);
     else if (nm_streq(setting->parent->path, "group.task.config.sysctl"))
         sysctl_check(review, setting);
+    else if (nm_streq(setting->parent->path, "group.task.env"))
+        env_name_check(review, setting);
+    else if (nm_streq(setting->path, "group.task.config.mount.source") ||
+             nm_streq(setting->path, "group.task.config.mounts.source"))
+        mount_source_check(review, setting);
     else if (nm_streq(setting->path, "group.task.config.cap_add") ||
              nm_streq(setting->path, "group.task.config.cap_drop"))
         capability_check(review, setting);

@@ -108,9 +108,7 @@ MOUNT(WARNING, "source", "^(~|\\$PWD|\\$HOME)", "type", "^bind$",
   "No shell expands this path. Write an absolute path of the node.")
 MOUNT(WARNING, "source", "^\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\}", "type", "^bind$",
   "This variable is a path inside of the container. Begin the source with local, secrets or ../alloc.")
-MOUNT(WARNING, "source", "^(/|\\.\\.?/|(local|secrets)/)", "type", "^(volume)?$",
-  "This mount has the type volume, so its source is a name. For a path, write type = \"bind\".")
-MOUNT(WARNING, "bind_options.propagation", "!^(r?(private|shared|slave)|)$|\\$", ALWAYS,
+MOUNT(ERROR, "bind_options.propagation", "!^(r?(private|shared|slave)|)$|\\$", "../type", "^bind$",
   "Docker does not know this mode. Write rprivate, rslave or rshared.")
 MOUNT_OPTIONS("bind", "bind")
 MOUNT_OPTIONS("tmpfs", "tmpfs")

@@ -341,7 +341,7 @@ job "both" {
       count = 1
       meta {
         side  = "right"
-        shell = "%(fails)s" == "east" ? "/missing" : "/bin/sh" # A program that starts could become healthy before it ends.
+        shell = "%(fails)s" == "east" ? "local/missing" : "/bin/sh" # A program that starts could become healthy before it ends.
       }
     }
   }

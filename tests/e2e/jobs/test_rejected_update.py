@@ -348,7 +348,8 @@ DRIVER_UPDATES = {
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'), ({'image': 'localhost/web:'}, {}, 'empty tag'),
                                    ({'network_mode': 'host', 'sysctl': [{'net.core.somaxconn': '999'}]}, {}, 'network of the node'),
-                                   ({'shm_size': -1}, {}, 'shm_size is negative'),
+                                   ({'shm_size': -1}, {}, 'shm_size is negative'), ({}, {'Env': {'': 'a'}}, 'has no name'),
+                                   ({'mount': [{'source': 'local/a', 'target': '/a'}]}, {}, 'type = "bind"'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
@@ -593,6 +594,33 @@ def test_engine_checks_users_and_bind_sources_before_the_stop():
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit('app', group_add=['staff'], mount=bind('/usr/missing/..'), mounts=[bind('local')[0] | {'target': '/b'}]), '50(staff)')
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
+
+
+def test_node_checks_programs_before_the_stop():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    (engine.dir / 'root/app').symlink_to('/local')
+    engine.create_image('web:2')
+    engine.build_image('web:3', 'ENTRYPOINT ["/bin/sh", "-c", "echo up; sleep 600"]')
+    agent = Agent().start()
+    script = {'EmbeddedTmpl': '#!/bin/sh\necho up; sleep 600', 'DestPath': 'local/run', 'Perms': '755'}
+
+    def submit(driver, **config):
+        config = ({'image': 'web:2', 'network_mode': 'none'} if driver == 'docker' else {}) | config
+        return update_submit(agent, {'Driver': driver, 'Config': config, 'Templates': [script]})
+
+    old = submit('raw_exec', command='local/run')
+    agent.wait_for_log(old, 'up')
+    for driver, config, reason in (('docker', {}, 'no default command'), ('docker', {'command': '/bin/bash'}, 'program /bin/bash'),
+                                   ('docker', {'image': 'web:3', 'entrypoint': ['/run.sh']}, 'program /run.sh'),
+                                   ('raw_exec', {'command': '/bin/missing'}, 'correct command'),
+                                   ('raw_exec', SLEEP | {'work_dir': '/srv/missing'}, 'correct work_dir')):
+        check_contains(wait_for_event(agent, submit(driver, **config), 'Prefetch Failed'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for config in ({'command': '/app/run'}, {'command': '/usr/run', 'volumes': ['local:/usr']}, {'image': 'web:3', 'command': '/argument'}):
+        agent.wait_for_log(submit('docker', **config), 'up')
+    agent.wait_for_log(submit('raw_exec', command='${NOMAD_TASK_DIR}/run', work_dir='${NOMAD_ALLOC_DIR}'), 'up')
+    agent.until(lambda: not engine.run_client('ps', '-aq'), 'the removal of the probes')
 
 
 def test_engine_checks_log_options_before_the_stop():
