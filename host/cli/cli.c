@@ -7,7 +7,9 @@
 #include "cli/cli_internal.h"
 
 #include <curl/curl.h>
+#include <poll.h>
 #include <signal.h>
+#include <unistd.h>
 
 #define OPTION(...) { __VA_ARGS__ },
 #define ALIAS(...)
@@ -283,11 +285,22 @@ static bool global_options_handle(int argc, char **argv, int *ret)
     return false;
 }
 
+/* Returns true if output is lost, for example on a full disk. A reader that has closed
+ * its pipe, such as `head`, does not want the rest. */
+static bool output_is_lost(FILE *output)
+{
+    struct pollfd reader = { .fd = STDOUT_FILENO };
+
+    fflush(stdout);
+    return (fflush(output) || ferror(output)) && poll(&reader, 1, 0) <= 0;
+}
+
 int cli_main(int argc, char **argv, const struct cli_hooks *hooks)
 {
     struct cli cli = { .hooks = hooks };
     const struct cli_alias *alias;
     const char *line = getenv("COMP_LINE");
+    FILE *output = stdout; /* the stream behind the filter of cli_screen_open() */
     int words, r;
 
     argc--;
@@ -316,6 +329,9 @@ int cli_main(int argc, char **argv, const struct cli_hooks *hooks)
     r = cli_parse_options(&cli, argc - words, argv + words);
     r = r == 0 ? command_run(&cli) : r < 0 ? 0 : r; /* negative: help was printed */
     nm_arena_free(cli.arena);
-    fflush(stdout);
-    return r;
+    if (!output_is_lost(output))
+        return r;
+    cli_fail("Error: the command has run, but it could not write all of its output. "
+             "Check the free space of the disk");
+    return r ? r : cli.cmd->misuse;
 }

@@ -184,11 +184,27 @@ int cli_complete(const char *line)
 }
 
 /* ---- installation in shells -------------------------------------------------------- */
-static int shell_file_update(const char *path, const char *line, bool install)
+/* Overwrites a file without emptying it first, so that a full disk cannot destroy it. The
+ * file keeps its owner and its links. */
+static bool shell_file_write(const char *path, const struct nm_buf *text)
+{
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0666);
+    bool is_written;
+
+    if (fd < 0)
+        return false;
+    errno = ENOSPC; /* the reason of a short write */
+    is_written = write(fd, text->p, text->n) == (ssize_t)text->n &&
+                 ftruncate(fd, (off_t)text->n) == 0;
+    return close(fd) == 0 && is_written;
+}
+
+/* Returns 1 if the file had to change, or 0. Sets *has_failed after an error message. */
+static int shell_file_update(const char *path, const char *line, bool install,
+                             bool *has_failed)
 {
     struct nm_buf out = { 0 };
     _cleanup_(nm_fclosep) FILE *file = fopen(path, "re");
-    FILE *to;
     char *text = NULL;
     size_t cap = 0, n = strlen(line);
     bool exists = false;
@@ -202,12 +218,12 @@ static int shell_file_update(const char *path, const char *line, bool install)
     if (install)
         nm_buf_printf(&out, "%s%s\n", out.n && out.p[out.n - 1] != '\n' ? "\n" : "",
                       line);
-    if (exists != install && (to = fopen(path, "we"))) {
-        if (out.n)
-            fwrite(out.p, 1, out.n, to);
-        if (fclose(to) == 0)
+    if (exists != install) {
+        if (shell_file_write(path, &out))
             printf("%s %s\n", install ? "Completion added to" : "Completion removed from",
                    path);
+        else
+            *has_failed = cli_fail("Error writing %s: %s", path, cli_errno(errno));
     }
     nm_buf_done(&out);
     return exists != install;
@@ -224,6 +240,7 @@ int cli_complete_install(bool install)
     const char *home = getenv("HOME"), *line, *bash, *zsh, *fish;
     char self[4096];
     ssize_t n = readlink("/proc/self/exe", self, sizeof self - 1);
+    bool has_failed = false;
     int shells = 0;
 
     if (!home || !*home || n <= 0)
@@ -234,11 +251,12 @@ int cli_complete_install(bool install)
     zsh = nm_arena_printf(arena, "%s/.zshrc", home);
     fish = nm_arena_printf(arena, "%s/.config/fish", home);
     if (file_exists(bash))
-        shells += shell_file_update(bash, line, install);
+        shells += shell_file_update(bash, line, install, &has_failed);
     if (file_exists(zsh)) {
         if (install) /* uninstall keeps this line: other programs may need it */
-            shell_file_update(zsh, "autoload -U +X bashcompinit && bashcompinit", true);
-        shells += shell_file_update(zsh, line, install);
+            shell_file_update(zsh, "autoload -U +X bashcompinit && bashcompinit", true,
+                              &has_failed);
+        shells += shell_file_update(zsh, line, install, &has_failed);
     }
     if (file_exists(fish)) {
         mkdir(nm_arena_printf(arena, "%s/completions", fish), 0755);
@@ -249,7 +267,7 @@ int cli_complete_install(bool install)
                             "complete -f -c nomad -a '(env COMP_LINE=(commandline "
                             "-cp) %s)'",
                             self),
-            install);
+            install, &has_failed);
     }
     if (!shells)
         return cli_fail(
@@ -257,5 +275,5 @@ int cli_complete_install(bool install)
             install ? "no shell configuration without the completion was found"
                     : "the completion is not in any shell configuration",
             home);
-    return 0;
+    return has_failed;
 }

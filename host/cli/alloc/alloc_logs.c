@@ -222,6 +222,8 @@ static bool alloc_has_more_output(void *arg)
     for (size_t i = 0; i < followed->stream_count; i++) {
         struct cli_frames *stream = &followed->streams[i];
 
+        if (ferror(stream->out))
+            return false;
         if (!followed->has_ended)
             stream->heartbeats = 0;
         heartbeats = NM_MIN(heartbeats, stream->heartbeats);
@@ -250,7 +252,7 @@ static bool plain_text_receive(const char *text, size_t length, void *arg)
     struct cli_frames *stream = arg;
 
     stream->written += fwrite(text, 1, length, stream->out);
-    return true;
+    return !ferror(stream->out);
 }
 
 /* Prints `count` streams, each to its own file, until they end. With -f it continues
@@ -383,7 +385,7 @@ int cli_alloc_logs(struct cli *cli)
         plain_text_set_buffer(out[0]);
     r = logs_print(cli, id, routes + first, out, one ? 1 : 2, !cli_flag(cli, "f"),
                    &written);
-    if (r == 0 && !written && one)
+    if (r == 0 && !written && one && !ferror(out[0]))
         hint_other_stream(cli, id, task, err);
     if (r >= 0)
         return r;

@@ -15,6 +15,9 @@
 #define SERVERS_MAX 7
 #define CLIENTS_MAX 10000
 #define ANSWER_MAX (64u << 10)
+/* The package writes this file on a machine that has a configuration in /etc/nomad.d. */
+#define OTHER_CONFIG_DROP_IN "/etc/systemd/system/nomad.service.d/00-nomad.d.conf"
+#define RESTART_HINT "\nIf the agent is already running, restart it.\n"
 
 /* ---- first machine ----------------------------------------------------------------- */
 /* Returns the address from which this machine reaches others. This function only looks up
@@ -90,6 +93,34 @@ static int authority_create(const struct cluster_setup *setup)
     return r;
 }
 
+/* Checks that the certificates of the servers can contain all values of -alias. */
+static int aliases_check(struct cli *cli)
+{
+    const char *const *aliases;
+    size_t count = cli_list(cli, "alias", &aliases);
+    struct in6_addr ip;
+
+    if (count > CLUSTER_ALIASES_MAX)
+        return cli_fail("At most %d aliases are possible", CLUSTER_ALIASES_MAX);
+    for (size_t i = 0; i < count; i++)
+        if ((!*aliases[i] || strpbrk(aliases[i], ":/, ")) &&
+            inet_pton(AF_INET6, aliases[i], &ip) != 1)
+            return cli_fail("-alias must be one host name or IP address without a port, "
+                            "not \"%s\"",
+                            aliases[i]);
+    return 0;
+}
+
+/* Returns true for 0.0.0.0 and ::, which can be listened on but name no machine. */
+static bool address_is_unspecified(const char *address)
+{
+    struct in6_addr ip = { 0 };
+
+    return (inet_pton(AF_INET, address, &ip) == 1 ||
+            inet_pton(AF_INET6, address, &ip) == 1) &&
+           IN6_IS_ADDR_UNSPECIFIED(&ip);
+}
+
 /* Returns the additional names of the servers (-alias). */
 static json_t *aliases_get(struct cli *cli)
 {
@@ -159,27 +190,39 @@ static int save_env(const struct cluster_setup *setup)
     return r;
 }
 
-/* Implements -start: the systemd unit of the package reads /etc/nomad. */
-static int start_agent(const struct cluster_setup *setup)
+/* Runs `systemctl VERB nomad.service`, and returns true if it succeeds. */
+static bool systemctl_run(char *verb)
 {
-    static char *const argv[] = { "systemctl", "enable", "--now", "nomad.service", NULL };
+    char *const argv[] = { "systemctl", verb, "nomad.service", NULL };
     int status = -1;
     pid_t pid;
 
+    if (posix_spawnp(&pid, argv[0], NULL, NULL, argv, environ) != 0)
+        return false;
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+        ;
+    return status == 0;
+}
+
+/* Implements -start: the systemd unit of the package reads /etc/nomad. An agent that is
+ * already running must restart to use the new configuration. */
+static int start_agent(const struct cluster_setup *setup)
+{
     if (!cli_flag(setup->cli, "start"))
         return 0;
     if (!nm_streq(setup->dir, "/etc/nomad"))
         return cli_fail("Not started: -start works only with the configuration in "
                         "/etc/nomad. Run: nomad agent -config %s",
                         setup->dir);
-    if (access("/run/systemd/system", F_OK) < 0 ||
-        posix_spawnp(&pid, argv[0], NULL, NULL, argv, environ) != 0)
+    if (access("/run/systemd/system", F_OK) < 0)
         return cli_fail(
             "Not started: this machine does not run systemd. Run: nomad agent -config %s",
             setup->dir);
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
-        ;
-    return status == 0
+    if (access(OTHER_CONFIG_DROP_IN, F_OK) == 0)
+        return cli_fail("Not started: the service reads /etc/nomad.d. To use the new "
+                        "configuration, delete " OTHER_CONFIG_DROP_IN ", and run: "
+                        "systemctl daemon-reload && systemctl restart nomad");
+    return systemctl_run("enable") && systemctl_run("restart")
                ? 0
                : cli_fail("The agent was not started; 'journalctl -u nomad' shows "
                           "the reason");
@@ -193,7 +236,8 @@ static void next_steps_print(const struct cluster_setup *setup)
         puts("\nThe agent is running.");
     else
         printf("\nThe configuration is complete. Run on every machine:\n\n"
-               "    systemctl enable --now nomad   or: nomad agent -config %s\n",
+               "    systemctl enable --now nomad   or: nomad agent -config "
+               "%s\n" RESTART_HINT,
                dir);
     printf("\nTo use the cluster from this machine:\n\n"
            "    . %s/env\n    nomad server members\n",
@@ -219,6 +263,10 @@ int cli_cluster_create(struct cli *cli)
     if (!address)
         return cli_fail("Cannot determine the address of this machine, because it has no "
                         "default route: set -address");
+    if (address_is_unspecified(address))
+        return cli_fail("-address must be the address at which other machines reach this "
+                        "one, not %s. The agent listens on all addresses anyway",
+                        address);
     if (!*region || region[strspn(region, "abcdefghijklmnopqrstuvwxyz0123456789-")])
         return cli_fail(
             "-region may contain only lower-case letters, digits and dashes: it is "
@@ -231,6 +279,8 @@ int cli_cluster_create(struct cli *cli)
                      (long long)invitation.servers, (long long)invitation.servers - 1,
                      (long long)invitation.servers - 1,
                      (long long)invitation.servers + 1);
+    if (r == 0)
+        r = aliases_check(cli);
     if (r == 0)
         r = cluster_check_address(cli, &invitation);
     if (r == 0)
@@ -401,7 +451,7 @@ int cli_cluster_join(struct cli *cli)
      * and the instruction to start the agent is omitted. */
     if (r == 0 && !cli_flag(cli, "start") && cli->hooks->agent)
         printf("Start its agent:\n\n    systemctl enable --now nomad   or: nomad agent "
-               "-config %s\n",
+               "-config %s\n" RESTART_HINT,
                cli_shell_quote(cli, setup.dir));
     if (r == 0)
         r = start_agent(&setup);

@@ -25,6 +25,7 @@
 
 #define CLUSTER_SECRET 16 /* bytes of the secret in a join token */
 #define CLUSTER_PIN 32    /* bytes of the hash of the server's key (cert_get_pin()) */
+#define CLUSTER_ALIASES_MAX 32
 
 /* Lifetime of certificate authorities in seconds. */
 #define CLUSTER_CA_LIFE (INT64_C(10950) * 86400)

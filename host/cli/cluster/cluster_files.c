@@ -37,6 +37,24 @@ static int folder_create(struct cli *cli, const char *given, unsigned mode,
     return 0;
 }
 
+/* Refuses to replace the key of an authority, and reports the other files of an earlier
+ * configuration. */
+static int old_certificates_check(const struct cluster_setup *setup)
+{
+    static const char *const names[] = { "tls/ca.pem", "tls/agent.pem",
+                                         "tls/agent-key.pem" };
+    const char *key = file_path(setup, "tls/ca-key.pem");
+
+    if (setup->cli->cmd->run == cli_cluster_create && access(key, F_OK) == 0)
+        return cli_fail("%s exists, and a new cluster would replace this key. First move "
+                        "the folder %s/tls to another place",
+                        key, setup->dir);
+    for (size_t i = 0; i < NM_COUNT(names); i++)
+        if (access(file_path(setup, names[i]), F_OK) == 0)
+            cli_warn("Warning: this command replaces %s", file_path(setup, names[i]));
+    return 0;
+}
+
 int cluster_open(struct cluster_setup *setup, struct cli *cli, bool member)
 {
     const char *tls;
@@ -56,6 +74,8 @@ int cluster_open(struct cluster_setup *setup, struct cli *cli, bool member)
             "its certificate, run 'nomad cluster renew'. To start "
             "again, stop the agent and remove %s/cluster.json, %s/tls and %s.",
             setup->dir, setup->dir, setup->dir, setup->data);
+    if (r == 0 && !member)
+        r = old_certificates_check(setup);
     if (r == 0)
         r = folder_create(cli, file_path(setup, "tls"), 0700, &tls);
     /* An agent that runs as the calling user can read the files as they are. */
@@ -281,6 +301,15 @@ int cluster_write_machine(const struct cluster_setup *setup, const json_t *setti
 {
     int r = cluster_save(setup, "tls/ca.pem", json_text(settings, "CA"), 0644);
 
+    /* This is no error, because a server can join its own cluster with its old disk. */
+    if (nm_streq(json_text(settings, "Role"), "server") &&
+        access(nm_arena_printf(setup->cli->arena, "%s/server/raft", setup->data), F_OK) ==
+            0)
+        cli_warn(
+            "Warning: %s/server has the state of an earlier server. The agent "
+            "continues with its jobs, tokens and peers. If that state belongs to "
+            "another cluster, stop the agent and move %s/server/raft to another place",
+            setup->data, setup->data);
     if (r == 0)
         r = cluster_write_certificates(setup, settings);
     if (r == 0 && *json_text(settings, "Token"))
@@ -293,8 +322,6 @@ int cluster_write_machine(const struct cluster_setup *setup, const json_t *setti
 }
 
 /* ---- first machine ----------------------------------------------------------------- */
-#define ALIASES_MAX 32
-
 int64_t cluster_certificate_start(int64_t lifetime)
 {
     return nm_now_ns() / NM_SECOND - NM_MIN(lifetime / 20, NM_HOUR / NM_SECOND);
@@ -313,7 +340,7 @@ static void certificate_add_aliases(const struct cluster_setup *setup,
     json_array_foreach (json_member(setup->state, "Aliases"), i, alias) {
         const char *name = nm_s(json_string_value(alias));
 
-        if (i == ALIASES_MAX)
+        if (i == CLUSTER_ALIASES_MAX)
             break;
         if (inet_pton(AF_INET, name, binary) == 1 ||
             inet_pton(AF_INET6, name, binary) == 1)
@@ -328,8 +355,8 @@ static int certificate_sign(const struct cluster_setup *setup, const char *role,
 {
     const char *name = nm_arena_printf(setup->cli->arena, "%s.%s.nomad", role,
                                        json_text(setup->state, "Region"));
-    const char *dns[2 + ALIASES_MAX] = { name, "localhost" };
-    const char *ips[2 + ALIASES_MAX] = { "127.0.0.1", address };
+    const char *dns[2 + CLUSTER_ALIASES_MAX] = { name, "localhost" };
+    const char *ips[2 + CLUSTER_ALIASES_MAX] = { "127.0.0.1", address };
     struct cert_leaf leaf = { .common_name = name,
                               .dns = dns,
                               .dns_n = 2,

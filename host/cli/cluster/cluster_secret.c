@@ -40,37 +40,51 @@ static int authority_read(struct cli *cli, struct nm_buf *ret)
     return r < 0 ? cli_fail("Error reading %s: %s", path, cli_errno(r)) : 0;
 }
 
-/* Returns the HTTP addresses of the live servers. They all use the port of the server
- * that this command calls. */
-static json_t *servers_find(struct cli *cli)
+/* Returns whether a text can be a part of a URL or header. */
+static bool text_is_word(const char *text)
+{
+    for (const char *p = text; *p; p++)
+        if (*p <= ' ' || *p > '~' || strchr("/?#@\\", *p))
+            return false;
+    return *text;
+}
+
+/* Adds the HTTP addresses of the live servers to `list`. They all use the port of the
+ * server that this command calls. Returns 0 or an exit code. */
+static int servers_find(struct cli *cli, json_t *list)
 {
     const char *colon = strrchr(cli->address, ':');
     size_t digits = colon ? strspn(colon + 1, "0123456789") : 0;
     const char *port = digits ? nm_arena_strn(cli->arena, colon + 1, digits) : "4646";
-    json_t *answer = NULL, *list = json_array(), *m;
+    json_t *answer = NULL, *m;
     size_t i;
 
-    if (cli_get(cli, &answer, "/v1/agent/members") == 0)
-        json_array_foreach (json_member(answer, "Members"), i, m)
-            if (nm_state_is(json_text(m, "Status"), NM_MEMBER_ALIVE))
-                json_array_append_new(
-                    list, json_string(cli_host_port(cli, json_text(m, "Addr"), port)));
+    if (cli_get(cli, &answer, "/v1/agent/members") < 0)
+        return cli_fail("Error listing the servers: %s. Name them with -server",
+                        cli->err.what);
+    json_array_foreach (json_member(answer, "Members"), i, m)
+        if (nm_state_is(json_text(m, "Status"), NM_MEMBER_ALIVE))
+            json_array_append_new(
+                list, json_string(cli_host_port(cli, json_text(m, "Addr"), port)));
     json_decref(answer);
-    return list;
+    return json_array_size(list)
+               ? 0
+               : cli_fail(
+                     "The agent knows no live server. Name the servers with -server");
 }
 
-static json_t *servers_get(struct cli *cli)
+/* Adds the addresses at which new machines join to `list`. Returns 0 or an exit code. */
+static int servers_get(struct cli *cli, json_t *list)
 {
     const char *const *given;
     size_t n = cli_list(cli, "server", &given);
-    json_t *list;
 
-    if (!n)
-        return servers_find(cli);
-    list = json_array();
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < n; i++) {
+        if (!text_is_word(given[i]))
+            return cli_fail("-server must have the form host:port, not \"%s\"", given[i]);
         json_array_append_new(list, json_string(given[i]));
-    return list;
+    }
+    return n ? 0 : servers_find(cli, list);
 }
 
 /* Returns the name of the ACL policy for joining a node pool. It contains a digest,
@@ -85,7 +99,7 @@ static const char *policy_name_for_pool(struct cli *cli, const char *node_pool)
     return nm_arena_printf(cli->arena, "join-pool-%s", text);
 }
 
-/* Creates the ACL policy for the role and the node pool if it is missing, and then a
+/* Creates or replaces the ACL policy for the role and the node pool, and then creates a
  * token with this policy. */
 static int token_create(struct cli *cli, const char *role, const char *node_pool,
                         json_t **ret)
@@ -134,7 +148,8 @@ static void secret_print(struct cli *cli, const json_t *secret)
 int cli_cluster_secret(struct cli *cli)
 {
     const char *role = cli_value(cli, "role"), *node_pool;
-    json_t *token = NULL, *servers, *agent = NULL, *secret;
+    json_auto_t *servers = json_array();
+    json_t *token = NULL, *agent = NULL, *secret;
     struct nm_buf ca = { 0 };
     int r;
 
@@ -148,10 +163,11 @@ int cli_cluster_secret(struct cli *cli)
     if (r == 0 && cli_get(cli, &agent, "/v1/agent/self") < 0)
         r = cli_fail("Error querying the agent: %s", cli->err.what);
     if (r == 0)
+        r = servers_get(cli, servers);
+    if (r == 0)
         r = token_create(cli, role, node_pool, &token);
     if (r == 0) {
-        servers = servers_get(cli);
-        secret = json_pack("{s:O, s:s, s:o, s:O, s:s}", "Region",
+        secret = json_pack("{s:O, s:s, s:O, s:O, s:s}", "Region",
                            json_member(json_member(agent, "config"), "Region"), "Role",
                            role, "Servers", servers, "Token",
                            json_member(token, "SecretID"), "CA", nm_buf_cstr(&ca));
@@ -247,15 +263,6 @@ static json_t *secret_parse(struct nm_buf *text)
     nm_wipe(json.p, json.n);
     nm_buf_done(&json);
     return secret;
-}
-
-/* Returns whether a text can be a part of a URL or header. */
-static bool text_is_word(const char *text)
-{
-    for (const char *p = text; *p; p++)
-        if (*p <= ' ' || *p > '~' || strchr("/?#@\\", *p))
-            return false;
-    return *text;
 }
 
 static bool secret_is_complete(const json_t *secret)

@@ -6,6 +6,8 @@
 #include "cli/cli_internal.h"
 #include "cli/operator/snapshot_file.h"
 
+#include <unistd.h>
+
 #define EXIT_FINDINGS 2
 
 static int at_rest_call(struct cli *cli, enum cli_at_rest what, FILE *converted,
@@ -207,7 +209,7 @@ static int snapshot_print_findings(struct cli *cli, enum cli_at_rest check,
 
 int cli_operator_snapshot_inspect(struct cli *cli)
 {
-    bool compares = !nm_empty(cli_value(cli, "compare"));
+    bool compares = cli_given(cli, "compare");
 
     if (compares + cli_flag(cli, "migration") + cli_flag(cli, "json") > 1)
         return cli_fail("Use only one of the options -json, -migration and -compare");
@@ -258,8 +260,11 @@ static int archive_export(struct cli *cli, FILE *file)
 
 int cli_operator_snapshot_export(struct cli *cli)
 {
-    int r = cli_snapshot_write(cli, cli->args[1], archive_export);
+    int r;
 
+    if (access(cli->args[1], F_OK) == 0)
+        return cli_fail("Destination file already exists: \"%s\"", cli->args[1]);
+    r = cli_snapshot_write(cli, cli->args[1], archive_export);
     if (r == 0)
         printf("Snapshot for Nomad written to %s\n", cli->args[1]);
     return r;

@@ -19,7 +19,7 @@ static bool print_plain(const char *text, size_t length, void *arg)
     (void)arg;
     fwrite(text, 1, length, stdout);
     fflush(stdout);
-    return true;
+    return !ferror(stdout);
 }
 
 /* Replaces a prefix in -node-id with the full ID. Returns 0 or an exit code. */

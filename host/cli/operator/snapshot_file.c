@@ -74,10 +74,14 @@ int cli_snapshot_download(struct cli *cli, FILE *file)
 int cli_snapshot_write(struct cli *cli, const char *path, cli_snapshot_writer *writer)
 {
     _cleanup_free_ char *partial = nm_asprintf("%s.XXXXXX.tmp", path);
-    int fd = mkostemps(partial, strlen(".tmp"), O_CLOEXEC); /* mode 0600: it has keys */
-    FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
-    int code;
+    FILE *file;
+    int fd, code;
 
+    if (nm_streq(path, "-"))
+        return cli_fail("This command cannot write a snapshot to standard output. "
+                        "Replace \"-\" with the name of a file");
+    fd = mkostemps(partial, strlen(".tmp"), O_CLOEXEC); /* mode 0600: it has keys */
+    file = fd < 0 ? NULL : fdopen(fd, "w");
     if (!file)
         return cli_fail("Error opening snapshot file: open %s: %s", path,
                         cli_errno(errno));

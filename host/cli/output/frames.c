@@ -39,5 +39,5 @@ bool cli_frames_receive(const char *text, size_t length, void *arg)
             frame_write(frames);
         }
     }
-    return true;
+    return !ferror(frames->out);
 }

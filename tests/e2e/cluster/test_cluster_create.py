@@ -204,3 +204,37 @@ def test_three_machines():
     wait_until(lambda: len([n for n in query_api('/v1/nodes') if n['Status'] == 'ready']) == 4, 'four ready nodes')
     check_renewal(all_[:4], query_api)
     check_loss_of_first_server(a, b, d, e)
+
+
+def test_input_and_existing_files():
+    """'cluster create' refuses names that no machine can use, keeps the key of an authority, and reports what it replaces or continues."""
+    m = Machine(1)
+    create, aliases = ('cluster', 'create', '-servers=1'), ['-alias=fd00::1', *(f'-alias=name{i}.example' for i in range(31))]
+    for options in ['-address=0.0.0.0'], ['-address=::'], ['-alias=lb:4646'], [*aliases, '-alias=more']:
+        m.cli(*create, *options, code=1)
+    (m.etc / 'tls').mkdir()
+    (m.data / 'server/raft').mkdir(parents=True)
+    shutil.chown(m.data / 'server', 'nomad')
+    key = m.etc / 'tls/ca-key.pem'
+    key.write_text('kept')
+    check_contains(m.cli(*create, code=1), 'would replace this key')
+    assert key.read_text() == 'kept'
+    key.rename(m.etc / 'tls/agent-key.pem')
+    check_contains(m.cli(*create, *aliases), 'replaces /etc/nomad/tls/agent-key.pem', 'the state of an earlier server')
+    assert b'name30.example' in subprocess.check_output(['openssl', 'x509', '-text', '-in', m.etc / 'tls/agent.pem'])
+
+
+@pytest.mark.parametrize('reads_other_folder', [False, True])
+def test_start_applies_configuration(reads_other_folder):
+    """-start restarts the service, unless the service reads another configuration. A script replaces systemctl."""
+    m = Machine(1)
+    calls, systemctl = m.dir / 'calls', m.dir / 'systemctl'
+    calls.touch()
+    systemctl.write_text(f'#!/bin/sh\necho "$@" >>{calls}\n')
+    systemctl.chmod(0o755)
+    os.makedirs('/run/systemd/system', exist_ok=True)
+    if reads_other_folder:
+        os.makedirs('/etc/systemd/system/nomad.service.d', exist_ok=True)
+        open('/etc/systemd/system/nomad.service.d/00-nomad.d.conf', 'w').close()
+    m.cli('cluster', 'create', '-servers=1', '-start', code=int(reads_other_folder), env={'PATH': f'{m.dir}:{os.environ["PATH"]}'})
+    assert calls.read_text() == ('' if reads_other_folder else 'enable nomad.service\nrestart nomad.service\n')

@@ -468,3 +468,49 @@ def test_debug_without_leader():
 
 def test_debug_of_healthy_cluster(agent):
     assert 'Failed' not in agent.cli('operator', 'debug', '-stale', '-duration=1ms', '-interval=1ms', '-pprof-duration=0s', '-output=.')
+
+
+def test_output_that_cannot_be_written(agent):
+    def run(*args, stdout):
+        return subprocess.run([PROGRAM, *args], env=agent.cli_env, stdout=stdout, stderr=subprocess.PIPE, text=True, timeout=60)
+
+    job_submit(agent, 'talks', 'while sleep 0.1; do echo word; done')
+    alloc = agent.wait_for_alloc('talks')['ID']
+    agent.until(lambda: 'word' in agent.cli('alloc', 'logs', alloc), 'output of the task')
+    reader, closed_pipe = os.pipe()
+    os.close(reader)
+    with open('/dev/full', 'w') as full:
+        for args in ('cluster', 'secret'), ('node', 'status', '-json'), ('alloc', 'logs', alloc), ('alloc', 'logs', '-f', alloc):
+            result = run(*args, stdout=full)
+            assert result.returncode == 1 and 'could not write all of its output' in result.stderr, args
+            assert run(*args, stdout=closed_pipe).returncode == 0, args
+
+
+def test_completion_on_full_disk(tmp_path):
+    def run(option, limit='unlimited'):
+        return subprocess.run(['sh', '-c', f'trap "" XFSZ; ulimit -f {limit}; exec {PROGRAM} {option}'], env={'HOME': str(tmp_path)},
+                              capture_output=True).returncode
+
+    settings, text = tmp_path / '.bashrc', 'alias a=b\n' * 1000
+    settings.write_text(text)
+    assert run('-autocomplete-install', limit=1) == 1 and settings.read_text() == text
+    assert run('-autocomplete-install') == 0 and settings.read_text().startswith(text + 'complete ')
+    assert run('-autocomplete-uninstall') == 0 and settings.read_text() == text
+
+
+def test_names_of_snapshot_files(agent):
+    snapshot = 'operator', 'snapshot'
+    agent.cli(*snapshot, 'save', 'a.snap')
+    (agent.dir / 'b.snap').write_text('kept')
+    check_contains(agent.cli(*snapshot, 'export', 'a.snap', 'b.snap', code=1), 'already exists')
+    for args in ('save', '-'), ('redact', '-'), ('export', 'a.snap', '-'):
+        check_contains(agent.cli(*snapshot, *args, stdin='', code=1), 'standard output')
+    agent.cli(*snapshot, 'inspect', '-compare=', 'a.snap', code=1)
+    assert (agent.dir / 'b.snap').read_text() == 'kept' and not (agent.dir / '-').exists()
+
+
+def test_join_secret_names_servers(agent):
+    tokens = agent.get('/v1/acl/tokens')
+    check_contains(agent.cli('cluster', 'secret', '-server=https://lb:4646', code=1), 'host:port')
+    assert len(agent.get('/v1/acl/tokens')) == len(tokens)
+    check_contains(agent.cli('cluster', 'secret', '-server=lb:4646'), 'nomad-join-')

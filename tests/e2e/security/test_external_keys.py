@@ -332,7 +332,8 @@ keyring "awskms" {{
         written.append(server.put(f'/v1/var/for-{program}', {'Items': {'word': program}}))
         server.cli('operator', 'snapshot', 'save', f'{program}.snap')
         if program == 'nomad':
-            server.cli('operator', 'snapshot', 'export', f'{program}.snap', f'{program}.snap')
+            server.cli('operator', 'snapshot', 'export', f'{program}.snap', 'exported.snap')
+            (server.dir / 'exported.snap').replace(server.dir / f'{program}.snap')
         server.stop()
         (server.data / 'server').rename(server.data / f'before-{program}')
         server.install(program)

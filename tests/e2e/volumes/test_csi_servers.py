@@ -183,7 +183,8 @@ def test_claims_move_from_and_to_nomad():
         claim_volume(node, alloc, 'db')
         server.cli('operator', 'snapshot', 'save', f'{job}.snap')
         if program == nomad:
-            server.cli('operator', 'snapshot', 'export', f'{job}.snap', f'{job}.snap')
+            server.cli('operator', 'snapshot', 'export', f'{job}.snap', 'exported.snap')
+            (server.dir / 'exported.snap').replace(server.dir / f'{job}.snap')
         node.close()
         server.stop()
         (server.dir / 'data/server').rename(server.dir / job)
