@@ -26,8 +26,9 @@ struct top_row {
     const char *id; /* ID of an allocation or node; "namespace/job" for a job */
     const char *name, *status;
     struct top_use use;
-    int64_t since; /* Unix time in ns */
-    uint32_t running, waiting, restarts;
+    int64_t since;                     /* Unix time in ns */
+    uint32_t allocs, waiting, unknown; /* numbers of all, pending and unknown ones */
+    uint32_t restarts;
     uint64_t list_number; /* number of the last list response that contained this row */
     int64_t requested_ns; /* time of the last request for its usage, monotonic ns */
     bool asking;

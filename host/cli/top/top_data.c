@@ -441,12 +441,24 @@ static void usage_request(struct top *top, enum top_view view, struct top_row *r
     cli_pool_get(top->pool, path, NULL, top_on_usage, request);
 }
 
+static bool row_has_usage(const struct top_row *row)
+{
+    return !nm_state_is(row->status, NM_ALLOC_PENDING) &&
+           !nm_state_is(row->status, NM_NODE_DOWN) &&
+           !nm_state_is(row->status, NM_ALLOC_FAILED);
+}
+
+/* Removes a usage that no request would update. */
+static void row_remove_old_usage(struct top_row *row)
+{
+    if (!row_has_usage(row))
+        row->use.cpu = row->use.mem = -1;
+}
+
 static bool row_is_due(const struct top_row *row, int64_t now, int64_t age)
 {
     return !row->asking && (!row->requested_ns || now - row->requested_ns > age) &&
-           !nm_state_is(row->status, NM_ALLOC_PENDING) &&
-           !nm_state_is(row->status, NM_NODE_DOWN) &&
-           !nm_state_is(row->status, NM_ALLOC_FAILED);
+           row_has_usage(row);
 }
 
 void top_send_requests(struct top *top, int64_t now, size_t seen)
@@ -515,8 +527,9 @@ static void add_use(struct top_use *to, const struct top_use *use)
 
 static void row_add_alloc(struct top_row *row, const struct top_row *a)
 {
-    row->running += nm_state_is(a->status, NM_ALLOC_RUNNING);
-    row->waiting += !nm_state_is(a->status, NM_ALLOC_RUNNING);
+    row->allocs++;
+    row->waiting += nm_state_is(a->status, NM_ALLOC_PENDING);
+    row->unknown += nm_state_is(a->status, NM_ALLOC_UNKNOWN);
     row->restarts += a->restarts;
     row->since = NM_MAX(row->since, a->since);
 }
@@ -549,7 +562,7 @@ static void top_add_ailing_jobs(struct top *top)
 
         job->status = text_intern(top, json_text(health, "State"));
         job->reason = text_intern(top, json_text(health, "Reason"));
-        if (!(job->running + job->waiting))
+        if (!job->allocs)
             job->use.cpu_want = job->use.mem_want = -1;
     }
 }
@@ -563,10 +576,13 @@ static void top_update_totals(struct top *top)
     top->sums++;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_NODES], &iter);) {
         node = iter.val;
-        node->running = node->waiting = node->restarts = 0;
+        node->allocs = node->waiting = node->unknown = node->restarts = 0;
+        row_remove_old_usage(node);
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_ALLOCS], &iter);) {
-        const struct top_row *row = iter.val;
+        struct top_row *row = iter.val;
+
+        row_remove_old_usage(row);
         /* The strings are interned, so comparing their addresses is sufficient. */
         if (!job || row->job != name || row->ns != job->ns) {
             snprintf(key, sizeof key, "%s/%s", row->ns, row->job);
@@ -576,6 +592,8 @@ static void top_update_totals(struct top *top)
         add_use(&job->use, &row->use);
         row_add_alloc(job, row);
         job->status = job->waiting ? "pending" : "running";
+        if (job->unknown)
+            job->status = "unknown";
         job->is_wanted |= row->is_wanted;
         job->is_starting |= row->is_starting; /* The health can be older than a start. */
         if (!job->is_wanted)
@@ -624,9 +642,8 @@ static int row_compare(const void *left, const void *right)
         d = (double)y->restarts - x->restarts;
         break;
     case 'a':
-        d = order.by[1] == 'g'
-                ? (double)(y->since - x->since)
-                : (double)(y->running + y->waiting) - (x->running + x->waiting);
+        d = order.by[1] == 'g' ? (double)(y->since - x->since)
+                               : (double)y->allocs - x->allocs;
         break;
     case 'n':
         r = strcmp(nm_s(order.by[1] == 'o' ? x->node : x->name),

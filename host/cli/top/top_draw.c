@@ -154,7 +154,7 @@ static const char *cell_format(const struct top_row *row, enum cell cell, char o
     case MEM_OF:
         return bytes_format(row->use.mem_want, out);
     case ALLOCS:
-        return count_format(row->running + row->waiting, out);
+        return count_format(row->allocs, out);
     case WAITING:
         return count_format(row->waiting, out);
     case RESTARTS:
@@ -261,26 +261,33 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
 {
     static const char *const things[] = { "allocation", "job", "node" };
     struct top_use all = { 0 };
-    size_t waiting = 0, pos;
+    size_t waiting = 0, unknown = 0, pos;
     char clock[16];
     time_t now = time(NULL);
     struct tm tm;
     struct nm_buf line = { 0 };
 
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_NODES], &iter);) {
-        all.cpu_want += ((struct top_row *)iter.val)->use.cpu_want;
-        all.mem_want += ((struct top_row *)iter.val)->use.mem_want;
+        const struct top_row *node = iter.val;
+
+        if (nm_state_is(node->status, NM_NODE_DOWN))
+            continue;
+        all.cpu_want += node->use.cpu_want;
+        all.mem_want += node->use.mem_want;
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_ALLOCS], &iter);) {
         const struct top_row *row = iter.val;
         all.cpu += row->use.cpu_want;
         all.mem += row->use.mem_want;
-        waiting += !nm_state_is(row->status, NM_ALLOC_RUNNING);
+        waiting += nm_state_is(row->status, NM_ALLOC_PENDING);
+        unknown += nm_state_is(row->status, NM_ALLOC_UNKNOWN);
     }
     for (int v = TOP_VIEWS; v-- > 0;)
         count_draw(&line, nm_map_count(top->rows[v]), things[v], v ? ", " : "");
     if (waiting)
         nm_buf_printf(&line, ", %zu pending", waiting);
+    if (unknown)
+        nm_buf_printf(&line, ", %zu unknown", unknown);
     if (top->has_more_ailing)
         nm_buf_puts(&line, "; health incomplete");
     health_count_draw(top, "down", &line);
@@ -360,7 +367,7 @@ static void empty_list_draw(const struct top *top, struct nm_buf *out)
 {
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_JOBS], &iter);) {
         const struct top_row *row = iter.val;
-        if (!strcmp(row->name, top->filter) && !(row->running + row->waiting)) {
+        if (!strcmp(row->name, top->filter) && !row->allocs) {
             nm_buf_printf(
                 out, "No allocation is running. To see the reason: nomad job status %s%s",
                 strcmp(row->ns, "default") ? "-namespace " : "",

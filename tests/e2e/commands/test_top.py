@@ -345,6 +345,20 @@ def test_health_is_current_or_marked(fault, text):
         agent.close()
 
 
+def test_lost_node():
+    """Unknown allocations are not pending, and a node that is down has no usage."""
+    large = Large(3)
+    large.nodes, large.allocs[1]['ClientStatus'] = large.nodes[:2], 'unknown'
+    large.stream_events = lambda request: request.send_error(403)  # The program then reads the lists again.
+    t = Terminal([PROGRAM, 'top', 'nodes'], {'NOMAD_ADDR': large.addr}, cols=160)
+    t.wait_for_row('3 allocations, 1 pending, 1 unknown')
+    t.wait_for_row('node-001 .* ready .* 40')
+    large.nodes[1]['Status'] = 'down'
+    large.ready.clear()
+    t.wait_for_row('node-001 .* down +1 +- ', timeout=30)
+    large.close()
+
+
 @pytest.mark.alone
 def test_ten_thousand():
     """Keys take effect at once while the program reads long lists and receives events."""
