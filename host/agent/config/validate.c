@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "agent/agent.h"
+#include "agent/audit/audit.h"
 #include "agent/config/claimed_settings.h"
 #include "agent/internal.h"
 #include "agent/modules.h"
@@ -218,6 +219,26 @@ static int config_check_advertise(const struct nm_agent_config *cfg,
                          lacks);
 }
 
+/* Fails if two listeners of a server have the same address. */
+static int config_check_listeners(const struct nm_agent_config *cfg,
+                                  const struct agent_settings *settings,
+                                  struct nm_error *error)
+{
+    const char *rpc = cfg->ports->rpc ? settings->rpc_addr : NULL;
+    const char *serf = cfg->ports->serf ? settings->serf_addr : NULL;
+    const char *shared = rpc && nm_streq(rpc, serf) ? rpc : NULL;
+
+    for (uint32_t i = 0; i < settings->http_shown.n; i++)
+        if (nm_streq(settings->http_shown.v[i], rpc) ||
+            nm_streq(settings->http_shown.v[i], serf))
+            shared = settings->http_shown.v[i];
+    if (!cfg->server->enabled || !shared)
+        return 0;
+    return nm_fail(
+        error, -EADDRINUSE,
+        "ports: http, rpc and serf need different ports, but two of them use %s", shared);
+}
+
 /* Returns the reasons why an agent would not start with the configuration on this
  * machine. */
 static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
@@ -241,6 +262,10 @@ static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
                settings_resolve_local(cfg, settings_find_missing_advertise(cfg) != NULL,
                                       arena, &set, &error),
                &error);
+    doubts_add(&strings, arena, config_check_listeners(cfg, &set, &error), &error);
+    for (uint32_t i = 0; cfg->audit->enabled && i < cfg->audit->sink.n; i++)
+        if (audit_sink_check_type(cfg, cfg->audit->sink.v[i], &error) < 0)
+            doubts_add(&strings, arena, nm_error_prepend(&error, "audit.sink"), &error);
     if (cfg->client->enabled) {
         doubts_add(&strings, arena,
                    client_check_volumes(agent_host_volumes(cfg->client, arena), &error),

@@ -340,6 +340,8 @@ def test_validate_finds_start_errors():
             ('bind_addr = "127.0.0.1"', True, 'advertise'),
             ('enable_syslog = true\nsyslog_facility = "LOCAL9"', True, 'syslog_facility: "LOCAL9" is not a facility'),
             ('bind_addr = "192.0.2.7"', False, 'cannot listen on "192.0.2.7"'),
+            ('ports {\n  http = 4647\n}', False, '0.0.0.0:4647'),
+            ('audit {\n  enabled = true\n  sink "log" {\n    type = "lokii"\n  }\n}', False, 'type "lokii" is not'),
             ('tls {\n  http = true\n  cert_file = "/x"\n}', False, 'tls.key_file is missing'),
             ('keyring "azurekeyvault" {\n  active = true\n}', True, 'keyring "azurekeyvault": vault_name is missing'),
             ('audit {\n  enabled = true\n  sink "log" {\n    delivery_guarantee = "always"\n  }\n}', True, 'delivery_guarantee "always"'),
