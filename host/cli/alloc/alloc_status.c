@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands alloc status and alloc checks. */
 #include "cli/cli_internal.h"
+#include "model/model.h"
 
 #include <math.h>
 
@@ -405,6 +406,21 @@ static void alloc_print_scores(const json_t *a)
     cli_table_print(&table, "");
 }
 
+/* Prints a hint if the states of the tasks are only the last report of a missing node. */
+static void alloc_hint_last_report(struct cli *cli, const json_t *alloc)
+{
+    const char *status = json_text(alloc, "ClientStatus");
+
+    if ((!nm_state_is(status, NM_ALLOC_LOST) && !nm_state_is(status, NM_ALLOC_UNKNOWN)) ||
+        !cli_hints_enabled(cli))
+        return;
+    fflush(stdout);
+    fprintf(stderr,
+            "\n==> The allocation is %s. The states of its tasks are the last report of "
+            "node \"%s\", and can be out of date.\n",
+            status, json_text(alloc, "NodeName"));
+}
+
 int cli_alloc_status(struct cli *cli)
 {
     json_t *a = NULL, *stats = NULL;
@@ -434,6 +450,7 @@ int cli_alloc_status(struct cli *cli)
         nm_arena_printf(cli->arena, "/ui/allocations/%s", json_text(a, "ID")));
     if (cli_flag(cli, "short")) {
         alloc_print_short(cli, a);
+        alloc_hint_last_report(cli, a);
         json_decref(a);
         return 0;
     }
@@ -459,6 +476,7 @@ int cli_alloc_status(struct cli *cli)
         alloc_print_scores(a);
     if (json_object_size(json_member(json_member(a, "Metrics"), "DimensionExhausted")))
         cli_print_metric(json_member(a, "Metrics"), "");
+    alloc_hint_last_report(cli, a);
     cli_hint_alloc(cli, a);
     json_decref(stats);
     json_decref(a);

@@ -74,6 +74,34 @@ static void hint_plugin_job(struct cli *cli, const char *ns, const char *job,
     json_decref(allocs);
 }
 
+/* Prints the nodes that are not ready, and that the plugin still counts as healthy. */
+static void hint_unready_instances(struct cli *cli, const json_t *plugin)
+{
+    const json_t *instances = json_member(plugin, "Nodes"),
+                 *controllers = json_member(plugin, "Controllers");
+    json_auto_t *nodes = NULL;
+    json_t *node;
+    size_t i, count = 0;
+
+    if (cli_get(cli, &nodes, "/v1/nodes?filter=%s", cli_esc(cli, "Status != ready")) < 0)
+        return;
+    json_array_foreach (nodes, i, node) {
+        const char *id = json_text(node, "ID");
+
+        if ((json_bool(json_member(instances, id), "Healthy") ||
+             json_bool(json_member(controllers, id), "Healthy")) &&
+            count++ < NODES_MAX)
+            fprintf(cli_hint_stream(cli),
+                    "\n==> Storage plugin \"%s\" counts as healthy on node \"%s\", but "
+                    "this node is %s.\n",
+                    json_text(plugin, "ID"), json_text(node, "Name"),
+                    json_text(node, "Status"));
+    }
+    if (count > NODES_MAX)
+        fprintf(cli_hint_stream(cli), "    Further nodes that are not ready: %zu\n",
+                count - NODES_MAX);
+}
+
 void cli_hint_storage(struct cli *cli, const char *plugin)
 {
     json_t *p = NULL, *jobs, *value;
@@ -95,6 +123,7 @@ void cli_hint_storage(struct cli *cli, const char *plugin)
                 plugin, plugin);
         return;
     }
+    hint_unready_instances(cli, p);
     seen = nm_map_new();
     for (int part = 0; part < 2; part++)
         json_object_foreach (json_member(p, part ? "ControllerJobs" : "NodeJobs"), ns,

@@ -420,6 +420,13 @@ int cli_node_status(struct cli *cli)
         cli_print_device_groups(cli, n);
         map_block(cli, "Meta", json_member(n, "Meta"));
     }
+    if (!nm_state_is(json_text(n, "Status"), NM_NODE_READY) && cli_hints_enabled(cli)) {
+        fflush(stdout);
+        fprintf(stderr,
+                "\n==> The node is %s. Its drivers, plugins and volumes are its last "
+                "report, and its use of resources is unknown.\n",
+                json_text(n, "Status"));
+    }
     cli_hint_hidden_allocs(cli);
     json_decref(allocs);
     json_decref(stats);

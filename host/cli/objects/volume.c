@@ -44,6 +44,18 @@ static void hint_unready_nodes(struct cli *cli, const json_t *volumes)
             }
 }
 
+/* Prints the hints for each plugin of these CSI volumes once. */
+static void hint_volume_plugins(struct cli *cli, const json_t *volumes)
+{
+    _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
+    json_t *volume;
+    size_t i;
+
+    json_array_foreach (volumes, i, volume)
+        if (!nm_map_put(seen, json_text(volume, "PluginID"), cli))
+            cli_hint_storage(cli, json_text(volume, "PluginID"));
+}
+
 /* Returns the ID of the only node with this prefix, or else the prefix. A node that was
  * removed can still have volumes and claims, so no match is not an error. */
 static const char *node_id_complete(struct cli *cli, const char *prefix)
@@ -127,9 +139,8 @@ static int volumes_print_list(struct cli *cli, bool host)
             cli_warn(host ? "No dynamic host volumes" : "No CSI volumes");
         else
             (host ? print_host : print_csi)(cli, all);
-        if (host)
-            hint_unready_nodes(cli, all);
-        else if (cli_flag(cli, "verbose"))
+        (host ? hint_unready_nodes : hint_volume_plugins)(cli, all);
+        if (!host && cli_flag(cli, "verbose"))
             r = cli_print_external_volumes(cli);
     }
     json_decref(all);
@@ -653,9 +664,7 @@ int cli_plugin_status(struct cli *cli)
         else
             cli_warn("No CSI plugins");
         json_array_foreach (all, i, p)
-            if (json_int(p, "NodesHealthy") < json_int(p, "NodesExpected") ||
-                json_int(p, "ControllersHealthy") < json_int(p, "ControllersExpected"))
-                cli_hint_storage(cli, json_text(p, "ID"));
+            cli_hint_storage(cli, json_text(p, "ID"));
         if (!type)
             agent_plugins_append(cli);
     }

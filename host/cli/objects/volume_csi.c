@@ -96,8 +96,7 @@ void cli_print_csi_volume(struct cli *cli, const json_t *value)
     cli_print_capabilities(json_member(value, "RequestedCapabilities"));
     puts("\nAllocations");
     cli_print_allocs(cli, json_member(value, "Allocations"), cli_flag(cli, "verbose"));
-    if (!json_bool(value, "Schedulable"))
-        cli_hint_storage(cli, json_text(value, "PluginID"));
+    cli_hint_storage(cli, json_text(value, "PluginID"));
 }
 
 /* ---- volumes of the storage -------------------------------------------------------- */

@@ -252,6 +252,8 @@ def test_commands_for_lost_node():
         return server.cli(*args, code=code, NOMAD_CLI_SHOW_HINTS='')
 
     assert 'until the node is ready' not in cli('volume', 'status')
+    for command in ('plugin', 'status'), ('volume', 'status', 'db'), ('node', 'status', '-short', n.id):
+        assert not re.search('counts as healthy|last report', cli(*command))
     assert 'CSI Volumes = v ' in ' '.join(server.cli('node', 'status', '-short', n.id).split())
     drain = subprocess.Popen([server.bin, 'node', 'drain', '-enable', '-yes', '-force', n.id], env=os.environ | server.cli_env,
                              stdout=subprocess.PIPE, text=True)
@@ -264,6 +266,12 @@ def test_commands_for_lost_node():
     assert 'CSI Volumes = <none>' in ' '.join(server.cli('node', 'status', '-short', n.id).split())
     for args in [], ['data']:
         check_contains(cli('volume', 'status', *args), f'Node "n1" ({n.id[:8]}) is down')
+    for command in ('plugin', 'status'), ('plugin', 'status', 'disks'), ('volume', 'status'), ('volume', 'status', '-type', 'csi', 'db'):
+        check_contains(cli(*command), 'counts as healthy on node "n1", but this node is down')
+    check_contains(cli('node', 'status', '-short', n.id), 'are its last report')
+    server.until(lambda: server.allocs('db', 'lost'), 'the lost allocation')
+    for args in [], ['-short']:
+        check_contains(cli('alloc', 'status', *args, server.allocs('db', 'lost')[0]['ID']), 'are the last report of node "n1"')
     server.until(lambda: 'add -force' in cli('volume', 'delete', '-type', 'host', 'data', code=1), 'the end of the connection')
     check_contains(cli('volume', 'delete', '-type', 'host', 'data', code=1), 'not connected to a server')
     check_contains(cli('volume', 'delete', '-type', 'host', '-force', 'data'), 'data can still exist')
