@@ -53,10 +53,10 @@ export function saveFile(blob, name) {
 
 // ---- allocations as a strip of cells ------------------------------------------------------------
 
-// Omits the failed and complete allocations of a service while all desired ones are running.
+// Omits the ended allocations of a service that has others, because a summary counts them since the job exists.
 export function currentCounts(type, all) {
-  const { running, starting, queued, unknown } = all;
-  return ['service', 'system'].includes(type) && running && !starting && !queued ? { running, ...(unknown ? { unknown } : {}) } : all;
+  const current = Object.entries(all).filter(([status]) => !['failed', 'lost', 'complete'].includes(status));
+  return ['service', 'system'].includes(type) && current.length ? Object.fromEntries(current) : all;
 }
 
 const cellTone = (status) => (['queued', 'unplaced'].includes(status) ? 'wait hollow' : format.tone(status));
@@ -74,7 +74,7 @@ export function allocStrip(all) {
 // Returns the strip together with its counts as text.
 export const allocTally = (all) => h('span', { class: 'tally' }, allocStrip(all), h('span', { class: 'soft' }, format.describeCounts(all)));
 
-// Returns the counts of the allocations in some groups of a deployment, by their health.
+// Returns the counts of the allocations in some groups of an active deployment, by their health.
 export function deploymentProgress(groups) {
   const [desired, placed, healthy, unhealthy] = ['DesiredTotal', 'PlacedAllocs', 'HealthyAllocs', 'UnhealthyAllocs']
     .map((name) => groups.reduce((sum, group) => sum + group[name], 0));

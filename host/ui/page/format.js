@@ -143,7 +143,7 @@ export function jobState(job) {
 
 export function allocState(a) {
   const word = a.ClientStatus;
-  if (word === 'running' && a.DesiredStatus === 'stop') return ['wait', 'stopping'];
+  if (word === 'running' && a.DesiredStatus !== 'run') return ['wait', 'stopping'];
   if (['running', 'pending'].includes(word) && a.DesiredStatus === 'run' && failingRestarts(a)) return ['bad', 'failing'];
   if (word === 'running' && a.DeploymentStatus?.Healthy === false) return ['bad', 'unhealthy'];
   return [tone(word), word];

@@ -68,7 +68,8 @@ function overviewTab(alloc) {
     ], ports, (p) => p.Label)] : null,
     h('h2', {}, 'Tasks'),
     states.length ? states.map(([name, taskState]) => taskSection(alloc, name, taskState, stats))
-      : emptyState('No task has started yet', 'The first events appear within seconds. If they do not, check ', link(paths.node(alloc.NodeID), 'the node'), '.'),
+      : alloc.ClientStatus !== 'pending' ? emptyState('No task has reported a start', 'The node has sent no state of the tasks.')
+        : emptyState('No task has started yet', 'The first events appear within seconds. If they do not, check ', link(paths.node(alloc.NodeID), 'the node'), '.'),
     checks.length ? [h('h2', { key: 'ch' }, 'Checks'), table('Checks', [
       ['Service', (c) => link(paths.service(c.Service, alloc.Namespace), c.Service)],
       ['Check', (c) => statusMark([format.tone(c.Status), c.Check])],

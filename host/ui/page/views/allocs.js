@@ -3,7 +3,7 @@
 import { h, isFirstPaint, redraw } from '../view.js';
 import { read } from '../api.js';
 import * as format from '../format.js';
-import { choice, emptyState, link, moreButton, namespaceSelect, paths, placeholder, searchField, statusMark, table, time } from '../components.js';
+import { choice, emptyState, link, moreButton, namespaceSelect, paths, placeholder, searchField, statusMark, table, time, tokenScope } from '../components.js';
 
 const PAGE_SIZE = 100;
 const ROW_HEIGHT_MIN_PX = 32;
@@ -44,8 +44,8 @@ export function allocTable(state, ns, filter, without = {}) {
     ['Restarts', (alloc) => Object.values(alloc.TaskStates || {}).reduce((n, t) => n + (t.Restarts || 0), 0), 'wide num'],
     ['Age', (alloc) => time(alloc.CreateTime, ''), 'num'],
   ], shown, (alloc) => alloc.ID), shown.length < rows.length ? null : moreButton(res, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
-    : without.node ? emptyState('No allocations', 'Allocations appear when the scheduler places them on this node.')
-      : emptyState('No allocations', 'Allocations appear when the scheduler places a job on a node.'));
+    : emptyState(`No allocations${without.job ? '' : tokenScope()}`,
+      `Allocations appear when the scheduler places ${without.node ? 'them on this' : 'a job on a'} node.`));
   return { data: rows, view };
 }
 

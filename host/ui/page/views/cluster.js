@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { poll, read, session } from '../api.js';
 import * as format from '../format.js';
-import { link, choice, emptyState, facts, statusMark, moreButton, namespaceSelect, table, time, paths, placeholder } from '../components.js';
+import { link, choice, emptyState, facts, statusMark, moreButton, namespaceSelect, table, time, paths, placeholder, tokenScope } from '../components.js';
 import { evalTable } from './job.js';
 
 // Returns the report of autopilot about the region, or undefined. With an unhealthy server, its status is 429.
@@ -21,9 +21,10 @@ export function serversView() {
   const health = readHealth();
   const wait = placeholder(res);
   const rows = format.attentionFirst(res.data?.Members || [], (m) => [format.tone(m.Status)]);
-  const role = ({ Addr, Tags }) => {
+  const role = ({ Addr, Status, Tags }) => {
     if (Tags.region !== (session.region || res.data.ServerRegion)) return `in the region ${Tags.region}`;
-    return leader.replace(/[[\]]/g, '') === `${Addr}:${Tags.port}` ? h('b', {}, 'leader') : 'follower';
+    if (Status !== 'alive' || !leader) return '–';
+    return leader.replace(/[[\]]/g, '') === `${Tags.rpc_addr || Addr}:${Tags.port}` ? h('b', {}, 'leader') : 'follower';
   };
   return {
     title: 'Servers',
@@ -60,7 +61,7 @@ function evaluationSection(route, id) {
     facts([['Job', e.JobID ? link(paths.job(e.JobID, e.Namespace), e.JobID) : ''], ['Trigger', format.describeTrigger(e)], ['Priority', e.Priority], ['Created', time(e.CreateTime)],
       e.NodeID ? ['Node', link(paths.node(e.NodeID), format.shortId(e.NodeID))] : null, e.BlockedEval ? ['Blocked evaluation', link(`/ui/evaluations?currentEval=${e.BlockedEval}`, format.shortId(e.BlockedEval))] : null,
       e.PreviousEval ? ['Previous evaluation', link(`/ui/evaluations?currentEval=${e.PreviousEval}`, format.shortId(e.PreviousEval))] : null]),
-    failed.map(([group, m]) => h('div', { key: group, class: 'notice wait' }, h('strong', {}, `${group} waits for a node. `), format.placementFailures(m).join('; '), '.')),
+    failed.map(([group, m]) => h('div', { key: group, class: 'notice wait' }, h('strong', {}, `${group} ${e.Status === 'blocked' ? 'waits for a node' : 'found no node in this evaluation'}. `), format.placementFailures(m).join('; '), '.')),
     e.StatusDescription ? h('p', { class: 'soft' }, e.StatusDescription) : null);
 }
 
@@ -76,7 +77,7 @@ export function evaluationsView(route, s) {
       route.query.currentEval ? evaluationSection(route, route.query.currentEval) : null,
       choice('Which evaluations', show, [['', 'All'], ['blocked', 'Blocked'], ['pending', 'Pending'], ['failed', 'Failed']], (id) => route.setQuery({ show: id })),
       placeholder(res) || (res.data.length ? [evalTable(res.data, true), moreButton(res, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
-        : emptyState(show === 'blocked' ? 'No evaluation is blocked' : 'No evaluations', 'The servers create an evaluation when a job or a node changes.')),
+        : emptyState(show === 'blocked' ? `No evaluation${tokenScope()} is blocked` : `No evaluations${tokenScope()}`, 'The servers create an evaluation when a job or a node changes.')),
     ],
   };
 }

@@ -2,7 +2,7 @@
 // The intentions of the cluster's own service mesh: which service can connect to which.
 import { h } from '../view.js';
 import { call, get, poll, invalidate } from '../api.js';
-import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceOptions, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
+import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceOptions, namespaceSelect, searchField, table, paths, placeholder, tokenScope } from '../components.js';
 
 const TOPIC = 'Intention'; // the event stream has no such topic, so the list is polled
 const encode = encodeURIComponent;
@@ -69,7 +69,7 @@ export function intentionsView(route) {
         ['Change', (x) => allowedButton('WRITE_INTENTION', x.Namespace, 'Delete', () => deleteIntention(x))],
       ], rows, (x) => `${source(x)} ${destination(x)}`)
         : all.length ? emptyState('No intention matches', 'The filter searches sources, destinations and descriptions.')
-          : emptyState('No intentions', 'Each service of the mesh accepts connections from the services of its own namespace.')),
+          : emptyState(`No intentions${tokenScope()}`, 'Without intentions, each service of the mesh accepts connections from the services of its own namespace.')),
     ],
   };
 }

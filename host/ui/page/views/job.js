@@ -109,9 +109,9 @@ function variableRemedy(text, current) {
 
 // Returns one notice for each distinct failure of a task. Of the replaced allocations, it considers
 // only the newest, and only while no current one explains a failure. Failed allocations stay in the
-// list after a job has recovered, so they count only while its status needs attention.
+// list after a job has recovered, so they count only while its status is a fault.
 function failureNotices(allocs, status) {
-  const statuses = ['pending', 'running', format.needsAttention(status) && 'failed'];
+  const statuses = ['pending', 'running', status[0] === 'bad' && 'failed'];
   const failures = allocs.filter((alloc) => alloc.DesiredStatus === 'run' && statuses.includes(alloc.ClientStatus))
     .map((alloc) => ({ alloc, ...findTaskFailure(alloc) })).filter(({ task }) => task);
   const current = failures.filter(({ alloc }) => !alloc.NextAllocation);
@@ -136,9 +136,11 @@ async function failDeployment(d) {
     updateDeployment(d, 'fail', {}, 'The deployment is marked as failed');
 }
 
+// The counts of an ended deployment no longer follow its allocations, so they get no colors.
 export function deploymentSection(d) {
   const groups = Object.entries(d.TaskGroups || {});
   const open = ['running', 'paused', 'pending', 'blocked'].includes(d.Status);
+  const hasEnded = ['successful', 'failed', 'cancelled'].includes(d.Status);
   const canaries = groups.some(([, g]) => g.DesiredCanaries > 0 && !g.Promoted);
   return h('section', { key: d.ID, class: 'deployment' },
     h('header', {}, statusMark([d.Status === 'running' ? 'wait' : format.tone(d.Status), d.Status]), h('span', {}, ` version ${d.JobVersion} · ${d.StatusDescription}`),
@@ -147,10 +149,11 @@ export function deploymentSection(d) {
         d.Status === 'paused' ? allowedButton('PAUSE_DEPLOYMENT', d.Namespace, 'Resume', () => updateDeployment(d, 'pause', { Pause: false }, 'The deployment is resumed'))
           : allowedButton('PAUSE_DEPLOYMENT', d.Namespace, 'Pause', () => updateDeployment(d, 'pause', { Pause: true }, 'The deployment is paused')),
         allowedButton('FAIL_DEPLOYMENT', d.Namespace, 'Fail', () => failDeployment(d))) : null),
-    groups.map(([name, g]) => h('div', { key: name, class: 'row' }, h('span', { class: 'label' }, name), allocStrip(deploymentProgress([g])),
+    groups.map(([name, g]) => h('div', { key: name, class: 'row' }, h('span', { class: 'label' }, name), hasEnded ? null : allocStrip(deploymentProgress([g])),
       h('span', { class: 'soft' }, [
         g.DesiredCanaries ? `${(g.PlacedCanaries || []).length} of ${format.plural(g.DesiredCanaries, 'canary', 'canaries')}${g.Promoted ? ', promoted' : ''}` : '',
-        `${g.HealthyAllocs} of ${g.DesiredTotal} healthy`, g.UnhealthyAllocs ? `${g.UnhealthyAllocs} unhealthy` : ''].filter(Boolean).join(' · ')))));
+        `${g.HealthyAllocs} of ${g.DesiredTotal} healthy`, g.UnhealthyAllocs ? `${g.UnhealthyAllocs} unhealthy` : ''].filter(Boolean).join(' · '),
+      hasEnded ? ' during this deployment' : null))));
 }
 
 // ---- tabs ---------------------------------------------------------------------------------------
@@ -160,7 +163,7 @@ function groupTable(job, summary) {
   const reserved = (group, resource) => group.Tasks.reduce((sum, task) => sum + (task.Resources?.[resource] || 0), 0);
   return table('Groups', [
     ['Group', (g) => g.Name],
-    ['Allocations', (g) => (format.isParentJob(job) ? '–' : allocTally(currentCounts(job.Type, format.allocCounts(summary, g.Name)))), 'cells'],
+    ['Allocations', (g) => (format.isParentJob(job) || !summary ? '–' : allocTally(currentCounts(job.Type, format.allocCounts(summary, g.Name)))), 'cells'],
     ['Tasks', (g) => g.Tasks.map((t) => `${t.Name} (${t.Driver})`).join(', '), 'wide'],
     ['Reserved', (g) => `${format.mhz(reserved(g, 'CPU'))}, ${format.bytes(reserved(g, 'MemoryMB') * 1048576)}`, 'wide num'],
     ['Count', (g) => (fixed ? '–' : [g.Count, ' ', job.Stop ? null : allowedButton('SCALE_JOB', job.Namespace, 'Scale', () => scaleGroup(job, g), 'quiet')]), 'num'],
@@ -338,7 +341,8 @@ export function jobView(route, state) {
   const wait = placeholder(res, `job ${id}`) || (sum.error ? null : placeholder(sum));
   if (wait) return { title: id, body: wait };
   const job = res.data;
-  const status = format.jobState({ ...job, Health: health.data?.[0] });
+  const status = health.error && !health.data && !job.Stop ? ['wait', 'unknown', `The health cannot be read: ${health.error.message}`]
+    : format.jobState({ ...job, Health: health.data?.[0] });
   return {
     title: job.ID,
     body: [

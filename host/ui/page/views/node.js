@@ -3,7 +3,7 @@
 import { h } from '../view.js';
 import { call, poll, read } from '../api.js';
 import * as format from '../format.js';
-import { allowedButton, facts, hostLink, openDialog, paths, perform, placeholder, searchField, statusMark, table, tabs, time } from '../components.js';
+import { allowedButton, facts, hostLink, openDialog, paths, perform, placeholder, searchField, statusMark, table, tabs, time, tokenScope } from '../components.js';
 import { usageChart } from '../chart.js';
 import { allocTable } from './allocs.js';
 import { cpuCapacity, memoryCapacity } from './nodes.js';
@@ -40,7 +40,7 @@ function usageSection(node) {
 
 const overviewTab = (node, route, state) => [
   usageSection(node),
-  h('h2', {}, 'Allocations'), allocTable(state, '*', `NodeID == "${node.ID}"`, { node: true }).view,
+  h('h2', {}, `Allocations${tokenScope()}`), allocTable(state, '*', `NodeID == "${node.ID}"`, { node: true }).view,
   h('h2', {}, 'Events'),
   h('ol', { class: 'events' }, [...(node.Events || [])].reverse().map((e, i) => h('li', { key: i }, time(e.Timestamp), ' ', h('b', {}, e.Subsystem), ' ', h('span', {}, e.Message)))),
 ];

@@ -2,7 +2,7 @@
 // Host volumes, CSI volumes and CSI plugins: their lists, the page of a volume, and the dialogs that
 // create and delete volumes.
 import { h } from '../view.js';
-import { call, get, getOptional, poll, session } from '../api.js';
+import { call, get, getOptional, poll, read, session } from '../api.js';
 import * as format from '../format.js';
 import {
   allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time, tokenScope,
@@ -20,10 +20,31 @@ const volumeUrl = (kind, id, ns, rest = '') => `/v1/volume/${kind === 'csi' ? 'c
 // Returns the name by which jobs request a volume. The member Name of a CSI volume is any text.
 const volumeName = (kind, volume) => (kind === 'csi' ? volume.ID : volume.Name);
 
-const hostState = (volume) => [{ ready: 'good', pending: 'wait' }[volume.State] || 'bad', volume.State || 'unknown'];
-const csiState = (volume) => (volume.Schedulable ? ['good', 'ready'] : ['bad', 'plugin unhealthy']);
-const healthState = (healthy, expected) => [healthy < expected || !expected ? 'bad' : 'good', `${healthy} of ${expected} healthy`];
-const isPluginHealthy = (plugin) => plugin.NodesHealthy >= plugin.NodesExpected && plugin.ControllersHealthy >= plugin.ControllersExpected;
+// Returns the nodes that are not ready. Volumes and plugins keep the last report of such a node.
+const readUnreadyNodes = () => read(`/v1/nodes?filter=${encodeURIComponent('Status != ready')}`, ['Node']).data || [];
+
+// Returns a CSI volume or plugin whose counts omit the instances on nodes that are not ready.
+function withPresentCounts(item, pluginId) {
+  const unready = readUnreadyNodes();
+  const plugin = unready.length && poll(`/v1/plugin/csi/${encodeURIComponent(pluginId)}`, POLL_MS).data;
+  const count = (part) => plugin[`${part}Healthy`] - unready.filter((node) => plugin[part]?.[node.ID]?.Healthy).length;
+  return plugin ? { ...item, NodesHealthy: count('Nodes'), ControllersHealthy: count('Controllers') } : item;
+}
+
+function hostState(volume) {
+  const node = readUnreadyNodes().find(({ ID }) => ID === volume.NodeID);
+  return node ? ['bad', `node ${node.Status}`] : [{ ready: 'good', pending: 'wait' }[volume.State] || 'bad', volume.State || 'unknown'];
+}
+
+function csiState(volume) {
+  const { Schedulable, NodesHealthy, ControllerRequired, ControllersHealthy } = withPresentCounts(volume, volume.PluginID);
+  return Schedulable && NodesHealthy && (ControllersHealthy || !ControllerRequired) ? ['good', 'ready'] : ['bad', 'plugin unhealthy'];
+}
+
+// Only jobs set the expected number, so it is 0 for a plugin of the agents.
+const healthState = (healthy, expected) => [healthy < expected || !healthy ? 'bad' : 'good', `${healthy}${expected ? ` of ${expected}` : ''} healthy`];
+const isPluginHealthy = (plugin) => plugin.NodesHealthy >= (plugin.NodesExpected || 1)
+  && plugin.ControllersHealthy >= (plugin.ControllersExpected || Number(plugin.ControllerRequired));
 const nodeLink = (id) => link(paths.node(id), h('code', {}, format.shortId(id)));
 
 // ---- creating and deleting ----------------------------------------------------------------------
@@ -144,7 +165,7 @@ const pluginTable = (plugins) => table('CSI plugins', [
   ['Nodes', (plugin) => statusMark(healthState(plugin.NodesHealthy, plugin.NodesExpected))],
   ['Controllers', (plugin) => (plugin.ControllerRequired ? statusMark(healthState(plugin.ControllersHealthy, plugin.ControllersExpected)) : 'not required'), 'wide'],
   ['Remedy', (plugin) => (isPluginHealthy(plugin) ? '' : [h('code', {}, `nomad plugin status ${format.quoteForShell(plugin.ID)}`), ' prints the reason.']), 'text'],
-], format.attentionFirst(plugins, (plugin) => [isPluginHealthy(plugin) ? 'good' : 'bad']), (plugin) => plugin.ID);
+], format.attentionFirst(plugins.map((plugin) => withPresentCounts(plugin, plugin.ID)), (plugin) => [isPluginHealthy(plugin) ? 'good' : 'bad']), (plugin) => plugin.ID);
 
 // Returns one of the lists. Each needs a right of its own, so an error does not hide the others.
 function listSection(title, res, word, renderTable) {
@@ -168,7 +189,7 @@ export function storageView(route) {
       h('div', { class: 'tools row' }, allowedButton('HOST_VOLUME_CREATE', ns, 'New host volume', () => createHostVolume(route, ns)),
         plugins.data?.length || plugins.error ? allowedButton('CSI_WRITE', ns, 'New CSI volume', () => createCsiVolume(route, ns, plugins.data || [])) : null),
       (missing && placeholder(missing)) || (lists.every((res) => res.data?.length === 0)
-        ? emptyState('No volumes', 'A host volume is a folder on one node. A CSI volume needs a storage plugin that runs as a job.')
+        ? emptyState(`No volumes${tokenScope()}`, 'A host volume is a folder on one node. A CSI volume needs a storage plugin that runs as a job.')
         : [listSection('Host volumes', host, word, hostTable), listSection('CSI volumes', csi, word, csiTable), listSection('CSI plugins', plugins, word, pluginTable)]),
     ],
   };

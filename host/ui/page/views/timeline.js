@@ -4,7 +4,7 @@
 import { h } from '../view.js';
 import { poll, read } from '../api.js';
 import * as format from '../format.js';
-import { choice, emptyState, link, paginate, paths, placeholder, searchField, statusMark, table, time } from '../components.js';
+import { choice, emptyState, link, paginate, paths, placeholder, searchField, statusMark, table, time, tokenScope } from '../components.js';
 
 const OBJECTS_MAX = 100; // the newest deployments, and the newest allocations with a fault
 const NODES_MAX = 12; // The events of each node need a request.
@@ -92,7 +92,7 @@ export function timelineTab(job, route) {
       ['Subject', (event) => link(event.href, event.subject), 'name'],
       ['Event', (event) => [statusMark([event.tone, event.text]), ' ', h('small', {}, event.detail)], 'text'],
       ['Age', (event) => time(event.at, ''), 'num wide'],
-    ], rows, (event) => event.key, 'timeline') : emptyState('No events', 'The servers keep ended deployments and allocations for about an hour.'),
+    ], rows, (event) => event.key, 'timeline') : emptyState(`No events${job ? '' : tokenScope()}`, 'The servers keep ended deployments and allocations for about an hour.'),
     pager,
   ];
 }

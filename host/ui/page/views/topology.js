@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { read } from '../api.js';
 import * as format from '../format.js';
-import { link, emptyState, statusMark, moreButton, paths, placeholder } from '../components.js';
+import { link, emptyState, statusMark, moreButton, paths, placeholder, tokenScope } from '../components.js';
 
 const KINDS = {
   memory: { all: (n) => n.NodeResources?.Memory?.MemoryMB || 0, one: (t) => t.Memory?.MemoryMB || 0, text: (n) => format.bytes(n * 1048576) },
@@ -63,7 +63,7 @@ export function topologyView(route, state) {
   return {
     title: 'Topology',
     body: [
-      h('header', { class: 'head' }, h('h1', {}, 'Topology'), h('span', { class: 'soft' }, 'Resources that allocations have reserved on each node')),
+      h('header', { class: 'head' }, h('h1', {}, 'Topology'), h('span', { class: 'soft' }, `Resources reserved on each node by the allocations${tokenScope()}`)),
       wait || (nodes.data.length
         ? [[...sections].map(([dc, list]) => h('section', { key: dc }, h('h2', {}, dc), h('ul', { class: 'boxes' }, list.map((n) => nodeBox(n, by[n.ID] || []))))),
           moreButton({ more: rows.length < all.length }, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
