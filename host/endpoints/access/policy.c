@@ -222,24 +222,28 @@ static struct nm_value *value_merge_patch(struct nm_arena *arena,
 
 /* Prepares `patch`, which was written for `original`, for the result of earlier patches.
  * A patch replaces a list as a whole, and would so undo their changes of that list. A
- * list that this patch only repeats gets their result. Fails if both change a list. */
-static int patch_rebase(struct nm_value *patch, const struct nm_value *original,
-                        const struct nm_value *current, struct nm_error *reterr)
+ * list that this patch only repeats gets their result. Fails if both change a list.
+ * `original` and `current` are NULL for a missing member. */
+static int patch_rebase(struct nm_arena *arena, struct nm_value *patch,
+                        const struct nm_value *original, const struct nm_value *current,
+                        struct nm_error *reterr)
 {
-    if (patch->type != NM_MAP || current->type != NM_MAP)
+    if (patch->type != NM_MAP || (current && current->type != NM_MAP))
         return 0;
     for (size_t i = 0; i < patch->n; i++) {
-        struct nm_value *wanted = patch->v[i], *now = nm_value_get(current, patch->k[i]);
+        struct nm_value *wanted = patch->v[i];
+        struct nm_value *now = current ? nm_value_get(current, patch->k[i]) : NULL;
         const struct nm_value *was = original && original->type == NM_MAP
                                          ? nm_value_get(original, patch->k[i])
                                          : NULL;
 
-        if (!now || now == was)
+        if (now == was)
             continue;
-        if (patch_rebase(wanted, was, now, reterr) < 0)
+        if (patch_rebase(arena, wanted, was, now, reterr) < 0)
             return reterr->code;
-        if (wanted->type != NM_LIST || now->type != NM_LIST ||
-            (was && nm_value_equal(now, was)))
+        if (!now)
+            now = nm_value_null(arena);
+        if (wanted->type != NM_LIST || (was && nm_value_equal(now, was)))
             continue;
         if (was && nm_value_equal(wanted, was))
             patch->v[i] = now;
@@ -271,7 +275,7 @@ struct nm_job *policy_patch_job(struct nm_arena *arena, const struct nm_job *job
         text = patches->v[i];
         r = nm_value_from_json(arena, text, strlen(text), &patch, reterr);
         if (r >= 0)
-            r = patch_rebase(patch, original, value, reterr);
+            r = patch_rebase(arena, patch, original, value, reterr);
         if (r >= 0)
             value = value_merge_patch(arena, value, patch);
     }

@@ -5,6 +5,7 @@
 #include "world.h"
 
 #include "endpoints/access/admit.h"
+#include "endpoints/access/policy.h"
 
 #define DEPTH_MAX 12 /* of nested objects; the schemas contain cycles */
 
@@ -139,11 +140,33 @@ static void method_that_forgets_the_admission_fails(void **state)
     assert_int_equal(store_count(server_store(world->server), STORE_JOBS), 0);
 }
 
+static void patch_does_not_restore_a_removed_list(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_job job = { .id = "web", .namespace = "default" };
+    const struct nm_job *patched;
+    struct nm_error error = { 0 };
+    nomad_strings patches = { 0 };
+
+    (void)state;
+    nm_strings_push(arena, &job.datacenters, "east");
+    nm_strings_push(arena, &patches, "{\"Datacenters\":null}");
+    nm_strings_push(arena, &patches, "{\"Datacenters\":[\"east\"]}");
+    patched = policy_patch_job(arena, &job, &patches, &error);
+    assert_non_null(patched);
+    assert_int_equal(patched->datacenters.n, 0);
+
+    nm_strings_push(arena, &patches, "{\"Datacenters\":[\"east\",\"west\"]}");
+    assert_null(policy_patch_job(arena, &job, &patches, &error));
+    assert_non_null(strstr(error.what, "two patches change the list Datacenters"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_command_with_a_job_or_volume_is_checked),
         WORLD_TEST(method_that_forgets_the_admission_fails),
+        cmocka_unit_test(patch_does_not_restore_a_removed_list),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
