@@ -14,6 +14,8 @@
  *                                                          operator's own rules; on a
  *                                                          hardened node then the
  *                                                          isolation of Docker's networks
+ *             DOCKER-USER        -> NMD-<bridge>-DOCK      drops packets that Docker's
+ *                                                          rules accept if they are newer
  *             INPUT              -> NMD-<bridge>-LO        route_localnet admits packets
  *                                                          for 127.0.0.1: only responses
  *
@@ -36,6 +38,7 @@
 
 #define ADMIN "NOMAD-ADMIN"
 #define ADMIN_TABLE "inet NOMAD"
+#define DOCKER_USER "DOCKER-USER"
 
 static const char *const folders[] = { "/usr/sbin", "/sbin", "/usr/local/sbin",
                                        "/usr/bin" };
@@ -207,6 +210,7 @@ static const struct {
     { "nat", "OUTPUT", "-m addrtype --dst-type LOCAL ", "PORTS" },
     { "nat", "POSTROUTING", "", "MASQ" },
     { "filter", "FORWARD", "", "FWD" },
+    { "filter", DOCKER_USER, "", "DOCK" },
     { "filter", "INPUT", "", "LO" },
 };
 
@@ -247,13 +251,15 @@ static void iptables_put_nat(struct nm_buf *buffer, const char *br, const char *
         br, net, net);
 }
 
-/* The chains that separate the networks of Docker up to version 28. From version 28.2,
- * Docker drops such packets in the table raw, which our ACCEPT cannot override. */
-static const char *const isolation_chains[] = { "DOCKER-ISOLATION-STAGE-1",
+/* The chains that separate the networks of Docker: the first one from version 29, the
+ * others up to version 28. From version 28.2, Docker also drops packets for a container's
+ * address in the table raw, but not for internal networks (moby, filterDirectAccess). */
+static const char *const isolation_chains[] = { "DOCKER-INTERNAL",
+                                                "DOCKER-ISOLATION-STAGE-1",
                                                 "DOCKER-ISOLATION-STAGE-2" };
 
 /* Appends (-A) or checks (-C) the rules that treat the bridge as another network of
- * Docker. Published ports and docker0, which all jobs can join, stay reachable. */
+ * Docker. They pass packets for published ports and docker0, which all jobs can join. */
 static void iptables_put_isolation(struct nm_buf *buffer, const char *what,
                                    const char *bridge)
 {
@@ -278,12 +284,33 @@ static void iptables_put_loopback(struct nm_buf *buffer, const char *bridge)
                   bridge, bridge);
 }
 
+/* Appends the rules that must precede those of Docker. Docker inserts the rules of a new
+ * network at the start of FORWARD, and only DOCKER-USER stays before them. Up to version
+ * 27, they accept all packets for a port, even if it is published on 127.0.0.1. */
+static void iptables_put_before_docker(struct nm_buf *buffer, const char *bridge,
+                                       bool six, bool is_hardened)
+{
+    static const char *const targets[] = { ADMIN, "DOCKER-ISOLATION-STAGE-2" };
+
+    if (!six)
+        nm_buf_printf(
+            buffer, "-A NMD-%s-DOCK -i %s -m conntrack --ctorigdst 127.0.0.0/8 -j DROP\n",
+            bridge, bridge);
+    for (size_t i = 0; is_hardened && i < NM_COUNT(targets); i++)
+        nm_buf_printf(buffer,
+                      "-A NMD-%s-DOCK -i %s -o br-+ -m conntrack ! --ctstate "
+                      "RELATED,ESTABLISHED,DNAT -j %s\n",
+                      bridge, bridge, targets[i]);
+}
+
 static void iptables_put_filter(struct nm_buf *buffer, const char *br, bool six,
                                 bool is_hardened, bool is_new)
 {
     nm_buf_printf(buffer, "*filter\n:NMD-%s-FWD - [0:0]\n:NMD-%s-LO - [0:0]\n", br, br);
+    nm_buf_printf(buffer, ":NMD-%s-DOCK - [0:0]\n", br);
     if (is_new)
         iptables_put_hooks(buffer, "filter", "-I", br);
+    iptables_put_before_docker(buffer, br, six, is_hardened);
     nm_buf_printf(buffer, "-A NMD-%s-FWD -j " ADMIN "\n", br);
     if (!six)
         iptables_put_loopback(buffer, br);
@@ -380,6 +407,7 @@ static int firewall_create_rules(const char *bridge, const struct nm_ip *net,
     } else {
         (void)firewall_run_iptables(six, "filter", "-N", ADMIN);
         /* Docker can start later, and then fills the existing chains. */
+        (void)firewall_run_iptables(six, "filter", "-N", DOCKER_USER);
         for (size_t i = 0; is_hardened && i < NM_COUNT(isolation_chains); i++)
             (void)firewall_run_iptables(six, "filter", "-N", isolation_chains[i]);
         iptables_put_nat(&buffer, bridge, firewall_format_net(net, text), six, is_new);
@@ -445,9 +473,11 @@ int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardene
 /* Deletes the rules one by one, because some may be missing. */
 static void iptables_remove_hooks(const char *bridge, bool six)
 {
-    static const char *const chains[][2] = {
-        { "nat", "PORTS" }, { "nat", "MASQ" }, { "filter", "FWD" }, { "filter", "LO" }
-    };
+    static const char *const chains[][2] = { { "nat", "PORTS" },
+                                             { "nat", "MASQ" },
+                                             { "filter", "FWD" },
+                                             { "filter", "DOCK" },
+                                             { "filter", "LO" } };
     char name[40];
 
     for (size_t i = 0; i < NM_COUNT(hooks); i++)
@@ -482,6 +512,7 @@ void firewall_remove_bridge(const char *bridge, const struct nm_ip *net)
                   "NMD-%s-MASQ\nCOMMIT\n*filter\n",
                   bridge, bridge, bridge, bridge);
     iptables_put_hooks(&buffer, "filter", "-D", bridge);
+    nm_buf_printf(&buffer, "-F NMD-%s-DOCK\n-X NMD-%s-DOCK\n", bridge, bridge);
     nm_buf_printf(&buffer,
                   "-F NMD-%s-FWD\n-X NMD-%s-FWD\n-F NMD-%s-LO\n-X NMD-%s-LO\nCOMMIT\n",
                   bridge, bridge, bridge, bridge);
@@ -489,10 +520,11 @@ void firewall_remove_bridge(const char *bridge, const struct nm_ip *net)
         iptables_remove_hooks(bridge, six);
     (void)firewall_run_iptables(six, "filter", "-X",
                                 ADMIN); /* fails while the chain has operator rules */
-    /* If Docker uses the chains, it refers to the first one, and its deletion fails. */
-    for (size_t i = 0; i < NM_COUNT(isolation_chains); i++)
-        if (!firewall_run_iptables(six, "filter", "-X", isolation_chains[i]))
-            break;
+    /* The deletion fails if Docker refers to a chain. It needs stage 2 with stage 1. */
+    (void)firewall_run_iptables(six, "filter", "-X", DOCKER_USER);
+    (void)firewall_run_iptables(six, "filter", "-X", "DOCKER-INTERNAL");
+    if (firewall_run_iptables(six, "filter", "-X", "DOCKER-ISOLATION-STAGE-1"))
+        (void)firewall_run_iptables(six, "filter", "-X", "DOCKER-ISOLATION-STAGE-2");
 }
 
 /* ---- ports ------------------------------------------------------------------------- */

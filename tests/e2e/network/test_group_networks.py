@@ -375,12 +375,16 @@ def test_named_networks_are_closed_to_the_bridge():
     engine.create_image('web:1')
     engine.run_client('network', 'create', 'shop')
     engine.run_client('network', 'create', '--internal', 'inner')
-    public, private = free_ports(2)
+    public, private, new_public, new_private = free_ports(4)
     pages = {}
-    for name, ports in ('shop', ['-p', f'{public}:80', '-p', f'127.0.0.1:{private}:80']), ('inner', []), ('bridge', []):
+
+    def container_start(name, *ports):
         engine.run_client('run', '-d', '--name', name, '--network', name, *ports, 'web:1', 'sh', '-c', web_script(name))
         pages[name] = engine.run_client('inspect', '-f', '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}', f'/{name}')
         a.until(lambda n=name: urllib.request.urlopen(f'http://{pages[n]}/', timeout=2), f'the page of {name}')
+    container_start('shop', '-p', f'{public}:80', '-p', f'127.0.0.1:{private}:80')
+    container_start('inner')
+    container_start('bridge')
     job_submit(a, 'web', task_config('web', web_script('group')))
     alloc = alloc_wait(a, 'web')
     check_equal(page_wait(a, alloc), 'group\n')
@@ -389,8 +393,19 @@ def test_named_networks_are_closed_to_the_bridge():
     check_equal([network_get_page(alloc['ID'], at) for at in (pages['bridge'], f'{NODE_IP}:{public}')], ['bridge', 'shop'])
     port, = alloc['AllocatedResources']['Shared']['Ports']
     check_equal(engine.run_client('exec', 'shop', 'busybox', 'wget', '-qO-', f'http://{NODE_IP}:{port["Value"]}/'), 'group')
-    subprocess.run(['iptables', '-w', '-I', 'NOMAD-ADMIN', '-i', 'nomad', '-d', pages['shop'], '-j', 'ACCEPT'], check=True)
-    check_equal(network_get_page(alloc['ID'], pages['shop']), 'shop')
+    # Docker 29 has the rules of internal networks in another chain.
+    rules = subprocess.check_output(['iptables', '-w', '-S', 'DOCKER-ISOLATION-STAGE-1'], text=True).splitlines()
+    moved = ''.join(f'-D{rule[2:]}\n{rule.replace("ISOLATION-STAGE-1", "INTERNAL")}\n' for rule in rules if rule.endswith('DROP'))
+    subprocess.run(['iptables-restore', '-w', '-n'], input=f'*filter\n:DOCKER-INTERNAL -\n{moved}COMMIT\n', text=True, check=True)
+    check_equal(network_get_page(alloc['ID'], pages['inner'], timeout=1), '')
+    # The rules of a new network precede those of the bridge.
+    engine.run_client('network', 'create', 'new')
+    container_start('new', '-p', f'{NODE_IP}:{new_public}:80', '-p', f'127.0.0.1:{new_private}:80')
+    check_equal([network_get_page(alloc['ID'], at, timeout=1) for at in (pages['new'], f'127.0.0.1:{new_private}')], [''] * 2)
+    check_equal(network_get_page(alloc['ID'], f'{NODE_IP}:{new_public}'), 'new')
+    for name in 'shop', 'new':
+        subprocess.run(['iptables', '-w', '-I', 'NOMAD-ADMIN', '-i', 'nomad', '-d', pages[name], '-j', 'ACCEPT'], check=True)
+        check_equal(network_get_page(alloc['ID'], pages[name]), name)
     subprocess.run(['iptables', '-w', '-F', 'NOMAD-ADMIN'], check=True)
     fail_unless('were missing' not in a.tail(1000), 'the client has restored complete rules')
     agent_end(a)
