@@ -154,6 +154,7 @@ enum nomad_lookup {
      *   kind           "connect-proxy", "connect-native", "connect-ingress",
      *                  "connect-terminating" or "connect-mesh"
      *   network        "own" if the group has its own network, or "host"
+     *   loopback       "shared" if other jobs can reach `admin` and `ready`, or "own"
      *   index          number that is unique in the allocation
      *   alloc_dir, secrets_dir    folders, as the task sees them
      *   admin, ready   addresses for the proxy's own interfaces, HOST:PORT

@@ -24,6 +24,21 @@ static json_t *address_to_json(const struct envoy_address *address)
                      "port_value", address->port);
 }
 
+/* Returns the real address of the admin interface. */
+static struct envoy_address admin_get_address(const struct envoy_start *start)
+{
+    return *start->admin_socket ? (struct envoy_address){ start->admin_socket, 0 }
+                                : start->admin;
+}
+
+static json_t *admin_new(const struct envoy_start *start)
+{
+    if (!*start->admin_socket)
+        return json_pack("{s:o}", "address", address_to_json(&start->admin));
+    return json_pack("{s:{s:{s:s,s:i}}}", "address", "pipe", "path", start->admin_socket,
+                     "mode", 0600);
+}
+
 /* ---- clusters ---------------------------------------------------------------------- */
 static json_t *cluster_new(const char *name, const struct envoy_address *address)
 {
@@ -82,7 +97,7 @@ static json_t *route_new(const char *path, const char *own_path)
 }
 
 /* Returns a listener with the route of route_new(). For "/stats", it also serves the
- * format of Prometheus. */
+ * format of Prometheus, and "/ready". */
 static json_t *listener_new(const char *name, const struct envoy_address *address,
                             const char *path, const char *own_path)
 {
@@ -99,8 +114,10 @@ static json_t *listener_new(const char *name, const struct envoy_address *addres
         "virtual_hosts", "name", name, "domains", "*", "routes", routes, "http_filters",
         router);
 
-    if (strcmp(path, "/stats") == 0)
+    if (strcmp(path, "/stats") == 0) {
         json_array_insert_new(routes, 0, route_new(PROMETHEUS_PATH, PROMETHEUS_PATH));
+        json_array_insert_new(routes, 2, route_new("/ready", "/ready"));
+    }
     return json_pack("{s:s,s:o,s:[{s:[{s:s,s:o}]}]}", "name", name, "address",
                      address_to_json(address), "filter_chains", "filters", "name",
                      "envoy.filters.network.http_connection_manager", "typed_config",
@@ -148,6 +165,9 @@ static const char *listeners_add(const struct envoy_start *start, json_t *all)
         json_array_append_new(all,
                               listener_new(rows[i][1], &address, rows[i][2], rows[i][3]));
     }
+    if (*start->admin_socket)
+        json_array_append_new(
+            all, listener_new("admin_stats", &start->admin, "/stats", "/stats"));
     return NULL;
 }
 
@@ -268,20 +288,21 @@ static const char *start_add_settings(const struct envoy_start *envoy_start,
 
 json_t *envoy_new_start(const struct envoy_start *envoy_start, const char **ret_invalid)
 {
-    json_t *clusters = json_pack("[o,o]", cluster_new_consul(envoy_start),
-                                 cluster_new(ADMIN, &envoy_start->admin));
+    const struct envoy_address admin = admin_get_address(envoy_start);
+    json_t *clusters =
+        json_pack("[o,o]", cluster_new_consul(envoy_start), cluster_new(ADMIN, &admin));
     json_t *listeners = json_array(), *metadata = json_object(), *start;
 
     json_put_text(metadata, "namespace", *envoy_start->ns ? envoy_start->ns : "default");
     json_put_text(metadata, "partition",
                   *envoy_start->partition ? envoy_start->partition : "default");
     start =
-        json_pack("{s:{s:o},s:{s:s,s:s,s:o},s:{s:O,s:O},s:{s:o,s:b},s:o}", "admin",
-                  "address", address_to_json(&envoy_start->admin), "node", "id",
-                  envoy_start->proxy_id, "cluster", envoy_start->service, "metadata",
-                  metadata, "static_resources", "clusters", clusters, "listeners",
-                  listeners, "stats_config", "stats_tags", tags_new(envoy_start),
-                  "use_all_default_tags", 1, "dynamic_resources", xds_new(envoy_start));
+        json_pack("{s:o,s:{s:s,s:s,s:o},s:{s:O,s:O},s:{s:o,s:b},s:o}", "admin",
+                  admin_new(envoy_start), "node", "id", envoy_start->proxy_id, "cluster",
+                  envoy_start->service, "metadata", metadata, "static_resources",
+                  "clusters", clusters, "listeners", listeners, "stats_config",
+                  "stats_tags", tags_new(envoy_start), "use_all_default_tags", 1,
+                  "dynamic_resources", xds_new(envoy_start));
     *ret_invalid = start ? start_add_settings(envoy_start, start, clusters, listeners)
                          : "the name of the service";
     json_decref(clusters);

@@ -19,6 +19,9 @@ struct envoy_start {
     bool tls;                    /* use TLS for Consul's gRPC port */
     const char *ca, *cert, *key; /* PEM texts; "": none */
     struct envoy_address admin;
+    /* If this path is not "", the admin interface is a unix socket for Envoy's user, and
+     * the address `admin` serves only the metrics and /ready. */
+    const char *admin_socket;
     /* listeners that answer /ready; host "" ends the list */
     struct envoy_address ready[2];
     const json_t *tags; /* object: tags of all metrics */

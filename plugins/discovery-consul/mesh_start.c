@@ -158,6 +158,25 @@ static void item_add(struct nomad_found *out, const char *type, const char *name
     out->item(out->ref, text, value, strlen(value));
 }
 
+/* Writes the path of a unix socket of the task, in the folder of its allocation. */
+static int socket_make_path(struct nomad_instance *in, const struct nomad_query *query,
+                            const char *what, char path[SOCKET_PATH_MAX + 1])
+{
+    const char *folder = text_map_get(&query->args, "alloc_dir");
+    char name[64];
+    int n;
+
+    snprintf(name, sizeof name, "%s-%s.sock", what, text_map_get(&query->args, "index"));
+    n = snprintf(path, SOCKET_PATH_MAX + 1, "%s/tmp/%s", folder, name);
+    if (n > SOCKET_PATH_MAX)
+        return nomad_fail(in, -ENAMETOOLONG,
+                          "the path of a unix socket can have %d characters, and "
+                          "%s/tmp/%s has %d: use a shorter data_dir, or a driver with "
+                          "folders of its own, such as exec or docker",
+                          SOCKET_PATH_MAX, folder, name, n);
+    return 0;
+}
+
 /* Returns the address under which a task reaches Consul: directly, or through a socket
  * that the host connects to Consul. `path` gets the path of the socket. */
 static int address_for_task(struct nomad_instance *in, const struct nomad_query *query,
@@ -165,28 +184,21 @@ static int address_for_task(struct nomad_instance *in, const struct nomad_query 
                             struct nomad_found *out, char path[SOCKET_PATH_MAX + 1],
                             struct envoy_address *ret)
 {
-    char name[64], to[300];
-    int n;
+    char to[300];
+    int r;
 
     *ret = (struct envoy_address){ host, port };
     if (strcmp(text_map_get(&query->args, "network"), "own") != 0)
         return 0;
-    snprintf(name, sizeof name, "%s-%s.sock", what, text_map_get(&query->args, "index"));
-    n = snprintf(path, SOCKET_PATH_MAX + 1, "%s/tmp/%s",
-                 text_map_get(&query->args, "alloc_dir"), name);
-    if (n > SOCKET_PATH_MAX)
-        return nomad_fail(in, -ENAMETOOLONG,
-                          "the path of a unix socket can have %d characters, and "
-                          "%s/tmp/%s has %d: use a shorter data_dir, or a driver with "
-                          "folders of its own, such as exec or docker",
-                          SOCKET_PATH_MAX, text_map_get(&query->args, "alloc_dir"), name,
-                          n);
+    r = socket_make_path(in, query, what, path);
+    if (r < 0)
+        return r;
     snprintf(to, sizeof to,
              !port               ? "unix://%s"
              : strchr(host, ':') ? "tcp://[%s]:%d"
                                  : "tcp://%s:%d",
              host, port);
-    item_add(out, "socket", name, to);
+    item_add(out, "socket", strrchr(path, '/') + 1, to);
     *ret = (struct envoy_address){ path, 0 };
     return 0;
 }
@@ -242,6 +254,7 @@ static int proxy_write_start(struct nomad_instance *in,
     const char *ca = *cluster->grpc_ca_file ? cluster->grpc_ca_file : cluster->ca_file,
                *invalid = "";
     char path[SOCKET_PATH_MAX + 1], admin[64], ready[64], *text = NULL;
+    char admin_socket[SOCKET_PATH_MAX + 1] = "";
     json_t *tags = tags_from_arguments(query), *start = NULL;
     struct consul_pem pem = { 0 };
     struct envoy_start envoy_start = {
@@ -253,6 +266,7 @@ static int proxy_write_start(struct nomad_instance *in,
         .token = token ? token : "",
         .tls = grpc->tls,
         .admin = argument_get_address(query, "admin", admin),
+        .admin_socket = admin_socket,
         .ready = { argument_get_address(query, "ready", ready),
                    { text_map_get(&query->args, "ready_socket"), 0 } },
         .tags = tags,
@@ -260,6 +274,9 @@ static int proxy_write_start(struct nomad_instance *in,
     };
     int r = pem_read(in, cluster, query, grpc->tls ? ca : NULL, &pem);
 
+    /* The admin interface would show the token to other jobs. */
+    if (r == 0 && strcmp(text_map_get(&query->args, "loopback"), "own") != 0)
+        r = socket_make_path(in, query, "envoy_admin", admin_socket);
     if (r == 0)
         r = address_for_task(in, query, "consul_grpc", grpc->host, grpc->port, out, path,
                              &envoy_start.consul);

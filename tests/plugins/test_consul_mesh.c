@@ -356,8 +356,9 @@ static int start_ask(struct nomad_mock *mock, const char *kind, const char *netw
                      const char *alloc_dir)
 {
     const struct nomad_discovery *ops = nomad_plugin.ops;
-    const char *keys[] = { "id",    "kind",  "network",      "index", "alloc_dir",
-                           "admin", "ready", "ready_socket", "job",   "namespace" };
+    const char *keys[] = { "id",        "kind",      "network", "index",
+                           "alloc_dir", "admin",     "ready",   "ready_socket",
+                           "job",       "namespace", "loopback" };
     const char *values[] = { "web-1",
                              kind,
                              network,
@@ -367,7 +368,8 @@ static int start_ask(struct nomad_mock *mock, const char *kind, const char *netw
                              "127.0.0.1:19101",
                              "/alloc/tmp/ready",
                              "shop",
-                             "team" };
+                             "team",
+                             strcmp(network, "own") ? "shared" : "own" };
     const struct nomad_query query = { .size = sizeof query,
                                        .lookup = NOMAD_FIND_MESH_START,
                                        .name = "web",
@@ -377,7 +379,7 @@ static int start_ask(struct nomad_mock *mock, const char *kind, const char *netw
                                        .ns = "",
                                        .partition = "",
                                        .near_node = "",
-                                       .args = { 10, keys, values } };
+                                       .args = { 11, keys, values } };
     struct nomad_found out = { .size = sizeof out, .item = on_item };
 
     json_decref(answer);
@@ -471,6 +473,24 @@ static void proxy_uses_tls_and_settings(void **state)
     assert_int_equal(proxy_ask(mock, "host", "/alloc"), -EINVAL);
     assert_non_null(strstr(nomad_mock_reason(mock), "envoy_stats_bind_addr"));
     unlink(file);
+    nomad_mock_free(mock);
+}
+
+static void other_jobs_reach_no_admin_interface(void **state)
+{
+    struct nomad_mock *mock = consul_mock_new("", "");
+
+    (void)state;
+    consul.proxy = "{\"ID\":\"p\",\"Proxy\":{\"Config\":{}}}";
+    assert_int_equal(start_ask(mock, "connect-mesh", "host", "/alloc"), 0);
+    json_is(start_get("admin.address"),
+            "{\"pipe\":{\"path\":\"/alloc/tmp/envoy_admin-1.sock\",\"mode\":384}}");
+    json_is(start_get("static_resources.listeners.2.address.socket_address"),
+            "{\"address\":\"127.0.0.2\",\"port_value\":19001}");
+    json_is(start_get(THIRD_ROUTES ".2.match"), "{\"path\":\"/ready\"}");
+    json_is(start_get(THIRD_ROUTES ".3.direct_response.status"), "404");
+    assert_int_equal(start_ask(mock, "connect-mesh", "own", "/alloc"), 0);
+    json_is(start_get("admin.address.socket_address.port_value"), "19001");
     nomad_mock_free(mock);
 }
 
@@ -739,6 +759,7 @@ int main(void)
         cmocka_unit_test(shared_configuration_is_written),
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),
         cmocka_unit_test(proxy_uses_tls_and_settings),
+        cmocka_unit_test(other_jobs_reach_no_admin_interface),
         cmocka_unit_test(key_of_node_needs_a_listed_namespace),
         cmocka_unit_test(large_catalog_hides_no_lost_node),
         cmocka_unit_test(large_tokens_hide_no_others),

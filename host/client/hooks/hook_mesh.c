@@ -79,6 +79,17 @@ static bool task_is_sidecar_proxy(const struct task_runner *task)
            config->sidecar && nm_streq(config->hook, "prestart");
 }
 
+/* Returns true if other jobs can connect to the loopback interface of the allocation. A
+ * terminating gateway connects to each address that a linked service registers. */
+static bool alloc_shares_loopback(const struct alloc_runner *alloc)
+{
+    for (uint32_t i = 0; i < alloc->tg->tasks.n; i++)
+        if (nm_has_prefix(NM_AT(nm_task, alloc->tg->tasks, i)->kind,
+                          "connect-terminating:"))
+            return true;
+    return !alloc_has_own_network(alloc);
+}
+
 static void mesh_free_requests(struct mesh_hook *hook)
 {
     struct client *client = hook->task->alloc->client;
@@ -250,6 +261,8 @@ static nomad_map mesh_make_arguments(const struct mesh_hook *hook,
     nm_map_set(arena, &args, "kind", nm_arena_strn(arena, kind, strcspn(kind, ":")));
     nm_map_set(arena, &args, "network",
                alloc_has_own_network(task->alloc) ? "own" : "host");
+    nm_map_set(arena, &args, "loopback",
+               alloc_shares_loopback(task->alloc) ? "shared" : "own");
     nm_map_set(arena, &args, "index", nm_arena_printf(arena, "%zu", task->index));
     nm_map_set(arena, &args, "alloc_dir", nm_s(dir));
     nm_map_set(arena, &args, "secrets_dir",

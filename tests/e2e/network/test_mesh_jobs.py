@@ -156,20 +156,26 @@ def checker_start():
     return consul, agent_start(consul)
 
 
-def admin_check_closed(agent, alloc):
-    """Runs Envoy with the listener for metrics of the proxy of "web". It must not lead to the other pages of the admin interface."""
+def bootstrap_read(agent, alloc, task):
+    path, = agent.data.glob(f'*/{alloc["ID"]}/{task}/secrets/envoy_bootstrap.json')
+    return json.loads(path.read_text())
+
+
+def admin_check_closed(agent, alloc, task, name, path):
+    """Runs Envoy with one listener of a proxy, which serves metrics at the path. It must not lead to the other pages of the admin interface."""
     def request(path):
-        with contextlib.closing(http.client.HTTPConnection('127.0.0.1', 9102, timeout=30)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(address['address'], address['port_value'], timeout=30)) as connection:
             connection.request('GET', path)
             return connection.getresponse().status
-    path, = agent.data.glob(f'*/{alloc["ID"]}/connect-proxy-web/secrets/envoy_bootstrap.json')
-    start = json.loads(path.read_text())
+    start = bootstrap_read(agent, alloc, task)
     resources = start['static_resources']
-    resources['listeners'] = [listener for listener in resources['listeners'] if listener['name'] == 'envoy_prometheus']
+    resources['listeners'] = [listener for listener in resources['listeners'] if listener['name'] == name]
+    address = resources['listeners'][0]['address']['socket_address']
     config = json.dumps({'admin': start['admin'], 'static_resources': resources})
     proxy = subprocess.Popen([envoy.program(), '--config-yaml', config, '--disable-hot-restart', '--concurrency', '1', '-l', 'error'])
-    agent.until(lambda: request('/metrics') == 200, 'the metrics of Envoy')
-    check_equal([request(f'/metrics{rest}') for rest in ('?usedonly', '/../../config_dump', '/%2e%2e/%2e%2e/config_dump')], [200, 404, 404])
+    agent.until(lambda: request(path) == 200, 'the metrics of Envoy')
+    check_equal([request(path + rest) for rest in ('?usedonly', '/../../config_dump', '/%2e%2e/%2e%2e/config_dump')], [200, 404, 404])
+    check_equal(request('/config_dump'), 404)
     proxy.kill()
     proxy.wait()
 
@@ -203,7 +209,8 @@ def test_sidecars():
     exposed = next(p for p in api['AllocatedResources']['Shared']['Ports'] if p['Label'].startswith('svc_api_ck_'))
     proxy = consul.until(lambda: consul.call('GET', 'health/connect/api')[0]['Service']['Proxy'], 'the proxy of api')
     check_equal([(p['Path'], p['LocalPathPort'], p['ListenerPort']) for p in proxy['Expose']['Paths']], [('/', 9001, exposed['To'])])
-    admin_check_closed(agent, web)
+    admin_check_closed(agent, web, 'connect-proxy-web', 'envoy_prometheus', '/metrics')
+    fail_unless('socket_address' in bootstrap_read(agent, web, 'connect-proxy-web')['admin']['address'], 'the sidecar has no admin port')
 
     agent.cli('job', 'stop', '-detach', 'mesh')
     consul.until(lambda: not consul.call('GET', 'health/connect/web') and not consul.service_health('web'), 'the removal of web and its proxy')
@@ -366,6 +373,8 @@ def test_gateways():
         'envoy_gateway_bind_addresses': {'default': {'address': '0.0.0.0', 'port': ports[label]['To']}}}))
     for name in 'connect-ingress-entrance', 'connect-terminating-exit':
         agent.wait_for_log(alloc['ID'], 'consul answers with a frame of type 4', '-task', name)
+        # The terminating gateway connects to any registered address, also to the loopback interface of its group.
+        admin_check_closed(agent, alloc, name, 'admin_stats', '/stats')
     agent.close()
 
 

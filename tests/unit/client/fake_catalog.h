@@ -39,7 +39,8 @@ static struct {
     /* requests for the start of a proxy; the first one fails */
     int mesh_starts;
     char mesh_kind[40]; /* kind of the task in the last such request */
-    char mesh[600];     /* the part in the mesh of the last registered service */
+    bool mesh_shares_loopback;
+    char mesh[600]; /* the part in the mesh of the last registered service */
 } fake_catalog;
 
 /* Answers the lookups of templates, with items in the arena. */
@@ -205,6 +206,8 @@ struct catalog_call *plugin_catalog_ask(struct plugin *plugin,
     if (query->lookup == NOMAD_FIND_MESH_START) {
         snprintf(fake_catalog.mesh_kind, sizeof fake_catalog.mesh_kind, "%s",
                  nm_map_value(&query->args, "kind"));
+        fake_catalog.mesh_shares_loopback =
+            nm_streq(nm_map_value(&query->args, "loopback"), "shared");
         env->defer(env, fake_catalog_answer_start, call);
         return (struct catalog_call *)call;
     }

@@ -69,6 +69,7 @@ static void tasks_start_when_their_proxy_is_ready(void **state)
     world_put_alloc(world, alloc_new(ALLOC_1, "service", group));
     UNTIL(world, fake_started == 1);
     assert_string_equal(fake_catalog.mesh_kind, "connect-proxy");
+    assert_true(fake_catalog.mesh_shares_loopback); /* the network of the node */
     assert_int_equal(fake_catalog.mesh_starts, 2);
     assert_int_equal(access(file, R_OK), 0);
     assert_non_null(strstr(fake_catalog.mesh, "\"Meta\":{\"group\":\"g\"}"));
