@@ -22,6 +22,12 @@
  * Address translation precedes routing, so the kernel does not notice that a packet from
  * another host was addressed to 127.0.0.1. The rules must not forward such a packet.
  *
+ * Masquerading keeps the source port if it can. A task that sends from the port of
+ * another service then receives the requests for that service, because the kernel treats
+ * them as responses. TCP allows this too, as a simultaneous open. A hardened node
+ * therefore uses only SOURCE_PORTS. The ports of the task's own group are no exception:
+ * the kernel would keep their connections after another job has received the port.
+ *
  * With nftables the table nomad_<bridge> has the same rules, and the ports are in a map.
  * A rule can jump only within its table. NOMAD-ADMIN is therefore in the table "inet
  * NOMAD", which is never deleted, and each bridge adds a chain there that jumps to it. */
@@ -39,6 +45,10 @@
 #define ADMIN "NOMAD-ADMIN"
 #define ADMIN_TABLE "inet NOMAD"
 #define DOCKER_USER "DOCKER-USER"
+/* The default of ip_local_port_range. The node's own value can include most services. */
+#define SOURCE_PORTS "32768-60999"
+
+static const char *const protocols[] = { "tcp", "udp" };
 
 static const char *const folders[] = { "/usr/sbin", "/sbin", "/usr/local/sbin",
                                        "/usr/bin" };
@@ -233,22 +243,45 @@ static int iptables_apply_hook(size_t row, const char *what, const char *bridge,
     return firewall_load_rules(six, &buffer, NM_UNREAD);
 }
 
+/* Appends (-A) or checks (-C) the rules that replace the source address. `target` is the
+ * end of each rule. */
+static void iptables_put_masquerade(struct nm_buf *buffer, const char *what,
+                                    const char *br, const char *net, bool six,
+                                    const char *target)
+{
+    nm_buf_printf(buffer, "%s NMD-%s-MASQ -s %s ! -o %s %s\n", what, br, net, br, target);
+    if (!six)
+        nm_buf_printf(buffer, "%s NMD-%s-MASQ -s 127.0.0.0/8 -o %s %s\n", what, br, br,
+                      target);
+    nm_buf_printf(buffer, "%s NMD-%s-MASQ -s %s -d %s -m conntrack --ctstate DNAT %s\n",
+                  what, br, net, net, target);
+}
+
+/* Appends (-A) or checks (-C) the rules that also restrict the source port. */
+static void iptables_put_source_ports(struct nm_buf *buffer, const char *what,
+                                      const char *br, const char *net, bool six)
+{
+    char target[64];
+
+    for (size_t i = 0; i < NM_COUNT(protocols); i++) {
+        snprintf(target, sizeof target, "-p %s -j MASQUERADE --to-ports " SOURCE_PORTS,
+                 protocols[i]);
+        iptables_put_masquerade(buffer, what, br, net, six, target);
+    }
+}
+
 static void iptables_put_nat(struct nm_buf *buffer, const char *br, const char *net,
-                             bool six, bool is_new)
+                             bool six, bool is_hardened, bool is_new)
 {
     nm_buf_printf(buffer, "*nat\n:NMD-%s-MASQ - [0:0]\n", br);
     if (is_new) {
         nm_buf_printf(buffer, ":NMD-%s-PORTS - [0:0]\n", br);
         iptables_put_hooks(buffer, "nat", "-I", br);
     }
-    nm_buf_printf(buffer, "-A NMD-%s-MASQ -s %s ! -o %s -j MASQUERADE\n", br, net, br);
-    if (!six)
-        nm_buf_printf(buffer, "-A NMD-%s-MASQ -s 127.0.0.0/8 -o %s -j MASQUERADE\n", br,
-                      br);
-    nm_buf_printf(
-        buffer,
-        "-A NMD-%s-MASQ -s %s -d %s -m conntrack --ctstate DNAT -j MASQUERADE\nCOMMIT\n",
-        br, net, net);
+    if (is_hardened)
+        iptables_put_source_ports(buffer, "-A", br, net, six);
+    iptables_put_masquerade(buffer, "-A", br, net, six, "-j MASQUERADE");
+    nm_buf_puts(buffer, "COMMIT\n");
 }
 
 /* The chains that separate the networks of Docker: the first one from version 29, the
@@ -327,9 +360,10 @@ static void iptables_put_filter(struct nm_buf *buffer, const char *br, bool six,
 }
 
 static void nft_put_table(struct nm_buf *buffer, const char *br, const char *net,
-                          bool six)
+                          bool six, bool is_hardened)
 {
     const char *ip = six ? "ip6" : "ip", *addr = six ? "ipv6_addr" : "ipv4_addr";
+    const char *target = is_hardened ? "goto source_ports" : "masquerade";
 
     nm_buf_printf(buffer, "table %s nomad_%s {\n", ip, br);
     nm_buf_printf(
@@ -343,15 +377,17 @@ static void nft_put_table(struct nm_buf *buffer, const char *br, const char *net
             "to meta l4proto . %s daddr . th dport map @ports; }\n",
             i ? "own" : "in", i ? "output" : "prerouting",
             i || six ? "" : "ip daddr != 127.0.0.0/8 ", ip, ip);
+    if (is_hardened)
+        nm_buf_puts(buffer, "chain source_ports { meta l4proto { tcp, udp } "
+                            "masquerade to :" SOURCE_PORTS "; masquerade; }\n");
     nm_buf_printf(buffer,
                   "chain out { type nat hook postrouting priority 100; %s saddr %s "
-                  "oifname != \"%s\" "
-                  "masquerade; ",
-                  ip, net, br);
+                  "oifname != \"%s\" %s; ",
+                  ip, net, br, target);
     if (!six)
-        nm_buf_printf(buffer, "ip saddr 127.0.0.0/8 oifname \"%s\" masquerade; ", br);
-    nm_buf_printf(buffer, "%s saddr %s %s daddr %s ct status dnat masquerade; }\n", ip,
-                  net, ip, net);
+        nm_buf_printf(buffer, "ip saddr 127.0.0.0/8 oifname \"%s\" %s; ", br, target);
+    nm_buf_printf(buffer, "%s saddr %s %s daddr %s ct status dnat %s; }\n", ip, net, ip,
+                  net, target);
     if (!six)
         nm_buf_printf(
             buffer,
@@ -402,7 +438,7 @@ static int firewall_create_rules(const char *bridge, const struct nm_ip *net,
         /* "flush" deletes the rules of the table, but keeps the elements of its map. */
         nm_buf_printf(&buffer, "table %s nomad_%s {}\n%s table %s nomad_%s\n", family,
                       bridge, is_new ? "delete" : "flush", family, bridge);
-        nft_put_table(&buffer, bridge, firewall_format_net(net, text), six);
+        nft_put_table(&buffer, bridge, firewall_format_net(net, text), six, is_hardened);
         nft_put_admin_jumps(&buffer, bridge, six ? "ipv6" : "ipv4");
     } else {
         (void)firewall_run_iptables(six, "filter", "-N", ADMIN);
@@ -410,7 +446,8 @@ static int firewall_create_rules(const char *bridge, const struct nm_ip *net,
         (void)firewall_run_iptables(six, "filter", "-N", DOCKER_USER);
         for (size_t i = 0; is_hardened && i < NM_COUNT(isolation_chains); i++)
             (void)firewall_run_iptables(six, "filter", "-N", isolation_chains[i]);
-        iptables_put_nat(&buffer, bridge, firewall_format_net(net, text), six, is_new);
+        iptables_put_nat(&buffer, bridge, firewall_format_net(net, text), six,
+                         is_hardened, is_new);
         iptables_put_filter(&buffer, bridge, six, is_hardened, is_new);
     }
     return firewall_load_rules(six, &buffer, reterr);
@@ -422,24 +459,36 @@ int firewall_add_bridge(const char *bridge, const struct nm_ip *net, bool is_har
     return firewall_create_rules(bridge, net, is_hardened, true, reterr);
 }
 
-static bool firewall_has_bridge(const char *bridge, bool six, bool is_hardened)
+/* Checks only one chain, because nft 1.0.6 fails if its input lists two chains. */
+static bool nft_has_chain(const char *bridge, bool six, const char *chain)
 {
     _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
 
-    if (firewall_uses_nft()) {
-        nm_buf_printf(&buffer,
-                      six ? "list chain ip6 nomad_%s out\n"
-                          : "list chain ip nomad_%s lo\n",
-                      bridge);
-    } else {
-        nm_buf_puts(&buffer, "*nat\n");
-        iptables_put_hooks(&buffer, "nat", "-C", bridge);
-        nm_buf_puts(&buffer, "COMMIT\n*filter\n");
-        iptables_put_hooks(&buffer, "filter", "-C", bridge);
-        if (is_hardened)
-            iptables_put_isolation(&buffer, "-C", bridge);
-        nm_buf_puts(&buffer, "COMMIT\n");
-    }
+    nm_buf_printf(&buffer, "list chain %s nomad_%s %s\n", six ? "ip6" : "ip", bridge,
+                  chain);
+    return firewall_load_rules(six, &buffer, NM_UNREAD) == 0;
+}
+
+static bool firewall_has_bridge(const char *bridge, const struct nm_ip *net,
+                                bool is_hardened)
+{
+    _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
+    bool six = net->width == 128;
+    char text[NM_IP_TEXT + 8];
+
+    if (firewall_uses_nft())
+        return nft_has_chain(bridge, six, six ? "out" : "lo") &&
+               (!is_hardened || nft_has_chain(bridge, six, "source_ports"));
+    nm_buf_puts(&buffer, "*nat\n");
+    iptables_put_hooks(&buffer, "nat", "-C", bridge);
+    if (is_hardened)
+        iptables_put_source_ports(&buffer, "-C", bridge, firewall_format_net(net, text),
+                                  six);
+    nm_buf_puts(&buffer, "COMMIT\n*filter\n");
+    iptables_put_hooks(&buffer, "filter", "-C", bridge);
+    if (is_hardened)
+        iptables_put_isolation(&buffer, "-C", bridge);
+    nm_buf_puts(&buffer, "COMMIT\n");
     return firewall_load_rules(six, &buffer, NM_UNREAD) == 0;
 }
 
@@ -450,7 +499,7 @@ int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardene
     char ports[40];
     int code;
 
-    if (firewall_has_bridge(bridge, six, is_hardened))
+    if (firewall_has_bridge(bridge, net, is_hardened))
         return 0;
     code = firewall_create_rules(bridge, net, is_hardened, false, reterr);
     if (code < 0)
@@ -529,7 +578,6 @@ void firewall_remove_bridge(const char *bridge, const struct nm_ip *net)
 
 /* ---- ports ------------------------------------------------------------------------- */
 enum port_action { PORT_ADD, PORT_DELETE, PORT_CHECK };
-static const char *const protocols[] = { "tcp", "udp" };
 
 static void firewall_put_port(struct nm_buf *buffer, const char *bridge,
                               const struct port_map *map, enum port_action action,

@@ -21,7 +21,7 @@ const char *firewall_find_tool(void);
 int firewall_load_rules(bool six, const struct nm_buf *text, struct nm_error *reterr);
 /* Creates the rules of a new bridge. Packets from `net` (given by any address in it)
  * leave the node with the node's address. If `is_hardened`, they do not reach the named
- * networks of Docker. */
+ * networks of Docker, and get a high source port. */
 int firewall_add_bridge(const char *bridge, const struct nm_ip *net, bool is_hardened,
                         struct nm_error *reterr);
 /* Restores rules that another program has deleted. Existing port rules are kept. Returns

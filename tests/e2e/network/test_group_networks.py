@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Groups with the network modes bridge, none and cni: ports, addresses, DNS, restarts of the agent, and removal of everything."""
 import contextlib
+import ctypes
 import json
 import os
 import pathlib
@@ -410,6 +411,63 @@ def test_named_networks_are_closed_to_the_bridge():
     fail_unless('were missing' not in a.tail(1000), 'the client has restored complete rules')
     agent_end(a)
     engine.run_client('network', 'create', 'later')  # The client has left the chains of the engine.
+
+
+@contextlib.contextmanager
+def network_enter(netns):
+    """Moves this thread into a network namespace. Its sockets stay there afterwards."""
+    setns = ctypes.CDLL(None).setns
+    with open('/proc/thread-self/ns/net', 'rb') as own, open(f'/run/netns/{netns}', 'rb') as other:
+        check_equal(setns(other.fileno(), 0), 0)
+        try:
+            yield
+        finally:
+            check_equal(setns(own.fileno(), 0), 0)
+
+
+def source_port_observe(netns, address, kind, port):
+    """Sends from a port of a network namespace to an address of the host `lan`. Returns the source port that arrives there."""
+    family = socket.AF_INET6 if ':' in address else socket.AF_INET
+    with network_enter('lan'):
+        receiver = socket.socket(family, kind)
+    with network_enter(netns):
+        sender = socket.socket(family, kind)
+    with receiver, sender:
+        receiver.settimeout(30)
+        sender.settimeout(30)
+        receiver.bind((address, 0))
+        sender.bind(('', port))
+        if kind == socket.SOCK_DGRAM:
+            sender.sendto(b'x', receiver.getsockname())
+            return receiver.recvfrom(1)[1][1]
+        receiver.listen()
+        sender.connect(receiver.getsockname())
+        connection, source = receiver.accept()
+        connection.close()
+        return source[1]
+
+
+def test_groups_cannot_send_from_ports_of_services(each_firewall):
+    """A group that sends from a port of the node receives the requests for that port. A hardened node prevents this, also on an
+    existing bridge."""
+    def observe_all(port):
+        return [source_port_observe(alloc['ID'], address, kind, port)
+                for address in ('10.0.0.1', 'fd00:2::1') for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)]
+    a = agent_start('client {\n  bridge_network_subnet_ipv6 = "fd00:1::/64"\n  options = { "driver.hardened" = "false" }\n}\n', user='root')
+    subprocess.run(['sh', '-ec', 'ip netns add lan; ip link set switch netns lan; ip -n lan link set switch up; '
+                    'ip -n lan address add 10.0.0.1/24 dev switch; ip -n lan address add fd00:2::1/64 dev switch nodad; '
+                    'ip address add fd00:2::11/64 dev eth0 nodad'], check=True)
+    job_submit(a, 'sender', task_config('t', 'exec sleep 600'))
+    alloc = alloc_wait(a, 'sender')
+    check_equal(observe_all(8053), [8053] * 4)
+    a.kill()
+    a.config.write_text(a.config.read_text().replace('"driver.hardened" = "false"', '"driver.hardened" = "true"'))
+    a.start()
+    a.until(lambda: 'were missing, and were restored' in a.tail(1000), 'the update of the rules')
+    ports = observe_all(8054)
+    fail_unless(all(32768 <= port <= 60999 for port in ports), f'the source ports are {ports}')
+    check_equal(observe_all(40000), [40000] * 4)
+    agent_end(a)
 
 
 def test_loopback_stays_inside_the_node(each_firewall):
