@@ -80,6 +80,8 @@ json_t *helper_host_config(const json_t *task_body)
         json_pack("{s:s,s:[s],s:[],s:[],s:{s:s}}", "NetworkMode", "none", "CapDrop",
                   "ALL", "CapAdd", "Mounts", "LogConfig", "Type", "none");
 
+    /* With the engine's init program, a probe would start, and run the HEALTHCHECK. */
+    json_object_set_new(host, "Init", json_false());
     for (size_t i = 0; i < sizeof inherited / sizeof *inherited; i++) {
         json_t *value = json_object_get(task_host, inherited[i]);
 

@@ -346,6 +346,8 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
     program = json_string_value(json_array_get(command, 0));
     if (!program || *program != '/' || !container_has_plain_root(task, image))
         return 0;
+    if (strstr(program, "/docker-init")) /* The engine can add it to all tasks. */
+        return 0;
     return image_check_program(task, image, request, targets, program);
 }
 

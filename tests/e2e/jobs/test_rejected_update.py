@@ -623,6 +623,22 @@ def test_node_checks_programs_before_the_stop():
     agent.until(lambda: not engine.run_client('ps', '-aq'), 'the removal of the probes')
 
 
+def test_probe_gets_no_init_program():
+    """With the init program of the engine, a probe would start, run the HEALTHCHECK of the image, and find no mistake."""
+    engine = Engine()
+    (engine.dir / 'daemon.json').write_text('{"init": true}')
+    engine.start().create_image('web:1')
+    agent = Agent().start()
+
+    def submit(command):
+        config = {'image': 'web:1', 'network_mode': 'none', 'command': command, 'args': ['-s', '/bin/sleep', '600']}
+        return update_submit(agent, {'Driver': 'docker', 'Config': config})
+
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    check_contains(wait_for_event(agent, submit('/bin/bash'), 'Prefetch Failed'), 'program /bin/bash')
+    wait_for_event(agent, submit('/sbin/docker-init'), 'Started')
+
+
 def test_engine_checks_log_options_before_the_stop():
     engine = Engine().start()
     engine.create_image('web:1')
