@@ -4,6 +4,7 @@
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
+#include <poll.h>
 #include <unistd.h>
 
 #define WINDOW_MAX (64 << 20) /* limit for the search for the last lines, in bytes */
@@ -387,6 +388,9 @@ int cli_alloc_logs(struct cli *cli)
                    &written);
     if (r == 0 && !written && one && !ferror(out[0]))
         hint_other_stream(cli, id, task, err);
+    /* cli_main() checks only stdout. As there, a closed pipe is no error. */
+    if (r == 0 && !one && ferror(out[1]))
+        return poll(&(struct pollfd){ .fd = STDERR_FILENO }, 1, 0) <= 0;
     if (r >= 0)
         return r;
     r = cli_fail("Failed to read %s file: error reading file: %s", types[first],

@@ -471,10 +471,10 @@ def test_debug_of_healthy_cluster(agent):
 
 
 def test_output_that_cannot_be_written(agent):
-    def run(*args, stdout):
-        return subprocess.run([PROGRAM, *args], env=agent.cli_env, stdout=stdout, stderr=subprocess.PIPE, text=True, timeout=60)
+    def run(*args, stdout, stderr=subprocess.PIPE):
+        return subprocess.run([PROGRAM, *args], env=agent.cli_env, stdout=stdout, stderr=stderr, text=True, timeout=60)
 
-    job_submit(agent, 'talks', 'while sleep 0.1; do echo word; done')
+    job_submit(agent, 'talks', 'echo warning >&2; while sleep 0.1; do echo word; done')
     alloc = agent.wait_for_alloc('talks')['ID']
     agent.until(lambda: 'word' in agent.cli('alloc', 'logs', alloc), 'output of the task')
     reader, closed_pipe = os.pipe()
@@ -484,6 +484,8 @@ def test_output_that_cannot_be_written(agent):
             result = run(*args, stdout=full)
             assert result.returncode == 1 and 'could not write all of its output' in result.stderr, args
             assert run(*args, stdout=closed_pipe).returncode == 0, args
+        for stderr, code in (full, 1), (closed_pipe, 0):
+            assert run('alloc', 'logs', '-f', alloc, stdout=subprocess.DEVNULL, stderr=stderr).returncode == code
 
 
 def test_completion_on_full_disk(tmp_path):
