@@ -108,7 +108,7 @@ static size_t request_on_body(char *p, size_t size, size_t n, void *arg)
     n *= size;
     if (request->data) {
         curl_easy_getinfo(request->curl, CURLINFO_RESPONSE_CODE, &status);
-        if (status == 200) {
+        if (status == 200 || request->raw) {
             if (request->received && request->digest)
                 nm_digest_add(request->received, p, n);
             if (request->data(p, n, request->arg))
@@ -427,7 +427,8 @@ const char *request_prepare(struct cli *cli, const char *method, const char *pat
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(curl, CURLOPT_HTTPHEADER, headers);
-    curl_easy_setopt(curl, CURLOPT_ACCEPT_ENCODING, request->data ? NULL : "gzip");
+    curl_easy_setopt(curl, CURLOPT_ACCEPT_ENCODING,
+                     request->data && !request->raw ? NULL : "gzip");
     if (request->data)
         curl_easy_setopt(curl, CURLOPT_BUFFERSIZE, (long)CURL_MAX_WRITE_SIZE * 16);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, request_on_body);
@@ -661,6 +662,15 @@ int cli_send(struct cli *cli, struct cli_raw *raw, const char *fmt, ...)
     r = request_run(cli, raw->method, path, NULL, &request);
     raw->answer = request.body;
     return r;
+}
+
+int request_send_streaming(struct cli *cli, struct cli_raw *raw, const char *path,
+                           bool (*data)(const char *text, size_t length, void *arg),
+                           void *arg)
+{
+    struct cli_request request = { .raw = raw, .data = data, .arg = arg };
+
+    return request_run(cli, raw->method, path, NULL, &request);
 }
 
 const char *cli_query(struct cli *cli, const char *const (*names)[2], size_t n)

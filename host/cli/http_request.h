@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private state of one request, shared by http.c and http_many.c. */
+/* Private state of one request, shared by http.c, http_many.c and operator_api.c. */
 #ifndef CLI_HTTP_REQUEST_H
 #define CLI_HTTP_REQUEST_H
 
@@ -17,7 +17,7 @@ struct cli_request {
     const char *digest; /* SHA-256 in Base64, from the header Digest, or NULL */
     struct nm_digest_ctx *received; /* hashes the stream if `digest` is set */
     char detail[CURL_ERROR_SIZE];   /* libcurl's description of the error */
-    struct cli_raw *raw;            /* NULL except for cli_send() */
+    struct cli_raw *raw;            /* NULL unless the caller wants any status */
     struct curl_slist *resolve;     /* see url_for_server_name() */
 };
 
@@ -32,5 +32,10 @@ int request_check_result(struct cli *cli, const char *method, const char *url,
 /* Parses the response as JSON if `result` is 0. Frees the body. */
 int request_decode(struct cli *cli, struct cli_request *request, int result,
                    json_t **ret);
+/* Sends a request like cli_send(), but passes the body of any response to `data` as it
+ * arrives. `data` returns false to stop. */
+int request_send_streaming(struct cli *cli, struct cli_raw *raw, const char *path,
+                           bool (*data)(const char *text, size_t length, void *arg),
+                           void *arg);
 
 #endif

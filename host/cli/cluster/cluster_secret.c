@@ -99,8 +99,26 @@ static const char *policy_name_for_pool(struct cli *cli, const char *node_pool)
     return nm_arena_printf(cli->arena, "join-pool-%s", text);
 }
 
-/* Creates or replaces the ACL policy for the role and the node pool, and then creates a
- * token with this policy. */
+/* Fails if the policy exists with other rules. Replacing it would change the rights of
+ * its tokens, and using it would give its rights to new machines. */
+static int policy_check_rules(struct cli *cli, const char *policy, const char *rules)
+{
+    json_auto_t *existing = NULL;
+    int r = cli_get(cli, &existing, "/v1/acl/policy/%s", policy);
+
+    if (r < 0)
+        return cli->status == 404 ? 0 : r;
+    if (nm_streq(json_text(existing, "Rules"), rules))
+        return 0;
+    return nm_fail(
+        &cli->err, -EEXIST,
+        "the ACL policy \"%s\" exists with other rules. If you need these rules, "
+        "copy them to another policy. Then run: nomad acl policy delete %s",
+        policy, policy);
+}
+
+/* Writes the ACL policy for the role and the node pool, and then creates a token with
+ * this policy. */
 static int token_create(struct cli *cli, const char *role, const char *node_pool,
                         json_t **ret)
 {
@@ -119,7 +137,9 @@ static int token_create(struct cli *cli, const char *role, const char *node_pool
     }
     body = json_pack("{s:s, s:s, s:s}", "Name", policy, "Description",
                      "Machines join the cluster with such a token", "Rules", rules);
-    r = cli_put(cli, body, NULL, "/v1/acl/policy/%s", policy);
+    r = policy_check_rules(cli, policy, rules);
+    if (r == 0)
+        r = cli_put(cli, body, NULL, "/v1/acl/policy/%s", policy);
     json_decref(body);
     if (r == 0) {
         body = json_pack("{s:s, s:s, s:[s], s:s}", "Name", name, "Type", "client",

@@ -93,6 +93,7 @@ static int dispatch_wait_end(struct cli *cli, const char *job)
     int code = 0;
     size_t i;
 
+    fflush(stdout); /* A script reads the ID of the job while this function waits. */
     while (!dead) {
         json_t *j = NULL;
         if (cli_get(cli, &j, "/v1/job/%s?index=%llu&wait=30s", cli_esc(cli, job),

@@ -241,7 +241,10 @@ static int archive_redact(struct cli *cli, FILE *file)
 
 int cli_operator_snapshot_redact(struct cli *cli)
 {
-    int r = cli_snapshot_write(cli, cli->args[0], archive_redact);
+    const char *path = cli->args[0];
+    /* Replacing a symbolic link would leave the secrets in its target. */
+    _cleanup_free_ char *target = nm_streq(path, "-") ? NULL : realpath(path, NULL);
+    int r = cli_snapshot_write(cli, target ? target : path, archive_redact);
 
     if (r == 0)
         puts("Snapshot redacted");

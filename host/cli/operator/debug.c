@@ -24,6 +24,7 @@
 
 #include "base/clock.h"
 #include "base/tar.h"
+#include "base/text/strings.h"
 #include "model/model.h"
 
 #define STREAMS_MAX 1024
@@ -145,9 +146,12 @@ static bool debug_fetch(struct debug_capture *capture, struct cli *who, const ch
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
+/* Runs in the child process, whose exit code reports a failed write. */
 static bool debug_on_stream(const char *text, size_t length, void *arg)
 {
-    return write(*(int *)arg, text, length) == (ssize_t)length;
+    if (write(*(int *)arg, text, length) != (ssize_t)length)
+        _exit(1);
+    return true;
 }
 
 /* Saves a stream until the end of the collection. */
@@ -172,6 +176,7 @@ static void debug_stream(struct debug_capture *capture, const char *name,
         _exit(0);
     }
     close(fd);
+    capture->is_incomplete |= pid < 0;
     if (pid > 0)
         capture->streams[capture->streams_n++] = pid;
 }
@@ -180,8 +185,12 @@ static void end_streams(struct debug_capture *capture)
 {
     for (size_t i = 0; i < capture->streams_n; i++)
         kill(capture->streams[i], SIGTERM);
-    for (size_t i = 0; i < capture->streams_n; i++)
-        waitpid(capture->streams[i], NULL, 0);
+    for (size_t i = 0; i < capture->streams_n; i++) {
+        int status = 0;
+
+        waitpid(capture->streams[i], &status, 0);
+        capture->is_incomplete |= WIFEXITED(status) && WEXITSTATUS(status) != 0;
+    }
     capture->streams_n = 0;
 }
 
@@ -444,9 +453,13 @@ static int choose_servers(struct debug_capture *capture)
             nm_strings_push(cli->arena, &capture->servers, name);
     }
     json_decref(answer);
-    if (capture->servers.n)
-        return 0;
-    return cli_fail("No server matches -server-id=%s", expected);
+    if (!capture->servers.n)
+        return cli_fail("No server matches -server-id=%s", expected);
+    for (char *at = nm_arena_str(cli->arena, expected), *id; (id = strsep(&at, ","));)
+        if (*id && !nm_streq(id, "all") && !nm_streq(id, "leader") &&
+            !nm_strings_has(&capture->servers, id))
+            cli_warn("No server with name \"%s\" found", id);
+    return 0;
 }
 
 /* ---- the collection ---------------------------------------------------------------- */

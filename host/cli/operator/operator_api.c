@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands operator api and operator metrics, which print the agent's response. */
-#include "cli/cli_internal.h"
+#include "cli/http_request.h"
 
 #include <poll.h>
 #include <strings.h>
@@ -82,10 +82,10 @@ static int request_print_as_curl(struct cli *cli, const struct cli_raw *raw,
     return 0;
 }
 
-/* Prints request and response headers to stderr, like curl -v. */
-static void exchange_print_head(const struct cli_raw *raw)
+/* Prints the new response headers to stderr, like curl -v, and removes them. */
+static void exchange_print_head(struct cli_raw *raw)
 {
-    const char *p = (const char *)raw->head.p, *end = p + raw->head.n;
+    const char *p = nm_buf_cstr(&raw->head), *end = p + raw->head.n;
 
     while (p < end) {
         const char *eol = memchr(p, '\n', (size_t)(end - p));
@@ -98,6 +98,18 @@ static void exchange_print_head(const struct cli_raw *raw)
             fprintf(stderr, "< %.*s\n", n, p);
         p = eol ? eol + 1 : end;
     }
+    nm_buf_clear(&raw->head);
+}
+
+/* Prints a part of the response at once, because a stream may never end. The headers of
+ * `verbose_request`, which can be NULL, are printed first. */
+static bool exchange_on_body(const char *text, size_t length, void *verbose_request)
+{
+    FILE *out = cli_content(stdout);
+
+    if (verbose_request)
+        exchange_print_head(verbose_request);
+    return fwrite(text, 1, length, out) == length && fflush(out) == 0;
 }
 
 int cli_operator_api(struct cli *cli)
@@ -124,14 +136,12 @@ int cli_operator_api(struct cli *cli)
         fprintf(stderr,
                 "> %s %s HTTP/1.1\n>\n* Sending request and receiving response...\n",
                 raw.method, path);
-    if (r == 0 && cli_send(cli, &raw, "%s", path) < 0)
+    if (r == 0 && request_send_streaming(cli, &raw, path, exchange_on_body,
+                                         verbose ? &raw : NULL) < 0)
         r = cli_fail("Error performing request: %s", cli->err.what);
     if (verbose)
         exchange_print_head(&raw);
-    if (r == 0 && raw.answer.n)
-        fwrite(raw.answer.p, 1, raw.answer.n, cli_content(stdout));
     nm_buf_done(&raw.head);
-    nm_buf_done(&raw.answer);
     nm_buf_done(&body);
     return r;
 }

@@ -104,6 +104,11 @@ static int setup_object_create(struct setup_run *run, const struct setup_object 
             puts("    It keeps its rules. To replace them, first delete the policy.");
         return 0;
     }
+    if (strstr(object->body, "%1"))
+        printf("With the %s, the service reads Nomad's public keys from\n"
+               "    %s\n"
+               "Its servers must be able to reach this address (option -jwks-url).\n",
+               object->title, run->keys);
     r = cli_confirm(run->cli,
                     nm_arena_printf(run->cli->arena, "[?] %s the %s?",
                                     !strcmp(object->verb, "enable") ? "Enable" : "Create",
@@ -226,11 +231,8 @@ int cli_setup_consul(struct cli *cli)
     if (!cli_flag(cli, "destroy"))
         printf("\nThis command configures Consul at %s, so that services and tasks can "
                "log in\n"
-               "with their identities. Consul reads the public keys from\n"
-               "    %s\n"
-               "Consul's servers must be able to reach this address (option "
-               "-jwks-url).\n\n",
-               run.service.address, run.keys);
+               "with their identities.\n\n",
+               run.service.address);
     r = setup_run(&run, things, NM_COUNT(things));
     if (r == 0 && !run.is_incomplete && !cli_flag(cli, "destroy"))
         puts("\nConsul is ready. Next, add service_identity and task_identity to the "
@@ -342,11 +344,8 @@ int cli_setup_vault(struct cli *cli)
     if (!cli_flag(cli, "destroy"))
         printf("\nThis command configures Vault at %s, so that tasks can log in with "
                "their\n"
-               "identities. Vault reads the public keys from\n"
-               "    %s\n"
-               "Vault's servers must be able to reach this address (option "
-               "-jwks-url).\n\n",
-               run.service.address, run.keys);
+               "identities.\n\n",
+               run.service.address);
     if (cli_flag(cli, "destroy")) {
         r = setup_run(&run, things, NM_COUNT(things));
     } else {

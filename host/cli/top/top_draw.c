@@ -277,8 +277,12 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(top->rows[TOP_ALLOCS], &iter);) {
         const struct top_row *row = iter.val;
-        all.cpu += row->use.cpu_want;
-        all.mem += row->use.mem_want;
+        const struct top_row *node = nm_map_get(top->rows[TOP_NODES], row->node);
+
+        if (!node || !nm_state_is(node->status, NM_NODE_DOWN)) {
+            all.cpu += row->use.cpu_want;
+            all.mem += row->use.mem_want;
+        }
         waiting += nm_state_is(row->status, NM_ALLOC_PENDING);
         unknown += nm_state_is(row->status, NM_ALLOC_UNKNOWN);
     }

@@ -1180,6 +1180,31 @@ def test_body_of_api_requests(agent):
             os.close(writer)
 
 
+def test_api_prints_streams(agent):
+    """operator api prints the headers and each event while the stream is open, and ends when its reader has ended."""
+    with subprocess.Popen(['timeout', '60', agent.bin, 'operator', 'api', '-verbose', '/v1/event/stream?index=1&topic=Node'], text=True,
+                          env=dict(os.environ, **agent.cli_env), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                          stderr=subprocess.STDOUT) as stream:
+        assert any(line.startswith('< HTTP') for line in stream.stdout)
+        assert any('"Topic":"Node"' in line for line in stream.stdout)
+        stream.stdout.close()
+        agent.cli('node', 'eligibility', '-self', '-disable')
+        try:
+            assert stream.wait() == 0
+        finally:
+            agent.cli('node', 'eligibility', '-self', '-enable')
+
+
+def test_dispatch_prints_id_before_it_waits(agent):
+    agent.cli('job', 'run', agent.job_file(JOB % ('endless', 'batch', 'parameterized {}', '', 'exec sleep 600')))
+    with subprocess.Popen(['timeout', '60', agent.bin, 'job', 'dispatch', '-detach', '-wait', 'endless'], text=True,
+                          env=dict(os.environ, **agent.cli_env), stdout=subprocess.PIPE) as waiting:
+        line = waiting.stdout.readline()
+        waiting.terminate()
+    check_contains(line, 'Dispatched Job ID')
+    agent.cli('job', 'stop', '-purge', '-detach', line.split()[-1])
+
+
 def test_job_with_many_groups(agent):
     """Groups with the same problem share one hint. Long errors are shortened, and a hint names the command that prints all. A deployment that
     cannot be placed can be ended."""

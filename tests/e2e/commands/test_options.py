@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Options of commands have their effect. The tests read the result from the API, from files or from processes, and not from the output."""
+import contextlib
 import http.server
 import json
 import os
@@ -292,7 +293,21 @@ def test_remedy_for_volume_in_use(agent):
 
 def test_setup_with_skipped_steps():
     output = Agent().cli('setup', 'consul', stdin='n\n' * 5, CONSUL_HTTP_ADDR='http://127.0.0.1:1')
-    assert 'skipped' in output and 'is ready' not in output
+    assert 'skipped' in output and 'is ready' not in output and 'jwks.json' in output
+
+
+def test_setup_names_no_unused_address():
+    class Configured(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b'["service", "role"]')
+
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Configured)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    output = Agent().cli('setup', 'consul', '-y', CONSUL_HTTP_ADDR=f'http://127.0.0.1:{server.server_port}')
+    assert 'already exists' in output and 'jwks.json' not in output
+    server.shutdown()
 
 
 def test_copies_of_variables(agent):
@@ -445,6 +460,14 @@ def test_formatting_of_several_inputs():
 def test_debug_without_leader():
     class Follower(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
+            if self.path.startswith('/v1/event/stream'):
+                with contextlib.suppress(OSError):
+                    self.wfile.write(b'HTTP/1.0 200 OK\r\n\r\n' + b'{}\n' * 50000)
+                    self.rfile.read()
+                stream_ended.set()
+                return
+            if self.path.startswith('/v1/regions') and (folder / 'events').exists():
+                stream_ended.wait(60)
             self.send_response(500 if self.path.startswith('/v1/jobs') and 'stale' not in self.path else 200)
             self.end_headers()
             self.wfile.write(b'{"Members": [{"Name": "one"}]}' if 'members' in self.path else b'[]')
@@ -454,7 +477,7 @@ def test_debug_without_leader():
                                f'-address=http://127.0.0.1:{server.server_port}', '-duration=1ms', '-interval=1ms',
                                f'-output={folder / name}', option], capture_output=True, text=True)
 
-    folder = Agent().dir
+    folder, stream_ended = Agent().dir, threading.Event()
     server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Follower)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     result = debug('plain', '-consul-auth=user:canary')
@@ -463,6 +486,9 @@ def test_debug_without_leader():
     assert debug('stale', '-stale').returncode == 0
     assert next(folder.glob('stale/*/interval/0000/jobs.json')).read_text() == ''
     assert debug('full', '-stale', limit=0).returncode == 2
+    assert debug('events', '-event-topic=all', limit=64).returncode == 2
+    assert 'No server' not in result.stderr
+    check_contains(debug('names', '-server-id=one,two').stderr, 'No server with name "two"')
     server.shutdown()
 
 
@@ -509,6 +535,20 @@ def test_names_of_snapshot_files(agent):
         check_contains(agent.cli(*snapshot, *args, stdin='', code=1), 'standard output')
     agent.cli(*snapshot, 'inspect', '-compare=', 'a.snap', code=1)
     assert (agent.dir / 'b.snap').read_text() == 'kept' and not (agent.dir / '-').exists()
+    (agent.dir / 'latest').symlink_to('a.snap')
+    agent.cli(*snapshot, 'redact', 'latest')
+    check_contains(agent.cli(*snapshot, 'inspect', 'a.snap'), 'Redacted')
+    assert (agent.dir / 'latest').is_symlink()
+
+
+def test_join_secret_keeps_foreign_policy(agent):
+    rules = 'node { policy = "read" }'
+    agent.put('/v1/acl/policy/join-client', {'Name': 'join-client', 'Rules': rules})
+    check_contains(agent.cli('cluster', 'secret', code=1), 'exists with other rules')
+    assert agent.get('/v1/acl/policy/join-client')['Rules'] == rules
+    agent.cli('acl', 'policy', 'delete', 'join-client')
+    for _ in range(2):
+        check_contains(agent.cli('cluster', 'secret'), 'nomad-join-')
 
 
 def test_join_secret_names_servers(agent):

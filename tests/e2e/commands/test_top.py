@@ -356,6 +356,7 @@ def test_lost_node():
     large.nodes[1]['Status'] = 'down'
     large.ready.clear()
     t.wait_for_row('node-001 .* down +1 +- ', timeout=30)
+    t.wait_for_row('reserved: CPU [█░]+ +2%')  # 1000 of 48000 MHz, without the allocation of the lost node
     large.close()
 
 
