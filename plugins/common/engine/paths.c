@@ -124,6 +124,20 @@ static bool mount_options_are_plain(const char *options)
     return true;
 }
 
+/* Returns true if the start will accept a source without volumes. A dry run has no
+ * folders yet, so this function uses substitutes with the same layout. */
+static bool source_stays_in_alloc(const struct nomad_task *task, const char *source)
+{
+    char folder[128], path[sizeof folder + PATH_MAX + 8];
+    size_t length;
+
+    snprintf(folder, sizeof folder, "/allocs/%s/", task->alloc_id);
+    length = strlen(folder);
+    snprintf(path, sizeof path, "%stask/%s", folder, source);
+    engine_normalize_path(path);
+    return *source != '/' && !strncmp(path, folder, length) && path[length] != '.';
+}
+
 int engine_get_job_source(struct nomad_task *task, bool volumes_enabled,
                           const char *source, const char *target, const char *options,
                           char ret_source[static PATH_MAX])
@@ -139,8 +153,8 @@ int engine_get_job_source(struct nomad_task *task, bool volumes_enabled,
                           "volumes are not enabled; cannot use the mount options \"%s\" "
                           "(volumes { enabled } of the agent's plugin \"%s\")",
                           options, nomad_plugin.name);
-    if (engine_is_dry_run(task) && *source != '/' && strncmp(source, "../../", 6) != 0)
-        return 0; /* The source can be in the folder of the allocation. */
+    if (engine_is_dry_run(task) && source_stays_in_alloc(task, source))
+        return 0;
     in_alloc = *source == '/' ? NULL : path_strip_alloc_dir(task, ret_source);
     /* A mount point of the host passes no mounts back to its source. */
     if (in_alloc && *in_alloc != '.' && !is_shared) {

@@ -529,6 +529,42 @@ static void seccomp_profile_is_an_allowed_regular_file(void **state)
 }
 #endif
 
+static void source_outside_of_the_allocation_fails_before_the_start(void **state)
+{
+    static const struct {
+        const char *source;
+        int code;
+    } cases[] = {
+        { "a/../../../../x", -EPERM },
+        { "./../../x", -EPERM },
+        { "..//../x", -EPERM },
+        { "..", -EPERM },
+        { "../.hidden", -EPERM },
+        { "../../own-id-2/x", -EPERM },
+        { "/own-id/x", -EPERM },
+        { ".", 0 },
+        { ".hidden", 0 },
+        { "local/../secrets", 0 },
+        { "../alloc/data", 0 },
+        { "../../own-id/alloc", 0 },
+    };
+    char path[PATH_MAX];
+
+    (void)state;
+    hardened_task_init();
+    world.task->alloc_dir = world.task->task_dir = "";
+    world.task->alloc_id = "own-id";
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const char *source = cases[i].source;
+
+        if (engine_get_job_source(world.task, false, source, "/a", NULL, path) !=
+                cases[i].code ||
+            engine_get_job_source(world.task, true, source, "/a", NULL, path) != 0)
+            fail_msg("the source %s", source);
+    }
+    hardened_task_done();
+}
+
 static void images_of_the_node_are_not_pulled(void **state)
 {
     (void)state;
@@ -620,6 +656,7 @@ int main(void)
         cmocka_unit_test(seccomp_profile_is_an_allowed_regular_file),
         cmocka_unit_test(missing_parts_of_the_node_fail_before_the_start),
 #endif
+        cmocka_unit_test(source_outside_of_the_allocation_fails_before_the_start),
         cmocka_unit_test(images_of_the_node_are_not_pulled),
         cmocka_unit_test(only_listed_registries_are_asked),
         cmocka_unit_test(default_registries_are_hosted_services),
