@@ -127,6 +127,8 @@ static json_t *pause_container_body(const struct nomad_task *task, const char *i
                              "/keeper", "/network", "Labels", NODE_LABEL, task->node_id,
                              KEEPER_LABEL, task->alloc_id, "HostConfig", host);
 
+    /* Tasks join the network of the first process, so that must be the keeper. */
+    json_object_set_new(host, "Init", json_false());
     if (network->hostname && *network->hostname)
         json_object_set_new(body, "Hostname", json_string(network->hostname));
     return body;

@@ -239,10 +239,10 @@ static bool task_needs_image_accounts(const struct nomad_task *task,
 static void image_probe(struct nomad_task *task, const json_t *image, const char *program,
                         const char *user, json_t *host, struct http_answer *ret)
 {
-    json_t *body =
-        json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:o}", "Image", json_text(image, "Id"),
-                  "Entrypoint", program, "User", user, "WorkingDir", "/", "Env",
-                  GPU_VARIABLE "=void", "HostConfig", host);
+    json_t *body = json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:{s:[s]},s:o}", "Image",
+                             json_text(image, "Id"), "Entrypoint", program, "User", user,
+                             "WorkingDir", "/", "Env", GPU_VARIABLE "=void",
+                             "Healthcheck", "Test", "NONE", "HostConfig", host);
     char id[HELPER_ID_SIZE];
 
     helper_try_create(task, body, ret, id);
@@ -266,7 +266,8 @@ static int image_check_accounts(struct nomad_task *task, const json_t *image,
 
     json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
     json_put_strings(host, "GroupAdd", &config->group_add);
-    image_probe(task, image, "/dev/null/none", user, host, &answer);
+    json_put_text(host, "Runtime", config->runtime); /* `request` has none. */
+    image_probe(task, image, "/", user, host, &answer);
     if (strstr(answer.message, "no matching entries in"))
         code = nomad_fail(task, -ENOENT, "%s%s", engine_explain_error(answer.message),
                           engine_shorten_error(answer.message));

@@ -638,6 +638,32 @@ def test_probe_gets_no_init_program():
     check_contains(wait_for_event(agent, submit('/bin/bash'), 'Prefetch Failed'), 'program /bin/bash')
     wait_for_event(agent, submit('/sbin/docker-init'), 'Started')
 
+    # The containers of a group join the network of the first process of the keeper's container.
+    script = 'busybox grep -q eth0 /proc/net/dev && echo network=group || echo network=other; sleep 600'
+    config = {'image': 'web:1', 'command': '/bin/sh', 'args': ['-c', script]}
+    alloc = update_submit(agent, {'Driver': 'docker', 'Config': config}, Networks=[{'Mode': 'bridge'}])
+    agent.wait_for_log(alloc, 'network=')
+    check_contains(agent.cli('alloc', 'logs', alloc), 'network=group')
+
+
+def test_probe_uses_the_runtime_of_the_task():
+    """A policy can require a runtime such as gVisor, so that the default runtime opens no image of a job."""
+    engine = Engine()
+    default, mark = engine.dir / 'default', engine.dir / 'used'
+    default.write_text(f'#!/bin/sh\ncase "$*" in *" create "*) touch {mark};; esac\nexec runc "$@"\n')
+    default.chmod(0o755)
+    (engine.dir / 'daemon.json').write_text(json.dumps({'default-runtime': 'own', 'runtimes': {'own': {'path': str(default)}}}))
+    engine.start().create_image('web:1')
+    (engine.dir / 'root/etc').mkdir(exist_ok=True)
+    (engine.dir / 'root/etc/passwd').write_text('app:x:77:77::/:/bin/sh\n')
+    engine.create_image('web:2')
+    agent = Agent().start()
+    task = {'Driver': 'docker', 'Config': {'image': 'web:2', 'network_mode': 'none', 'runtime': 'runc', 'command': '/bin/sleep', 'args': ['600']}}
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    check_contains(wait_for_event(agent, update_submit(agent, task | {'User': 'missing'}), 'Prefetch Failed'), 'missing')
+    wait_for_event(agent, update_submit(agent, task | {'User': 'app'}), 'Started')
+    check_equal(mark.exists(), False)
+
 
 def test_engine_checks_log_options_before_the_stop():
     engine = Engine().start()
