@@ -129,36 +129,26 @@ static bool list_has_exclusive(const struct sched_context *context, const nm_lis
     return false;
 }
 
-/* Returns true if a new allocation shares a port that another namespace does not share.
- */
+enum port_scope { SAME_ADDRESS, ANY_ADDRESS };
+
+/* Returns true if a new allocation has a port that another namespace does not share. */
 static bool list_has_foreign_port(const struct sched_context *context,
-                                  const struct view_node *node, const nm_list *planned)
+                                  const struct view_node *node, const nm_list *planned,
+                                  enum port_scope scope)
 {
     for (uint32_t i = 0; i < planned->n; i++) {
         const struct nm_alloc *alloc = planned->v[i];
-        const struct nm_job *job = alloc->job ? alloc->job : context->job;
+        const struct nm_allocated_resources *resources = alloc->allocated_resources;
+        const char *ns = alloc->namespace;
+        const struct nm_task_group *group;
 
-        if (!alloc->create_index && alloc->allocated_resources &&
-            offer_check_shared_ports(node, alloc->namespace,
-                                     sched_group(job, alloc->task_group),
-                                     alloc->allocated_resources, context->arena))
+        if (alloc->create_index || !resources)
+            continue;
+        group = sched_group(alloc->job ? alloc->job : context->job, alloc->task_group);
+        if (scope == ANY_ADDRESS && offer_has_foreign_number(node, ns, group, resources))
             return true;
-    }
-    return false;
-}
-
-/* Returns true if a new allocation has the port number of another namespace. */
-static bool list_has_foreign_number(const struct sched_context *context,
-                                    const struct view_node *node, const nm_list *planned)
-{
-    for (uint32_t i = 0; i < planned->n; i++) {
-        const struct nm_alloc *alloc = planned->v[i];
-        const struct nm_job *job = alloc->job ? alloc->job : context->job;
-
-        if (!alloc->create_index && alloc->allocated_resources &&
-            offer_has_foreign_number(node, alloc->namespace,
-                                     sched_group(job, alloc->task_group),
-                                     alloc->allocated_resources))
+        if (scope == SAME_ADDRESS &&
+            offer_check_shared_ports(node, ns, group, resources, context->arena))
             return true;
     }
     return false;
@@ -186,10 +176,10 @@ static const char *stale_check_node(const struct sched_context *context,
     if (!reason && (node->ports_error || list_has_exclusive(context, planned)))
         reason = node_find_conflict(node);
     if (!reason && list_has_exclusive(context, planned) &&
-        list_has_foreign_number(context, node, planned))
+        list_has_foreign_port(context, node, planned, ANY_ADDRESS))
         reason = "ports";
     view_show_allocs(context->v, slot, hidden);
-    if (!reason && list_has_foreign_port(context, node, planned))
+    if (!reason && list_has_foreign_port(context, node, planned, SAME_ADDRESS))
         reason = "ports";
     return reason ? nm_arena_printf(context->arena, "has no more %s", reason) : NULL;
 }

@@ -443,7 +443,6 @@ static void reader_add_instance(struct ingress_reader *reader,
     if (rank == RANK_UNUSABLE || !instance_owns_address(reader, instance))
         return;
     endpoint = NM_GET(arena, struct ingress_endpoint);
-    *endpoint = (struct ingress_endpoint){ 0 };
     nm_object_init(&nm_mesh_endpoint_schema, &endpoint->object, arena);
     endpoint->object.address = nm_arena_str(arena, instance->address);
     endpoint->object.port = instance->port;
