@@ -18,7 +18,7 @@ void nm_tar_put_header(struct nm_buf *tar, const char *name, const char *link, c
                        int64_t size, const struct stat *st);
 /* A part of a file that contains data. */
 struct nm_tar_extent {
-    int64_t start, end;
+    int64_t start, end; /* offsets in bytes; `end` is the first byte after the data */
 };
 /* Go's archive/tar reads a map of at most 1 MiB, and an extent needs up to 40 bytes. */
 #define NM_TAR_EXTENTS_MAX 26000

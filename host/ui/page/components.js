@@ -53,7 +53,7 @@ export function saveFile(blob, name) {
 
 // ---- allocations as a strip of cells ------------------------------------------------------------
 
-// Omits the ended allocations of a service that has others, because a summary counts them since the job exists.
+// Omits the ended allocations of a service that also has current ones, because a summary counts all past allocations.
 export function currentCounts(type, all) {
   const current = Object.entries(all).filter(([status]) => !['failed', 'lost', 'complete'].includes(status));
   return ['service', 'system'].includes(type) && current.length ? Object.fromEntries(current) : all;
