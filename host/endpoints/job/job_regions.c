@@ -17,7 +17,7 @@
 /* ---- regions of a job -------------------------------------------------------------- */
 bool job_forward_to_its_region(struct endpoint_call *call, const struct nm_job *job)
 {
-    if (!jobspec_is_multiregion(job) || *call->rpc->peer.region ||
+    if (!jobspec_is_multiregion(job) ||
         jobspec_region_at(job, server_region(call->server)) < job->multiregion->regions.n)
         return false;
     endpoint_forward_to_region(

@@ -714,6 +714,26 @@ static bool call_writes_global_token(const struct endpoint_call *call)
     }
 }
 
+/* Forwards a write to the authoritative region. Fails the call if another region has
+ * already done so: regions that name each other would loop. Such a call must never run
+ * here, because this region has no record of the bootstrap. */
+static void call_forward_once(struct endpoint_call *call)
+{
+    const char *region = server_get_options(call->server)->authoritative_region;
+    struct nm_write_options *options = (void *)(uintptr_t)call->write_options;
+
+    if (*call->rpc->peer.region && options->forwarded) {
+        endpoint_fail_http(
+            call, 500,
+            "region \"%s\" is not authoritative, but names \"%s\": set the "
+            "same authoritative_region on all servers",
+            server_region(call->server), region);
+        return;
+    }
+    options->forwarded = true;
+    endpoint_forward_to_region(call, region);
+}
+
 bool replicate_forward_call(struct endpoint_call *call)
 {
     static const enum rpc_method_id there[] = {
@@ -727,9 +747,6 @@ bool replicate_forward_call(struct endpoint_call *call)
     bool shared = false;
 
     if (server_is_authoritative(call->server) ||
-        /* Do not forward a call from another region: two regions that name each other as
-         * authoritative would loop. */
-        *call->rpc->peer.region ||
         (!server_get_options(call->server)->acl_enabled &&
          nm_has_prefix(call->rpc->method->name, "ACL.")))
         return false;
@@ -737,8 +754,7 @@ bool replicate_forward_call(struct endpoint_call *call)
         shared |= there[i] == id;
     if (!shared && !call_writes_global_token(call))
         return false;
-    endpoint_forward_to_region(call,
-                               server_get_options(call->server)->authoritative_region);
+    call_forward_once(call);
     return true;
 }
 

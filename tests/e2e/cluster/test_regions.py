@@ -161,6 +161,23 @@ def test_in_the_open(server_count):
     west.until(lambda: 'reason="No path to region" region=wset' in lost.log.read_text(), 'the misspelled region in the log of the client')
 
 
+def test_forwarded_writes_reach_only_their_region():
+    """Each region names the other as authoritative. A job lists only one of them."""
+    west = open_agent_spawn('west', '127.0.35.1',
+                            (OPEN_SERVER % (1, '127.0.35')).replace('"west"', '"east"'))
+    east = open_agent_spawn('east', '127.0.36.1', OPEN_SERVER % (1, '127.0.36'))
+    west.until(lambda: west.cli('server', 'join', f'{east.ip}:{east.serf}'), 'the join')
+    west.until(lambda: west.get('/v1/namespaces?region=east'), 'a path to east')
+    east.until(lambda: east.get('/v1/namespaces?region=west'), 'a path to west')
+    expect_refusal(lambda: west.put('/v1/namespace/a', {'Name': 'a'}),
+                   'set the same authoritative_region')
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}
+    job = {'ID': 'a', 'Multiregion': {'Regions': [{'Name': 'west'}]},
+           'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}
+    west.put('/v1/jobs?region=east', {'Job': job})
+    assert west.get('/v1/jobs') and not east.get('/v1/jobs')
+
+
 def test_joining_region_keeps_what_it_uses():
     """A node pool with only a job, and a namespace with only a CSI volume, are in use."""
     west = open_agent_spawn('west', '127.0.33.1', OPEN_SERVER % (1, '127.0.33'))
@@ -218,6 +235,8 @@ def test_what_all_share_is_written_in_one(server_count):
     east.until(bootstrap_needs_west, 'the other region cannot create the first token')
     w.join_regions()
     expect_refusal(lambda: east.put('/v1/acl/bootstrap'), 'ACL bootstrap already done')
+    with pytest.raises(Failure, match='ACL bootstrap already done'):
+        west.put('/v1/acl/bootstrap?region=east')
 
     def wait_for_objects(path, names, key='Name', at=w.both):
         """Waits until the regions have exactly these objects."""
@@ -230,6 +249,11 @@ def test_what_all_share_is_written_in_one(server_count):
     far = east.put('/v1/acl/token', {'Name': 'far', 'Type': 'client', 'Policies': ['reads'], 'Global': True})
     east.put('/v1/acl/token', {'Name': 'near', 'Type': 'client', 'Policies': ['reads']})
     wait_for_objects('/v1/acl/tokens', {'Bootstrap Token', 'far'}, at=[w.west])
+    ended = west.put('/v1/acl/token', {'Type': 'management', 'Global': True})
+    path = f'/v1/acl/token/{ended["AccessorID"]}'
+    east.until(lambda: east.get(path), 'the copy of the token')
+    west.call('DELETE', f'{path}?region=east')
+    expect_refusal(lambda: west.get(path), 'ACL token not found')
     wait_for_objects('/v1/acl/tokens', {'Bootstrap Token', 'far', 'near'}, at=[w.east])
     east.put('/v1/acl/auth-method', {'Name': 'sso', 'Type': 'JWT', 'TokenLocality': 'local', 'MaxTokenTTL': '1h',
                                      'Config': {'JWTValidationPubKeys': ['x'], 'JWTSupportedAlgs': ['RS256']}})
