@@ -4,8 +4,8 @@
 #include "cli/cli_internal.h"
 
 #define LOCAL_ADDRESS_REMEDY                                                             \
-    "Only a proxy on the same node reaches a loopback or link-local address. Use a "     \
-    "port of another host_network."
+    "Only a proxy on the same node reaches a loopback or link-local address, or an "     \
+    "address that the node of the proxy has too. Use a port of another host_network."
 
 static const struct {
     const char *status, *remedy;

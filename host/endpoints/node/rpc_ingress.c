@@ -277,6 +277,7 @@ static int routes_run_view(struct endpoint_call *call, struct nm_error *error)
     const struct nm_alloc *alloc = store_alloc(endpoint_store(call), in->alloc_id);
     struct ingress_views *views = endpoint_methods(call->server)->ingress_views;
     struct ingress_view *view;
+    struct ingress_node node;
 
     if (!alloc || fsm_alloc_is_client_terminal(alloc) ||
         !ingress_find_proxy_task(alloc, in->task))
@@ -301,9 +302,10 @@ static int routes_run_view(struct endpoint_call *call, struct nm_error *error)
     nm_arena_keep(call->arena, views->arena);
     response->routes =
         (nm_list){ view->routes.n, NM_GET_N(call->arena, view->routes.n + 1, void *) };
+    node = ingress_node_describe(call->server, alloc->node_id, call->arena);
     for (uint32_t i = 0; i < view->routes.n; i++)
         response->routes.v[i] =
-            ingress_route_restrict(view->routes.v[i], alloc->node_id, call->arena);
+            ingress_route_restrict(view->routes.v[i], &node, call->arena);
     response->certificates = view->certificates;
     return 0;
 }

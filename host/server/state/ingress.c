@@ -15,13 +15,15 @@
  * its instances change. Rules that involve several jobs read only these entries.
  *
  * An instance with a "local" address, such as 127.0.0.1, gets requests only from the
- * proxies of its own node. On another node, any job could listen at this address.
+ * proxies of its own node. On another node, any job could listen at this address. For the
+ * same reason, a proxy omits instances of other nodes at an address of its own node.
  *
  * A TCP port is treated as a host whose name is the label of the port. */
 #include <arpa/inet.h>
 
 #include "nomad/proxy.h"
 #include "base/destination.h"
+#include "base/text/strings.h"
 #include "jobspec/jobspec.h"
 #include "server/internal.h"
 
@@ -204,7 +206,8 @@ enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
 /* Each endpoint of an entry or a route is the first member of this struct. */
 struct ingress_endpoint {
     struct nm_mesh_endpoint object;
-    const char *only_node_id; /* the instance's node if its address is local, or NULL */
+    const char *node_id;
+    bool is_local; /* the address is valid only on this node */
 };
 
 /* One host name and path of one service. */
@@ -446,8 +449,8 @@ static void reader_add_instance(struct ingress_reader *reader,
     nm_object_init(&nm_mesh_endpoint_schema, &endpoint->object, arena);
     endpoint->object.address = nm_arena_str(arena, instance->address);
     endpoint->object.port = instance->port;
-    if (nm_destination_is_local(instance->address))
-        endpoint->only_node_id = nm_arena_str(arena, nm_s(instance->node_id));
+    endpoint->node_id = nm_arena_str(arena, nm_s(instance->node_id));
+    endpoint->is_local = nm_destination_is_local(instance->address);
     for (uint32_t i = 0; i < entries.n; i++) {
         struct ingress_entry *entry = entries.v[i];
         nm_list *endpoints = &entry->endpoints;
@@ -815,8 +818,9 @@ struct ingress_site {
     enum jobspec_ingress_tls tls;
     const char *certificate; /* for NM_INGRESS_TLS_OWN */
     bool is_denied, has_proxy, is_supported;
-    const char *origin;     /* the URL without a path */
-    const char *port_label; /* of the proxies */
+    const char *origin;             /* the URL without a path */
+    const char *port_label;         /* of the proxies */
+    struct nm_map *proxy_addresses; /* the result of proxies_map_addresses() */
 };
 
 struct store_iter ingress_scan_proxies(const struct server *server, const char *ns,
@@ -950,57 +954,120 @@ bool ingress_route_is_vacant(const struct nm_ingress_route *route)
     return NM_CONTAINER(route, const struct ingress_route, object)->is_vacant;
 }
 
-static bool endpoint_is_reached_from(const struct ingress_endpoint *endpoint,
-                                     const char *node_id)
+struct ingress_node ingress_node_describe(const struct server *server, const char *id,
+                                          struct nm_arena *arena)
 {
-    return !endpoint->only_node_id || nm_streq(endpoint->only_node_id, node_id);
+    const struct nm_node *node = store_node(server->store, nm_s(id));
+    const struct nm_node_resources *resources = node ? node->node_resources : NULL;
+    struct ingress_node result = { .id = nm_s(id) };
+
+    for (uint32_t i = 0; resources && i < resources->node_networks.n; i++) {
+        const struct nm_node_network_resource *network = resources->node_networks.v[i];
+
+        for (uint32_t k = 0; k < network->addresses.n; k++)
+            nm_strings_push(
+                arena, &result.addresses,
+                nm_s(NM_AT(nm_node_network_address, network->addresses, k)->address));
+    }
+    return result;
+}
+
+static bool endpoint_is_reached_from(const struct ingress_endpoint *endpoint,
+                                     const struct ingress_node *node)
+{
+    return nm_streq(endpoint->node_id, node->id) ||
+           !(endpoint->is_local ||
+             nm_strings_has(&node->addresses, endpoint->object.address));
 }
 
 struct nm_ingress_route *ingress_route_restrict(struct nm_ingress_route *route,
-                                                const char *node_id,
+                                                const struct ingress_node *node,
                                                 struct nm_arena *arena)
 {
     const nm_list *all = &route->endpoints;
     struct nm_ingress_route *copy;
     uint32_t reached = 0;
 
-    while (reached < all->n && endpoint_is_reached_from(all->v[reached], node_id))
+    while (reached < all->n && endpoint_is_reached_from(all->v[reached], node))
         reached++;
     if (reached == all->n)
         return route;
     copy = nm_arena_mem(arena, route, sizeof(struct ingress_route));
     copy->endpoints = (nm_list){ 0 };
     for (uint32_t i = 0; i < all->n; i++)
-        if (endpoint_is_reached_from(all->v[i], node_id))
+        if (endpoint_is_reached_from(all->v[i], node))
             nm_list_push(arena, &copy->endpoints, all->v[i]);
     return copy;
 }
 
+/* Maps the addresses of all nodes with a proxy to the ID of their node, or to an empty
+ * text if several of these nodes have the address. */
+static struct nm_map *proxies_map_addresses(const struct server *server,
+                                            struct nm_arena *arena)
+{
+    struct store_iter proxies =
+        store_scan(server->store, STORE_SERVICES_BY_INGRESS, 1, "http", NULL, NULL);
+    const struct nm_service_registration *proxy;
+    struct nm_map *addresses = nm_map_new();
+
+    while ((proxy = store_next(&proxies)) != NULL) {
+        struct ingress_node node = ingress_node_describe(server, proxy->node_id, arena);
+
+        for (uint32_t i = 0; i < node.addresses.n; i++) {
+            const char *holder = nm_map_get(addresses, node.addresses.v[i]);
+
+            holder = !holder || nm_streq(holder, node.id) ? node.id : "";
+            nm_map_put(addresses, node.addresses.v[i], (void *)holder);
+        }
+    }
+    return addresses;
+}
+
+/* Returns true if the node lacks one of the addresses, which are the keys of the map. */
+static bool node_lacks_address(const struct server *server, const char *node_id,
+                               struct nm_map *addresses)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct ingress_node node = ingress_node_describe(server, node_id, arena);
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(addresses, &iter);)
+        if (!nm_strings_has(&node.addresses, iter.key))
+            return true;
+    return false;
+}
+
 /* Returns the status of a route that has endpoints: whether each working proxy reaches
- * one of them. */
+ * one of them. Applies endpoint_is_reached_from() without visiting each pair. */
 static const char *route_get_reach(const struct server *server,
                                    const struct ingress_site *site,
                                    const struct nm_ingress_route *route)
 {
-    _cleanup_(nm_map_freep) struct nm_map *nodes = NULL;
+    _cleanup_(nm_map_freep) struct nm_map *nodes = NULL, *addresses = NULL;
     const struct nm_service_registration *proxy;
     bool is_reached = false, is_missed = false;
     struct store_iter proxies;
 
     for (uint32_t i = 0; i < route->endpoints.n; i++) {
         struct ingress_endpoint *endpoint = route->endpoints.v[i];
+        const char *holder = nm_map_get(site->proxy_addresses, endpoint->object.address);
 
-        if (!endpoint->only_node_id)
+        if (!endpoint->is_local && (!holder || nm_streq(holder, endpoint->node_id)))
             return "ready";
-        if (!nodes)
+        if (!nodes) {
             nodes = nm_map_new();
-        nm_map_put(nodes, endpoint->only_node_id, endpoint);
+            addresses = nm_map_new();
+        }
+        nm_map_put(nodes, endpoint->node_id, endpoint);
+        if (!endpoint->is_local)
+            nm_map_put(addresses, endpoint->object.address, endpoint);
     }
     proxies = ingress_scan_proxies(server, route->namespace, site->port_label);
     while (!(is_reached && is_missed) && (proxy = store_next(&proxies)) != NULL) {
         if (!proxy_is_working(proxy))
             continue;
-        if (nm_map_get(nodes, nm_s(proxy->node_id)))
+        if (nm_map_get(nodes, nm_s(proxy->node_id)) ||
+            (nm_map_count(addresses) &&
+             node_lacks_address(server, proxy->node_id, addresses)))
             is_reached = true;
         else
             is_missed = true;
@@ -1085,6 +1152,7 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
     _cleanup_(nm_arena_freep) struct nm_arena *tmp = nm_arena_new();
     nm_list routes = { 0, NM_GET_N(arena, 1, void *) }, entries = { 0 }, host, path;
     const struct server *server = cache->server;
+    _cleanup_(nm_map_freep) struct nm_map *addresses = proxies_map_addresses(server, tmp);
 
     ingress_cache_fill(cache);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
@@ -1103,6 +1171,7 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
     while ((host = entries_take_run(&entries, KEY_NAMESPACE)).n) {
         struct ingress_site site = site_describe(server, tmp, host);
 
+        site.proxy_addresses = addresses;
         while ((path = entries_take_run(&host, KEY_PATH)).n)
             routes_add_path(&routes, server, arena, &site, path);
     }

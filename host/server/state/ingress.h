@@ -37,10 +37,17 @@ bool ingress_route_is_served(const struct nm_ingress_route *route);
 /* Returns true if a route from ingress_list_routes() exists only because its job is live:
  * the service has no registration. */
 bool ingress_route_is_vacant(const struct nm_ingress_route *route);
-/* Returns a route from ingress_list_routes() without the instances whose addresses are
- * valid only on other nodes. The result is `route`, or shares its members. */
+/* The node of a proxy. The texts are valid until the store changes. */
+struct ingress_node {
+    const char *id;
+    nomad_strings addresses; /* of its host networks */
+};
+struct ingress_node ingress_node_describe(const struct server *server, const char *id,
+                                          struct nm_arena *arena);
+/* Returns a route from ingress_list_routes() without the instances of other nodes whose
+ * addresses lead to `node` itself. The result is `route`, or shares its members. */
 struct nm_ingress_route *ingress_route_restrict(struct nm_ingress_route *route,
-                                                const char *node_id,
+                                                const struct ingress_node *node,
                                                 struct nm_arena *arena);
 /* Returns true if this write of a job can change routes. Either job can be NULL. */
 bool ingress_job_changes_routes(const struct nm_job *old, const struct nm_job *job);

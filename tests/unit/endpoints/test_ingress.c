@@ -878,10 +878,11 @@ static void assert_far_health(struct world *world, const char *state, const char
 
 static void local_address_is_used_only_on_its_node(void **state)
 {
-    static const char *const addresses[] = { "::1",         "0.0.0.0",
-                                             "::",          "::ffff:127.0.0.1",
-                                             "169.254.0.1", "fe80::1",
-                                             "127.9.9.9",   "127.0.0.1" };
+    static const char *const addresses[] = {
+        "::1",         "0.0.0.0", "::",        "::ffff:127.0.0.1",
+        "169.254.0.1", "fe80::1", "127.9.9.9", "10.0.0.1", /* both toys have it */
+        "127.0.0.1"
+    };
     struct world *world = *state;
     const struct nm_ingress_view_request *near = world_run_proxy(world);
     struct nm_ingress_view_request *far = REQ(world, nm_ingress_view_request);
@@ -918,7 +919,13 @@ static void local_address_is_used_only_on_its_node(void **state)
     world_call(world, RPC_service_upsert, request);
     assert_far_health(world, "degraded",
                       "Route http://a.test/ is not ready: partly unreachable");
+    world_call(world, RPC_service_upsert, far_instance_new(world, far, "10.0.0.1"));
+    assert_view(world, far, "a.test: 10.0.0.1");
+    assert_list(world, "http://a.test/ far partly unreachable 1;");
+    world_call(world, RPC_service_upsert, far_instance_new(world, far, "127.0.0.1"));
     proxy_register_port(world, near, "failing");
+    assert_list(world, "http://a.test/ far ready 1;");
+    world_call(world, RPC_service_upsert, far_instance_new(world, far, "10.0.0.1"));
     assert_list(world, "http://a.test/ far ready 1;");
 }
 
