@@ -87,6 +87,7 @@ struct ingress_hook {
 
 static void ingress_watch(void *arg);
 static void ingress_file_write(void *arg);
+static void ingress_schedule_certificates(void *arg, bool is_new);
 
 static void ingress_end_hook(struct ingress_hook *in, const struct nm_error *error)
 {
@@ -403,26 +404,35 @@ static void input_add_fitting_certificate(struct ingress_input *input, const cha
     ingress_input_add_certificate(input, chain, key);
 }
 
-/* Writes the certificates, but only when all of them are signed. After a restart of
- * the agent, the certificates that the proxy uses exist only in the old file. */
+/* Writes the certificates when a whole batch is signed: after a restart of the agent, the
+ * certificates that the proxy uses exist only in the old file. Newer hosts wait for the
+ * next batch, or a job that keeps changing its hosts would stop all renewals. */
 static void ingress_write_certificates(void *arg)
 {
     struct ingress_hook *in = arg;
     size_t space = (size_t)ingress_get_secrets_size(in->task->task) / FILES_AT_ONCE,
            count;
     const nomad_blocks *own = &in->own_certificates->certificates;
-    size_t total = in->certificates_n + own->n;
+    size_t total = own->n;
     struct ingress_input *input;
 
     in->is_collecting = false;
-    for (size_t i = 0; i < in->certificates_n; i++)
-        if (!in->certificates[i]->key.n)
-            return;
+    /* A new version would cancel the write, so frequent changes could prevent all. */
+    if (in->certificates_file.rendering || in->certificates_file.writing) {
+        ingress_schedule_certificates(in, false);
+        return;
+    }
+    if (!certificate_pool_finish_batch(&in->pool))
+        return;
     input = ingress_input_new();
     space = NM_MIN(space, CERTIFICATES_SPACE_MAX);
-    for (size_t i = 0; i < in->certificates_n; i++)
+    for (size_t i = 0; i < in->certificates_n; i++) {
+        if (!in->certificates[i]->key.n)
+            continue;
+        total++;
         input_add_fitting_certificate(input, nm_buf_cstr(&in->certificates[i]->chain),
                                       nm_buf_cstr(&in->certificates[i]->key), &space);
+    }
     for (uint32_t i = 0; i < own->n; i++) {
         const struct nomad_proxy_certificate *certificate = own->v[i];
 

@@ -77,6 +77,22 @@ void certificate_pool_init(struct certificate_pool *pool)
     nm_list_init(&pool->queue);
 }
 
+bool certificate_pool_finish_batch(struct certificate_pool *pool)
+{
+    bool is_signed = true;
+
+    NM_LIST_EACH (i, &pool->members) {
+        struct mesh_certificate *member =
+            NM_CONTAINER(i, struct mesh_certificate, member);
+
+        member->is_in_batch |= !pool->has_open_batch;
+        if (member->is_in_batch && !member->key.n)
+            is_signed = false;
+    }
+    pool->has_open_batch = !is_signed;
+    return is_signed;
+}
+
 /* Takes one of the pool's POOL_SIGNING_MAX signing slots. Returns false if none is free:
  * the certificate is then queued, and requested later. */
 static bool certificate_take_turn(struct mesh_certificate *certificate)

@@ -36,8 +36,12 @@ struct certificate_pool {
     unsigned signing; /* members with `has_turn` */
     /* the member that runs the query for the roots, or NULL */
     struct mesh_certificate *watcher;
+    bool has_open_batch;
 };
 void certificate_pool_init(struct certificate_pool *pool);
+/* Returns true and ends the batch if all its members are signed. If no batch is open, the
+ * current members form one. Later members cannot delay the batch. */
+bool certificate_pool_finish_batch(struct certificate_pool *pool);
 
 struct mesh_certificate {
     struct task_runner *task;
@@ -57,7 +61,7 @@ struct mesh_certificate {
     uint64_t index;                /* of `bundle` */
     struct certificate_pool *pool; /* NULL without `host` */
     struct nm_list member, queued;
-    bool has_turn;
+    bool has_turn, is_in_batch;
 };
 /* Requests the first certificate. If root_id is not NULL, the task already has a
  * certificate from an earlier run of the agent, and this certificate is renewed at

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The routes that a proxy plugin receives. */
+/* The routes and certificates that a proxy plugin receives. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -68,9 +68,31 @@ static void unsafe_texts_are_not_written(void **state)
     ingress_input_free(input);
 }
 
+static void new_hosts_do_not_delay_signed_certificates(void **state)
+{
+    struct mesh_certificate first = { 0 }, second = { 0 }, late = { 0 };
+    struct certificate_pool pool = { 0 };
+
+    (void)state;
+    certificate_pool_init(&pool);
+    assert_true(certificate_pool_finish_batch(&pool));
+    nm_list_add(&pool.members, &first.member);
+    nm_list_add(&pool.members, &second.member);
+    assert_false(certificate_pool_finish_batch(&pool));
+    nm_list_add(&pool.members, &late.member);
+    first.key.n = 1;
+    assert_false(certificate_pool_finish_batch(&pool));
+    second.key.n = 1;
+    assert_true(certificate_pool_finish_batch(&pool));
+    assert_false(certificate_pool_finish_batch(&pool));
+    nm_list_del(&late.member);
+    assert_true(certificate_pool_finish_batch(&pool));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(new_hosts_do_not_delay_signed_certificates),
         cmocka_unit_test(services_with_one_path_share_a_router),
         cmocka_unit_test(unsafe_texts_are_not_written),
     };
