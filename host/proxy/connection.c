@@ -25,6 +25,9 @@
 /* Limits the memory for peers that have not presented a certificate yet. At the limit,
  * the oldest such connection is reset. */
 #define STRANGERS_MAX 512
+/* Limits the memory for each of them: OpenSSL keeps unused certificates of the peer, at
+ * more than ten times their size. The authority's chains need at most half the limit. */
+#define HANDSHAKE_BYTES_MAX (10 << 10)
 #define KEEPALIVE_SECONDS 60
 
 enum stage { STAGE_CONNECT, STAGE_HANDSHAKE, STAGE_RELAY };
@@ -394,6 +397,10 @@ static void connection_continue_handshake(struct proxy_connection *connection)
 
     ERR_clear_error();
     r = SSL_do_handshake(connection->ssl);
+    if (BIO_number_read(SSL_get_rbio(connection->ssl)) > HANDSHAKE_BYTES_MAX) {
+        connection_fail(connection, "the handshake of the peer is too long");
+        return;
+    }
     if (r == 1) {
         connection_authorize(connection);
         return;

@@ -455,23 +455,27 @@ def check_encryption(mesh):
 
 
 def check_strangers(mesh):
-    """Proxies accept the certificate of a service. They reject none, a foreign one with the same ID, and that of a task."""
+    """Proxies accept the certificate of a service. They reject none, a foreign one with the same ID, and that of a task.
+
+    nomad-proxy also rejects a huge chain, which would use up its memory before the peer has proved anything."""
     folder, own = mesh.server.dir, mesh.clients['own']
     identity = f'spiffe://{mesh.server.get("/v1/operator/authority")["TrustDomain"]}/service/default/web-own'
     openssl('req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=foreign', '-addext',
             f'subjectAltName=URI:{identity}', '-keyout', folder / 'foreign.key', '-out', folder / 'foreign.crt')
     (folder / 'foreign.pem').write_text((folder / 'foreign.key').read_text() + (folder / 'foreign.crt').read_text())
 
-    def genuine():
+    def genuine(padding=0):
         config = json.loads((secrets_of(own, mesh.web['own'], 'connect-proxy-web-own') / 'proxy.json').read_text())
         check_contains(openssl('x509', '-noout', '-text', stdin=config['Chain']), identity)
-        (folder / 'genuine.pem').write_text(config['Key'] + config['Chain'])
+        (folder / 'genuine.pem').write_text(config['Key'] + config['Chain'] + (folder / 'foreign.crt').read_text() * padding)
         return folder / 'genuine.pem'
     for node in NODES:
         address = mesh.proxy_of(node)
         mesh.until(lambda address=address: tls_reaches_task(address, genuine()), 'a connection with the certificate of a service')
         for pem in None, folder / 'foreign.pem', secrets_of(own, mesh.web['own'], 'main') / 'nomad_tls.pem':
             fail_unless(not tls_reaches_task(address, pem), f'the proxy of {node} accepts {pem}')
+    mesh.until(lambda: tls_reaches_task(mesh.proxy_of('own'), genuine(8)), 'a connection with the longest chain of the authority')
+    fail_unless(not tls_reaches_task(mesh.proxy_of('own'), genuine(50)), 'nomad-proxy accepts a huge chain')
 
 
 def check_impostors(mesh):
