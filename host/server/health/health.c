@@ -392,6 +392,18 @@ static bool health_results_are_full(const struct health_watcher *watcher)
            watcher->counts_bytes >= COUNTS_BYTES_MAX;
 }
 
+/* Returns true if the new result can be better only because absent nodes still count as
+ * present [H3]. `stored` can be NULL. */
+static bool health_needs_verified_nodes(const struct nm_job_health *stored,
+                                        const struct nm_job_health *health)
+{
+    if (!health_has_fault(stored) || health->ended)
+        return false;
+    return !health_has_fault(health) ||
+           (nm_streq(stored->state, health->state) &&
+            nm_has_suffix(nm_s(stored->reason), HEALTH_UNCONFIRMED_SUFFIX));
+}
+
 static void health_finish_job(struct health_watcher *watcher)
 {
     struct health_job *job = watcher->current.job;
@@ -424,8 +436,7 @@ static void health_finish_job(struct health_watcher *watcher)
     if (!nm_map_count(watcher->results))
         watcher->results_since_ns = env_mono(env);
     nm_unref(nm_map_del(watcher->results, job->key));
-    if (watcher->current.is_provisional && health_has_fault(stored) &&
-        !health_has_fault(health) && !health->ended)
+    if (watcher->current.is_provisional && health_needs_verified_nodes(stored, health))
         valid_ns = UNVERIFIED_POLL_NS;
     else if (!stored || stored->job_modify_index != health->job_modify_index ||
              stored->ended != health->ended || !nm_streq(stored->state, health->state) ||
@@ -546,6 +557,23 @@ static struct health_job *health_find_job(const struct health_watcher *watcher,
     _cleanup_free_ char *key = health_make_key(nm_s(namespace), nm_s(id));
 
     return nm_map_get(watcher->jobs, key);
+}
+
+/* Queues a job for a new leader. The time of its last healthy verdict is not stored. If
+ * the job was not progressing, no task that has started by now gets a new grace. */
+static void health_visit_job(void *arg, const void *row)
+{
+    struct health_watcher *watcher = arg;
+    const struct nm_job *stored = row;
+    const struct nm_job_health *health =
+        store_job_health(watcher->server->store, stored->namespace, stored->id);
+    struct health_job *job;
+
+    health_on_job(watcher, stored);
+    job = health_find_job(watcher, stored->namespace, stored->id);
+    if (job && health && health->job_modify_index == stored->job_modify_index &&
+        (health_is_healthy(health) || health_has_fault(health)))
+        job->healthy_ns = server_now(watcher->server);
 }
 
 static void health_on_change(int table, const void *old, const void *new_, uint64_t index,
@@ -680,7 +708,7 @@ static void health_establish(struct server *server, void *arg)
     watcher->is_enabled = true;
     watcher->has_verified_nodes = false;
     env_timer(server->env, &watcher->routes.timer, 0, health_read_routes, watcher);
-    watcher->walk.each = health_on_job;
+    watcher->walk.each = health_visit_job;
     watcher->walk.arg = watcher;
     walk_begin(&watcher->walk, server, store_jobs(server->store, NULL, NULL));
     watcher->node_walk.each = health_visit_node;

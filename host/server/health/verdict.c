@@ -107,8 +107,10 @@ struct group_tally {
     nm_list services;                    /* struct service_tally of its other services */
     int64_t queued;                      /* allocations without a node */
     const struct nm_alloc_metric *placement; /* of a failed placement, or NULL */
-    int64_t absent_count;       /* live allocations of this pass on absent nodes */
-    const char *unwitnessed_id; /* the mark until a witness is found, or NULL [V1] */
+    const char *ineligible_node; /* the name of a node that an allocation had to leave */
+    int64_t unconfirmed;         /* working allocations of this pass on absent nodes */
+    int64_t absent_count;        /* live allocations of this pass on absent nodes */
+    const char *unwitnessed_id;  /* the mark until a witness is found, or NULL [V1] */
     /* Instances of a service that were placed, and were wanted ever since. No wait
      * excuses their absence, whatever has ended them. */
     int64_t established;
@@ -1293,6 +1295,16 @@ static const struct nm_alloc *alloc_find_successor(const struct store *store,
     return next;
 }
 
+/* Counts an allocation that works according to the last report of its node. */
+static void group_add_working(struct health_tally *tally, struct group_tally *group,
+                              const struct nm_alloc *alloc)
+{
+    tally->has_working = true;
+    group->working++;
+    group->unconfirmed +=
+        absences_get_presence(tally->absences, alloc->node_id) == NODE_ABSENT;
+}
+
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -1311,8 +1323,8 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
         !node || !nm_state_is(node->status, NM_NODE_READY))
         return;
     verdict = alloc_judge(tally, alloc);
-    group->working += alloc_works(tally, alloc, verdict);
-    tally->has_working |= group->working > 0;
+    if (alloc_works(tally, alloc, verdict))
+        group_add_working(tally, group, alloc);
     if (next && jobspec_alloc_has_started(next))
         return;
     group_add_instances(tally, group, alloc, verdict);
@@ -1367,9 +1379,14 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
 {
     bool is_delayed = alloc_delays_replacement(tally, alloc);
     const char **loss = &group->loss, **delay = &group->loss;
+    const struct nm_node *node = store_node(tally->store, alloc->node_id);
 
     if (!tally->is_batch && !is_delayed && alloc_predates_start(tally, alloc))
         return;
+    if (alloc->desired_transition && alloc->desired_transition->migrate && node &&
+        alloc->job->version == tally->job->version &&
+        nm_state_is(node->scheduling_eligibility, NM_SCHEDULING_INELIGIBLE))
+        group->ineligible_node = nm_arena_str(tally->arena, nm_s(alloc->node_name));
     if (!is_delayed && alloc_item_starts_anew(tally, alloc))
         return;
     if (!tally->is_batch && sched_alloc_server_terminal(alloc) &&
@@ -1851,8 +1868,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_present = true;
     group->present++;
     group->surplus += is_surplus;
-    group->working += !is_omitted && alloc_works(tally, alloc, verdict);
-    tally->has_working |= group->working > 0;
+    if (!is_omitted && alloc_works(tally, alloc, verdict))
+        group_add_working(tally, group, alloc);
     if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
     group->has_starting |= verdict.state == PROGRESSING;
@@ -1951,6 +1968,12 @@ static const char *group_describe_placement(struct health_tally *tally,
     } else if (metric && !metric->nodes_evaluated) {
         kind = ": its node pool and datacenters have no eligible node";
     }
+    /* The metric describes only eligible nodes. While the job has a live allocation, a
+     * pass can skip the drained one; see alloc_is_irrelevant(). */
+    if (*detail && group->ineligible_node && !tally->has_live)
+        detail =
+            nm_arena_printf(tally->arena, "%s. Its previous node \"%s\" is not eligible",
+                            detail, group->ineligible_node);
     return nm_arena_printf(tally->arena, "No node can run group \"%s\"%s%.*s",
                            group->group->name, kind, REASON_BYTES_MAX, detail);
 }
@@ -2300,6 +2323,13 @@ static struct health_verdict group_judge(struct health_tally *tally,
     if (verdict.state == DOWN && (group->working || group_is_unused(tally, group)))
         verdict.state = DEGRADED;
     verdict_merge(&verdict, group_judge_services(tally, group));
+    /* A stopped agent leaves its tasks running, so "down" could be untrue. In a larger
+     * outage, the counts depend on which allocations are settled [V1]. */
+    if (verdict.state == DEGRADED && group->working == group->unconfirmed &&
+        group->absent_count && group->absent_count < WITNESSES_MAX)
+        verdict = VERDICT(tally, DEGRADED,
+                          "%s. No allocation of group \"%s\"" HEALTH_UNCONFIRMED_SUFFIX,
+                          verdict.reason, group->group->name);
     /* A start ends the outage of a service only when an allocation works. */
     group->has_outage = stays_down || verdict.state == DOWN;
     if (stays_down && group->has_starting)

@@ -9,6 +9,9 @@
 #include "server/health/absence.h"
 #include "server/health/passing.h"
 
+/* Ends the reason if a group works only on absent nodes. */
+#define HEALTH_UNCONFIRMED_SUFFIX " is known to work"
+
 struct health_tally;
 
 /* The ingress routes of one job. */

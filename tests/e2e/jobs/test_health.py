@@ -90,7 +90,8 @@ def test_closed_connection_degrades_before_the_node_is_lost():
     killed_at = time.monotonic()
     server.until(lambda: events['web']['State'] != 'healthy', 'the first sign', timeout=60)
     print(f'after {time.monotonic() - killed_at:.1f} s')
-    check_equal((events['web']['State'], events['web']['Reason']), ('degraded', f'Node "{client.name}" is not connected'))
+    check_equal((events['web']['State'], events['web']['Reason']),
+                ('degraded', f'Node "{client.name}" is not connected. No allocation of group "g" is known to work'))
     client.start()
     server.until(lambda: events['web']['State'] == 'healthy', 'the return', timeout=60)
 
