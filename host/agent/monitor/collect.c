@@ -39,6 +39,8 @@ struct metrics_collector {
 };
 
 static const char *const job_statuses[] = { "pending", "running", "dead" };
+/* The first two states have the value 0 in the metric. */
+static const char *const health_states[] = { NM_HEALTH_STOPPED, NM_HEALTH_STATES };
 
 static void metric_record(struct agent *ag, enum nm_metric metric, double value)
 {
@@ -198,14 +200,33 @@ static bool node_is_ready(const struct nm_node *node)
     return node && nm_state_is(node->status, NM_NODE_READY);
 }
 
+static void health_measure_job(struct nm_env *env, struct nm_arena *arena,
+                               const struct nm_job_health *health, double value)
+{
+    struct nm_labels labels = { 0 };
+
+    (void)nm_labels_add_job(&labels, arena, health->namespace, health->job_id);
+    env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, value);
+}
+
 static void collector_on_change(int table, const void *old, const void *new_,
                                 uint64_t index, void *arg)
 {
-    struct metrics_collector *collector = ((struct agent *)arg)->collector;
+    struct agent *ag = arg;
+    struct metrics_collector *collector = ag->collector;
+    const struct nm_job_health *health = old;
 
     (void)index;
     if (collector && table == STORE_NODES)
         collector->ready_nodes += node_is_ready(new_) - node_is_ready(old);
+    /* The gauge of a purged job would keep its fault until the gauge expires. */
+    if (collector && table == STORE_JOB_HEALTH && !new_ && nm_empty(health->parent_id) &&
+        !nm_streq(health->state, health_states[0]) &&
+        !nm_streq(health->state, health_states[1])) {
+        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+        health_measure_job(ag->env, arena, health, 0);
+    }
 }
 
 /* Reads all nodes only at the first call, and after a restore. */
@@ -250,29 +271,19 @@ static nm_list health_list_periodic_children(const struct store *store, const ch
     return children;
 }
 
-static void health_measure_job(struct nm_env *env, struct nm_arena *arena,
-                               const struct nm_job_health *health, double value)
-{
-    struct nm_labels labels = { 0 };
-
-    (void)nm_labels_add_job(&labels, arena, health->namespace, health->job_id);
-    env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, value);
-}
-
 /* Reports the health of the `limit` worst jobs that are no single run of a parent. `ns`
  * NULL means all namespaces. Returns false if jobs can be missing. */
 static bool health_measure_worst(struct nm_env *env, const struct store *store,
                                  const char *ns, size_t limit, uint64_t min_index)
 {
-    static const char *const states[] = { NM_HEALTH_STOPPED, NM_HEALTH_STATES };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nm_list children = health_list_periodic_children(store, ns, limit, arena);
     const struct nm_job_health *health;
     size_t job_count = 0;
 
-    for (size_t i = NM_COUNT(states); i-- > 0;) {
+    for (size_t i = NM_COUNT(health_states); i-- > 0;) {
         struct store_iter it =
-            store_scan(store, STORE_JOB_HEALTH_BY_STATE, 2, states[i], "", NULL);
+            store_scan(store, STORE_JOB_HEALTH_BY_STATE, 2, health_states[i], "", NULL);
         double value = i ? (double)(i - 1) : 0;
 
         if (ns)
@@ -282,7 +293,7 @@ static bool health_measure_worst(struct nm_env *env, const struct store *store,
                 health_measure_job(env, arena, health, value);
         for (uint32_t k = 0; k < children.n; k++) {
             health = children.v[k];
-            if (nm_streq(health->state, states[i]) && job_count++ < limit &&
+            if (nm_streq(health->state, health_states[i]) && job_count++ < limit &&
                 health->modify_index >= min_index)
                 health_measure_job(env, arena, health, value);
         }

@@ -2,6 +2,7 @@
 """Settings of the agent's configuration: 'nomad config validate' reports mistakes, and limits, garbage collection, drains and
 introduction tokens work as configured."""
 import http.server
+import re
 import shutil
 import signal
 import subprocess
@@ -217,6 +218,19 @@ def test_long_names_do_not_stop_metrics():
         agent.put('/v1/jobs', {'Job': {'ID': f'j{number}', 'Type': 'batch', 'TaskGroups': [{'Name': group, 'Tasks': [task]}]}})
     agent.until(lambda: 'task_group="short"' in agent.cli('operator', 'metrics', '-format', 'prometheus'), 'metrics of the last job')
     assert 'x' * 100 not in agent.cli('operator', 'metrics', '-format', 'prometheus')
+
+
+def test_purge_ends_the_fault_in_the_metric():
+    """The gauge itself lasts for two further intervals."""
+    agent = Agent(jobs=False, config='telemetry {\n prometheus_metrics = true\n in_memory_collection_interval = "10m"\n}').start(node=False)
+
+    def read_health():
+        return re.findall(r'^nomad_nomad_job_health{.*} (\d)', agent.cli('operator', 'metrics', '-format', 'prometheus'), re.M)
+
+    agent.cli('job', 'run', '-detach', agent.job_file(job_text('m', 'true', kind='service')))
+    agent.until(lambda: read_health() == ['3'], 'the outage')
+    agent.cli('job', 'stop', '-purge', '-detach', 'm')
+    agent.until(lambda: read_health() == ['0'], 'the end of the outage')
 
 
 def test_labels_of_metrics():
