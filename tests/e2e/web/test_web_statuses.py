@@ -64,3 +64,25 @@ def test_waiting_job_has_no_past_failure():
     counts = browser.js('''return import(new URL("components.js", document.querySelector("script[src]").src))
         .then(({ currentCounts }) => [{ running: 1, starting: 1, failed: 7 }, { failed: 7 }].map((all) => currentCounts("service", all)))''')
     expect_equal(counts, [{'running': 1, 'starting': 1}, {'failed': 7}], 'the counts of a service')
+
+
+def test_page_hides_neither_runs_nor_unreadable_checks():
+    """The node has a run of a parameterized job, and answers no request."""
+    server = Agent(jobs=False, config='server {\n heartbeat_grace = "10m"\n}').start(node=False)
+    node = Node(server, 'n1', heartbeats=False)
+    node.node['Attributes']['nomad.service_discovery'] = 'true'
+    node.register_node()
+    server.put('/v1/jobs', {'Job': {'ID': 'work', 'Type': 'batch', 'ParameterizedJob': {}, 'TaskGroups': [{
+        'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}],
+        'Services': [{'Name': 's', 'Provider': 'nomad', 'Address': '192.0.2.1', 'PortLabel': '80',
+                      'Checks': [{'Type': 'tcp', 'Interval': 10**9, 'Timeout': 10**9}]}]}]}})
+    server.put('/v1/job/work/dispatch', {})
+    alloc, = server.until(lambda: server.get('/v1/allocations'), 'the allocation')
+    node.update_allocation(server.get(f'/v1/allocation/{alloc["ID"]}'), 'running')
+    node.close()
+    browser = browser_start(1280, 900, operator_of=server)
+    browser.open(f'{server.addr}/ui/')
+    browser.see('1 of 1 running')
+    browser.see('1 of 2 healthy')
+    page_navigate(browser, f'allocations/{alloc["ID"]}')
+    browser.see('The checks cannot be read')

@@ -59,7 +59,8 @@ function overviewTab(alloc) {
   const stats = states.length && alloc.ClientStatus !== 'lost' ? poll(`/v1/client/allocation/${alloc.ID}/stats?history=true`, isRunning ? STATS_MS : ENDED_STATS_MS) : null;
   const ports = alloc.AllocatedResources?.Shared?.Ports || [];
   const group = alloc.Job?.TaskGroups?.find((g) => g.Name === alloc.TaskGroup);
-  const checks = format.hasNomadChecks(group) && isRunning && stats?.data ? Object.values(poll(`/v1/client/allocation/${alloc.ID}/checks`, 10000).data || {}) : [];
+  const results = format.hasNomadChecks(group) && isRunning ? poll(`/v1/client/allocation/${alloc.ID}/checks`, 10000) : {};
+  const checks = results.error ? [] : Object.values(results.data || {});
   return [
     ports.length ? [h('h2', { key: 'ph' }, 'Ports'), table('Ports', [
       ['Label', (p) => p.Label],
@@ -70,6 +71,7 @@ function overviewTab(alloc) {
     states.length ? states.map(([name, taskState]) => taskSection(alloc, name, taskState, stats))
       : alloc.ClientStatus !== 'pending' ? emptyState('No task has reported a start', 'The node has sent no state of the tasks.')
         : emptyState('No task has started yet', 'The first events appear within seconds. If they do not, check ', link(paths.node(alloc.NodeID), 'the node'), '.'),
+    results.error ? [h('h2', { key: 'ch' }, 'Checks'), h('p', { class: 'soft' }, `The checks cannot be read: ${results.error.message}`)] : null,
     checks.length ? [h('h2', { key: 'ch' }, 'Checks'), table('Checks', [
       ['Service', (c) => link(paths.service(c.Service, alloc.Namespace), c.Service)],
       ['Check', (c) => statusMark([format.tone(c.Status), c.Check])],

@@ -109,6 +109,9 @@ export function readJobs(route, state) {
   return { first, firstJobs: withStates(first.data), candidates, attention };
 }
 
+// Reads the first child jobs that run. Their parents count none of their allocations.
+export const readRunningChildren = (route) => readList(listUrl('/v1/jobs', route, ['ParentID != "" and Status == running'], `per_page=${FIRST_JOBS}`), 'running children');
+
 export function jobsView(route, state) {
   const { show = '' } = route.query;
   const status = STATUS_OF_CHOICE[show];

@@ -6,7 +6,7 @@ import { poll, read } from '../api.js';
 import * as format from '../format.js';
 import { allocStrip, allowedLink, deploymentProgress, jobLink, link, paths, placeholder, statusMark, table, time, tokenScope } from '../components.js';
 import { STEP_S, usageChart } from '../chart.js';
-import { JOB_COLUMNS, emptyList, jobKey, readJobs } from './jobs.js';
+import { JOB_COLUMNS, emptyList, jobKey, readJobs, readRunningChildren } from './jobs.js';
 import { cpuCapacity, memoryCapacity } from './nodes.js';
 import { readRoutes, routeItem } from './routes.js';
 import { readEvents } from './timeline.js';
@@ -38,6 +38,13 @@ function tile(title, path, res, good, counts) {
   const cells = Object.fromEntries(Object.entries({ [good]: 0, ...counts }).filter(([, count]) => count));
   return h('a', { class: 'card tile', href: `/ui/${path}` }, h('span', { class: 'soft' }, title, res.more ? ` (first ${res.data.length} jobs)` : ''),
     missingNote(res) || [h('p', {}, h('b', {}, format.integer(counts[good] || 0)), ` of ${format.integer(total)} ${good}`), total ? allocStrip(cells) : null]);
+}
+
+// Returns one response for the first jobs, the running child jobs, and the jobs that need attention.
+function joinJobs({ first, attention }, children) {
+  const jobs = [first.data, children.data, attention].flatMap((list) => list || []);
+  const data = first.data && [...new Map(jobs.map((job) => [jobKey(job), job])).values()];
+  return { data, error: first.error || children.error, more: first.more || children.more };
 }
 
 function tiles(first, nodes, members, servers) {
@@ -141,7 +148,7 @@ export function overviewView(route, state) {
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Overview'), verdict([jobs.candidates, nodes, members], problems),
         h('div', { class: 'tools' }, allowedLink('REGISTER_JOB', '*', '/ui/jobs/run', 'Run a job'))),
-      tiles(jobs.first, nodes, members, servers),
+      tiles(joinJobs(jobs, readRunningChildren(route)), nodes, members, servers),
       h('div', { class: 'board' },
         capacityCharts(nodes.data || []),
         h('div', {},
