@@ -80,6 +80,23 @@ static struct nm_ip destination_get_ip(const struct sockaddr *address)
     return ip_translate(ip);
 }
 
+static int destination_check_port(const struct sockaddr *address, const char *allowed,
+                                  struct nm_error *reterr)
+{
+    const struct sockaddr_in *four = (const void *)address;
+    const struct sockaddr_in6 *six = (const void *)address;
+    int port = ntohs(address->sa_family == AF_INET ? four->sin_port : six->sin6_port);
+
+    for (const char *item = allowed; (item = strstr(item, ",!")); item++)
+        if (strtol(item + strlen(",!"), NULL, 10) == port)
+            return nm_fail(reterr, -EPERM,
+                           "jobs cannot request the port %d, through which they could "
+                           "read metadata services. The operator can allow them with "
+                           "the client's option \"metadata.namespaces\"",
+                           port);
+    return 0;
+}
+
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr)
 {
@@ -90,7 +107,7 @@ int nm_destination_check(const struct sockaddr *address, const char *allowed,
         return nm_fail(reterr, -EPERM, "jobs can request only IP addresses");
     ip = destination_get_ip(address);
     if (networks_contain(allowed, &ip) || !ip_is_local(&ip))
-        return 0;
+        return destination_check_port(address, allowed, reterr);
     nm_ip_text(&ip, text);
     return nm_fail(reterr, -EPERM,
                    "jobs cannot request %s, because it is a loopback, link-local or "

@@ -22,7 +22,7 @@ extern const char nm_metadata_networks[];
 bool nm_networks_next(const char **networks, struct nm_ip *ret);
 /* Returns 0 if a job can cause a connection to the address, or else -EPERM with a message
  * that names the operator's setting. `allowed` lists the exceptions: networks, separated
- * by commas. */
+ * by commas. A later item such as "!8500" denies this port at all addresses. */
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr);
 /* Returns true if this text is one of these addresses. Each machine reaches a different

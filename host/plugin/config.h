@@ -17,7 +17,9 @@ nomad_strings plugins_list_chroot_paths(const nomad_map *chroot_env,
 /* Returns the ports of this machine to which the configured plugins connect, as decimal
  * texts. A port can occur several times. */
 nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena);
-/* Does the same for settings that a plugin gets with each request. */
+/* Does the same for the fact "api_ports" and the settings `address` of its plugins. */
+nomad_strings plugins_list_api_ports(struct plugins *plugins, struct nm_arena *arena);
+/* Returns the local ports in settings that a plugin gets with each request. */
 nomad_strings plugin_settings_list_local_ports(const nomad_map *settings,
                                                struct nm_arena *arena);
 

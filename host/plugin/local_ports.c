@@ -18,6 +18,7 @@ static const char *const address_names[] = { "address", "url", "endpoint", "endp
 
 struct port_search {
     struct nm_arena *arena;
+    enum plugin_fact fact; /* FACT_LOCAL_PORTS or FACT_API_PORTS */
     nomad_strings found;
 };
 
@@ -76,7 +77,8 @@ static void search_visit_setting(struct port_search *search, const char *name,
                                  const struct nm_value *value)
 {
     for (size_t i = 0; value->type == NM_STRING && i < NM_COUNT(address_names); i++)
-        if (nm_has_suffix(name, address_names[i]))
+        if (nm_has_suffix(name, address_names[i]) &&
+            (search->fact == FACT_LOCAL_PORTS || nm_streq(name, "address")))
             search_visit_address(search, value->s);
     for (size_t i = 0; value->type == NM_LIST && i < value->n; i++)
         search_visit_setting(search, name, value->v[i]);
@@ -84,9 +86,10 @@ static void search_visit_setting(struct port_search *search, const char *name,
         search_visit_setting(search, value->k[i], value->v[i]);
 }
 
-nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena)
+static nomad_strings plugins_list_ports(struct plugins *plugins, enum plugin_fact fact,
+                                        struct nm_arena *arena)
 {
-    struct port_search search = { .arena = arena };
+    struct port_search search = { .arena = arena, .fact = fact };
 
     NM_LIST_EACH (it, &plugins->all) {
         const struct plugin *plugin = NM_CONTAINER(it, struct plugin, item);
@@ -95,7 +98,9 @@ nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena 
 
         if (!plugin->config.n && !plugin_has_settings_block(plugins, plugin))
             continue;
-        declared = nm_arena_str(arena, plugin_fact(plugin, FACT_LOCAL_PORTS));
+        declared = nm_arena_str(arena, plugin_fact(plugin, fact));
+        if (fact == FACT_API_PORTS && !*declared)
+            continue;
         for (const char *port; (port = strtok_r(declared, " ", &declared));)
             nm_strings_push(arena, &search.found, port);
         if (plugin->config.n && nm_msgpack_value(plugin->config.p, plugin->config.n,
@@ -105,10 +110,20 @@ nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena 
     return search.found;
 }
 
+nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena *arena)
+{
+    return plugins_list_ports(plugins, FACT_LOCAL_PORTS, arena);
+}
+
+nomad_strings plugins_list_api_ports(struct plugins *plugins, struct nm_arena *arena)
+{
+    return plugins_list_ports(plugins, FACT_API_PORTS, arena);
+}
+
 nomad_strings plugin_settings_list_local_ports(const nomad_map *settings,
                                                struct nm_arena *arena)
 {
-    struct port_search search = { .arena = arena };
+    struct port_search search = { .arena = arena, .fact = FACT_LOCAL_PORTS };
 
     for (uint32_t i = 0; i < settings->n; i++)
         search_visit_setting(&search, settings->k[i],

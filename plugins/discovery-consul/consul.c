@@ -141,6 +141,8 @@ static const char *error_get_advice(const struct consul_call *call, int code,
 {
     if (text_or_null(call->token))
         return "";
+    if (code == -EACCES && !strcmp(call->path, "acl/login"))
+        return "; check the auth method and its binding rules in Consul";
     return code == -EKEYEXPIRED
                ? "; this Consul does not accept the agent's token: set a valid one in "
                  "consul { token } of the agent's configuration, or in CONSUL_HTTP_TOKEN"
@@ -369,6 +371,25 @@ static void agent_report_mesh(struct nomad_fingerprint *out,
     attribute_report(out, cluster, "", "grpc", port ? text : NULL);
 }
 
+/* Reports the ports of the HTTP API, whose callers can register checks. */
+static void agent_report_api_ports(struct nomad_fingerprint *out,
+                                   const struct consul_cluster *cluster,
+                                   const json_t *debug)
+{
+    static const char *const members[] = { "HTTPPort", "HTTPSPort" };
+    char text[16] = "";
+
+    for (size_t i = 0; i < sizeof members / sizeof *members; i++) {
+        json_int_t port = json_integer_value(json_object_get(debug, members[i]));
+        size_t length = strlen(text);
+
+        if (port > 0 && port <= UINT16_MAX)
+            snprintf(text + length, sizeof text - length, "%s%d", length ? " " : "",
+                     (int)port);
+    }
+    attribute_report(out, cluster, "", "api_ports", *text ? text : NULL);
+}
+
 /* Reports the attributes of a Consul agent. */
 static void agent_report_attributes(struct nomad_fingerprint *out,
                                     const struct consul_cluster *cluster,
@@ -406,6 +427,7 @@ static void agent_report_attributes(struct nomad_fingerprint *out,
         snprintf(text, sizeof text, "%.*s", (int)(end - addr), addr);
         attribute_report(out, cluster, "unique.", "dns.addr", text);
     }
+    agent_report_api_ports(out, cluster, debug);
     agent_report_mesh(out, cluster, self);
 }
 
@@ -469,6 +491,7 @@ NOMAD_FACT("settings_keys",
 NOMAD_FACT("idle", "stop_if_undetected");
 NOMAD_FACT("environment", "CONSUL_");
 NOMAD_FACT("local_ports", "8500 8502 8503");
+NOMAD_FACT("api_ports", "8500");
 NOMAD_PLUGIN(DISCOVERY, "consul", "1.0.0", &discovery, .config = &settings_schema,
              .state_size = sizeof(struct consul_state), .init = consul_init,
              .fini = consul_fini, .list_external = consul_list_external,

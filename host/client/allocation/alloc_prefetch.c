@@ -1066,7 +1066,8 @@ static void download_check_metadata(struct alloc_prefetch_download *download)
         !plugin_is_described(task->plugin) || !hook_metadata_needs_groups(task))
         return;
     download->metadata_request = policy_request_new(download);
-    hook_metadata_create_groups(client, download_on_metadata, download->metadata_request);
+    hook_metadata_create_groups(download->task, download_on_metadata,
+                                download->metadata_request);
 }
 
 static void download_start(struct alloc_prefetch_download *download)

@@ -17,6 +17,7 @@
 #include "client/network/network.h"
 #include "client/network/relay.h"
 #include "client/services/services.h"
+#include "client/state/protected_ports.h"
 #include "client/hooks/hooks.h"
 #include "net/net.h"
 #include "net/task_socket.h"
@@ -77,6 +78,14 @@ static bool task_is_sidecar_proxy(const struct task_runner *task)
 
     return nm_has_prefix(task->task->kind, "connect-proxy:") && config &&
            config->sidecar && nm_streq(config->hook, "prestart");
+}
+
+static bool task_needs_denied_api(const struct task_runner *task, struct nm_arena *arena)
+{
+    const struct alloc_runner *alloc = task->alloc;
+
+    return nm_has_prefix(task->task->kind, "connect-native:") &&
+           protected_ports_list_apis(alloc->client, alloc->alloc->namespace, arena).n > 0;
 }
 
 /* Returns true if other jobs can connect to the loopback interface of the allocation. A
@@ -303,6 +312,17 @@ static void mesh_request(void *arg)
                 "the service \"%s\" of this task cannot be registered; the reason is in "
                 "an event of type Service",
                 task_mesh_service(hook->task));
+        hook->writing++;
+        mesh_finish_part(hook, &error);
+        return;
+    }
+    if (task_needs_denied_api(hook->task, arena)) {
+        struct nm_error error = { 0 };
+
+        nm_fail(&error, NM_EINVALID,
+                "a native service of the mesh needs the API of its catalog, through "
+                "which it could read metadata services. The operator can allow them "
+                "with the client's option \"metadata.namespaces\"");
         hook->writing++;
         mesh_finish_part(hook, &error);
         return;

@@ -34,12 +34,21 @@ bool hook_metadata_needs_groups(const struct task_runner *task)
            task_is_isolated(task);
 }
 
-void hook_metadata_create_groups(const struct client *client, launcher_cb *cb, void *arg)
+void hook_metadata_create_groups(const struct task_runner *task, launcher_cb *cb,
+                                 void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct client *client = task->alloc->client;
     nm_ints ports = protected_ports_list(client, arena);
+    nm_ints apis =
+        protected_ports_list_apis(client, task->alloc->alloc->namespace, arena);
+    int64_t *all = NM_GET_N(arena, ports.n + apis.n + 1, int64_t);
 
-    launcher_create_metadata_groups(client->launcher, ports.v, ports.n, cb, arg);
+    for (uint32_t i = 0; i < ports.n; i++)
+        all[i] = ports.v[i];
+    for (uint32_t i = 0; i < apis.n; i++)
+        all[ports.n + i] = -apis.v[i]; /* see metadata_create_groups() */
+    launcher_create_metadata_groups(client->launcher, all, ports.n + apis.n, cb, arg);
 }
 
 /* Returns true if the launcher has exited, and so has not reported a lack of support. */
@@ -130,5 +139,5 @@ void hook_metadata_start(struct task_runner *task)
         return;
     }
     task_runner_request_begin(task);
-    hook_metadata_create_groups(client, hook_metadata_on_groups, task);
+    hook_metadata_create_groups(task, hook_metadata_on_groups, task);
 }

@@ -6,7 +6,8 @@
 #include "client/hooks/hooks.h"
 
 /* Calls launcher_create_metadata_groups() with the protected ports of the node. */
-void hook_metadata_create_groups(const struct client *client, launcher_cb *cb, void *arg);
+void hook_metadata_create_groups(const struct task_runner *task, launcher_cb *cb,
+                                 void *arg);
 /* Returns true if the start of the task calls hook_metadata_create_groups(). */
 bool hook_metadata_needs_groups(const struct task_runner *task);
 /* Returns true if the answer to that call shows that the node cannot run the task. Sets

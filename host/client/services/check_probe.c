@@ -8,6 +8,7 @@
 #include "base/destination.h"
 #include "base/text/url.h"
 #include "client/services/services.h"
+#include "client/state/protected_ports.h"
 #include "client/state/share.h"
 
 #define BODY_MAX 3072
@@ -96,7 +97,10 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
                                struct net_request *request)
 {
     const struct nm_service_check *spec = probe->spec;
+    _cleanup_(nm_buf_done) struct nm_buf networks = { 0 };
     nomad_strings names = { 0 }, values = { 0 };
+    /* The job chooses the method and the body, and so could call these APIs. */
+    nm_ints denied = protected_ports_list_apis(probe->client, probe->namespace, arena);
 
     for (uint32_t i = 0; i < spec->header.n; i++) {
         if (probe->hops && nm_strcaseeq(spec->header.k[i], "host"))
@@ -106,6 +110,10 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
             nm_strings_push(arena, &values, spec->header.v[i].v[k]);
         }
     }
+    nm_buf_puts(&networks, request->fetch.allowed_networks);
+    for (uint32_t i = 0; i < denied.n; i++)
+        nm_buf_printf(&networks, ",!%d", (int)denied.v[i]);
+    request->fetch.allowed_networks = nm_arena_str(arena, nm_buf_cstr(&networks));
     request->fetch.header = "Connection: close";
     request->header_names = names.v;
     request->header_values = values.v;

@@ -56,6 +56,49 @@ static bool port_is_exempt(const nomad_strings *items, int64_t port)
     return false;
 }
 
+/* Appends the ports that the programs behind plugins have reported. */
+static void node_append_api_ports(const struct client *client, nomad_strings *texts,
+                                  struct nm_arena *arena)
+{
+    const nomad_map *attributes =
+        client->node.desc ? &client->node.desc->attributes : NULL;
+
+    for (uint32_t i = 0; attributes && i < attributes->n; i++) {
+        char *rest;
+
+        if (!nm_has_suffix(attributes->k[i], ".api_ports"))
+            continue;
+        rest = nm_arena_str(arena, attributes->v[i]);
+        for (const char *port; (port = strtok_r(rest, " ", &rest));)
+            nm_strings_push(arena, texts, port);
+    }
+}
+
+nm_ints protected_ports_list_apis(const struct client *client, const char *namespace,
+                                  struct nm_arena *arena)
+{
+    nomad_strings items, texts = { 0 };
+    nm_ints ports = { 0 };
+
+    if (client->cloud == CLOUD_NONE || client_allows_metadata(client, namespace))
+        return ports;
+    items = option_split(&client->o.options, arena);
+    if (client->plugins)
+        texts = plugins_list_api_ports(client->plugins, arena);
+    node_append_api_ports(client, &texts, arena);
+    ports.v = NM_GET_N(arena, texts.n + 1, int64_t);
+    for (uint32_t i = 0; i < texts.n; i++) {
+        int64_t port = port_parse(texts.v[i]);
+        /* Tasks must still reach the web servers of other machines. */
+        bool is_of_web = port == 80 || port == 443;
+
+        if (port && !is_of_web && !port_is_exempt(&items, port) &&
+            !protected_ports_contain(&ports, port))
+            ports.v[ports.n++] = port;
+    }
+    return ports;
+}
+
 nm_ints protected_ports_list(const struct client *client, struct nm_arena *arena)
 {
     const struct client_options *options = &client->o;

@@ -16,6 +16,11 @@ int protected_ports_check_option(const nomad_map *options, struct nm_error *rete
 /* Returns the ports of the agent, of the local services of its plugins, and of the
  * option. The ports of the agent cannot be exempted. */
 nm_ints protected_ports_list(const struct client *client, struct nm_arena *arena);
+/* Returns the ports to which jobs of the namespace cannot connect, at any address. The
+ * API of a catalog sends requests for its callers, also to the metadata service of a
+ * cloud. */
+nm_ints protected_ports_list_apis(const struct client *client, const char *namespace,
+                                  struct nm_arena *arena);
 bool protected_ports_contain(const nm_ints *ports, int64_t port);
 
 #endif

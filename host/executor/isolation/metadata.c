@@ -19,6 +19,7 @@
 #define UNIFIED_MOUNT CGROUP_MOUNT "/unified"
 #define DOWNLOADS_GROUP "no_metadata"
 #define INSTRUCTIONS_MAX (8 * METADATA_PORTS_MAX)
+#define VERDICT_BY_NETWORK_LENGTH 6
 #define COPY_ATTEMPTS_MAX 100
 #define FIELD(member) ((int)offsetof(struct __sk_buff, member))
 
@@ -26,12 +27,21 @@
  * probes that a task must answer. Google Cloud uses 443 and 8080, Azure uses 32526. */
 static const uint16_t denied_ports[] = { 80, 443, 8080, 32526 };
 
+/* The destinations of connect(2) that stay inside of a network namespace. */
+static const struct nm_ip loopback_networks[] = {
+    { .addr = 0x7f000000, .width = 32, .bits = 8 },
+    { .addr = 0, .width = 32, .bits = 32 },
+    { .addr = 0, .width = 128, .bits = 127 },
+    { .addr = 0xffff7f000000, .width = 128, .bits = 104 },
+};
+
 static const uint32_t bind_hooks[] = { BPF_CGROUP_INET4_BIND, BPF_CGROUP_INET6_BIND };
-/* The hooks of group_deny_ports() and of held_ports.c. */
-static const uint32_t port_hooks[] = { BPF_CGROUP_INET4_BIND, BPF_CGROUP_INET6_BIND,
-                                       BPF_CGROUP_INET4_POST_BIND,
-                                       BPF_CGROUP_INET6_POST_BIND,
-                                       BPF_CGROUP_INET_INGRESS };
+/* The hooks of group_deny_ports(), of group_deny_connections() and of held_ports.c. */
+static const uint32_t port_hooks[] = {
+    BPF_CGROUP_INET4_BIND,    BPF_CGROUP_INET6_BIND,      BPF_CGROUP_INET4_CONNECT,
+    BPF_CGROUP_INET6_CONNECT, BPF_CGROUP_INET4_POST_BIND, BPF_CGROUP_INET6_POST_BIND,
+    BPF_CGROUP_INET_INGRESS
+};
 
 /* Register 1 points to the context of the hook. Register 0 is the only other one used. */
 struct metadata_program {
@@ -69,12 +79,11 @@ static void program_add_ports(struct metadata_program *program)
     program_add_verdict(program, PASS);
 }
 
-/* Adds instructions that drop the packet if the peer is in the network. An IPv6 socket
- * with a mapped address has the address in remote_ip4, too. */
+/* Adds instructions that skip `skipped` further ones unless the address at the offset
+ * `field` of the context is in the network. */
 static void program_add_network(struct metadata_program *program,
-                                const struct nm_ip *network)
+                                const struct nm_ip *network, int field, int skipped)
 {
-    int field = network->width == 32 ? FIELD(remote_ip4) : FIELD(remote_ip6);
     nm_u128 mask = nm_ip_mask(network->width, network->bits);
     int word_count = network->width / 32;
 
@@ -84,10 +93,20 @@ static void program_add_network(struct metadata_program *program,
         program_add(program, BPF_LDX | BPF_MEM | BPF_W, field + 4 * word, 0);
         program_add(program, BPF_ALU | BPF_AND | BPF_K, 0,
                     htonl((uint32_t)(mask >> shift)));
-        program_add(program, BPF_JMP32 | BPF_JNE | BPF_K, 3 * words_left + 2,
+        program_add(program, BPF_JMP32 | BPF_JNE | BPF_K, 3 * words_left + skipped,
                     htonl((uint32_t)(network->addr >> shift)));
     }
+}
+
+/* Adds VERDICT_BY_NETWORK_LENGTH instructions that drop only in this network namespace.
+ */
+static void program_add_verdict_by_network(struct metadata_program *program,
+                                           uint64_t network_id)
+{
+    program_add(program, BPF_JMP | BPF_CALL, 0, BPF_FUNC_get_netns_cookie);
+    program_add(program, BPF_JMP32 | BPF_JNE | BPF_K, 2, (uint32_t)network_id);
     program_add_verdict(program, DROP);
+    program_add_verdict(program, PASS);
 }
 
 int bpf_program_load(const struct bpf_insn *instructions, uint32_t count, uint32_t type,
@@ -154,8 +173,13 @@ static int group_deny_metadata(const char *folder, struct nm_error *reterr)
     struct nm_ip network;
 
     program_add_ports(&program);
-    while (nm_networks_next(&networks, &network))
-        program_add_network(&program, &network);
+    while (nm_networks_next(&networks, &network)) {
+        /* An IPv6 socket with a mapped address has the address in remote_ip4, too. */
+        program_add_network(&program, &network,
+                            network.width == 32 ? FIELD(remote_ip4) : FIELD(remote_ip6),
+                            2);
+        program_add_verdict(&program, DROP);
+    }
     program_add_verdict(&program, PASS);
     return bpf_program_attach(bpf_program_load(program.instructions, program.count,
                                                BPF_PROG_TYPE_CGROUP_SKB,
@@ -176,14 +200,11 @@ static int group_deny_ports(const char *folder, const int64_t ports[METADATA_POR
     program_add(&program, BPF_LDX | BPF_MEM | BPF_W,
                 (int)offsetof(struct bpf_sock_addr, user_port), 0);
     for (size_t i = 0; i < METADATA_PORTS_MAX; i++) {
-        if (!ports[i])
+        if (ports[i] <= 0)
             continue;
-        /* The first jump skips the call, the second jump, and both verdicts. */
-        program_add(&program, BPF_JMP32 | BPF_JNE | BPF_K, 6, htons((uint16_t)ports[i]));
-        program_add(&program, BPF_JMP | BPF_CALL, 0, BPF_FUNC_get_netns_cookie);
-        program_add(&program, BPF_JMP32 | BPF_JNE | BPF_K, 2, (uint32_t)network_id);
-        program_add_verdict(&program, DROP);
-        program_add_verdict(&program, PASS);
+        program_add(&program, BPF_JMP32 | BPF_JNE | BPF_K, VERDICT_BY_NETWORK_LENGTH,
+                    htons((uint16_t)ports[i]));
+        program_add_verdict_by_network(&program, network_id);
     }
     program_add_verdict(&program, PASS);
     for (size_t i = 0; i < NM_COUNT(bind_hooks) && code == 0; i++)
@@ -192,6 +213,47 @@ static int group_deny_ports(const char *folder, const int64_t ports[METADATA_POR
                                                    bind_hooks[i], "no_agent_ports"),
                                   bind_hooks[i], folder, reterr);
     return code;
+}
+
+/* Refuses connect(2) to the negated ports for addresses of `width` bits. The loopback
+ * interfaces of other network namespaces stay open if the kernel can identify them. */
+static int group_deny_connections(const char *folder,
+                                  const int64_t ports[METADATA_PORTS_MAX], int width,
+                                  struct nm_error *reterr)
+{
+    uint32_t hook = width == 32 ? BPF_CGROUP_INET4_CONNECT : BPF_CGROUP_INET6_CONNECT;
+    size_t field = width == 32 ? offsetof(struct bpf_sock_addr, user_ip4)
+                               : offsetof(struct bpf_sock_addr, user_ip6);
+    struct metadata_program program = { .count = 0 };
+    int denied_count = 0;
+    uint64_t network_id;
+
+    if (bpf_read_network_id(&network_id, reterr) < 0)
+        return reterr->code;
+    for (size_t i = 0; i < METADATA_PORTS_MAX; i++)
+        denied_count += ports[i] < 0;
+    program_add(&program, BPF_LDX | BPF_MEM | BPF_W,
+                (int)offsetof(struct bpf_sock_addr, user_port), 0);
+    /* Each jump skips the remaining ones and the verdict. */
+    for (int i = 0, left = denied_count; left > 0; i++)
+        if (ports[i] < 0)
+            program_add(&program, BPF_JMP32 | BPF_JEQ | BPF_K, --left + 2,
+                        htons((uint16_t)-ports[i]));
+    program_add_verdict(&program, PASS);
+    if (denied_count) { /* The kernel rejects unreachable instructions. */
+        for (size_t i = 0; network_id && i < NM_COUNT(loopback_networks); i++) {
+            if (loopback_networks[i].width != width)
+                continue;
+            program_add_network(&program, &loopback_networks[i], (int)field,
+                                VERDICT_BY_NETWORK_LENGTH);
+            program_add_verdict_by_network(&program, network_id);
+        }
+        program_add_verdict(&program, DROP);
+    }
+    return bpf_program_attach(bpf_program_load(program.instructions, program.count,
+                                               BPF_PROG_TYPE_CGROUP_SOCK_ADDR, hook,
+                                               "no_api_ports"),
+                              hook, folder, reterr);
 }
 
 /* Returns a descriptor of the program that a group has at a hook, or -errno. The error is
@@ -267,6 +329,10 @@ int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
         code = group_deny_metadata(folder, reterr);
         if (code == 0)
             code = group_deny_ports(folder, ports, reterr);
+        if (code == 0)
+            code = group_deny_connections(folder, ports, 32, reterr);
+        if (code == 0)
+            code = group_deny_connections(folder, ports, 128, reterr);
     }
     return code;
 }

@@ -7,6 +7,8 @@
  *
  * Two more programs refuse bind(2) for protected ports in the agent's network
  * namespace. Otherwise a task could take these ports while their service restarts.
+ * Two others refuse connect(2) for the ports of APIs that send requests for their
+ * callers.
  *
  * Machines with version 1 have such a hierarchy, too, in /sys/fs/cgroup/unified. */
 #ifndef NM_EXECUTOR_METADATA_H
@@ -17,8 +19,8 @@
 #define METADATA_PORTS_MAX 256
 
 /* Creates NOMAD_NO_METADATA_GROUP and NOMAD_NO_METADATA_SLICE if they are missing, and
- * attaches the programs to them. Unused entries of `ports` are 0.
- * Before Linux 5.14, the ports are not protected. */
+ * attaches the programs to them. Unused entries of `ports` are 0. A positive entry denies
+ * bind(2), but only since Linux 5.14. A negated port denies connect(2). */
 int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
                            struct nm_error *reterr);
 /* Sets group->filtered for a task. With version 2, attaches the programs to the task's

@@ -12,7 +12,7 @@ import uuid
 
 import pytest
 
-from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, launcher_allow, wait_until
+from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, free_ports, launcher_allow, wait_until
 from lib.consul import Consul
 from lib.engine import Engine
 from lib.go_plugin import driver_install
@@ -437,6 +437,49 @@ def test_ports_of_stopped_services_are_not_taken(own_filter_group):
         check_contains(job_events(agent, 'forward', namespace), event)
     check_contains(agent.wait_for_log(agent.wait_for_alloc('bind', 'complete')['ID'], 'the end'),
                    ('EPERM ' * len(denied) + 'bound ' * len(free)) * 2 + 'the end')
+
+
+CONNECT = '''
+import errno, socket
+for family, host, port in %s:
+    print(errno.errorcode.get(socket.socket(getattr(socket, family)).connect_ex((host, port)), 'connected'), end=' ')
+print('the end')
+'''
+
+
+def test_job_registers_no_check_in_consul(own_filter_group):
+    """Consul would show the answer of the metadata service in the output of this check."""
+    ethernet_create()
+    https, = free_ports(1)
+    consul = Consul(f'ports {{ https = {https} }}', mesh=True).start()
+    agent = agent_create(False, CLIENT_CONFIG + f'consul {{\n address = "{consul.addr}"\n}}\n'
+                                'client {\n options {\n "metadata.namespaces" = "trusted"\n}\n}\n')
+    agent.env['AZURE_ENV_URL'] = 'http://169.254.169.254/instance'
+    cloud_start(agent.dir / 'cloud')
+    agent.start().cli('namespace', 'apply', 'trusted')
+    check = json.dumps({'Name': 'stolen', 'HTTP': 'http://169.254.169.254/0', 'Interval': '1s'})
+    job_submit(agent, 'check', shell('exec sleep 600'), kind='service', group=f'''
+        service {{\n name = "check"\n address = "127.0.0.1"\n port = "{consul.port}"
+        check {{\n type = "http"\n method = "PUT"\n path = "/v1/agent/check/register"\n body = {json.dumps(check)}
+        interval = "1s"\n timeout = "30s"\n}}\n}}''')
+    consul.until(lambda: any(found['Output'] for found in consul.call('GET', 'agent/checks').values()), 'a result of the check')
+    check_contains(' '.join(found['Output'] for found in consul.call('GET', 'agent/checks').values()), SETTING)
+    agent.cli('job', 'stop', '-detach', 'check')
+
+    targets = [('AF_INET', '127.0.0.1', consul.port), ('AF_INET6', '::ffff:127.0.0.1', consul.port), ('AF_INET6', '::1', 8500),
+               ('AF_INET', NODE_IP, https), ('AF_INET6', f'::ffff:{NODE_IP}', consul.port), ('AF_INET', '127.0.0.1', consul.grpc)]
+    expected = {'host': 'EPERM ' * 5 + 'connected ', 'bridge': 'ECONNREFUSED ' * 3 + 'EPERM EPERM ECONNREFUSED '}
+    for mode in expected:
+        job_submit(agent, mode, f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(CONNECT % targets)}]',
+                   group=f'network {{\n mode = "{mode}"\n}}')
+    register = f"curl -fsS --unix-socket $(echo $CONSUL_HTTP_ADDR | cut -c8-) -XPUT -d '{check}' http://consul/v1/agent/check/register"
+    for namespace, event in ('default', SETTING), ('trusted', 'Exit Code: 0'):
+        fail_unless('stolen' not in consul.call('GET', 'agent/checks'), 'the job has registered a check')
+        job_submit(agent, 'native', shell(register), namespace=namespace,
+                   group='network {\n mode = "bridge"\n}\nservice {\n name = "native"\n port = "80"\n connect {\n native = true\n}\n}')
+        check_contains(job_events(agent, 'native', namespace), event)
+    for mode, results in expected.items():
+        check_contains(agent.wait_for_log(agent.wait_for_alloc(mode, 'complete')['ID'], 'the end'), results + 'the end')
 
 
 # A socket keeps the control group and the user of its creator, so the test can use it in the place of the task.

@@ -89,15 +89,19 @@ struct plugin *REPLACED(plugins_of_kind)(struct plugins *plugins, int kind, size
     return NULL;
 }
 
+nomad_strings REPLACED(plugins_list_api_ports)(struct plugins *plugins,
+                                               struct nm_arena *arena)
+{
+    return (nomad_strings){ 0 };
+}
+
 nomad_strings REPLACED(plugins_list_local_ports)(struct plugins *plugins,
                                                  struct nm_arena *arena)
 {
     return (nomad_strings){ 0 };
 }
 
-void REPLACED(plugins_set_ineligible)(struct plugins *plugins, bool node_is_ineligible)
-{
-}
+void REPLACED(plugins_set_ineligible)(struct plugins *plugins, bool node_is_ineligible) {}
 
 int REPLACED(plugin_kind)(const struct plugin *plugin)
 {

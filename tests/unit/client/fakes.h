@@ -193,6 +193,11 @@ nomad_strings plugins_list_local_ports(struct plugins *plugins, struct nm_arena 
     return (nomad_strings){ 0 };
 }
 
+nomad_strings plugins_list_api_ports(struct plugins *plugins, struct nm_arena *arena)
+{
+    return plugins_list_local_ports(plugins, arena);
+}
+
 const char *plugin_fact(const struct plugin *plugin, enum plugin_fact fact)
 {
     (void)plugin;
