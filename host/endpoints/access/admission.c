@@ -74,17 +74,18 @@ static void admission_report(const struct nm_error *error, void *resp, void *arg
     nm_arena_unref(ask->arena);
 }
 
-/* Asks the leader whether the token has any right. */
+/* Asks the leader of the region that will answer whether the token has any right. */
 static void admission_check_token(struct server *server, const struct rpc_envelope *env,
                                   rpc_guard_cb *go, void *arg)
 {
     struct nm_arena *arena = nm_arena_new();
     struct nm_acl_allows_request *req = NM_NEW(arena, nm_acl_allows_request);
     struct admission_state *ask = NM_GET(arena, struct admission_state);
+    bool is_local = env->method->local_only || env->method->mode == RPC_LOCAL;
 
     *ask = (struct admission_state){ .go = go, .arg = arg, .arena = arena };
     req->need = "ANYTHING";
-    req->opt.region = server_region(server);
+    req->opt.region = nm_arena_str(arena, is_local ? server_region(server) : env->region);
     req->opt.auth_token = nm_arena_str(arena, env->token);
     rpc_local(server_rpc(server), RPC_acl_allows, req, admission_report, ask);
 }

@@ -120,17 +120,22 @@ static int machine_check_node_count(struct endpoint_call *call,
                    limit);
 }
 
-/* Checks that the node whose token the call has is in the pool of the certificate. */
+/* Checks that the node whose token the call has is in the pool of the certificate. A
+ * server of another region cannot check this, so it must not forward such a call. */
 static int machine_check_caller_pool(struct endpoint_call *call, struct nm_error *error)
 {
     const char *node_pool = call->rpc->peer.node_pool, *token;
+    bool is_from_region = *call->rpc->peer.region;
     const struct nm_node *node;
 
-    if (nm_empty(node_pool) || !call->rpc->method->whose.thing ||
+    if ((nm_empty(node_pool) && !is_from_region) || !call->rpc->method->whose.thing ||
         (!call->options && !call->write_options))
         return 0;
     token = call->options ? call->options->auth_token : call->write_options->auth_token;
     node = endpoint_resolve_node(call->server, nm_s(token), call->arena).node;
+    if (node && is_from_region)
+        return nm_fail(error, NM_EDENIED, "%s: a node must call its own region directly",
+                       nm_code_text(NM_EDENIED));
     if (!node || nm_streq(node->node_pool, node_pool))
         return 0;
     return nm_fail(error, NM_EDENIED,

@@ -12,6 +12,9 @@
 /* Limits for the valid one-time tokens of one ACL token, and of the region. */
 #define ONE_TIME_OWN_MAX 16
 #define ONE_TIME_ALL_MAX 4096
+/* The reset index of a region that has only copies of ACL objects. No bootstrap has this
+ * index, and logins do not change it. */
+#define COPIED_RESET_INDEX 1
 
 /* ---- reads ------------------------------------------------------------------------- */
 static void acl_token_watch(struct endpoint_call *call, struct store_watch *watch)
@@ -445,6 +448,19 @@ static void data_file_read_word(struct server *server, const char *name, char *r
     ret[strcspn(ret, " \r\n\t")] = '\0';
 }
 
+/* Returns the reset index that another bootstrap needs, or 0 if the first one is open.
+ * Replication copies no record of the bootstrap, but its region can become authoritative.
+ * The index of a table also counts if all its rows were deleted. */
+static uint64_t acl_bootstrap_get_index(const struct store *store)
+{
+    if (store_index(store, STORE_ACL_BOOTSTRAP))
+        return store_index(store, STORE_ACL_BOOTSTRAP);
+    if (store_index(store, STORE_ACL_TOKENS) || store_index(store, STORE_ACL_POLICIES) ||
+        store_index(store, STORE_ACL_AUTH_METHODS))
+        return COPIED_RESET_INDEX;
+    return 0;
+}
+
 /* Returns the index that the operator wrote into the file acl-bootstrap-reset, or 0. */
 static uint64_t acl_bootstrap_read_reset_index(struct server *server)
 {
@@ -477,9 +493,9 @@ static void acl_bootstrap(struct endpoint_call *call)
     const struct nm_acl_token_bootstrap_request *in = call->req;
     struct nm_acl_token_bootstrap_request *req =
         NM_NEW(call->arena, nm_acl_token_bootstrap_request);
-    uint64_t done = store_index(endpoint_store(call), STORE_ACL_BOOTSTRAP);
+    uint64_t done = acl_bootstrap_get_index(endpoint_store(call));
 
-    /* The command checks this again, but strangers must not be able to fill the log. */
+    /* The command checks only the record, and strangers must not fill the log. */
     req->reset_index = acl_bootstrap_read_reset_index(call->server);
     if (done && req->reset_index != done) {
         endpoint_fail_http(call, 400, "ACL bootstrap already done (reset index: %llu)",

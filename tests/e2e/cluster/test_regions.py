@@ -11,7 +11,9 @@ import time
 import pytest
 
 from lib import BUILD, Failure, PlainAgent, check_contains
-from lib.installed import cluster_wait_until_ready, regions_connect, regions_create
+from lib.installed import (cluster_wait_until_ready, regions_connect, regions_create,
+                           regions_start)
+from lib.wire_node import Node
 
 THREE_SERVERS = pytest.param(3, marks=pytest.mark.full)
 each_size = pytest.mark.parametrize('server_count', [1, THREE_SERVERS])
@@ -220,6 +222,37 @@ def test_with_certificates(server_count):
     for s in w.east.servers:
         s.spawn()
     west.until(lambda: west.get('/v1/nodes?region=east'), 'the region answers again')
+
+
+def test_tokens_of_another_region():
+    """A local token works through other regions, but the identity of a node does not."""
+    ((first,), (client,)), ((east,), _) = regions_start(['global', 'east'])
+    client.token = east.put('/v1/acl/token', {'Type': 'management'})['SecretID']
+    large = {'Path': 'large', 'Items': {'text': 'x' * 65500}}
+    expect_refusal(lambda: client.put('/v1/var/large', large), 'Permission denied')
+    client.put('/v1/var/large?region=east', large)
+
+    node = Node(first)
+    node.close()
+    path = f'/v1/node/{node.id}?region=global'
+    first.token = east.token = node.token
+    assert first.get(path)
+    expect_refusal(lambda: east.get(path), 'a node must call its own region')
+
+
+def test_region_becomes_authoritative():
+    """The region has copies of the tokens, but no record of the bootstrap."""
+    east = World(1).join_regions().east.server
+    east.kill()
+    with east.cluster_config() as config:
+        config['server']['authoritative_region'] = 'east'
+    east.spawn()
+    east.until(lambda: east.get('/v1/acl/tokens'), 'a leader')
+    with pytest.raises(Failure, match=r'already done \(reset index: 1\)'):
+        east.put('/v1/acl/bootstrap')
+    (east.data / 'server/acl-bootstrap-reset').write_text('1')
+    assert east.put('/v1/acl/bootstrap')['Type'] == 'management'
+    expect_refusal(lambda: east.put('/v1/acl/bootstrap'), 'ACL bootstrap already done')
 
 
 @each_size
