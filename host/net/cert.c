@@ -8,6 +8,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "base/crypto/untrusted.h"
+
 #define SERIAL_BITS 128
 /* A backdated certificate can begin so many seconds before its new authority. */
 #define BACKDATED_MAX 3600
@@ -105,7 +107,9 @@ static X509 *cert_find_authority(const struct nm_buf *pem, EVP_PKEY *key,
 static EVP_PKEY *cert_read_public_key(const struct nm_buf *pem, struct nm_error *error)
 {
     _cleanup_(bio_freep) BIO *bio =
-        pem->n <= CERT_PUBLIC_KEY_MAX ? BIO_new_mem_buf(pem->p, (int)pem->n) : NULL;
+        pem->n <= CERT_PUBLIC_KEY_MAX && nm_pem_is_safe(pem->p, pem->n)
+            ? BIO_new_mem_buf(pem->p, (int)pem->n)
+            : NULL;
     EVP_PKEY *key =
         bio ? PEM_read_bio_PUBKEY(bio, NULL, cert_refuse_password, NULL) : NULL;
 

@@ -15,6 +15,7 @@
 #include <netinet/tcp.h>
 #include <unistd.h>
 
+#include "base/crypto/untrusted.h"
 #include "base/curl.h"
 #include "base/destination.h"
 #include "base/text/url.h"
@@ -418,6 +419,14 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
     return fd;
 }
 
+static CURLcode transfer_limit_peer(CURL *curl, void *context, void *arg)
+{
+    (void)curl;
+    (void)arg;
+    nm_tls_limit_peers(context);
+    return CURLE_OK;
+}
+
 static CURLcode transfer_on_tls(CURL *curl, void *context, void *arg)
 {
     static const struct net_tls_options defaults = {
@@ -427,7 +436,7 @@ static CURLcode transfer_on_tls(CURL *curl, void *context, void *arg)
     struct net_tls **tls =
         transfer->tls ? &transfer->tls : &transfer->fetcher->system_tls;
 
-    (void)curl;
+    transfer_limit_peer(curl, context, NULL);
     if (!*tls && net_tls_new(&defaults, tls, NM_UNREAD) < 0)
         return CURLE_SSL_CACERT_BADFILE;
     if (transfer->certificate_names &&
@@ -636,6 +645,7 @@ static void transfer_set_tls(struct net_transfer *transfer,
         struct curl_blob blob = { pem, strlen(pem), CURL_BLOB_COPY };
 
         curl_easy_setopt(curl, CURLOPT_CAINFO_BLOB, &blob);
+        curl_easy_setopt(curl, CURLOPT_SSL_CTX_FUNCTION, transfer_limit_peer);
     }
     if (!nm_empty(request->server_name) && nm_has_prefix(fetch->url, "https://"))
         transfer_set_server_name(transfer, request->server_name);

@@ -9,6 +9,8 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include "base/crypto/untrusted.h"
+
 #define KEY_MAX 4096u
 /* A new certificate is backdated by 1/20 of its lifetime, because clocks differ. */
 #define SLACK_SHARE 20
@@ -47,8 +49,9 @@ static EVP_PKEY *renew_read_private_key(const struct nm_buf *pem)
 static EVP_PKEY *renew_read_public_key(const struct nm_buf *pem)
 {
     BIO *bio = renew_open_text(pem);
-    EVP_PKEY *key =
-        bio && pem->n <= KEY_MAX ? PEM_read_bio_PUBKEY(bio, NULL, NULL, NULL) : NULL;
+    EVP_PKEY *key = bio && pem->n <= KEY_MAX && nm_pem_is_safe(pem->p, pem->n)
+                        ? PEM_read_bio_PUBKEY(bio, NULL, NULL, NULL)
+                        : NULL;
 
     BIO_free(bio);
     return key;
@@ -363,7 +366,9 @@ int cert_renew(const struct cert_request *ask, const struct nm_buf *ca,
                const struct nm_buf *issuer_pem, const struct nm_buf *issuer_key,
                int64_t now, struct nm_buf *cert, struct nm_error *reterr)
 {
-    int r = chain_check(&ask->cert, ca, now, ask->accept_expired, reterr);
+    int r = nm_pem_is_safe(ask->cert.p, ask->cert.n)
+                ? chain_check(&ask->cert, ca, now, ask->accept_expired, reterr)
+                : nm_fail(reterr, -EACCES, NM_UNSAFE_CHAIN_TEXT);
     X509 *old = r == 0 ? renew_read_cert(&ask->cert) : NULL,
          *issuer = renew_read_cert(issuer_pem), *certificate = NULL;
     EVP_PKEY *key = renew_read_public_key(&ask->key),

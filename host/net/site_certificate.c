@@ -8,6 +8,8 @@
 #include <openssl/x509v3.h>
 #include <time.h>
 
+#include "base/crypto/untrusted.h"
+
 #define TEXT_MAX (16u << 10) /* bytes of chain and key together */
 #define NAMES_MAX 100
 
@@ -100,7 +102,9 @@ bool site_certificate_parse(const char *chain, const char *key, struct nm_arena 
                             struct site_certificate *ret)
 {
     BIO *input = BIO_new_mem_buf(chain, -1), *output = BIO_new(BIO_s_mem());
-    bool is_valid = input && output && strlen(chain) + strlen(key) <= TEXT_MAX;
+    bool is_valid = input && output && strlen(chain) + strlen(key) <= TEXT_MAX &&
+                    nm_pem_is_safe(chain, strlen(chain)) &&
+                    nm_pem_is_safe(key, strlen(key));
     X509 *next;
 
     *ret = (struct site_certificate){ 0 };

@@ -18,9 +18,12 @@
 #include <unistd.h>
 
 #include "base/crypto/authorities.h"
+#include "base/crypto/untrusted.h"
 
 #define OUTPUT_KEPT_MAX (128u << 10) /* bytes; a larger output buffer is not reused */
 #define RECORD 16384
+/* OpenSSL keeps the chain of a client, at more than ten times its size. */
+#define CLIENT_CHAIN_BYTES_MAX (32 << 10)
 /* Response for browsers that send plain HTTP to a port with TLS. */
 #define PLAIN_HTTP                                                                       \
     "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
@@ -189,6 +192,9 @@ int net_tls_new(const struct net_tls_options *options, struct net_tls **ret,
     /* OpenSSL sends two tickets by default, and decodes the certificate of the client
      * again for each of them. */
     SSL_CTX_set_num_tickets(ctx, 1);
+    /* Sessions resume only with tickets. The cache would keep 20,480 chains. */
+    SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    nm_tls_limit_peers(ctx);
     *ret = nm_alloc(sizeof **ret);
     **ret = (struct net_tls){ ctx, 1 };
     return 0;
@@ -352,6 +358,12 @@ static void tls_record_error(struct conn_tls *tls)
                  nm_s(ERR_reason_error_string(code)));
     else if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
         snprintf(tls->fault, sizeof tls->fault, "the peer presents no certificate");
+    else if (reason == SSL_R_EXCESSIVE_MESSAGE_SIZE)
+        snprintf(tls->fault, sizeof tls->fault,
+                 "the certificate chain or the handshake of the peer is too long");
+    else if (reason == SSL_R_UNSUPPORTED_ELLIPTIC_CURVE)
+        snprintf(tls->fault, sizeof tls->fault,
+                 "a certificate of the peer does not use a named elliptic curve");
     else if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED)
         snprintf(tls->fault, sizeof tls->fault,
                  "the certificate of the peer is not trusted: %s",
@@ -447,6 +459,7 @@ void net_tls_accept(struct net_conn *conn, struct net_tls *tls, bool ask)
     struct conn_tls *conn_tls = conn_tls_new(conn, tls);
 
     SSL_set_accept_state(conn_tls->ssl);
+    SSL_set_max_cert_list(conn_tls->ssl, CLIENT_CHAIN_BYTES_MAX);
     SSL_set_verify(
         conn_tls->ssl,
         ask ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE, NULL);

@@ -3,6 +3,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 
+#include "base/crypto/untrusted.h"
 #include "proxy/internal.h"
 
 #define PORT_MAX 65535
@@ -132,6 +133,7 @@ int proxy_tls_new(const struct nm_proxy_config *config, SSL_CTX **ret,
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(tls, 0);
     SSL_CTX_set_mode(tls, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    nm_tls_limit_peers(tls);
     *ret = tls;
     return 0;
 }

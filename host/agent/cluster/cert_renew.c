@@ -15,6 +15,7 @@
 #include "agent/modules.h"
 #include "base/backoff.h"
 #include "base/clock.h"
+#include "base/crypto/untrusted.h"
 #include "endpoints/endpoints.h"
 #include "net/net.h"
 
@@ -261,6 +262,8 @@ static int renewal_check_holder(const struct agent *ag, const struct rpc_call *c
     if (call->peer.local)
         return 0;
     nm_buf_puts(&pem, nm_s(in->cert));
+    if (!nm_pem_is_safe(pem.p, pem.n))
+        return nm_fail(error, -EACCES, NM_UNSAFE_CHAIN_TEXT);
     if (cert_get_holder(&pem, ag->set.region, &holder, error) < 0)
         return error->code;
     if (holder.is_server || !ag->server ||

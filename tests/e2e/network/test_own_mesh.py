@@ -476,6 +476,7 @@ def check_strangers(mesh):
             fail_unless(not tls_reaches_task(address, pem), f'the proxy of {node} accepts {pem}')
     mesh.until(lambda: tls_reaches_task(mesh.proxy_of('own'), genuine(8)), 'a connection with the longest chain of the authority')
     fail_unless(not tls_reaches_task(mesh.proxy_of('own'), genuine(50)), 'nomad-proxy accepts a huge chain')
+    fail_unless(not tls_reaches_task(mesh.proxy_of('own'), genuine(16)), 'nomad-proxy decodes more than 16 certificates')
 
 
 def check_impostors(mesh):

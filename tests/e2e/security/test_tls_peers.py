@@ -9,6 +9,7 @@ import shutil
 import socket
 import socketserver
 import ssl
+import struct
 import subprocess
 import tempfile
 import threading
@@ -137,6 +138,44 @@ def test_servers_of_jobs_and_plugins(verifies):
         assert not any(consul.received)
     else:
         agent.until(lambda: any(b'/v1/kv/word' in data for data in consul.received), 'the request of the template')
+
+
+def test_expensive_chains():
+    """OpenSSL decodes each certificate on the event loop, even an unused one. A key with its own curve can take 0.2 seconds."""
+    agent = Agent().start()
+    tls, folder = agent.etc / 'tls', pathlib.Path(tempfile.mkdtemp())
+
+    def padding_create(*options):
+        return subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=unused',
+                               '-keyout', folder / 'unused.key', *options], check=True, capture_output=True, text=True).stdout
+
+    def chain_create(padding):
+        end = '-----END CERTIFICATE-----\n'
+        (folder / 'chain.pem').write_text((tls / 'cli.pem').read_text().split(end)[0] + end + (tls / 'issuer.pem').read_text() + padding)
+        return folder / 'chain.pem', tls / 'cli-key.pem'
+
+    def is_accepted(padding, version):
+        context = ssl.create_default_context(cafile=tls / 'ca.pem')
+        context.maximum_version = version
+        context.load_cert_chain(*chain_create(padding))
+        with socket.create_connection((agent.ip, agent.rpc), 60) as plain, contextlib.suppress(ssl.SSLError, ConnectionError):
+            plain.sendall(b'\4')
+            with context.wrap_socket(plain, server_hostname='localhost') as connection:
+                connection.sendall(b'\3' + struct.pack('>BBHII', 0, 2, 1, 0, 0))  # a ping of yamux
+                return bool(connection.recv(1))
+        return False
+
+    named, explicit = padding_create(), padding_create('-pkeyopt', 'ec_param_enc:explicit')
+    large = padding_create('-addext', 'subjectAltName=' + ','.join(f'DNS:host{number}.example' for number in range(1200)))
+    for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
+        assert [is_accepted(padding, version) for padding in (named * 14, large, named * 15, large * 2, explicit)] == [True, True, False, False, False]
+
+    for name, padding in ('named', named * 14), ('explicit', explicit):
+        service = Peer(chain_create(padding))
+        check = block('check', type='http', protocol='https', path='/', interval='1s', timeout='30s', tls_skip_verify=True)
+        job_submit(agent, name, 'exec sleep infinity',
+                   group=f'network {{\nport "p" {{\nstatic = {service.port}\n}}\n}}\nservice {{\nprovider = "nomad"\nport = "p"\n{check}}}')
+        service.check(agent, name == 'named', name)
 
 
 def test_migration_needs_an_agent_of_the_region():

@@ -7,9 +7,14 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
+#include <openssl/core_names.h>
+#include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/ssl.h>
 
+#include "base/crypto/untrusted.h"
 #include "net/cert.h"
+#include "net/site_certificate.h"
 
 #define NOW INT64_C(1800000000)
 #define DAY 86400
@@ -312,12 +317,150 @@ static void chain_determines_expiry_and_renewal(void **state)
     pair_done(&ca);
 }
 
+/* Appends a certificate whose key defines its own curve, and stores this key. */
+static void explicit_curve_append(struct nm_buf *chain, struct nm_buf *public_key)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    X509 *certificate = X509_new();
+    BIO *output = BIO_new(BIO_s_mem());
+    char *text;
+    long length;
+
+    assert_true(EVP_PKEY_set_utf8_string_param(key, OSSL_PKEY_PARAM_EC_ENCODING,
+                                               OSSL_PKEY_EC_ENCODING_EXPLICIT));
+    assert_true(PEM_write_bio_PUBKEY(output, key));
+    length = BIO_get_mem_data(output, &text);
+    nm_buf_put(public_key, text, (size_t)length);
+    assert_true(BIO_reset(output));
+    X509_gmtime_adj(X509_getm_notBefore(certificate), 0);
+    X509_gmtime_adj(X509_getm_notAfter(certificate), 0);
+    assert_true(X509_set_pubkey(certificate, key) &&
+                X509_sign(certificate, key, EVP_sha256()) &&
+                PEM_write_bio_X509(output, certificate));
+    length = BIO_get_mem_data(output, &text);
+    nm_buf_put(chain, text, (size_t)length);
+    BIO_free(output);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
+static void expensive_texts_are_not_decoded(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf public_key = { 0 }, chain = { 0 };
+    struct pair ca = authority_make(NULL, 0), own = { 0 }, next = { 0 };
+    struct cert_request request = { 0 };
+    struct site_certificate site;
+    const char *name = "shop.example";
+    const struct cert_leaf leaf = { .common_name = name, .dns = &name, .dns_n = 1 };
+
+    (void)state;
+    assert_int_equal(
+        cert_make(&leaf, &ca.cert, &ca.key, DAY, NOW, &own.cert, &own.key, NM_UNREAD), 0);
+    assert_int_equal(
+        cert_request_new(&own.cert, &own.key, &request, &next.key, NM_UNREAD), 0);
+    nm_buf_put(&chain, own.cert.p, own.cert.n);
+    for (int count = 2; count <= NM_CHAIN_CERTIFICATES_MAX + 1; count++) {
+        nm_buf_printf(&chain, "%s\ncomment\n", nm_buf_cstr(&ca.cert));
+        assert_int_equal(nm_pem_is_safe(chain.p, chain.n),
+                         count <= NM_CHAIN_CERTIFICATES_MAX);
+    }
+    for (int is_explicit = 0; is_explicit < 2; is_explicit++) {
+        if (is_explicit)
+            explicit_curve_append(&request.cert, &public_key);
+        assert_int_equal(site_certificate_parse(nm_buf_cstr(&request.cert),
+                                                nm_buf_cstr(&own.key), arena, &site),
+                         !is_explicit);
+        assert_int_equal(
+            cert_renew(&request, &ca.cert, &ca.cert, &ca.key, NOW, &next.cert, NM_UNREAD),
+            is_explicit ? -EACCES : 0);
+    }
+    assert_false(nm_pem_is_safe(public_key.p, public_key.n));
+    nm_buf_clear(&chain);
+    nm_buf_printf(&chain, "-----BEGIN A-----\n!\n-----END B-----\n%s",
+                  nm_buf_cstr(&public_key));
+    assert_false(nm_pem_is_safe(chain.p, chain.n));
+    cert_request_done(&request);
+    pair_done(&next);
+    pair_done(&own);
+    pair_done(&ca);
+}
+
+/* Returns true if a limited context can begin a handshake with only this group. */
+static bool group_is_allowed(const char *group)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_method());
+    SSL *ssl;
+    bool is_allowed;
+
+    nm_tls_limit_peers(context);
+    assert_true(SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION));
+    assert_true(SSL_CTX_set1_groups_list(context, group));
+    ssl = SSL_new(context);
+    SSL_set_bio(ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
+    is_allowed = SSL_get_error(ssl, SSL_connect(ssl)) == SSL_ERROR_WANT_READ;
+    SSL_free(ssl);
+    SSL_CTX_free(context);
+    ERR_clear_error();
+    return is_allowed;
+}
+
+static void large_finite_fields_are_refused(void **state)
+{
+    (void)state;
+    assert_true(group_is_allowed("P-256"));
+    assert_true(group_is_allowed("ffdhe2048"));
+    assert_false(group_is_allowed("ffdhe8192"));
+}
+
+static void key_updates_are_limited(void **state)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_method());
+    struct pair own = authority_make(NULL, 0);
+    BIO *certificate_text = BIO_new_mem_buf(own.cert.p, (int)own.cert.n),
+        *key_text = BIO_new_mem_buf(own.key.p, (int)own.key.n), *near, *far;
+    X509 *certificate = PEM_read_bio_X509(certificate_text, NULL, NULL, NULL);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(key_text, NULL, NULL, NULL);
+    SSL *client, *server;
+    int count = 0;
+    char byte;
+
+    (void)state;
+    nm_tls_limit_peers(context);
+    assert_true(SSL_CTX_use_cert_and_key(context, certificate, key, NULL, 1));
+    client = SSL_new(context);
+    server = SSL_new(context);
+    assert_true(BIO_new_bio_pair(&near, 0, &far, 0));
+    SSL_set_bio(client, near, near);
+    SSL_set_bio(server, far, far);
+    for (int round = 0; round < 3; round++) {
+        SSL_connect(client);
+        SSL_accept(server);
+    }
+    while (count < 1000 && SSL_key_update(client, SSL_KEY_UPDATE_NOT_REQUESTED) &&
+           SSL_write(client, "a", 1) == 1 && SSL_read(server, &byte, 1) == 1)
+        count++;
+    assert_int_equal(count, 256);
+    ERR_clear_error();
+    SSL_free(client);
+    SSL_free(server);
+    SSL_CTX_free(context);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+    BIO_free(certificate_text);
+    BIO_free(key_text);
+    pair_done(&own);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(certificate_contains_the_requested_data),
         cmocka_unit_test(public_key_can_be_signed),
         cmocka_unit_test(certificate_without_permission_is_rejected),
+        cmocka_unit_test(expensive_texts_are_not_decoded),
+        cmocka_unit_test(large_finite_fields_are_refused),
+        cmocka_unit_test(key_updates_are_limited),
         cmocka_unit_test(renewal_needs_the_old_key),
         cmocka_unit_test(chain_determines_expiry_and_renewal),
     };

@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/crypto/untrusted.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+
+#define DH_BITS_MAX 4096
+/* A key update has 27 bytes, and never reaches the limits of the protocol above TLS. A
+ * real peer needs one for about 360 GB (RFC 8446, 5.5). */
+#define KEY_UPDATES_MAX 256
+
+typedef int security_callback(const SSL *ssl, const SSL_CTX *context, int operation,
+                              int bits, int nid, void *object, void *arg);
+
+/* Searches for the OIDs prime-field and characteristic-two-field. Only the definition of
+ * a curve contains them, and BER has no other encoding for their content. */
+static bool der_defines_curve(const void *der, size_t size)
+{
+    return memmem(der, size, "\x2a\x86\x48\xce\x3d\x01\x01", 7) ||
+           memmem(der, size, "\x2a\x86\x48\xce\x3d\x01\x02", 7);
+}
+
+bool nm_pem_is_safe(const void *text, size_t size)
+{
+    BIO *input = size && size <= INT_MAX ? BIO_new_mem_buf(text, (int)size) : NULL;
+    bool is_safe = input || !size;
+
+    /* Some readers of OpenSSL skip a malformed block, so this loop continues too. */
+    for (int count = 0; is_safe && input && !BIO_eof(input); count++) {
+        char *name = NULL, *header = NULL;
+        unsigned char *der = NULL;
+        long length = 0;
+
+        if (PEM_read_bio(input, &name, &header, &der, &length) == 1)
+            is_safe = count < NM_CHAIN_CERTIFICATES_MAX && !*header &&
+                      !der_defines_curve(der, (size_t)length);
+        else
+            is_safe = count <= NM_CHAIN_CERTIFICATES_MAX;
+        OPENSSL_free(name);
+        OPENSSL_free(header);
+        OPENSSL_clear_free(der, (size_t)length);
+    }
+    BIO_free(input);
+    ERR_clear_error();
+    return is_safe;
+}
+
+/* Returns the offset after a vector whose length has `width` bytes (RFC 8446, 3.4). */
+static size_t message_skip_vector(const uint8_t *message, size_t size, size_t offset,
+                                  size_t width)
+{
+    size_t length = 0;
+
+    for (size_t i = offset; i < offset + width && i < size; i++)
+        length = length << 8 | message[i];
+    return offset + width + length;
+}
+
+/* Counts the entries of the message Certificate (RFC 8446, 4.4.2; RFC 5246, 7.4.2). */
+static size_t message_count_certificates(const uint8_t *message, size_t size,
+                                         bool is_tls13)
+{
+    size_t offset = SSL3_HM_HEADER_LENGTH, count = 0;
+
+    if (is_tls13)
+        offset = message_skip_vector(message, size, offset, 1);
+    for (offset += 3; offset < size; count++) {
+        offset = message_skip_vector(message, size, offset, 3);
+        if (is_tls13)
+            offset = message_skip_vector(message, size, offset, 2);
+    }
+    return count;
+}
+
+/* Returns the reason for which a handshake message is refused, or 0. */
+static int message_check(const uint8_t *message, size_t size, int version)
+{
+    if (message[0] != SSL3_MT_CERTIFICATE)
+        return 0;
+    if (der_defines_curve(message, size))
+        return SSL_R_UNSUPPORTED_ELLIPTIC_CURVE;
+    if (message_count_certificates(message, size, version == TLS1_3_VERSION) >
+        NM_CHAIN_CERTIFICATES_MAX)
+        return SSL_R_EXCESSIVE_MESSAGE_SIZE;
+    return 0;
+}
+
+/* OpenSSL calls no other function between the receipt and the decoding of a message. This
+ * one cannot return an error, so it overwrites the message, which OpenSSL then refuses.
+ * `arg` is the number of key updates that the connection has received. */
+static void tls_on_message(int is_sent, int version, int type, const void *data,
+                           size_t size, SSL *ssl, void *arg)
+{
+    uint8_t *message = (uint8_t *)(uintptr_t)data;
+    uintptr_t update_count = (uintptr_t)arg;
+    int reason;
+
+    if (is_sent || type != SSL3_RT_HANDSHAKE || size <= SSL3_HM_HEADER_LENGTH)
+        return;
+    if (message[0] == SSL3_MT_KEY_UPDATE)
+        SSL_set_msg_callback_arg(ssl, (void *)++update_count);
+    reason = update_count > KEY_UPDATES_MAX ? SSL_R_TOO_MANY_KEY_UPDATES
+                                            : message_check(message, size, version);
+    if (!reason)
+        return;
+    ERR_raise(ERR_LIB_SSL, reason);
+    memset(message + SSL3_HM_HEADER_LENGTH, 0xff, size - SSL3_HM_HEADER_LENGTH);
+}
+
+/* Refuses large finite fields, which cost a peer nothing (CVE-2002-20001). `arg` is the
+ * previous callback, which applies the security level of the system. */
+static int tls_check_security(const SSL *ssl, const SSL_CTX *context, int operation,
+                              int bits, int nid, void *object, void *arg)
+{
+    security_callback *previous = (security_callback *)(uintptr_t)arg;
+
+    if ((operation & SSL_SECOP_OTHER_TYPE) == SSL_SECOP_OTHER_CURVE &&
+        (nid == NID_ffdhe4096 || nid == NID_ffdhe6144 || nid == NID_ffdhe8192))
+        return 0;
+    if (operation == SSL_SECOP_TMP_DH && object &&
+        EVP_PKEY_get_bits(object) > DH_BITS_MAX)
+        return 0;
+    return previous(ssl, context, operation, bits, nid, object, NULL);
+}
+
+void nm_tls_limit_peers(void *context)
+{
+    SSL_CTX_set_msg_callback(context, tls_on_message);
+    SSL_CTX_set_msg_callback_arg(context, NULL);
+    SSL_CTX_set0_security_ex_data(
+        context, (void *)(uintptr_t)SSL_CTX_get_security_callback(context));
+    SSL_CTX_set_security_callback(context, tls_check_security);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION /* would hide a chain from tls_on_message()  \
+                                             */
+    SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
+}
