@@ -16,30 +16,84 @@ static const struct kubernetes_workload {
     { "CronJob", "spec.jobTemplate.spec.template", "batch" },
 };
 
-/* Removes the step 1 from each wildcard. With a step, a job counts a field of days as
- * restricted, and so would run on the days of either field. Kubernetes does not. */
-static const char *schedule_convert(struct nm_arena *arena, const char *schedule)
+static const struct schedule_field {
+    int min, max;
+} schedule_fields[] = { { 0, 59 }, { 0, 23 }, { 1, 31 }, { 1, 12 }, { 0, 6 } };
+
+/* Writes an entry FIRST[-LAST][/STEP] of a schedule so that it has the same meaning in a
+ * job. Splits the text `entry` in place. */
+static void schedule_put_entry(struct nm_buf *out, const struct schedule_field *field,
+                               char *entry)
 {
-    char *result = nm_arena_str(arena, schedule);
+    char *step = entry, *last = strsep(&step, "/"), *first = strsep(&last, "-");
+    bool is_wildcard = nm_streq(first, "*") || nm_streq(first, "?");
+    int64_t number = 0;
 
-    for (char *at = result; (at = strpbrk(at, "*?"));) {
-        char *end;
-
-        if (*++at == '/' && strtol(at + 1, &end, 10) == 1)
-            memmove(at, end, strlen(end) + 1);
+    /* A job reads each weekday with two digits as Sunday. */
+    first += first[0] == '0' && strspn(first, DIGITS) == 2;
+    if (last)
+        last += last[0] == '0' && strspn(last, DIGITS) == 2;
+    if (step && nm_parse_i64(step, &number) < 0)
+        number = 0;
+    /* A job rejects a step that exceeds its field, and reads the weekdays 0-0 as 0-6. */
+    if (number > field->max && is_wildcard) {
+        nm_buf_printf(out, "%d", field->min);
+        return;
     }
-    return result;
+    nm_buf_puts(out, is_wildcard ? "*" : first);
+    if (number > field->max || (last && nm_strcaseeq(first, last)))
+        return;
+    if (last)
+        nm_buf_printf(out, "-%s", last);
+    /* With a step, a job counts a field of days as restricted, and so would run on the
+     * days of either field. Kubernetes does not if the step is 1. */
+    if (step && !(is_wildcard && number == 1))
+        nm_buf_printf(out, "/%s", step);
+}
+
+static const char *schedule_convert(struct input *node)
+{
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    struct nm_arena *arena = node->import->arena;
+    char *rest = nm_arena_str(arena, input_text(node, ""));
+    size_t index = 0;
+
+    if (nm_streq(rest, "@midnight"))
+        return "@daily";
+    if (nm_has_prefix(rest, "@every"))
+        input_reject(node, "A job has no @every. Write the times, such as 0 */2 * * *.");
+    if (strstr(rest, "TZ=")) {
+        input_reject(node, "Move the time zone to the field timeZone.");
+        return "";
+    }
+    for (char *entries; (entries = strsep(&rest, " \t\n"));) {
+        if (!*entries)
+            continue;
+        if (index == NM_COUNT(schedule_fields)) {
+            input_reject(node, "Write five fields: minute, hour, day, month, weekday.");
+            break;
+        }
+        nm_buf_puts(&out, index ? " " : "");
+        while (entries) {
+            schedule_put_entry(&out, &schedule_fields[index], strsep(&entries, ","));
+            nm_buf_puts(&out, entries ? "," : "");
+        }
+        index++;
+    }
+    return nm_arena_str(arena, nm_buf_cstr(&out));
 }
 
 static void pod_convert_schedule(struct kubernetes_pod *pod, struct input *spec)
 {
     struct output *periodic = output_block(pod->group->job->block, "periodic", NULL);
+    struct input *schedule = input_get(spec, "schedule");
 
-    if (!input_get(spec, "schedule"))
+    if (!*input_peek(schedule, "")) {
         input_reject(pod->workload, "Give the CronJob a schedule.");
-    input_report(input_get(spec, "schedule"), DIFFERENCE_SCHEDULE);
-    output_text(output_list(periodic, "crons"), NULL,
-                schedule_convert(pod->import->arena, input_text(spec, "schedule")));
+        return;
+    }
+    input_report(schedule, DIFFERENCE_SCHEDULE);
+    output_text(output_list(periodic, "crons"), NULL, schedule_convert(schedule));
     output_text(periodic, "time_zone", input_text(spec, "timeZone"));
     output_flag(periodic, "enabled", !input_flag(spec, "suspend", false));
     input_accept(spec, "concurrencyPolicy", "Forbid");

@@ -378,6 +378,8 @@ static void mount_convert_empty_dir(const struct kubernetes_mount *mount,
     nomad_strings *names = &mount->pod->empty_dirs;
     const char *folder = nm_arena_printf(import->arena, "empty-%s",
                                          project_make_name(import, mount->name));
+    bool is_user_writer =
+        !mount->is_read_only && strspn(nm_s(mount->task->user), "123456789");
     bool is_common;
 
     input_accept(node, "medium", "");
@@ -398,7 +400,8 @@ static void mount_convert_empty_dir(const struct kubernetes_mount *mount,
         if (nm_streq(names->v[i], mount->name))
             folder = open_folders[i];
     if (*mount->subpath || nm_has_prefix(folder, "empty-"))
-        input_report(mount->origin, DIFFERENCE_EMPTY_DIR);
+        input_report(mount->origin,
+                     is_user_writer ? DIFFERENCE_EMPTY_DIR_OWNER : DIFFERENCE_EMPTY_DIR);
     if (mount->is_read_only)
         input_report(mount->origin, DIFFERENCE_EMPTY_DIR_WRITABLE);
     if (!is_common)

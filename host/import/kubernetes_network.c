@@ -6,6 +6,21 @@
 #include "import/kubernetes.h"
 #include "jobspec/jobspec.h"
 
+/* Returns false if the targetPort of a Service's port is a name that the pod lacks.
+ * Kubernetes then sends no connections for this port to the pod. */
+static bool port_leads_to(struct input *port, struct kubernetes_pod *pod)
+{
+    const char *name = input_peek(port, "targetPort");
+
+    if (!strpbrk(name, LETTERS))
+        return true;
+    IMPORT_EACH (struct import_task, task, pod->group->tasks)
+        INPUT_EACH (other, input_get(task->origin, "ports"))
+            if (nm_streq(input_peek(other, "name"), name))
+                return true;
+    return false;
+}
+
 static bool service_selects(struct input *service, struct kubernetes_pod *pod)
 {
     struct input *selector = input_get(service, "spec.selector"),
@@ -187,6 +202,17 @@ static void service_convert_port(struct input *service, struct input *port,
     }
 }
 
+/* Reads the fields of a port that leads to no container. */
+static void port_skip(struct input *service, struct input *port)
+{
+    static const char *const fields[] = { "port", "targetPort", "protocol", "nodePort" };
+
+    for (size_t i = 0; i < NM_COUNT(fields); i++)
+        input_text(port, fields[i]);
+    input_accept(service, "spec.type", "NodePort");
+    input_accept(service, "spec.type", "LoadBalancer");
+}
+
 /* Reports a pod whose host name is that of a Service for other pods. Unlike Kubernetes,
  * Docker resolves host names in the whole network. */
 static void pod_check_hostname(struct kubernetes_pod *pod, struct input *service)
@@ -199,6 +225,20 @@ static void pod_check_hostname(struct kubernetes_pod *pod, struct input *service
         input_report(pod->workload, DIFFERENCE_AMBIGUOUS_NAME);
 }
 
+/* Returns true if a Service leads to a selected pod. Reports the ports that do not. */
+static bool service_check_ports(struct input *service, struct kubernetes_pod *pod)
+{
+    bool has_port = !input_first(input_get(service, "spec.ports")) ||
+                    nm_streq(input_peek(service, "spec.clusterIP"), "None");
+
+    INPUT_EACH (port, input_get(service, "spec.ports"))
+        if (port_leads_to(port, pod))
+            has_port = true;
+        else
+            import_report(pod->import, port, DIFFERENCE_PORT_MISSING, pod->workload->key);
+    return has_port;
+}
+
 static void service_convert(struct kubernetes *kubernetes, struct input *service)
 {
     bool is_used = false;
@@ -206,14 +246,17 @@ static void service_convert(struct kubernetes *kubernetes, struct input *service
     input_accept(service, "spec.type", "ClusterIP");
     input_accept(service, "spec.clusterIP", "None");
     IMPORT_EACH (struct kubernetes_pod, pod, kubernetes->pods) {
-        if (!service_selects(service, pod)) {
+        if (!service_selects(service, pod) || !service_check_ports(service, pod)) {
             pod_check_hostname(pod, service);
             continue;
         }
         is_used = true;
         pod_add_name(pod, input_text(service, "metadata.name"));
         INPUT_EACH (port, input_get(service, "spec.ports"))
-            service_convert_port(service, port, pod);
+            if (port_leads_to(port, pod))
+                service_convert_port(service, port, pod);
+            else
+                port_skip(service, port);
     }
     input_report(service, is_used ? DIFFERENCE_SERVICE_NAME : DIFFERENCE_SERVICE_UNUSED);
     if (!is_used)
@@ -296,7 +339,7 @@ static const char *route_convert(struct kubernetes *kubernetes,
             nm_arena_printf(kubernetes->import->arena, "%s:%s", route->service->key,
                             input_peek(port, "port"));
         IMPORT_EACH (struct kubernetes_pod, pod, kubernetes->pods)
-            if (service_selects(route->service, pod)) {
+            if (service_selects(route->service, pod) && port_leads_to(port, pod)) {
                 task_add_route(pod->owner, port_read_target(port, pod), route->route);
                 nm_list_push(kubernetes->import->arena, &route->jobs, pod->group->job);
                 reason = NULL;

@@ -84,6 +84,14 @@
     "spec: {storageClassName: " class "}}"
 #define BESIDE_DATA(fields) SERVICE("volumes: [/d]}, b: {" fields)
 #define REMAPPED "ports: [{port: 1, targetPort: 2}]"
+#define SCHEDULED(schedule)                                                              \
+    "{apiVersion: batch/v1, kind: CronJob, metadata: {name: c}, spec: {jobTemplate: "    \
+    "{spec: {template: {spec: {containers: [{name: c, image: i}]}}}}, "                  \
+    "schedule: '" schedule "'}}"
+#define NAMED_PORT "ports: [{name: web, containerPort: 80}]"
+#define EMPTY_SUBPATH(user)                                                              \
+    POD("securityContext: {runAsUser: " user "}, volumes: [name: v]",                    \
+        "volumeMounts: [{name: v, mountPath: /v, subPath: s}]")
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
@@ -860,6 +868,29 @@ static const struct {
       "image: i}]}}}}}}",
       IMPORT_CHANGED,
       { "\"*/15 2/1 * * 1\"" } },
+    { SCHEDULED("@midnight"), IMPORT_CHANGED, { "\"@daily\"" } },
+    { SCHEDULED("@hourly"), IMPORT_CHANGED, { "\"@hourly\"" } },
+    { SCHEDULED("*/60 */24 */32 2-5/13 */7"), IMPORT_CHANGED, { "\"0 0 1 2 0\"" } },
+    { SCHEDULED("*/59 ?/23 ? JAN 1-5"), IMPORT_CHANGED, { "\"*/59 */23 * JAN 1-5\"" } },
+    { SCHEDULED("00  10 * * 01,03-04,0-0"), IMPORT_CHANGED, { "\"0 10 * * 1,3-4,0\"" } },
+    { SCHEDULED("*/0 * * * *"), IMPORT_INVALID, { "invalid interval" } },
+    { SCHEDULED("0 0 3 * * ?"), IMPORT_INVALID, { "five fields" } },
+    { SCHEDULED("@every 1h"), IMPORT_INVALID, { "Write the times" } },
+    { SCHEDULED("CRON_TZ=UTC 0 0 * * *"), IMPORT_INVALID, { "timeZone" } },
+    { SELECTED(NAMED_PORT, "",
+               "type: NodePort, ports: [{port: 80, targetPort: web}, "
+               "{port: 81, targetPort: peer, nodePort: 30081}]"),
+      IMPORT_CHANGED,
+      { "The pod is Pod/p", "to = 80", "!30081", "s:127.0.0.1" } },
+    { SELECTED("", "", "ports: [{port: 80, targetPort: web}]"),
+      IMPORT_CHANGED,
+      { "The pod is Pod/p", "!s:127.0.0.1" } },
+    { SELECTED("", "", "clusterIP: None, ports: [{port: 80, targetPort: web}]"),
+      IMPORT_CHANGED,
+      { "network_aliases = [\"s\"" } },
+    { SELECTED("", "", "trafficDistribution: PreferClose"), IMPORT_CHANGED, { NULL } },
+    { EMPTY_SUBPATH("1001"), IMPORT_SETUP, { "cannot write to these mounts" } },
+    { EMPTY_SUBPATH("0"), IMPORT_CHANGED, { "!cannot write to these mounts" } },
     { PREPARED("b", "/d"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("a", "/e"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("b", "/e:nocopy"), IMPORT_CHANGED, { "![\"/e\"]" } },
