@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Implements `nomad config validate`: runs the startup checks without starting an agent.
  * Unknown keys are errors here, but only warnings for an agent. */
+#include <linux/magic.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "agent/agent.h"
@@ -239,6 +243,54 @@ static int config_check_listeners(const struct nm_agent_config *cfg,
         "ports: http, rpc and serf need different ports, but two of them use %s", shared);
 }
 
+/* Returns why no user can create or use a folder, or NULL. Permissions do not count,
+ * because the agent can run as another user than this command. */
+static const char *folder_find_obstacle(const char *folder, struct nm_arena *arena)
+{
+    char *path = nm_arena_strn(arena, folder, strlen(folder));
+    struct statfs system;
+    struct stat status;
+
+    while (stat(*path ? path : "/", &status) < 0) {
+        if (errno == EACCES)
+            return NULL;
+        if (errno != ENOENT || !strrchr(path, '/'))
+            return strerror(errno);
+        if (lstat(path, &status) == 0)
+            return nm_arena_printf(arena, "%s is a broken link", path);
+        *strrchr(path, '/') = '\0';
+    }
+    if (!S_ISDIR(status.st_mode))
+        return strerror(ENOTDIR);
+    if (statfs(*path ? path : "/", &system) < 0)
+        return NULL;
+    if (system.f_type == PROC_SUPER_MAGIC || system.f_type == SYSFS_MAGIC)
+        return "the file system belongs to the kernel";
+    return system.f_flags & ST_RDONLY ? strerror(EROFS) : NULL;
+}
+
+static int config_check_folders(const struct nm_agent_config *cfg, struct nm_arena *arena,
+                                struct nm_error *error)
+{
+    const struct nm_agent_client *client = cfg->client;
+    const char *const folders[][2] = {
+        { "data_dir", cfg->data_dir },
+        { "server.data_dir", cfg->server->enabled ? cfg->server->data_dir : "" },
+        { "client.state_dir", client->enabled ? client->state_dir : "" },
+        { "client.alloc_dir", client->enabled ? client->alloc_dir : "" },
+    };
+
+    for (size_t i = 0; i < NM_COUNT(folders); i++) {
+        const char *path = nm_s(folders[i][1]);
+        const char *obstacle = *path == '/' ? folder_find_obstacle(path, arena) : NULL;
+
+        if (obstacle)
+            return nm_fail(error, -EINVAL, "%s: cannot create or write the folder %s: %s",
+                           folders[i][0], path, obstacle);
+    }
+    return 0;
+}
+
 /* Returns the reasons why an agent would not start with the configuration on this
  * machine. */
 static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
@@ -256,6 +308,7 @@ static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
     if (!cfg->server->enabled && !cfg->client->enabled)
         return strings; /* a partial configuration: the other files define the rest */
     doubts_add(&strings, arena, config_check_advertise(cfg, &error), &error);
+    doubts_add(&strings, arena, config_check_folders(cfg, arena, &error), &error);
     doubts_add(&strings, arena, tls_files_read(cfg->tls, &tls, &error), &error);
     net_tls_free(tls);
     doubts_add(&strings, arena,

@@ -368,6 +368,14 @@ def test_validate_finds_start_errors():
             fail_unless(('valid! But an agent cannot start with it on this machine:' in output) == (not everywhere and not args), output)
         output = agent.cli('agent', '-config', str(path), code=1)
         fail_unless(why in output, output)
+    (agent.dir / 'link').symlink_to('missing')
+    for folder, why in (path, 'Not a directory'), (path / 'a', 'Not a directory'), ('/proc/a/b', 'kernel'), (agent.dir / 'link/a', 'broken link'):
+        path.write_text(f'data_dir = "{folder}"\nserver {{\n  enabled = true\n}}\n')
+        output = agent.cli('config', 'validate', *strict, str(path), code=1)
+        fail_unless('data_dir: cannot create' in output and why in output, output)
+        agent.cli('agent', '-config', str(path), code=1)
+    path.write_text(server)
+    agent.cli('config', 'validate', *strict, str(path), code=0)
     for part, lacks in ('telemetry {\n  prometheus_metrics = true\n}\n', 'Must specify either server, client or dev mode'), \
                        ('server {\n  enabled = true\n}\n', 'Must specify "data_dir"'), \
                        ('bind_addr = "127.0.0.1"\n', 'Must specify either server, client or dev mode'):
