@@ -435,9 +435,32 @@ static bool group_has_only_raw_exec(const struct nm_task_group *group)
     return !group_has_mesh(group);
 }
 
+/* Warns about a dns block if no task uses it, and one has name servers of its own. */
+static void network_check_dns(struct job_review *review,
+                              const struct job_setting *network)
+{
+    const nm_list *tasks = &network->group->tasks;
+    const char *driver = NULL;
+
+    for (uint32_t i = 0; i < tasks->n; i++) {
+        const char *name = tasks->v[i] ? NM_AT(nm_task, *tasks, i)->driver : NULL;
+
+        if (nm_streq(name, "qemu") || nm_streq(name, "kubernetes"))
+            driver = name;
+        else if (!nm_streq(name, "raw_exec"))
+            return;
+    }
+    if (driver && setting_find_child(network, "dns") && !group_has_mesh(network->group))
+        review_report(review, HCL_WARNING, setting_find_child(network, "dns"),
+                      "The driver \"%s\" ignores this block. Remove it, and set the name "
+                      "servers in the %s.",
+                      driver, nm_streq(driver, "qemu") ? "virtual machine" : "pod");
+}
+
 static void network_check_drivers(struct job_review *review,
                                   const struct job_setting *network)
 {
+    network_check_dns(review, network);
     if (!group_has_only_raw_exec(network->group))
         return;
     if (*block_get_text(network, "hostname"))
