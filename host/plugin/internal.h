@@ -304,6 +304,8 @@ struct driver_task {
     struct plugin *plugin;
     struct nm_arena *arena;
     struct pw_task m;
+    bool are_files_known; /* driver_task_options has provided_paths */
+    nomad_strings provided_paths;
     struct nm_buf state; /* latest state of the driver */
     struct driver_task_events ev;
     bool running;      /* started or recovered: the next worker recovers it */

@@ -195,6 +195,9 @@ struct driver_task_options {
     const char *log_dir; /* relative directory of <task>.stdout.0 */
     int64_t log_files_max, log_file_bytes;
     bool log_disabled;
+    /* For a prefetch: the task's folder will have programs only at or below these
+     * relative paths. With NULL, the prefetch searches no program. */
+    const nomad_strings *provided_paths;
 };
 struct driver_task_events {
     void (*exited)(const struct nomad_exit *exit, void *arg);

@@ -217,7 +217,8 @@ struct proc_start {
     struct nm_buf spec; /* encoded */
     struct nm_arena *arena;
     const char *user;
-    nomad_strings owned_paths; /* paths that do not belong to `user` yet */
+    nomad_strings owned_paths;   /* paths that do not belong to `user` yet */
+    const char *missing_program; /* error of a prefetch, or NULL */
 };
 
 static void proc_start_free(struct proc_start *start)
@@ -427,6 +428,8 @@ static void proc_on_checked(const struct launcher_answer *answer, void *arg)
     /* Other errors can be temporary, so only the start reports them. */
     if (is_awaited && (answer->code == -EACCES || answer->code == -E2BIG))
         supervise_fail(start->plugin, start->request, -EINVAL, answer->error);
+    else if (is_awaited && start->missing_program)
+        supervise_fail(start->plugin, start->request, -ENOENT, start->missing_program);
     else if (is_awaited)
         plugin_send_message(start->plugin, PW_REPLY, start->request, &pw_proc_schema,
                             &none);
@@ -434,16 +437,21 @@ static void proc_on_checked(const struct launcher_answer *answer, void *arg)
 }
 
 /* Lets the launcher check the known parts of a process during the call `prefetch`. */
-static void proc_start_check(struct proc_start *start, struct exec_spec *spec)
+static void proc_start_check(struct proc_start *start, const struct driver_task *task,
+                             struct exec_spec *spec)
 {
+    struct nm_error error = { 0 };
     uint32_t count = 0;
 
+    if (program_predict_search(task, spec, &error) < 0)
+        start->missing_program = nm_arena_str(start->arena, error.what);
     for (uint32_t i = 0; i < spec->mounts.n; i++)
         if (!nm_empty(((const struct nomad_mount *)spec->mounts.v[i])->host_path))
             spec->mounts.v[count++] = spec->mounts.v[i];
     spec->mounts.n = count;
     /* The default user of the launcher can run every program. */
-    if (nm_streq(spec->user, UNKNOWN_VALUE) || nm_streq(spec->command, UNKNOWN_VALUE))
+    if (nm_streq(spec->user, UNKNOWN_VALUE) ||
+        (nm_empty(spec->root) && nm_streq(spec->command, UNKNOWN_VALUE)))
         spec->user = "";
     exec_spec_encode(spec, &start->spec);
     launcher_check_exec(start->plugin->all->launcher, start->spec.p, start->spec.n,
@@ -493,7 +501,7 @@ static void request_start_process(struct plugin *plugin, uint64_t id,
     st->arena = nm_arena_new();
     nm_list_add(&plugin->all->starts, &st->item);
     if (nm_empty(task->m.alloc_dir)) {
-        proc_start_check(st, &exec_spec);
+        proc_start_check(st, task, &exec_spec);
         return;
     }
     exec_spec_encode(&exec_spec, &st->spec);

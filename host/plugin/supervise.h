@@ -18,6 +18,11 @@ struct supervise_command {
 void command_add(struct plugin_process *pr, struct supervise_command *command);
 void supervise_fail(struct plugin *plugin, uint64_t id, int code, const char *what);
 
+/* program_search.c: fails during a prefetch if the program is certainly missing. */
+struct exec_spec;
+int program_predict_search(const struct driver_task *task, const struct exec_spec *spec,
+                           struct nm_error *reterr);
+
 /* exec_run.c: commands inside a task */
 void run_start(struct plugin *plugin, uint64_t id, struct plugin_process *pr,
                const struct pw_run *run);

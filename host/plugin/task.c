@@ -226,6 +226,10 @@ struct driver_task *driver_task_new(struct plugin *plugin,
     };
 #undef STR
     task_copy_lists(task, options);
+    task->are_files_known = options->provided_paths != NULL;
+    for (uint32_t i = 0; task->are_files_known && i < options->provided_paths->n; i++)
+        nm_strings_push(arena, &task->provided_paths,
+                        nm_arena_str(arena, options->provided_paths->v[i]));
     task_copy_config(task, options->config);
     task->ev = *ev;
     nm_list_init(&task->procs);

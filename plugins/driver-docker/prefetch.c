@@ -6,6 +6,7 @@
 
 #include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
+#include "common/engine/process.h"
 #include "common/engine/targets.h"
 #include "common/task/unknown.h"
 #include "docker.h"
@@ -213,12 +214,6 @@ static int image_check_volumes(struct nomad_task *task, const char *id,
     return code;
 }
 
-/* Returns true if the engine must search the image for a user or group. */
-static bool account_has_name(const char *account)
-{
-    return account[strspn(account, "0123456789:")] && !strstr(account, "${");
-}
-
 /* Returns true if only the image can define the names in user and group_add. An engine
  * that imitates Docker also reads them from mounts. */
 static bool task_needs_image_accounts(const struct nomad_task *task,
@@ -229,9 +224,7 @@ static bool task_needs_image_accounts(const struct nomad_task *task,
 
     for (uint32_t i = 0; i < config->group_add.n; i++)
         has_name |= account_has_name(config->group_add.v[i]);
-    return has_name && !json_object_get(targets, "/etc") &&
-           !json_object_get(targets, "/etc/passwd") &&
-           !json_object_get(targets, "/etc/group");
+    return has_name && !targets_cover_accounts(targets);
 }
 
 /* Starts and removes a container of the task's image. `program` must be a path that
@@ -262,29 +255,26 @@ static int image_check_accounts(struct nomad_task *task, const json_t *image,
     const char *user = account_has_name(task->user) ? task->user : "0";
     json_t *host = helper_host_config(request);
     struct http_answer answer = { 0 };
-    int code = 0;
+    int code;
 
     json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
     json_put_strings(host, "GroupAdd", &config->group_add);
     json_put_text(host, "Runtime", config->runtime); /* `request` has none. */
     image_probe(task, image, "/", user, host, &answer);
-    if (strstr(answer.message, "no matching entries in"))
-        code = nomad_fail(task, -ENOENT, "%s%s", engine_explain_error(answer.message),
-                          engine_shorten_error(answer.message));
+    code = process_check_accounts(task, answer.message);
     answer_done(&answer);
     return code;
 }
 
 /* Returns true if only the image and the mounts can provide the files of the container.
  * Other runtimes than runc, devices and the option init can add programs. */
-static bool container_has_plain_root(struct nomad_task *task, const json_t *image)
+static bool container_has_plain_root(struct nomad_task *task)
 {
     const struct config *config = task->config;
     struct http_answer info = { 0 };
     bool is_plain;
 
-    if (*config->runtime || *config->pid_mode || config->devices.n || config->init ||
-        json_object_size(json_object_get(json_object_get(image, "Config"), "Volumes")))
+    if (*config->runtime || *config->pid_mode || config->devices.n || config->init)
         return false;
     is_plain = engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
                !strcmp(json_text(info.json, "DefaultRuntime"), "runc") &&
@@ -306,18 +296,14 @@ static int image_check_program(struct nomad_task *task, const json_t *image,
     json_t *path = json_sprintf("%s/.", program);
     struct http_answer answer = { 0 };
     const char *target;
-    int code = 0;
+    int code;
 
     json_object_foreach (targets, target, unused)
         json_array_append_new(json_object_get(host, "Mounts"),
                               json_pack("{s:s,s:s,s:s,s:b}", "Type", "bind", "Source",
                                         "/dev/null", "Target", target, "ReadOnly", true));
     image_probe(task, image, json_string_value(path), "0", host, &answer);
-    if (strstr(answer.message, "/.: no such file or directory"))
-        code = nomad_fail(task, -ENOENT,
-                          "the image does not have the program %s; correct command, "
-                          "entrypoint or image",
-                          program);
+    code = process_check_program(task, program, answer.message);
     answer_done(&answer);
     json_decref(path);
     return code;
@@ -327,28 +313,12 @@ static int image_check_program(struct nomad_task *task, const json_t *image,
 static int image_check_command(struct nomad_task *task, const json_t *image,
                                const json_t *request, json_t *targets)
 {
-    const json_t *defaults = json_object_get(image, "Config");
-    const json_t *entrypoint = json_object_get(request, "Entrypoint");
-    const json_t *command = json_object_get(request, "Cmd");
     const char *program;
+    int code = process_find_program(task, image, json_object_get(request, "Entrypoint"),
+                                    json_object_get(request, "Cmd"), &program);
 
-    if (!json_is_object(defaults))
-        return 0;
-    if (!json_array_size(entrypoint) &&
-        json_array_size(json_object_get(defaults, "Entrypoint")))
-        return 0;
-    if (json_array_size(entrypoint))
-        command = entrypoint;
-    if (!command && !json_array_size(json_object_get(defaults, "Cmd")))
-        return nomad_fail(task, -ENOENT,
-                          "the image has no default command; set command in the config "
-                          "block");
-    /* A template can still change PATH, in which the runtime searches other names. */
-    program = json_string_value(json_array_get(command, 0));
-    if (!program || *program != '/' || !container_has_plain_root(task, image))
-        return 0;
-    if (strstr(program, "/docker-init")) /* The engine can add it to all tasks. */
-        return 0;
+    if (!program || !container_has_plain_root(task))
+        return code;
     return image_check_program(task, image, request, targets, program);
 }
 

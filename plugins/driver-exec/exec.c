@@ -58,7 +58,7 @@ static int driver_exec_prefetch(struct nomad_task *task)
 {
     const struct exec_config *config = task->config;
 
-    return rooted_prefetch(task, &config->args);
+    return rooted_prefetch(task, config->command, &config->args);
 }
 
 static int driver_exec_start(struct nomad_task *task, struct nomad_network *ret_network)

@@ -156,10 +156,12 @@ static int java_list_arguments(struct nomad_task *task, nomad_strings *args)
 static int java_prefetch(struct nomad_task *task)
 {
     nomad_strings args = { 0 };
+    char path[4096];
+    struct stat st;
     int r = java_list_arguments(task, &args);
 
     if (r == 0)
-        r = rooted_prefetch(task, &args);
+        r = rooted_prefetch(task, program_find("java", path, &st) ? path : "java", &args);
     free(args.v);
     return r;
 }

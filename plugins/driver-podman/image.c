@@ -310,6 +310,15 @@ int request_check_image(struct nomad_task *task, json_t *request)
     return image_check_devices(task, &rights, json_text(request, "image"));
 }
 
+static int image_probe(struct nomad_task *task, const char *image)
+{
+    json_t *request = container_json(task, image);
+    int code = request ? request_check_process(task, request, image) : -EINVAL;
+
+    json_decref(request);
+    return code;
+}
+
 int image_prefetch(struct nomad_task *task)
 {
     const struct settings *settings = task->instance->config;
@@ -344,6 +353,8 @@ int image_prefetch(struct nomad_task *task)
             r = request_check_annotations(task, request);
         if (r == -EPERM)
             r = -EINVAL; /* The client repeats other failures as downloads. */
+        if (r == 0)
+            r = image_probe(task, json_text(request, "image"));
         json_decref(request);
     }
     free(name);

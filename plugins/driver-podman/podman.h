@@ -91,6 +91,10 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
 int image_get(struct nomad_task *task, char **ret);
 int image_prefetch(struct nomad_task *task);
 
+/* probe.c: fails if the image certainly lacks the user or the program of `request`, a
+ * result of container_json(). The image must have passed request_check_image(). */
+int request_check_process(struct nomad_task *task, const json_t *request,
+                          const char *image_name);
 /* devices.c: fails if the ulimits exceed the maximum of the node. */
 int request_check_ulimits(struct nomad_task *task, const json_t *request);
 /* image.c: runs the checks of the image, for the start and the prefetch. */

@@ -308,6 +308,48 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
     return 0;
 }
 
+/* Returns the paths in the task's folder at or below which a program can appear before
+ * the start. Returns NULL if they are unknown. */
+static const nomad_strings *task_list_provided_paths(struct task_runner *task,
+                                                     struct nm_arena *arena)
+{
+    const struct nm_task *spec = task->task;
+    const struct nm_ephemeral_disk *disk = task->alloc->tg->ephemeral_disk;
+    const char *folder = nm_arena_printf(arena, "%s/%s", task->alloc->id, spec->name);
+    nomad_strings *paths = NM_GET_N(arena, 1, nomad_strings), destinations = { 0 };
+    const struct task_env *env = task_runner_env(task, arena);
+
+    if (!nm_empty(spec->kind) || spec->ingress_plugin)
+        return NULL;
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct nm_task *other = task->alloc->tasks[i]->task;
+
+        if (other != spec && other->lifecycle &&
+            nm_streq(other->lifecycle->hook, "prestart"))
+            return NULL;
+    }
+    if (spec->dispatch_payload ||
+        (disk && (disk->sticky || disk->migrate || disk->retain.ns)))
+        nm_strings_push(arena, paths, "local");
+    for (uint32_t i = 0; i < spec->artifacts.n; i++)
+        nm_strings_push(arena, &destinations,
+                        nm_s(NM_AT(nm_task_artifact, spec->artifacts, i)->relative_dest));
+    for (uint32_t i = 0; i < spec->templates.n; i++)
+        nm_strings_push(arena, &destinations,
+                        nm_s(NM_AT(nm_template, spec->templates, i)->dest_path));
+    for (uint32_t i = 0; i < destinations.n; i++) {
+        const char *text = destinations.v[i];
+        const char *path = hook_path(task, env, arena, text, true, NM_UNREAD);
+
+        if (!path || !value_is_known(task, env, arena, nm_value_str(arena, text)) ||
+            nm_streq(path, task->alloc->id))
+            return NULL;
+        if (nm_has_prefix(path, folder))
+            nm_strings_push(arena, paths, path + strlen(folder));
+    }
+    return paths;
+}
+
 /* Checks the host name if the launcher sets it. Other drivers check it themselves. */
 static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
                                struct nm_error *reterr)
@@ -1001,6 +1043,8 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (!options.device_env.n && task_is_known_container(task))
         options.device_env = hook_devices_get_used_env(task, arena);
     options.mounts = task_predict_mounts(task, arena);
+    if (plugin_driver_isolation(task->plugin) != NOMAD_FS_IMAGE)
+        options.provided_paths = task_list_provided_paths(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (download_charge_memory(download, &error) < 0) {
         driver_task_free(nm_take(&download->handle));

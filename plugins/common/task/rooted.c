@@ -216,13 +216,14 @@ static uint32_t rooted_exec_flags(const struct nomad_task *task)
     return f;
 }
 
-int rooted_prefetch(struct nomad_task *task, const nomad_strings *args)
+int rooted_prefetch(struct nomad_task *task, const char *command,
+                    const nomad_strings *args)
 {
     const struct rooted_settings *settings = task->instance->config;
     const struct rooted_config *config = task->config;
     const char *caps[CAPS_MAX + DEFAULT_CAPS_N];
     struct nomad_exec_spec spec = { .size = sizeof spec,
-                                    .command = "unused",
+                                    .command = command,
                                     .args = *args,
                                     .user = *task->user ? NULL : "nobody",
                                     .root = task->task_dir };

@@ -75,7 +75,8 @@ int rooted_init(struct nomad_instance *in);
  * the reason in `out` and returns false. */
 bool rooted_possible(struct nomad_fingerprint *out);
 int rooted_validate(struct nomad_instance *in, const struct rooted_config *config);
-int rooted_prefetch(struct nomad_task *task, const nomad_strings *args);
+int rooted_prefetch(struct nomad_task *task, const char *command,
+                    const nomad_strings *args);
 int rooted_start(struct nomad_task *task, const char *command, const nomad_strings *args);
 int rooted_recover(struct nomad_task *task);
 int rooted_stop(struct nomad_task *task, nomad_duration timeout, const char *signal);

@@ -617,10 +617,63 @@ def test_node_checks_programs_before_the_stop():
                                    ('raw_exec', SLEEP | {'work_dir': '/srv/missing'}, 'correct work_dir')):
         check_contains(wait_for_event(agent, submit(driver, **config), 'Prefetch Failed'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
-    for config in ({'command': '/app/run'}, {'command': '/usr/run', 'volumes': ['local:/usr']}, {'image': 'web:3', 'command': '/argument'}):
+    for config in ({'command': '/app/run'}, {'command': '/usr/run', 'volumes': ['local:/usr']}, {'image': 'web:3', 'command': '/argument'},
+                   {'command': '/w/../local/run', 'work_dir': '/w'}):
         agent.wait_for_log(submit('docker', **config), 'up')
     agent.wait_for_log(submit('raw_exec', command='${NOMAD_TASK_DIR}/run', work_dir='${NOMAD_ALLOC_DIR}'), 'up')
     agent.until(lambda: not engine.run_client('ps', '-aq'), 'the removal of the probes')
+
+
+def test_node_searches_programs_of_processes_before_the_stop():
+    script = '#!/bin/sh\necho up; exec /bin/sleep 600'
+    os.makedirs('/srv/data', exist_ok=True)
+    pathlib.Path('/srv/data/run').write_text(script)
+    os.chmod('/srv/data/run', 0o755)
+    launcher_allow(folders='/srv/data')
+    agent = Agent(config='client {\n host_volume "v" { path = "/srv/data" }\n}').start()
+
+    def submit(driver, command, path='local/run', task={}, **group):
+        template = {'EmbeddedTmpl': script, 'DestPath': path, 'Perms': '755'}
+        return update_submit(agent, {'Driver': driver, 'Config': {'command': command}, 'Templates': [template]} | task, **group)
+
+    old = submit('exec', 'run')
+    agent.wait_for_log(old, 'up')
+    for driver, command in ('exec', '/bin/missing'), ('exec', '/srv/data/run'), ('exec', '/local/rum'), ('exec', 'rum'), ('raw_exec', 'rum'):
+        check_contains(wait_for_event(agent, submit(driver, command), 'Prefetch Failed'), f'will not find the program "{command}"')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for row in ('raw_exec', 'run'), ('exec', 'own', '${NOMAD_TASK_DIR}/own'), ('exec', '/usr/bin/own', 'usr/bin/own'), ('exec', '/alloc/run', '../alloc/run'):
+        agent.wait_for_log(submit(*row), 'up')
+    mounted = {'VolumeMounts': [{'Volume': 'v', 'Destination': '/opt/', 'ReadOnly': True}]}
+    agent.wait_for_log(submit('exec', '/opt/run', task=mounted, Volumes={'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}), 'up')
+    sticky = {'EphemeralDisk': {'Sticky': True, 'SizeMB': 300}}
+    for path in 'local/kept', 'local/other':
+        agent.wait_for_log(submit('exec', 'kept', path, **sticky), 'up')
+    for driver in 'exec', 'raw_exec':
+        agent.wait_for_log(update_submit(agent, {'Driver': driver, 'Config': {'command': 'sh', 'args': ['-c', 'echo up; exec sleep 600']}}), 'up')
+
+
+def test_podman_checks_users_and_programs_before_the_stop():
+    engine = Podman().start()
+    (engine.dir / 'image').mkdir()
+    (engine.dir / 'image/app').symlink_to('/local')
+    engine.create_image('localhost/web:1')
+    agent = Agent().start()
+    script = {'EmbeddedTmpl': '#!/bin/sh\necho up; sleep 600', 'DestPath': 'local/run', 'Perms': '755'}
+    passwd = {'EmbeddedTmpl': 'app:x:77:77::/:/bin/sh\n', 'DestPath': 'local/passwd'}
+
+    def submit(user, **config):
+        config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
+        return update_submit(agent, {'Driver': 'podman', 'User': user, 'Config': config, 'Templates': [script, passwd]})
+
+    old = submit('', command='/local/run')
+    agent.wait_for_log(old, 'up')
+    for user, config, reason in (('', {}, 'no default command'), ('', {'command': '/bin/bash'}, 'program /bin/bash'),
+                                 ('77', {'entrypoint': '/run.sh'}, 'program /run.sh'), ('app', {'command': 'sh'}, 'find user app')):
+        check_contains(wait_for_event(agent, submit(user, **config), 'Prefetch Failed'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit('77', command='/app/run'), 'up')
+    agent.wait_for_log(submit('app', command='/bin/sh', args=['/local/run'], volumes=['local/passwd:/etc/passwd']), 'up')
+    agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 
 def test_probe_gets_no_init_program():

@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Predicts, before the folder of a task exists, that executor/child.c will not find the
+ * task's program. In every doubtful case, the program counts as present. */
+#include <sys/stat.h>
+
+#include "base/text/strings.h"
+#include "executor/executor.h"
+#include "plugin/supervise.h"
+
+struct program_search {
+    const struct exec_spec *spec;
+    const nomad_strings *provided_paths;
+    struct nm_arena *arena;
+};
+
+/* Returns the path as "/a/b", or "" for the root. Returns NULL for a path with a variable
+ * or with "..", which can lead anywhere. */
+static const char *path_simplify(const char *path, struct nm_arena *arena)
+{
+    char *simple = NM_GET_N(arena, strlen(path) + 2, char), *end = simple;
+
+    if (strstr(path, "${") || strstr(path, ".."))
+        return NULL;
+    while (*(path += strspn(path, "/"))) {
+        size_t length = strcspn(path, "/");
+
+        if (length > 1 || *path != '.') {
+            *end++ = '/';
+            end = mempcpy(end, path, length);
+        }
+        path += length;
+    }
+    *end = '\0';
+    return simple;
+}
+
+/* Returns true if a result of path_simplify() can be `folder` or a path below it. */
+static bool path_can_be_in(const char *path, const char *folder, struct nm_arena *arena)
+{
+    folder = path_simplify(nm_s(folder), arena);
+    return !folder || (nm_has_prefix(path, folder) &&
+                       (!path[strlen(folder)] || path[strlen(folder)] == '/'));
+}
+
+/* Returns false if `folder` of the node lacks `below`. A link counts as present, because
+ * the task can see other files at its target. */
+static bool folder_can_have(const char *folder, const char *below, struct nm_arena *arena)
+{
+    size_t length = 0;
+    struct stat status;
+
+    if (strlen(below) >= PATH_MAX)
+        return true;
+    do {
+        if (below[length])
+            length += 1 + strcspn(below + length + 1, "/");
+        if (lstat(nm_arena_printf(arena, "%s%.*s", folder, (int)length, below), &status) <
+            0)
+            return errno != ENOENT;
+    } while (below[length] && !S_ISLNK(status.st_mode));
+    return true;
+}
+
+static bool task_folder_can_have(const struct program_search *search, const char *path)
+{
+    for (uint32_t i = 0; i < search->provided_paths->n; i++)
+        if (path_can_be_in(path, search->provided_paths->v[i], search->arena))
+            return true;
+    return false;
+}
+
+/* Returns true if the task can see a file at an absolute path. */
+static bool task_can_see(const struct program_search *search, const char *path)
+{
+    static const char *const variable[] = { "/alloc", "/dev", "/proc", "/sys" };
+    const struct exec_spec *spec = search->spec;
+    struct nm_arena *arena = search->arena;
+
+    if (*path != '/' || !(path = path_simplify(path, arena)))
+        return true;
+    for (uint32_t i = 0; i < spec->mounts.n; i++)
+        if (path_can_be_in(path, NM_AT(nomad_mount, spec->mounts, i)->task_path, arena))
+            return true;
+    if (nm_empty(spec->root))
+        return access(path, F_OK) == 0 || errno != ENOENT;
+    for (size_t i = 0; i < NM_COUNT(variable); i++)
+        if (path_can_be_in(path, variable[i], arena))
+            return true;
+    for (uint32_t i = 0; i < spec->chroot.n; i++) {
+        const char *target = path_simplify(nm_s(spec->chroot.v[i]), arena);
+
+        if (!target || (path_can_be_in(path, target, arena) &&
+                        folder_can_have(spec->chroot.k[i], path + strlen(target), arena)))
+            return true;
+    }
+    return task_folder_can_have(search, path);
+}
+
+static bool name_can_be_found(const struct program_search *search, const char *name)
+{
+    static const char *const own[] = { "/local/", "/" };
+    const char *folders = search->spec->path;
+
+    for (size_t i = 0; i < NM_COUNT(own); i++) {
+        const char *path = nm_arena_printf(search->arena, "%s%s", own[i], name);
+
+        if (nm_empty(search->spec->root) ? task_folder_can_have(search, path)
+                                         : task_can_see(search, path))
+            return true;
+    }
+    if (nm_empty(folders))
+        return true;
+    while (*(folders += strspn(folders, ":"))) {
+        int length = (int)strcspn(folders, ":");
+
+        if (task_can_see(
+                search, nm_arena_printf(search->arena, "%.*s/%s", length, folders, name)))
+            return true;
+        folders += length;
+    }
+    return false;
+}
+
+int program_predict_search(const struct driver_task *task, const struct exec_spec *spec,
+                           struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct program_search search = { spec, &task->provided_paths, arena };
+    const char *command = nm_s(spec->command);
+    bool has_root = !nm_empty(spec->root), can_exist = true;
+
+    /* Other processes are helpers of their driver. */
+    if (plugin_driver_isolation(task->plugin) !=
+        (has_root ? NOMAD_FS_CHROOT : NOMAD_FS_NONE))
+        return 0;
+    if (!task->are_files_known || strstr(command, "${") || strlen(command) >= PATH_MAX)
+        return 0;
+    if (!strchr(command, '/'))
+        can_exist = name_can_be_found(&search, command);
+    else if (has_root)
+        can_exist = task_can_see(&search, command);
+    if (can_exist)
+        return 0;
+    return nm_fail(reterr, -ENOENT,
+                   "the task will not find the program \"%.200s\"; correct command, or "
+                   "install the program %s; if a task of the group creates it, set "
+                   "update.prefetch = false",
+                   command,
+                   has_root ? "in a folder of the agent's chroot_env"
+                            : "in a folder of the agent's PATH");
+}
