@@ -223,7 +223,8 @@ static bool progress_needs_update(const struct sched_context *context,
     if (context->job->stable && progress->job != context->job)
         return false;
     return !context->batch && !progress->system &&
-           !(progress->job == context->job && tg->update && tg->update->canary);
+           !(progress->job == context->job && tg->update && tg->update->canary &&
+             tg->update->max_parallel);
 }
 
 static void results_copy(struct sched_context *context, nomad_map *to,

@@ -903,7 +903,9 @@ static bool group_place_canaries(struct reconcile_group *group,
 {
     struct reconciler *reconciler = group->reconciler;
     int64_t have = (int64_t)group_count_live(group, RA_CANARY), n;
-    int64_t wanted = group->tg->update ? group->tg->update->canary : 0;
+    /* Without a deployment, nothing could promote a canary. */
+    int64_t wanted =
+        task_group_uses_deployments(group->tg) ? group->tg->update->canary : 0;
     nomad_strings next;
 
     /* The start of a deployment decides, even if old allocations end or appear later. */

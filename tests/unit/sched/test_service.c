@@ -585,6 +585,27 @@ static void deployment_wants_at_most_the_group_count(void **state)
     world_done(&world);
 }
 
+static void update_without_deployment_has_no_canaries(void **state)
+{
+    struct nm_job *job = job_new("service", 2);
+    struct world world;
+
+    (void)state;
+    world_init(&world);
+    world_add_nodes(&world, 2);
+    job_add_update(job, 0, 1);
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-register");
+    job = world_copy_job(&world);
+    job_task(job)->user = "other";
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-register");
+    assert_int_equal(world_desired_updates(&world)->canary, 0);
+    assert_int_equal(world_desired_updates(&world)->destructive_update, 2);
+    assert_int_equal(world_count_running(&world), 2);
+    world_done(&world);
+}
+
 /* Applies only the first log entry of the plan, which has the stops, as if the leader
  * were lost then. The next leader must find out which allocations are replaced (see
  * server/evaluation/plan.c). */
@@ -720,6 +741,7 @@ int main(void)
         cmocka_unit_test(proxies_run_without_a_container_engine),
         cmocka_unit_test(failures_before_a_stop_are_not_rescheduled),
         cmocka_unit_test(deployment_wants_at_most_the_group_count),
+        cmocka_unit_test(update_without_deployment_has_no_canaries),
         cmocka_unit_test(next_leader_completes_a_partial_plan),
         cmocka_unit_test(allocs_of_a_down_node_are_replaced),
         cmocka_unit_test(failed_alloc_is_rescheduled_after_its_delay),
