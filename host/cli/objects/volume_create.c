@@ -378,6 +378,34 @@ static int csi_volume_create(struct cli *cli, const json_t *spec, bool create)
     return 0;
 }
 
+/* Warns about known members that have no effect with this command or plugin. */
+static void spec_warn_unused(const json_t *spec, bool create)
+{
+    static const struct {
+        const char *type, *plugin, *name;
+        bool create;
+        const char *remedy;
+    } rows[] = {
+        { "csi", NULL, "external_id", true,
+          "To use existing storage, run 'nomad volume register'." },
+        { "csi", NULL, "snapshot_id", false,
+          "To restore the snapshot, run 'nomad volume create'." },
+        { "csi", NULL, "clone_id", false,
+          "To copy the volume, run 'nomad volume create'." },
+        { "host", NULL, "host_path", true,
+          "To use an existing folder, run 'nomad volume register'." },
+        { "host", "mkdir", "capacity_max", true,
+          "To limit the size, use another plugin than \"mkdir\"." },
+    };
+
+    for (size_t i = 0; i < NM_COUNT(rows) && !cli_hints_disabled(); i++)
+        if (rows[i].create == create && cli_spec_member(spec, rows[i].name) &&
+            nm_streq(json_text(spec, "type"), rows[i].type) &&
+            (!rows[i].plugin || nm_streq(json_text(spec, "plugin_id"), rows[i].plugin)))
+            cli_warn("Warning: \"%s\" has no effect on the storage. %s", rows[i].name,
+                     rows[i].remedy);
+}
+
 static int volume_make(struct cli *cli, bool create)
 {
     json_t *spec = cli_read_spec_file(cli, cli->args[0], false);
@@ -390,6 +418,7 @@ static int volume_make(struct cli *cli, bool create)
                             : "Failed to read file: %s",
                         cli->err.what);
     type = json_text(spec, "type");
+    spec_warn_unused(spec, create);
     if (!strcmp(type, "host"))
         r = host_volume_create(cli, spec, create);
     else if (!strcmp(type, "csi"))

@@ -325,6 +325,8 @@ static bool value_rule_names(const struct value_rule *rule,
 {
     if (*rule->names == '=')
         return setting->place && setting_is(setting, rule->names + 1);
+    if (*rule->names == '/')
+        return nm_streq(setting->path, rule->names + 1);
     if (*rule->names == '*')
         return setting->parent && setting_is(setting->parent, rule->names + 1);
     return setting_is(setting, rule->names);
@@ -338,18 +340,14 @@ static void value_check(struct job_review *review, const struct job_setting *set
         text = jobspec_expand_source(review->cli->arena, text);
     for (size_t i = 0; i < NM_COUNT(value_rules); i++) {
         const struct value_rule *rule = &value_rules[i];
-        const struct job_setting *sibling;
 
         if (!value_rule_names(rule, setting) ||
             !review_pattern_matches(rule->driver,
                                     setting->task ? setting->task->driver : "") ||
             !review_pattern_matches(rule->value, text))
             continue;
-        if (nm_has_prefix(rule->sibling, "../"))
-            sibling = setting_find_child(setting->parent->parent, rule->sibling + 3);
-        else
-            sibling = setting_find_child(setting->parent, rule->sibling);
-        if (review_pattern_matches(rule->sibling_value, sibling ? sibling->text : "")) {
+        if (review_pattern_matches(rule->sibling_value,
+                                   setting_get_context(setting, rule->sibling))) {
             review_report(review, rule->severity, setting, "%s", rule->message);
             return;
         }

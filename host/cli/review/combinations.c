@@ -260,14 +260,6 @@ static void port_check_translation(struct job_review *review,
                       label->text);
 }
 
-static bool group_uses_host_network(const struct nm_task_group *group)
-{
-    const struct nm_network_resource *network =
-        group->networks.n ? group->networks.v[0] : NULL;
-
-    return !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
-}
-
 static bool task_is_isolated(const struct nm_task *task)
 {
     return review_pattern_matches("^(docker|podman)$", task->driver) &&
@@ -361,24 +353,6 @@ static void config_check_hosts(struct job_review *review,
                           "The entry has no IP address after a colon. Write "
                           "\"name:10.0.0.1\".");
     }
-}
-
-static void config_check_network(struct job_review *review,
-                                 const struct job_setting *config)
-{
-    static const char *const ignored[] = {
-        "hostname",    "dns_servers",  "dns_options",  "dns_search_domains",
-        "mac_address", "ipv4_address", "ipv6_address", "network_aliases",
-    };
-
-    if (!nm_streq(config->task->driver, "docker") ||
-        group_uses_host_network(config->group) || *block_get_text(config, "network_mode"))
-        return;
-    for (size_t i = 0; i < NM_COUNT(ignored); i++)
-        if (*block_get_text(config, ignored[i]))
-            review_report(review, HCL_WARNING, setting_find_child(config, ignored[i]),
-                          "This setting has no effect in the network of the group. "
-                          "Remove it; the network block has hostname and dns.");
 }
 
 /* Returns true if the servers can add a proxy to the tasks of the group. */
@@ -489,6 +463,12 @@ static void volume_check_use(struct job_review *review, const struct job_setting
 {
     const nm_dict *volumes = &volume->group->volumes;
 
+    if (!review_pattern_matches("^(host|csi)$", block_get_text(volume, "type"))) {
+        review_report(review, HCL_WARNING, volume,
+                      "The servers ignore a volume without a known type. Write type = "
+                      "\"host\" or type = \"csi\".");
+        return;
+    }
     for (uint32_t i = 0; i < volumes->n; i++)
         if (volumes->v[i] == volume->object &&
             !block_can_use_volume(volume->parent, volumes->k[i]))
@@ -564,26 +544,48 @@ static void kill_timeout_check(struct job_review *review,
                       subject, limit);
 }
 
-/* A group inherits each setting that its update block lacks from the block of the job. */
-static void revert_check(struct job_review *review, const struct job_setting *revert)
+/* In a service job, the default of unlimited overrides attempts. */
+static void attempts_check(struct job_review *review, const struct job_setting *attempts)
 {
-    const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
+    if (nm_streq(attempts->text, "0") &&
+        review_pattern_matches("^(service)?$", setting_get_context(attempts, "/type")) &&
+        !*setting_get_context(attempts, "@unlimited"))
+        review_report(review, HCL_WARNING, attempts,
+                      "A service job is rescheduled without a limit. To disable "
+                      "rescheduling, add unlimited = false.");
+}
 
-    for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = job->task_groups.v[i];
-        const struct nm_update_strategy *update = group ? group->update : NULL;
+/* Reports a number of port_map that the port of the group overrides. */
+static void port_map_check(struct job_review *review, const struct job_setting *entry)
+{
+    const struct job_setting *network =
+        setting_find_child(entry->parent->parent->parent->parent, "network");
+    const struct job_setting *config = entry->parent->parent;
+    const char *mode = setting_get_context(entry, "@network");
+    bool is_docker = nm_streq(entry->task->driver, "docker"), is_listed = false;
+    int64_t number;
 
-        if (revert->group && revert->group != group)
-            continue;
-        if (!update || !NM_HAS(nm_update_strategy, update, max_parallel))
-            update = job->update;
-        if (!update || !NM_HAS(nm_update_strategy, update, max_parallel) ||
-            update->max_parallel)
-            return;
+    if (!network || !review_pattern_matches("^(docker|podman)$", entry->task->driver) ||
+        review_pattern_matches("^(host|none|container:.*|task:.*)$|\\$", mode) ||
+        nm_parse_i64(entry->text, &number) < 0 || number <= 0)
+        return;
+    for (uint32_t i = 0; i < config->children.n; i++) {
+        const struct job_setting *label = config->children.v[i];
+
+        is_listed |= nm_streq(label->name, "ports") && nm_streq(label->text, entry->name);
     }
-    review_report(review, HCL_WARNING, revert,
-                  "Without a deployment, nothing is reverted. Write a max_parallel of at "
-                  "least 1.");
+    for (uint32_t i = 0; i < network->children.n; i++) {
+        const struct job_setting *block = network->children.v[i];
+        const struct nm_port *port = block->object;
+
+        if (nm_streq(block->name, "port") && nm_streq(port->label, entry->name) &&
+            number != (port->to > 0 ? port->to : port->value) &&
+            (nm_streq(mode, GROUP_NETWORK) || (is_docker ? is_listed : port->to > 0)))
+            review_report(review, HCL_WARNING, entry,
+                          "This number has no effect. Remove the entry, and write to = "
+                          "%s in the port block of the group.",
+                          entry->text);
+    }
 }
 
 static void payload_check(struct job_review *review, const struct job_setting *block)
@@ -674,8 +676,12 @@ void review_check_combinations(struct job_review *review,
         config_check_mounts(review, setting);
         config_check_hosts(review, setting);
         config_check_shell(review, setting);
-        config_check_network(review, setting);
         config_check_class(review, setting);
+    } else if (nm_streq(setting->path, "group.network") &&
+               setting != setting_find_child(setting->parent, "network")) {
+        review_report(review, HCL_WARNING, setting,
+                      "Only the first network block of a group has an effect. Move the "
+                      "contents of this block there.");
     } else if (nm_streq(setting->path, "group.network")) {
         network_check_drivers(review, setting);
         network_check_members(review, setting);
@@ -690,9 +696,11 @@ void review_check_combinations(struct job_review *review,
         template_check_source(review, setting);
     } else if (nm_streq(setting->path, "group.task.kill_timeout")) {
         kill_timeout_check(review, setting);
-    } else if (setting->field && setting_is(setting, "update.auto_revert") &&
-               nm_streq(setting->text, "true")) {
-        revert_check(review, setting);
+    } else if (setting->field && setting_is(setting, "reschedule.attempts")) {
+        attempts_check(review, setting);
+    } else if (setting->text &&
+               nm_streq(setting->parent->path, "group.task.config.port_map")) {
+        port_map_check(review, setting);
     } else if (nm_streq(setting->path, "group.task.dispatch_payload")) {
         payload_check(review, setting);
     } else if (setting->object && setting_is(setting, "service.check")) {

@@ -38,6 +38,16 @@ void review_list_settings(struct job_review *review, const struct nm_job *job);
 /* Returns the first setting with this name in a block, or NULL. */
 const struct job_setting *setting_find_child(const struct job_setting *block,
                                              const char *name);
+bool group_uses_host_network(const struct nm_task_group *group);
+/* Returns the value of another setting, or "" if it is missing. `path` is one of:
+ *
+ *   "a", "../a/b"  a path from the block that contains `setting`
+ *   "/a/b"         a path from the job
+ *   "@a"           a setting of the same block, which groups inherit from the job's
+ *                  block; "$" if the groups of a job's block have different values
+ *   "@network"     the network_mode of the task; without one, GROUP_NETWORK or "" */
+#define GROUP_NETWORK "<group>"
+const char *setting_get_context(const struct job_setting *setting, const char *path);
 /* Returns true if the path of the setting ends with these whole names. */
 bool setting_is(const struct job_setting *setting, const char *names);
 /* Returns for example: web.hcl:9:7: group "g", task "t", config.image */

@@ -190,6 +190,69 @@ const struct job_setting *setting_find_child(const struct job_setting *block,
     return NULL;
 }
 
+bool group_uses_host_network(const struct nm_task_group *group)
+{
+    const struct nm_network_resource *network =
+        group->networks.n ? group->networks.v[0] : NULL;
+
+    return !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
+}
+
+static const char *block_get_path(const struct job_setting *block, const char *path)
+{
+    _cleanup_free_ char *copy = nm_asprintf("%s", path);
+    char *rest = copy;
+
+    for (const char *name; block && (name = strsep(&rest, "/"));)
+        block = nm_streq(name, "..") ? block->parent : setting_find_child(block, name);
+    return block ? nm_s(block->text) : "";
+}
+
+static const char *group_get_inherited(const struct job_setting *group, const char *block,
+                                       const char *name)
+{
+    const char *own = block_get_path(setting_find_child(group, block), name);
+
+    return *own ? own : block_get_path(setting_find_child(group->parent, block), name);
+}
+
+static const char *block_get_inherited(const struct job_setting *block, const char *name)
+{
+    const struct job_setting *owner = block->parent;
+    const char *common = NULL;
+
+    if (owner->group)
+        return group_get_inherited(owner, block->name, name);
+    for (uint32_t i = 0; i < owner->children.n; i++) {
+        const struct job_setting *group = owner->children.v[i];
+        const char *value;
+
+        if (!group->group)
+            continue;
+        value = group_get_inherited(group, block->name, name);
+        if (common && !nm_streq(common, value))
+            return "$";
+        common = value;
+    }
+    return nm_s(common);
+}
+
+const char *setting_get_context(const struct job_setting *setting, const char *path)
+{
+    const struct job_setting *block = setting->parent;
+
+    if (nm_streq(path, "@network")) {
+        const char *mode = nm_value_get_str(setting->task->config, "network_mode", "");
+
+        return *mode || group_uses_host_network(setting->group) ? mode : GROUP_NETWORK;
+    }
+    if (*path == '@')
+        return block_get_inherited(block, path + 1);
+    while (*path == '/' && block->parent)
+        block = block->parent;
+    return block_get_path(block, path + (*path == '/'));
+}
+
 bool setting_is(const struct job_setting *setting, const char *names)
 {
     size_t start = strlen(setting->path) - strlen(names);

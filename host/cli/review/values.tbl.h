@@ -4,8 +4,9 @@
  * V(severity, end of the path, driver, value, sibling, value of the sibling, message)
  *
  * A "*" before the path selects each member of that map. A block has an empty value.
+ * A "/" selects only a setting of the job itself.
  * A "=" selects only what an HCL file sets, because JSON can contain all defaults.
- * A "../" before the sibling selects a setting of the parent block.
+ * The sibling can also be a path or an inherited value: see setting_get_context().
  * Driver and values are regular expressions; a leading "!" negates one. The sibling is a
  * setting of the same block, whose value is empty if it is missing. The first matching
  * row applies. Use ERROR only if no node can start the task. Each row has a case in
@@ -13,6 +14,9 @@
 #define ANY ""
 #define ALWAYS "", ""
 #define CONTAINER "^(docker|podman)$"
+#define NOT_ZERO "!^0$"
+#define SYSBATCH "^sysbatch$"
+#define SYSTEM_OR_SYSBATCH "^sys"
 #define PROGRAM "^(exec|raw_exec)$"
 /* The Docker driver has two names for the same block. */
 #define MOUNT(severity, name, ...) \
@@ -29,6 +33,25 @@
 #define IGNORED(names, value, sibling_value, sibling) \
     V(WARNING, names, ANY, value, sibling, sibling_value, \
       "This setting has no effect with this " sibling " setting. Remove it, or change " sibling ".")
+#define INHERITED(names, sibling_value, sibling) \
+    V(WARNING, names, ANY, "!^0$", "@" sibling, sibling_value, \
+      "This setting has no effect with this " sibling " setting. Remove it, or change " sibling ".")
+#define NO_DEPLOYMENT(name, value) \
+    V(WARNING, name, ANY, value, "@max_parallel", "^0$", \
+      "Without a deployment, this setting has no effect. Remove it, or write a max_parallel of at least 1.")
+#define ON_EACH_NODE(names, types) \
+    V(WARNING, names, ANY, ANY, "/type", types, "This job runs on each node, so the setting has no effect. Remove it.")
+#define IN_GROUP_NETWORK(names, value, remedy) \
+    V(WARNING, names, "^docker$", value, "@network", "^" GROUP_NETWORK "$", \
+      "This setting has no effect in the network of the group. Remove it" remedy)
+#define GROUP_HAS(name) IN_GROUP_NETWORK("task.config." name, ".", "; the network block has hostname and dns.")
+#define NAMED_NETWORK(modes, name) \
+    V(WARNING, "task.config." name, "^docker$", ".", "@network", modes, \
+      "This setting needs a user-defined network. Write its name in network_mode, or remove the setting.")
+#define ADDRESS(name) GROUP_HAS(name) NAMED_NETWORK("^(default|bridge|host|none|container:.*|)$", name)
+#define NOT_IN_MACHINE(value, names) \
+    V(WARNING, names, "^qemu$", value, ALWAYS, \
+      "This driver cannot send a signal to the guest, or run a command in it. Remove this setting.")
 #define POLICY_DURATION(name) \
     V(WARNING, name, ANY, "^[1-9]\\d{0,8}$", ALWAYS, "A number without a unit means nanoseconds. Write a text such as \"30s\".")
 #define ONE_OF(name, driver, values) \
@@ -98,6 +121,8 @@ V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^(-[1-9]\\d*|100[1-9]|10[1-
   "This driver accepts no negative value, and none above 1000. Write a number from 0 to 1000.")
 V(ERROR, "task.volume_mount.volume", "^(raw_exec|qemu)$", ".", ALWAYS,
   "This driver cannot mount volumes, so the task will fail. Remove the volume_mount block, or use a driver such as exec or docker.")
+V(ERROR, "task.volume_mount.volume", "^kubernetes$", ".", ALWAYS,
+  "A pod cannot mount volumes of the node, so the task will fail. Write a volume block in config instead.")
 V(WARNING, "task.config.ulimit.nofile", CONTAINER, "(^|:)-1$", ALWAYS,
   "Linux requires a limit for open files, so most engines cannot start the task. Write a number such as 1048576.")
 MOUNT(ERROR, "type", "!^(bind|volume|tmpfs|)$|\\$", ALWAYS,
@@ -122,6 +147,8 @@ V(WARNING, "task.config.volumes", CONTAINER, "^(~|\\$PWD|\\$HOME)", ALWAYS,
 V(WARNING, "task.config.logging.driver", "^podman$", "!^(nomad|journald|)$|\\$", ALWAYS,
   "This log driver has no effect. Write \"journald\", or remove it.")
 IGNORED("task.config.ports", ".", "^(none|container:.*|task:.*)$", "network_mode")
+V(WARNING, "*task.config.port_map", CONTAINER, "!^0$", "@network", "^(host|none|container:.*|task:.*)$",
+  "With this network_mode, no port is forwarded. Remove the entry or network_mode.")
 V(ERROR, "task.config.shm_size", "^docker$", "^-0*[1-9]\\d*$", ALWAYS,
   "The engine rejects a negative size. Write a number of bytes, or remove this setting.")
 V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
@@ -152,7 +179,7 @@ V(WARNING, "vault.change_signal", ANY, "!^(SIGHUP)?$", "change_mode", "!^signal$
   "The signal is never sent. Add change_mode = \"signal\".")
 V(WARNING, "template.data", ANY, "^(\\s*(\\w+=([^\"'\\n]*|\".*\")|\\{\\{.*\\}\\})\\n)*\\s*\\w+: ", "env", "true",
   "A template with env = true is not YAML. Write lines of the form NAME=value.")
-V(WARNING, "check.path", ANY, ".", "type", "^(tcp|script)$",
+V(WARNING, "check.path", ANY, ".", "type", "^(tcp|script|command)$",
   "This type of check ignores the path. Write type = \"http\", or remove the path.")
 V(WARNING, "check.command", ANY, ".", "type", "^(tcp|http|grpc)$",
   "This type of check runs no command. Write type = \"script\", or remove the command.")
@@ -183,9 +210,54 @@ IGNORED("=template.change_mode", "^(restart|signal)$", "true", "once")
 IGNORED("=template.splay", "!^0$", "^noop$", "change_mode")
 IGNORED("=logs.max_files", ANY, "true", "disabled")
 IGNORED("=logs.max_file_size", ANY, "true", "disabled")
-IGNORED("=group.reschedule.interval", "!^0$", "true", "unlimited")
-IGNORED("=group.reschedule.max_delay", "!^0$", "^constant$", "delay_function")
-IGNORED("=group.update.progress_deadline", ANY, "^0$", "max_parallel")
+INHERITED("=reschedule.interval", "true", "unlimited")
+INHERITED("=reschedule.max_delay", "^constant$", "delay_function")
+NO_DEPLOYMENT("=update.progress_deadline", ANY)
+NO_DEPLOYMENT("=update.min_healthy_time", ANY)
+NO_DEPLOYMENT("update.canary", NOT_ZERO)
+V(WARNING, "update.auto_revert", ANY, "true", "@max_parallel", "^0$",
+  "Without a deployment, nothing is reverted. Write a max_parallel of at least 1.")
+INHERITED("=update.min_healthy_time", "^manual$", "health_check")
+ON_EACH_NODE("/affinity", SYSBATCH)
+ON_EACH_NODE("group.affinity", SYSBATCH)
+ON_EACH_NODE("task.affinity", SYSBATCH)
+ON_EACH_NODE("/spread", SYSBATCH)
+ON_EACH_NODE("group.spread", SYSBATCH)
+ON_EACH_NODE("=disconnect.replace", SYSTEM_OR_SYSBATCH)
+ON_EACH_NODE("=disconnect.reconcile", SYSTEM_OR_SYSBATCH)
+IGNORED("group.volume.sticky", "true", "^csi$", "type")
+V(WARNING, "task.dispatch_payload", ANY, ANY, "/parameterized/payload", "^forbidden$",
+  "The job forbids a payload. Write payload = \"optional\", or remove this block.")
+V(WARNING, "check.protocol", ANY, "!^(https?|)$|\\$", "type", "^http$",
+  "Nodes know only two protocols. Write \"http\" or \"https\", in lower case.")
+V(WARNING, "artifact.headers", ANY, ANY, "source", "^(git|ssh|s3|azure_blob|azblob):",
+  "Only a download with http or https sends these headers. Remove them.")
+V(WARNING, "artifact.insecure", ANY, "true", "source", "^(git|ssh|s3):",
+  "This kind of download always verifies the server. Remove the setting, and add the certificate to the node.")
+GROUP_HAS("hostname")
+GROUP_HAS("dns_servers")
+GROUP_HAS("dns_options")
+GROUP_HAS("dns_search_domains")
+GROUP_HAS("mac_address")
+ADDRESS("ipv4_address")
+ADDRESS("ipv6_address")
+ADDRESS("network_aliases")
+NAMED_NETWORK("^(" GROUP_NETWORK "|host|none|container:.*)$", "extra_networks")
+IN_GROUP_NETWORK("task.config.advertise_ipv6_address", "true", ", and write address_mode = \"alloc_ipv6\" in a service of the group.")
+IN_GROUP_NETWORK("*task.config.port_protocols", ".", "; the group publishes each port for both tcp and udp.")
+V(WARNING, "task.config.cpuset_cpus", "^docker$", ".", "../resources/cores", "^[1-9]",
+  "The task runs on these cores, not on those that it reserves. Remove cpuset_cpus or cores.")
+V(WARNING, "task.config.memory_hard_limit", "^docker$", "^[1-9]", "../resources/memory_max", "^-?[1-9]",
+  "This limit replaces memory_max. Remove one of them.")
+V(WARNING, "task.config.init_path", "^podman$", ".", "init", "^(false)?$",
+  "No init process runs. Add init = true, or remove this setting.")
+V(WARNING, "task.config.class", "^java$", ".", "jar_path", ".",
+  "With jar_path, the program receives this name as an argument. Name the JAR file in class_path instead.")
+V(WARNING, "task.config.class_path", "^java$", ".", "jar_path", ".",
+  "With jar_path, Java ignores the class path. Add the JAR file to class_path, and write class instead of jar_path.")
+NOT_IN_MACHINE("^(signal|script)$", "change_mode")
+NOT_IN_MACHINE("^$", "action")
+NOT_IN_MACHINE("^(script|command)$", "check.type")
 IGNORED("group.network.cni", ANY, "^(host|none|)$", "mode")
 V(WARNING, "=disconnect.reconcile", ANY, ".", "lost_after", "^0?$",
   "The allocations of a disconnected node are lost at once. Set lost_after, or remove this setting.")
@@ -206,6 +278,14 @@ SIZE("shm_size")
 SIZE("memory_swap")
 SIZE("memory_reservation")
 #undef IGNORED
+#undef INHERITED
+#undef NO_DEPLOYMENT
+#undef ON_EACH_NODE
+#undef IN_GROUP_NETWORK
+#undef GROUP_HAS
+#undef NAMED_NETWORK
+#undef ADDRESS
+#undef NOT_IN_MACHINE
 #undef POLICY_DURATION
 #undef NEEDS
 #undef ONLY_CATALOG
@@ -214,6 +294,9 @@ SIZE("memory_reservation")
 #undef ANY
 #undef ALWAYS
 #undef CONTAINER
+#undef NOT_ZERO
+#undef SYSBATCH
+#undef SYSTEM_OR_SYSBATCH
 #undef PROGRAM
 #undef MOUNT
 #undef MOUNT_OPTIONS

@@ -16,4 +16,10 @@ def test_settings_without_effect():
     quota = json.dumps({'Name': 'q', 'Limits': [{'Region': 'global', 'RegionLimit': {'NodePools': [pool]}}]})
     check_contains(agent.cli('quota', 'apply', '-json', '-', stdin=quota, NOMAD_CLI_SHOW_HINTS=''), 'node_pool "default" has no effect')
     check_contains(agent.cli('monitor', 'export', '-service-name', 'nomad', '-follow', code=1), "run 'nomad monitor' for new lines")
+    for command, spec, remedy in (('create', {'type': 'csi', 'external_id': 'a'}, 'volume register'),
+                                  ('register', {'type': 'csi', 'snapshot_id': 'a'}, 'volume create'),
+                                  ('register', {'type': 'csi', 'clone_id': 'a'}, 'volume create'),
+                                  ('create', {'type': 'host', 'host_path': '/a'}, 'volume register'),
+                                  ('create', {'type': 'host', 'plugin_id': 'mkdir', 'capacity_max': '1GiB'}, 'another plugin')):
+        check_contains(agent.cli('volume', command, '-', stdin=json.dumps(spec), code=1, NOMAD_CLI_SHOW_HINTS=''), 'no effect on the storage', remedy)
     agent.close()
