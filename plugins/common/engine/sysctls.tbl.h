@@ -2,7 +2,8 @@
 /* The kernel parameters that a hardened driver allows without allow_sysctls, as patterns
  * of fnmatch(3). Their effect stays inside the container. A namespace does not ensure
  * this: proxy_arp attracts the packets of other tasks, tcp_congestion_control loads
- * modules, and the timeouts of netfilter keep entries in a table of the node. */
+ * modules, and the timeouts of netfilter keep entries in a table of the node. With
+ * route_localnet, a container can connect to the loopback addresses of the node. */
 "fs.mqueue.msg_default",
 "fs.mqueue.msg_max",
 "fs.mqueue.msgsize_default",
@@ -24,7 +25,6 @@
 "net.ipv[46].ip_nonlocal_bind",
 "net.ipv4.conf.*.arp_announce",
 "net.ipv4.conf.*.arp_ignore",
-"net.ipv4.conf.*.route_localnet",
 "net.ipv4.conf.*.rp_filter",
 "net.ipv4.conf.*.send_redirects",
 "net.ipv4.conf.*.src_valid_mark",

@@ -82,6 +82,7 @@ static const struct attack {
     { "network_mode", "bank", "bank", NULL },
     { "sysctl", "net.ipv4.ip_forward=0", "sysctl for the network", NULL },
     { "sysctl", "net.ipv4.tcp_congestion_control=bbr", "allow_sysctls", NULL },
+    { "sysctl", "net.ipv4.conf.all.route_localnet=1", "allow_sysctls", NULL },
     { "sysctl", "kernel.new=1", "allow_sysctls", NULL },
     { "sysctl", "net.ipv4.conf.eth0.a,b.forwarding=1", "characters", NULL },
     { "sysctl", "net.ipv4.conf.eth0.forwarding=1,a=1", "characters", NULL },
