@@ -123,14 +123,28 @@ static void mesh_reset(struct mesh_hook *hook)
 }
 
 /* ---- files and sockets ------------------------------------------------------------- */
+/* Reports that a task continues without its sockets after a restart of the agent. */
+static void mesh_report_loss(struct mesh_hook *hook)
+{
+    _cleanup_free_ char *text = nm_asprintf(
+        "The task can have lost its connection to the service mesh: %s", hook->err.what);
+
+    task_runner_message(hook->task, "Service mesh", text);
+}
+
 static void mesh_finish_part(struct mesh_hook *hook, const struct nm_error *error)
 {
     struct nm_error err;
 
     if (error && !hook->err.code)
         hook->err = *error;
-    if (--hook->writing || !hook->hook)
+    if (--hook->writing)
         return;
+    if (!hook->hook) {
+        if (hook->err.code && !hook->task->alloc->detached)
+            mesh_report_loss(hook);
+        return;
+    }
     hook->hook = false;
     err = hook->err;
     task_runner_hook_end(hook->task, err.code ? &err : NULL);

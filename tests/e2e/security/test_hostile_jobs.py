@@ -473,13 +473,22 @@ def test_job_registers_no_check_in_consul(own_filter_group):
         job_submit(agent, mode, f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(CONNECT % targets)}]',
                    group=f'network {{\n mode = "{mode}"\n}}')
     register = f"curl -fsS --unix-socket $(echo $CONSUL_HTTP_ADDR | cut -c8-) -XPUT -d '{check}' http://consul/v1/agent/check/register"
+    native = 'network {\n mode = "bridge"\n}\nservice {\n name = "native"\n port = "80"\n connect {\n native = true\n}\n}'
     for namespace, event in ('default', SETTING), ('trusted', 'Exit Code: 0'):
         fail_unless('stolen' not in consul.call('GET', 'agent/checks'), 'the job has registered a check')
-        job_submit(agent, 'native', shell(register), namespace=namespace,
-                   group='network {\n mode = "bridge"\n}\nservice {\n name = "native"\n port = "80"\n connect {\n native = true\n}\n}')
+        job_submit(agent, 'native', shell(register), namespace=namespace, group=native)
         check_contains(job_events(agent, 'native', namespace), event)
     for mode, results in expected.items():
         check_contains(agent.wait_for_log(agent.wait_for_alloc(mode, 'complete')['ID'], 'the end'), results + 'the end')
+
+    # A native service that already runs loses its socket when the agent restarts.
+    job_submit(agent, 'older', shell('echo ready; exec sleep 600'), kind='service', namespace='trusted', group=native)
+    alloc = agent.until(lambda: agent.get('/v1/job/older/allocations?namespace=trusted'), 'the allocation')[0]['ID']
+    agent.wait_for_log(alloc, 'ready', '-namespace=trusted')
+    agent.stop()
+    agent.config.write_text(agent.config.read_text().replace('"trusted"', '"other"'))
+    agent.start().until(lambda: any(SETTING in event['DisplayMessage'] for event in agent.get(
+        f'/v1/allocation/{alloc}?namespace=trusted')['TaskStates']['t']['Events']), 'an event that names the setting')
 
 
 # A socket keeps the control group and the user of its creator, so the test can use it in the place of the task.
