@@ -4,6 +4,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 
 #define DH_BITS_MAX 4096
 /* A key update has 27 bytes, and never reaches the limits of the protocol above TLS. A
@@ -21,6 +22,50 @@ static bool der_defines_curve(const void *der, size_t size)
            memmem(der, size, "\x2a\x86\x48\xce\x3d\x01\x02", 7);
 }
 
+/* Returns true if a certificate names a revocation list relative to its issuer, which
+ * RFC 5280, 4.2.1.13 discourages. The certificate must not define a curve. */
+static bool der_has_relative_name(const uint8_t *der, size_t size)
+{
+    bool is_found = false;
+    CRL_DIST_POINTS *points;
+    X509 *certificate;
+
+    if (!memmem(der, size, "\x55\x1d\x1f", 3)) /* the OID cRLDistributionPoints */
+        return false;
+    ERR_set_mark();
+    certificate = d2i_X509(NULL, &der, (long)size);
+    points = certificate
+                 ? X509_get_ext_d2i(certificate, NID_crl_distribution_points, NULL, NULL)
+                 : NULL;
+    for (int i = 0; i < sk_DIST_POINT_num(points); i++) {
+        const DIST_POINT_NAME *name = sk_DIST_POINT_value(points, i)->distpoint;
+
+        is_found |= name && name->type == 1; /* nameRelativeToCRLIssuer */
+    }
+    CRL_DIST_POINTS_free(points);
+    X509_free(certificate);
+    ERR_pop_to_mark();
+    return is_found;
+}
+
+/* Returns true for a key in PKCS #8 that is not RSA and has no named curve. BER can split
+ * the inner key into pieces, which hide a curve from a search in the whole block. */
+static bool der_is_expensive_key(const uint8_t *der, size_t size)
+{
+    PKCS8_PRIV_KEY_INFO *key = d2i_PKCS8_PRIV_KEY_INFO(NULL, &der, (long)size);
+    bool is_expensive = false;
+    const ASN1_OBJECT *algorithm;
+    const uint8_t *inner;
+    int inner_size;
+
+    if (key && PKCS8_pkey_get0(&algorithm, &inner, &inner_size, NULL, key))
+        is_expensive = (OBJ_obj2nid(algorithm) != NID_rsaEncryption &&
+                        OBJ_obj2nid(algorithm) != NID_X9_62_id_ecPublicKey) ||
+                       (inner_size > 0 && der_defines_curve(inner, (size_t)inner_size));
+    PKCS8_PRIV_KEY_INFO_free(key);
+    return is_expensive;
+}
+
 bool nm_pem_is_safe(const void *text, size_t size)
 {
     BIO *input = size && size <= INT_MAX ? BIO_new_mem_buf(text, (int)size) : NULL;
@@ -34,7 +79,9 @@ bool nm_pem_is_safe(const void *text, size_t size)
 
         if (PEM_read_bio(input, &name, &header, &der, &length) == 1)
             is_safe = count < NM_CHAIN_CERTIFICATES_MAX && !*header &&
-                      !der_defines_curve(der, (size_t)length);
+                      !der_defines_curve(der, (size_t)length) &&
+                      !der_is_expensive_key(der, (size_t)length) &&
+                      !der_has_relative_name(der, (size_t)length);
         else
             is_safe = count <= NM_CHAIN_CERTIFICATES_MAX;
         OPENSSL_free(name);
@@ -57,32 +104,29 @@ static size_t message_skip_vector(const uint8_t *message, size_t size, size_t of
     return offset + width + length;
 }
 
-/* Counts the entries of the message Certificate (RFC 8446, 4.4.2; RFC 5246, 7.4.2). */
-static size_t message_count_certificates(const uint8_t *message, size_t size,
-                                         bool is_tls13)
+/* Returns the reason for which a handshake message is refused, or 0. For the layout of
+ * the message Certificate, see RFC 8446, 4.4.2 and RFC 5246, 7.4.2. */
+static int message_check(const uint8_t *message, size_t size, int version)
 {
     size_t offset = SSL3_HM_HEADER_LENGTH, count = 0;
 
-    if (is_tls13)
-        offset = message_skip_vector(message, size, offset, 1);
-    for (offset += 3; offset < size; count++) {
-        offset = message_skip_vector(message, size, offset, 3);
-        if (is_tls13)
-            offset = message_skip_vector(message, size, offset, 2);
-    }
-    return count;
-}
-
-/* Returns the reason for which a handshake message is refused, or 0. */
-static int message_check(const uint8_t *message, size_t size, int version)
-{
     if (message[0] != SSL3_MT_CERTIFICATE)
         return 0;
     if (der_defines_curve(message, size))
         return SSL_R_UNSUPPORTED_ELLIPTIC_CURVE;
-    if (message_count_certificates(message, size, version == TLS1_3_VERSION) >
-        NM_CHAIN_CERTIFICATES_MAX)
-        return SSL_R_EXCESSIVE_MESSAGE_SIZE;
+    if (version == TLS1_3_VERSION)
+        offset = message_skip_vector(message, size, offset, 1);
+    for (offset += 3; offset < size;) {
+        size_t start = offset + 3;
+
+        offset = message_skip_vector(message, size, offset, 3);
+        if (++count > NM_CHAIN_CERTIFICATES_MAX)
+            return SSL_R_EXCESSIVE_MESSAGE_SIZE;
+        if (offset <= size && der_has_relative_name(message + start, offset - start))
+            return SSL_R_BAD_EXTENSION;
+        if (version == TLS1_3_VERSION)
+            offset = message_skip_vector(message, size, offset, 2);
+    }
     return 0;
 }
 

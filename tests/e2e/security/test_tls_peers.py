@@ -167,10 +167,13 @@ def test_expensive_chains():
 
     named, explicit = padding_create(), padding_create('-pkeyopt', 'ec_param_enc:explicit')
     large = padding_create('-addext', 'subjectAltName=' + ','.join(f'DNS:host{number}.example' for number in range(1200)))
+    absolute = padding_create('-addext', 'crlDistributionPoints=URI:http://ca.example/list')
+    relative = padding_create('-addext', 'crlDistributionPoints=DER:3010300ea00ca10a300806035504030c0161')  # the relative name CN=a
     for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
+        assert [is_accepted(padding, version) for padding in (absolute, absolute + relative)] == [True, False]
         assert [is_accepted(padding, version) for padding in (named * 14, large, named * 15, large * 2, explicit)] == [True, True, False, False, False]
 
-    for name, padding in ('named', named * 14), ('explicit', explicit):
+    for name, padding in ('named', named * 13 + absolute), ('explicit', explicit), ('relative', relative):
         service = Peer(chain_create(padding))
         check = block('check', type='http', protocol='https', path='/', interval='1s', timeout='30s', tls_skip_verify=True)
         job_submit(agent, name, 'exec sleep infinity',

@@ -386,6 +386,35 @@ static void expensive_texts_are_not_decoded(void **state)
     pair_done(&ca);
 }
 
+static bool der_is_safe(const void *der, size_t size)
+{
+    BIO *output = BIO_new(BIO_s_mem());
+    char *text;
+    long length;
+    bool is_safe;
+
+    assert_true(PEM_write_bio(output, "PRIVATE KEY", "", der, (long)size));
+    length = BIO_get_mem_data(output, &text);
+    is_safe = nm_pem_is_safe(text, (size_t)length);
+    BIO_free(output);
+    return is_safe;
+}
+
+/* Each key has the form of PKCS #8, with the shortest content. */
+static void expensive_private_keys_are_not_decoded(void **state)
+{
+#define EC_KEY(inner) "\x30\x1b\2\1\0\x30\x09\6\7\x2a\x86\x48\xce\x3d\2\1" inner
+    static const char named[] = EC_KEY("\x24\x0b\4\3abc\4\4defg");
+    static const char split[] = EC_KEY("\x24\x0b\4\3\x2a\x86\x48\4\4\xce\x3d\1\1");
+    static const char dsa[] =
+        "\x30\x13\2\1\0\x30\x09\6\7\x2a\x86\x48\xce\x38\4\1\4\3\2\1\5";
+
+    (void)state;
+    assert_true(der_is_safe(named, sizeof named - 1));
+    assert_false(der_is_safe(split, sizeof split - 1));
+    assert_false(der_is_safe(dsa, sizeof dsa - 1));
+}
+
 /* Returns true if a limited context can begin a handshake with only this group. */
 static bool group_is_allowed(const char *group)
 {
@@ -459,6 +488,7 @@ int main(void)
         cmocka_unit_test(public_key_can_be_signed),
         cmocka_unit_test(certificate_without_permission_is_rejected),
         cmocka_unit_test(expensive_texts_are_not_decoded),
+        cmocka_unit_test(expensive_private_keys_are_not_decoded),
         cmocka_unit_test(large_finite_fields_are_refused),
         cmocka_unit_test(key_updates_are_limited),
         cmocka_unit_test(renewal_needs_the_old_key),
