@@ -140,6 +140,8 @@ static uint64_t bits_of_range(int first, int last, int step)
     uint64_t v = 0;
 
     assert(step > 0);
+    if (step == 1 && first <= last)
+        return bit_of(last + 1) - bit_of(first);
     for (int i = first; i <= last; i += step)
         v |= bit_of(i);
     return v;
@@ -372,7 +374,7 @@ static uint64_t cron_days_by_day(const struct jobspec_cron *cron,
         set |= bit_of(month->length);
     if (cron->last_workday)
         set |= bit_of(month_nearest_workday(month, month->length));
-    for (int d = 1; d <= month->length; d++) {
+    for (int d = 1; cron->workdays && d <= month->length; d++) {
         if (cron->workdays & bit_of(d))
             set |= bit_of(month_nearest_workday(month, d));
     }
@@ -458,44 +460,41 @@ static bool zone_changes_near(const struct nm_zone *zone, int64_t t)
                        jobspec_zone_offset(zone, after, &a, &b);
 }
 
-enum found { FOUND, AGAIN, NEVER };
+enum found { FOUND, AGAIN };
 
-/* Advances *t to midnight of the first matching day. If the day of *t already matches,
- * the time of day is kept. */
-static enum found cron_find_day(const struct jobspec_cron *cron,
-                                const struct nm_zone *zone, int64_t *t)
+static int64_t zone_start_of_day(const struct nm_zone *zone, int year, int month, int day)
+{
+    int64_t start = zone_time_of(zone, year, month, day, 0, 0, 0);
+    int hour = jobspec_zone_civil(zone, start).hour;
+
+    /* After a clock change, a day can begin at one o'clock. */
+    return hour > 12 ? start + (24 - hour) * INT64_C(3600) : start;
+}
+
+/* Advances *t to the start of the first matching day, or returns false if there is none.
+ * If the day of *t already matches, the time of day is kept. The search uses only the
+ * calendar, because a conversion in the zone is slow and can return the previous day. */
+static bool cron_find_day(const struct jobspec_cron *cron, const struct nm_zone *zone,
+                          int64_t *t)
 {
     struct nm_civil now = jobspec_zone_civil(zone, *t);
-    int first_month = set_find_from(cron->months, 1), i = cron_find_year(cron, now.year);
 
-    if (i < 0)
-        return NEVER;
-    /* jobspec_cron_next() checks that the set of months is not empty */
-    assert(i >= now.year && first_month >= 1);
-    if (i != now.year)
-        *t = zone_time_of(zone, i, first_month, 1, 0, 0, 0);
-    now = jobspec_zone_civil(zone, *t);
-    i = set_find_from(cron->months, now.month);
-    if (i < 0) {
-        *t = zone_time_of(zone, now.year + 1, first_month, 1, 0, 0, 0);
-        return AGAIN;
+    for (int year = cron_find_year(cron, now.year); year >= 0;
+         year = cron_find_year(cron, year + 1)) {
+        for (int month = set_find_from(cron->months, year == now.year ? now.month : 1);
+             month >= 0; month = set_find_from(cron->months, month + 1)) {
+            bool is_this_month = year == now.year && month == now.month;
+            int day = set_find_from(cron_days_of_month(cron, year, month),
+                                    is_this_month ? now.day : 1);
+
+            if (day < 0)
+                continue;
+            if (!is_this_month || day != now.day)
+                *t = zone_start_of_day(zone, year, month, day);
+            return true;
+        }
     }
-    if (i != now.month)
-        *t = zone_time_of(zone, now.year, i, 1, 0, 0, 0);
-    now = jobspec_zone_civil(zone, *t);
-    i = set_find_from(cron_days_of_month(cron, now.year, now.month), now.day);
-    if (i < 0) {
-        *t = zone_time_of(zone, now.year, now.month + 1, 1, 0, 0, 0);
-        return AGAIN;
-    }
-    if (i == now.day)
-        return FOUND;
-    *t = zone_time_of(zone, now.year, now.month, i, 0, 0, 0);
-    now = jobspec_zone_civil(
-        zone, *t); /* after a clock change a day can begin at one o'clock */
-    if (now.hour > 12)
-        *t += (24 - now.hour) * INT64_C(3600);
-    return FOUND;
+    return false;
 }
 
 static enum found cron_find_time(const struct jobspec_cron *cron,
@@ -578,16 +577,12 @@ int64_t jobspec_cron_next(const struct jobspec_cron *cron, const struct nm_zone 
 
     if (!cron->second || !cron->minute || !cron->hour || !cron->months) /* [C3] */
         return NM_CRON_NONE;
-    for (;;) {
-        enum found found = cron_find_day(cron, zone, &t);
-
-        if (found == NEVER)
-            return NM_CRON_NONE;
-        if (found == AGAIN)
-            continue;
-        found = zone_changes_near(zone, t) ? cron_find_time_near_change(cron, zone, &t)
-                                           : cron_find_time(cron, zone, &t);
+    while (cron_find_day(cron, zone, &t)) {
+        enum found found = zone_changes_near(zone, t)
+                               ? cron_find_time_near_change(cron, zone, &t)
+                               : cron_find_time(cron, zone, &t);
         if (found == FOUND)
             return t;
     }
+    return NM_CRON_NONE;
 }

@@ -5,6 +5,7 @@
 #define DAY_SEC ((int64_t)24 * 60 * 60)
 #define START_FIELDS 6
 #define END_FIELDS 2
+#define SPEC_BYTES_MAX 256 /* each evaluation parses the text again for each group */
 
 static unsigned count_fields(const char *text)
 {
@@ -26,6 +27,9 @@ static int end_parse(const char *end, struct jobspec_cron *ret, struct nm_error 
 static int field_validate(const char *name, const char *spec, unsigned fields,
                           struct nm_error *reterr)
 {
+    if (strlen(spec) > SPEC_BYTES_MAX)
+        return nm_fail(reterr, NM_EVALIDATION, "cron.%s is longer than %d bytes", name,
+                       SPEC_BYTES_MAX);
     if (count_fields(spec) != fields)
         return nm_fail(reterr, NM_EVALIDATION, "cron.%s must contain %u fields", name,
                        fields);
@@ -58,10 +62,18 @@ static int64_t end_last(const struct jobspec_cron *end, const struct nm_zone *zo
                         int64_t now_sec)
 {
     /* Start two days back: a clock change can skip the end time on one day. */
-    int64_t last = now_sec - 2 * DAY_SEC, next;
+    int64_t last = now_sec - 2 * DAY_SEC, limit = now_sec;
 
-    while ((next = jobspec_cron_next(end, zone, last)) != NM_CRON_NONE && next <= now_sec)
-        last = next;
+    /* Bisect, because each second can match. No match is between `limit` and now. */
+    while (last < limit) {
+        int64_t middle = last + (limit - last) / 2;
+        int64_t next = jobspec_cron_next(end, zone, middle);
+
+        if (next != NM_CRON_NONE && next <= now_sec)
+            last = NM_MAX(next, middle + 1);
+        else
+            limit = middle;
+    }
     return last;
 }
 

@@ -15,8 +15,8 @@
 #define TAIL PART "*(?:\\." PART "+)*"
 #define NUMBERS "v?([0-9]+(?:\\.[0-9]+)*?)"
 #define META "(?:\\+(" PART "+(?:\\." PART "+)*))??"
-#define LOOSE "^" NUMBERS "(?:-([0-9]+" TAIL ")|-?([A-Za-z\\-~]" TAIL "))?" META "$"
-#define STRICT "^" NUMBERS "(?:-([0-9]+" TAIL ")|-([A-Za-z\\-~]" TAIL "))?" META "$"
+#define LOOSE "^" NUMBERS "(?:-([0-9]" TAIL ")|-?([A-Za-z\\-~]" TAIL "))?" META "$"
+#define STRICT "^" NUMBERS "(?:-([0-9]" TAIL ")|-([A-Za-z\\-~]" TAIL "))?" META "$"
 
 static struct nm_regex *loose, *strict;
 static pthread_once_t once = PTHREAD_ONCE_INIT;

@@ -333,6 +333,9 @@ void scaling_validate(const struct nm_scaling_policy *policy,
             "task group count must not be less than minimum count in scaling policy");
 }
 
+/* Servers parse all expressions of a job again for each launch and each list of jobs. */
+#define CRON_BYTES_MAX 16384
+
 static void cron_validate(const char *spec, struct validation_faults *faults)
 {
     struct nm_error error = { 0 };
@@ -354,6 +357,15 @@ void time_zone_validate(const char *zone, struct validation_faults *faults)
                    nm_quoted(faults->arena, zone), zone);
 }
 
+static size_t periodic_count_bytes(const struct nm_periodic_config *config)
+{
+    size_t bytes = strlen(nm_s(config->spec));
+
+    for (uint32_t i = 0; i < config->specs.n; i++)
+        bytes += strlen(nm_s(config->specs.v[i]));
+    return bytes;
+}
+
 void periodic_validate(const struct nm_periodic_config *config,
                        struct validation_faults *faults)
 {
@@ -368,6 +380,11 @@ void periodic_validate(const struct nm_periodic_config *config,
             "Periodic block has %u cron expressions: the limit is %d. Use lists and "
             "ranges in one expression, or several jobs",
             config->specs.n, NM_CRON_SPECS_MAX);
+        return;
+    }
+    if (periodic_count_bytes(config) > CRON_BYTES_MAX) {
+        faults_add(faults, "The cron expressions have %zu bytes: the limit is %d",
+                   periodic_count_bytes(config), CRON_BYTES_MAX);
         return;
     }
     if (nm_streq(config->spec_type, "cron")) {

@@ -160,6 +160,10 @@ static void number_of_cron_expressions_is_limited(void **state)
     assert_non_null(strstr(world->e.what, "257 cron expressions: the limit is 256"));
     job->periodic->specs.n = 256;
     CALL(world, nm_job_register_response, RPC_job_register, req);
+    job->periodic->specs.v[0] = nm_arena_printf(nm_arena_of(job), "%16000s", "@daily");
+    world_send(world, RPC_job_register, req);
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "18550 bytes: the limit is 16384"));
 }
 
 static void operands_of_a_job_share_a_budget(void **state)

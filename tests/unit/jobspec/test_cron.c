@@ -189,12 +189,26 @@ static void days_without_midnight_are_handled(void **state)
     }
 }
 
+/* In Paraguay, October 2023 began at one o'clock. */
+static void months_without_midnight_are_handled(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_zone *zone = zone_load(arena, "America/Asuncion");
+    const int64_t change = 1696132800;
+    struct jobspec_cron cron;
+
+    (void)state;
+    assert_int_equal(jobspec_cron_parse("0 3 1 * *", &cron, NM_UNREAD), 0);
+    assert_int_equal(jobspec_cron_next(&cron, zone, change - 864000), change + 7200);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(times_match_recorded_ones),
         cmocka_unit_test(damaged_zone_data_is_rejected),
         cmocka_unit_test(days_without_midnight_are_handled),
+        cmocka_unit_test(months_without_midnight_are_handled),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -35,6 +35,9 @@ static void schedule_returns_its_next_change(void **state)
         /* in winter, New York is 5 hours behind UTC */
         { "0 9 * * * *", "0 17", "America/New_York", 13 * HOUR, 14 * HOUR, false },
         { "0 9 * * * *", "0 17", "America/New_York", 14 * HOUR, 22 * HOUR, true },
+        /* the end matches each minute of an hour */
+        { "30 9 * * * *", "* 9", "UTC", 9 * HOUR + 1830, 9 * HOUR + 1860, true },
+        { "30 9 * * * *", "* 9", "UTC", 11 * HOUR, DAY + 9 * HOUR + 1800, false },
         /* the schedule has no further start */
         { "0 9 * * * 2020", "0 17", "UTC", 10 * HOUR, NM_CRON_NONE, false },
     };
@@ -76,11 +79,23 @@ static void invalid_schedule_is_rejected(void **state)
     }
 }
 
+static void long_schedule_is_rejected(void **state)
+{
+    _cleanup_free_ char *start = nm_asprintf("0 9 * * * *\t%0300d", 0);
+    struct nm_task_schedule_cron cron = { .start = start, .end = "0 16" };
+    struct nm_error error = { 0 };
+
+    (void)state;
+    assert_true(jobspec_task_schedule_validate(&cron, &error) < 0);
+    assert_string_equal(error.what, "cron.start is longer than 256 bytes");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(schedule_returns_its_next_change),
         cmocka_unit_test(invalid_schedule_is_rejected),
+        cmocka_unit_test(long_schedule_is_rejected),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
