@@ -270,6 +270,12 @@ static void program_find(struct child_program *program)
 
         if (file == -ELOOP)
             child_fail(program->child, ELOOP, "cannot run '%s': " LOOP_TEXT, name);
+        /* Nomad also searches an absolute path below local/. */
+        if (file == -ENOENT && program->child->by_path &&
+            program->child->spec->flags & EXEC_OWN_FILES_ON_TOP &&
+            !nm_empty(program->child->spec->root) &&
+            program_is_in(program, "/local", strlen("/local"), name + 1))
+            return;
         /* A path that was not checked must not reach execve(). EACCES is the exception:
          * a network file system can refuse root and admit the task's user. */
         if (file < 0 && file != -EACCES && !nm_empty(program->child->spec->root))

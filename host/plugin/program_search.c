@@ -61,6 +61,24 @@ static bool folder_can_have(const char *folder, const char *below, struct nm_are
     return true;
 }
 
+/* Returns true if `below` in `folder` of the node is among the agent's private files. The
+ * result of a search must not show which of them exist. */
+static bool folder_hides(const struct program_search *search, const char *folder,
+                         const char *below)
+{
+    const nomad_strings *hidden = &search->spec->private_paths;
+    char real[PATH_MAX];
+    const char *path;
+
+    if (!realpath(folder, real))
+        return false;
+    path = nm_arena_printf(search->arena, "%s%s", real[1] ? real : "", below);
+    for (uint32_t i = 0; i < hidden->n; i++)
+        if (realpath(hidden->v[i], real) && path_can_be_in(path, real, search->arena))
+            return true;
+    return false;
+}
+
 static bool task_folder_can_have(const struct program_search *search, const char *path)
 {
     for (uint32_t i = 0; i < search->provided_paths->n; i++)
@@ -82,20 +100,24 @@ static bool task_can_see(const struct program_search *search, const char *path)
         if (path_can_be_in(path, NM_AT(nomad_mount, spec->mounts, i)->task_path, arena))
             return true;
     if (nm_empty(spec->root))
-        return access(path, F_OK) == 0 || errno != ENOENT;
+        return nm_has_prefix(path, "/proc/") || access(path, F_OK) == 0 ||
+               errno != ENOENT;
     for (size_t i = 0; i < NM_COUNT(variable); i++)
         if (path_can_be_in(path, variable[i], arena))
             return true;
     for (uint32_t i = 0; i < spec->chroot.n; i++) {
         const char *target = path_simplify(nm_s(spec->chroot.v[i]), arena);
+        const char *source = spec->chroot.k[i];
 
         if (!target || (path_can_be_in(path, target, arena) &&
-                        folder_can_have(spec->chroot.k[i], path + strlen(target), arena)))
+                        (folder_hides(search, source, path + strlen(target)) ||
+                         folder_can_have(source, path + strlen(target), arena))))
             return true;
     }
     return task_folder_can_have(search, path);
 }
 
+/* `name` is an absolute path, or a name without a slash. */
 static bool name_can_be_found(const struct program_search *search, const char *name)
 {
     static const char *const own[] = { "/local/", "/" };
@@ -104,10 +126,13 @@ static bool name_can_be_found(const struct program_search *search, const char *n
     for (size_t i = 0; i < NM_COUNT(own); i++) {
         const char *path = nm_arena_printf(search->arena, "%s%s", own[i], name);
 
-        if (nm_empty(search->spec->root) ? task_folder_can_have(search, path)
-                                         : task_can_see(search, path))
+        if (!(path = path_simplify(path, search->arena)) ||
+            (nm_empty(search->spec->root) ? task_folder_can_have(search, path)
+                                          : task_can_see(search, path)))
             return true;
     }
+    if (*name == '/')
+        return task_can_see(search, name);
     if (nm_empty(folders))
         return true;
     while (*(folders += strspn(folders, ":"))) {
@@ -127,7 +152,9 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct program_search search = { spec, &task->provided_paths, arena };
     const char *command = nm_s(spec->command);
-    bool has_root = !nm_empty(spec->root), can_exist = true;
+    bool has_root = !nm_empty(spec->root);
+    const char *place =
+        *command == '/' ? "on the node" : "in a folder of the agent's PATH";
 
     /* Other processes are helpers of their driver. */
     if (plugin_driver_isolation(task->plugin) !=
@@ -135,17 +162,13 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
         return 0;
     if (!task->are_files_known || strstr(command, "${") || strlen(command) >= PATH_MAX)
         return 0;
-    if (!strchr(command, '/'))
-        can_exist = name_can_be_found(&search, command);
-    else if (has_root)
-        can_exist = task_can_see(&search, command);
-    if (can_exist)
+    /* The folder of the allocation does not exist yet. */
+    if (strstr(command, task->m.alloc_id) || (*command != '/' && strchr(command, '/')) ||
+        name_can_be_found(&search, command))
         return 0;
     return nm_fail(reterr, -ENOENT,
                    "the task will not find the program \"%.200s\"; correct command, or "
                    "install the program %s; if a task of the group creates it, set "
                    "update.prefetch = false",
-                   command,
-                   has_root ? "in a folder of the agent's chroot_env"
-                            : "in a folder of the agent's PATH");
+                   command, has_root ? "in a folder of the agent's chroot_env" : place);
 }

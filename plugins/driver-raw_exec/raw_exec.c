@@ -4,6 +4,7 @@
  * another one. Its control group is used only to measure its resource usage and to kill
  * it. The operator must enable this driver. */
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -185,15 +186,31 @@ static int cgroup_text(struct nomad_task *task, const nomad_map *map, char *buf,
 }
 
 /* ---- tasks ------------------------------------------------------------------------- */
+/* Returns the command. Like Nomad, accepts an absolute path, such as /local/run, for a
+ * file of the task. The result is then `path`, which the launcher's policy checks. */
+static const char *command_resolve(const struct nomad_task *task, char path[PATH_MAX])
+{
+    const char *folders[] = { task->local_dir, task->task_dir };
+    const char *command = ((const struct raw_exec_config *)task->config)->command;
+
+    if (*command != '/' || !*task->task_dir || access(command, F_OK) == 0)
+        return command;
+    for (size_t i = 0; i < sizeof folders / sizeof folders[0]; i++)
+        if (snprintf(path, PATH_MAX, "%s%s", folders[i], command) < PATH_MAX &&
+            access(path, F_OK) == 0)
+            return path;
+    return command;
+}
+
 /* Starts the process. During the call `prefetch`, the host only checks it. */
 static int raw_exec_request_process(struct nomad_task *task, struct nomad_exec *ret_exec)
 {
     const struct raw_exec_config *config = task->config;
     const char **env;
-    char cgroup_v1[4096];
+    char cgroup_v1[4096], program[PATH_MAX];
     struct nomad_exec_spec spec = {
         .size = sizeof spec,
-        .command = config->command,
+        .command = command_resolve(task, program),
         .args = config->args,
         .cwd = *config->work_dir ? config->work_dir : NULL,
         .oom_score_adj = config->oom_score_adj,
@@ -260,15 +277,15 @@ static int raw_exec_stats(struct nomad_task *task, struct nomad_stats *ret_stats
 
 /* Fails if the node lacks an absolute path. The folder of the allocation does not exist
  * yet, and /proc has other contents for the task. */
-static int node_check_path(struct nomad_task *task, const char *option, const char *path)
+static int node_check_work_dir(struct nomad_task *task, const char *path)
 {
     if (*path != '/' || strstr(path, task->alloc_id) || !strncmp(path, "/proc/", 6) ||
         access(path, F_OK) == 0 || errno != ENOENT)
         return 0;
     return nomad_fail(task, -ENOENT,
-                      "%s does not exist on the node; create it, or correct %s; if a "
-                      "task of the group creates it, set update.prefetch = false",
-                      path, option);
+                      "%s does not exist on the node; create it, or correct work_dir; if "
+                      "a task of the group creates it, set update.prefetch = false",
+                      path);
 }
 
 static int raw_exec_prefetch(struct nomad_task *task)
@@ -280,9 +297,7 @@ static int raw_exec_prefetch(struct nomad_task *task)
 
     if (r == 0)
         r = raw_exec_request_process(task, &(struct nomad_exec){ 0 });
-    if (r == 0)
-        r = node_check_path(task, "command", config->command);
-    return r < 0 ? r : node_check_path(task, "work_dir", config->work_dir);
+    return r < 0 ? r : node_check_work_dir(task, config->work_dir);
 }
 
 static const struct nomad_driver driver = {

@@ -643,6 +643,10 @@ def test_node_searches_programs_of_processes_before_the_stop():
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     for row in ('raw_exec', 'run'), ('exec', 'own', '${NOMAD_TASK_DIR}/own'), ('exec', '/usr/bin/own', 'usr/bin/own'), ('exec', '/alloc/run', '../alloc/run'):
         agent.wait_for_log(submit(*row), 'up')
+    for row in ('raw_exec', '/local/run'), ('raw_exec', '/run.sh', 'local/run.sh'), ('exec', '/bin/own', 'local/bin/own'):  # as in Nomad
+        agent.wait_for_log(submit(*row), 'up')
+    # The search does not show which files a hidden folder lacks.
+    wait_for_event(agent, submit('exec', f'{agent.etc}/missing'), 'Driver Failure')
     mounted = {'VolumeMounts': [{'Volume': 'v', 'Destination': '/opt/', 'ReadOnly': True}]}
     agent.wait_for_log(submit('exec', '/opt/run', task=mounted, Volumes={'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}), 'up')
     sticky = {'EphemeralDisk': {'Sticky': True, 'SizeMB': 300}}
