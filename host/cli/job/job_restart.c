@@ -25,6 +25,7 @@ struct job_restart {
     const char *const *groups, *const *tasks;
     size_t groups_n, tasks_n;
     bool ask_wait, ask_error;
+    bool needs_evals; /* The job is a system job; see alloc_request_replacement(). */
     struct nm_buf errors;
     size_t errors_n;
 };
@@ -141,6 +142,27 @@ static bool alloc_stop(struct job_restart *restart, const json_t *a)
     return true;
 }
 
+static int job_request_eval(struct cli *cli, const char *id)
+{
+    json_auto_t *body = json_pack("{s:s}", "JobID", id);
+
+    return cli_put(cli, body, NULL, "/v1/job/%s/evaluate", cli_esc(cli, id));
+}
+
+static bool status_is_unwanted(const char *status)
+{
+    return !nm_state_is(status, NM_DESIRED_RUN);
+}
+
+/* Creates the evaluation that replaces a stopped allocation of a system job. Waits for
+ * the stop first, because the scheduler can merge pending evaluations. */
+static bool alloc_request_replacement(struct cli *cli, const json_t *alloc)
+{
+    return alloc_wait_for(cli, json_text(alloc, "ID"), "DesiredStatus",
+                          status_is_unwanted) &&
+           job_request_eval(cli, json_text(alloc, "JobID")) == 0;
+}
+
 /* Returns true if the group of the allocation waits because of max_running. */
 static bool alloc_waits_for_limit(struct cli *cli, const json_t *a)
 {
@@ -164,7 +186,7 @@ static bool alloc_waits_for_limit(struct cli *cli, const json_t *a)
 /* Returns the ID of the replacement, or NULL if there is none. */
 static const char *alloc_wait_replaced(struct job_restart *restart, const json_t *a)
 {
-    const char *id = json_text(a, "ID"), *next, *status;
+    const char *id = json_text(a, "ID"), *next = NULL, *status;
     struct cli *cli = restart->cli;
 
     if (cli_alloc_has_failed(a) && alloc_waits_for_limit(cli, a)) {
@@ -173,7 +195,9 @@ static const char *alloc_wait_replaced(struct job_restart *restart, const json_t
                         cli_id(cli, id));
         return NULL;
     }
-    next = alloc_wait_for(cli, id, "NextAllocation", text_is_set);
+    if (!restart->needs_evals || cli_alloc_has_failed(a) ||
+        alloc_request_replacement(cli, a))
+        next = alloc_wait_for(cli, id, "NextAllocation", text_is_set);
     if (!next) {
         restart_fail(
             restart, id, NULL,
@@ -568,6 +592,9 @@ int cli_job_restart(struct cli *cli)
     if (percent)
         restart.batch =
             (int64_t)ceil((double)json_array_size(some) * (double)restart.batch / 100);
+    restart.needs_evals = cli_flag(cli, "reschedule") &&
+                          nm_streq(json_text(job, "Type"), "system") &&
+                          !allocs_have_all_failed(some);
     if (code == 0 && !json_array_size(some))
         puts("No allocations to restart");
     else if (code == 0 && cli_flag(cli, "reschedule") &&
@@ -575,6 +602,10 @@ int cli_job_restart(struct cli *cli)
              !allocs_have_all_failed(some))
         code = cli_fail("A stopped allocation of a sysbatch job is not replaced. Restart "
                         "the job without -reschedule");
+    else if (code == 0 && restart.needs_evals && job_request_eval(cli, id) < 0)
+        code = cli_fail("No allocation was stopped, because the job cannot be evaluated "
+                        "to replace them: %s",
+                        cli->err.what);
     else if (code == 0)
         code = restart_all(&restart, id, some);
     nm_buf_done(&restart.errors);

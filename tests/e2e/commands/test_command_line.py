@@ -122,6 +122,21 @@ def test_dispatch_waits_for_job(agent):
     check_contains(agent.cli('job', 'dispatch', '-wait', 'never', code=2), 'has ended without an allocation')
 
 
+def test_restart_replaces_the_allocations_of_a_system_job(agent):
+    """The command stops nothing if its token cannot create the evaluation that places the replacements."""
+    text = JOB % ('each', 'system', QUICK, '', 'exec sleep 900')
+    group = text[text.index('group "g"'):-1]
+    agent.cli('job', 'run', agent.job_file(text.replace(group, ''.join(group.replace('"g"', f'"{name}"') for name in 'abc'))))
+    old = {alloc['ID'] for alloc in agent.allocs('each')}
+    agent.put('/v1/acl/policy/restart', {'Name': 'restart', 'Rules': 'namespace "default" {\n policy = "read"\n capabilities = ["alloc-lifecycle"]\n}'})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['restart']})['SecretID']
+    command = 'job', 'restart', '-yes', '-reschedule', '-batch-size=2', 'each'
+    check_contains(agent.cli(*command, code=1, NOMAD_TOKEN=token), 'No allocation was stopped')
+    check_equal([alloc['DesiredStatus'] for alloc in agent.allocs('each')], ['run'] * 3)
+    agent.cli(*command)
+    check_equal(len({alloc['ID'] for alloc in agent.allocs('each', 'running')} - old), 3)
+
+
 def test_restart_with_new_allocation(agent):
     """'job restart -reschedule' replaces the allocation."""
     old = live_job_start(agent)
