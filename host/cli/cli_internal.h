@@ -434,6 +434,9 @@ int cli_print_reasons(struct cli *cli, const char *deployment, struct nm_map *re
 #define CLI_HEALTH_IS_CURRENT "(ParentID == \"\" or Ended == false)"
 /* Returns a new reference to the health of a job, or NULL if it is unknown. */
 json_t *cli_get_health(struct cli *cli, const char *job_id);
+/* Waits briefly for the verdict about a dead job. Prints a warning and returns true if
+ * the job has ended with a fault. */
+bool cli_warn_failed_job(struct cli *cli, const char *job_id);
 void cli_hint_health(struct cli *cli, const json_t *health); /* NULL is allowed */
 /* Prints the jobs that are not healthy, the worst first. */
 void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services);

@@ -129,7 +129,8 @@ static int dispatch_wait_end(struct cli *cli, const char *job)
         code = 2;
     }
     json_decref(list);
-    return code;
+    /* Work that a user or a schedule has stopped has the status "complete", too. */
+    return code == 0 && cli_warn_failed_job(cli, job) ? 2 : code;
 }
 
 int cli_job_dispatch(struct cli *cli)

@@ -312,6 +312,31 @@ static void health_confirm(struct cli *cli, const json_t *job)
     json_decref(list);
 }
 
+bool cli_warn_failed_job(struct cli *cli, const char *job_id)
+{
+    int64_t deadline_ns = nm_mono_ns() + SLOW_VERDICT_WAIT_NS;
+    unsigned long long index = 0;
+
+    while (nm_mono_ns() < deadline_ns) {
+        json_auto_t *list = NULL;
+        const json_t *health;
+
+        if (cli_get(cli, &list, "/v1/jobs/health?job=%s&index=%llu&wait=1s",
+                    cli_esc(cli, job_id), index) < 0) {
+            health_hint_failure(cli);
+            return false;
+        }
+        index = NM_MAX(cli->index, 1u);
+        health = json_array_get(list, 0);
+        if (!json_bool(health, "Ended"))
+            continue;
+        if (health_has_problem(health))
+            cli_warn("%s", health_format(cli, health));
+        return health_has_problem(health);
+    }
+    return false;
+}
+
 void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool has_failed)
 {
     json_t *job = NULL;

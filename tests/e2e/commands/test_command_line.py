@@ -120,6 +120,12 @@ def test_dispatch_waits_for_job(agent):
     never = 'parameterized {}\n depends_on {\n job = "missing"\n timeout = "1s"\n }'
     agent.cli('job', 'run', agent.job_file(JOB % ('never', 'batch', never, NEVER_AGAIN, 'exit 0')))
     check_contains(agent.cli('job', 'dispatch', '-wait', 'never', code=2), 'has ended without an allocation')
+    agent.cli('job', 'run', agent.job_file(JOB % ('cut', 'sysbatch', 'parameterized {}', '', 'exec sleep 900')))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waiting = pool.submit(agent.cli, 'job', 'dispatch', '-wait', 'cut', code=2)
+        child = agent.until(lambda: agent.get('/v1/jobs?prefix=cut/'), 'the dispatched job')[0]['ID']
+        agent.cli('alloc', 'stop', '-detach', agent.wait_for_alloc(child)['ID'])
+        check_contains(waiting.result(), 'was stopped before it had finished')
 
 
 def test_restart_replaces_the_allocations_of_a_system_job(agent):
