@@ -551,6 +551,8 @@ void cli_hint_unplaced(struct cli *cli, const json_t *job, const json_t *eval);
 void cli_hint_alloc(struct cli *cli, const json_t *alloc);
 void cli_hint_eval(struct cli *cli, const json_t *eval);
 void cli_print_deployment(struct cli *cli, const json_t *d, bool with_job);
+/* Returns true if the version of a multiregion deployment has failed in any region. */
+bool cli_deployment_has_failed_region(struct cli *cli, const json_t *deployment);
 /* Prints a table of allocations. `verbose` adds the evaluation and the node name, and
  * prints times instead of ages. */
 void cli_print_allocs(struct cli *cli, const json_t *allocs, bool verbose);

@@ -496,6 +496,26 @@ static void hint_still_running(struct cli *cli, const char *status, bool *logged
           stderr);
 }
 
+/* Returns true if the monitor ends at a deployment that waits for other regions. Only a
+ * revert, which changes all regions, waits with it. After other commands, these regions
+ * can need the user's next command, such as their own promotion. */
+static bool monitor_ends_at_block(struct cli *cli, const json_t *deployment)
+{
+    bool has_failed;
+
+    if (!nm_state_is(json_text(deployment, "Status"), NM_DEPLOYMENT_BLOCKED))
+        return false;
+    has_failed = cli_deployment_has_failed_region(cli, deployment);
+    if (!has_failed && cli->cmd->run == cli_job_revert)
+        return false;
+    fflush(stdout);
+    if (cli_hints_enabled(cli))
+        fprintf(stderr, "\n==> This region has finished its part, but %s\n",
+                has_failed ? "another region has failed"
+                           : "the exit code is 1, because it waits for other regions");
+    return true;
+}
+
 static int follow_deployment(struct cli *cli, const char *id, struct nm_map *reported)
 {
     uint64_t index = 0;
@@ -508,7 +528,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
     for (;;) {
         const char *status, *back;
         json_t *d = NULL;
-        bool changed;
+        bool changed, ends_blocked;
         if (cli_get(cli, &d, "/v1/deployment/%s?index=%llu&wait=2s", id,
                     (unsigned long long)index) < 0)
             return monitor_fail_lost(cli, "fetching deployment", "deployment", id);
@@ -545,6 +565,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
         if (nm_state_is(status, NM_DEPLOYMENT_SUCCESSFUL) &&
             !monitor_is_deployment_only(cli))
             cli_print_addresses(cli, json_text(d, "JobID"));
+        ends_blocked = monitor_ends_at_block(cli, d);
         json_decref(d);
         if (back) {
             putchar('\n');
@@ -559,8 +580,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
                         cli_id(cli, id));
         }
         if (nm_state_is(status, NM_DEPLOYMENT_FAILED) ||
-            nm_state_is(status, NM_DEPLOYMENT_CANCELED) ||
-            nm_state_is(status, NM_DEPLOYMENT_BLOCKED))
+            nm_state_is(status, NM_DEPLOYMENT_CANCELED) || ends_blocked)
             return 1;
         if (nm_state_is(status, NM_DEPLOYMENT_SUCCESSFUL))
             return 0;

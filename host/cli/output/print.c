@@ -64,32 +64,32 @@ static void deployment_print_groups(struct cli *cli, const json_t *groups)
     cli_table_print(&table, "");
 }
 
-/* Adds a row with the deployment of the same job version in another region. */
-static void table_add_region(struct cli *cli, struct cli_table *table, const char *region,
-                             const json_t *d)
+/* Returns the name of the region, and the ID and status of its deployment of the same job
+ * version. The caller owns the result. */
+static json_t *region_read_deployment(struct cli *cli, const char *region,
+                                      const json_t *d)
 {
-    json_t *all = NULL, *one, *x = NULL;
+    json_auto_t *all = NULL;
+    json_t *one, *found = NULL;
     size_t i;
 
     cli->region = region;
     if (cli_get(cli, &all, "/v1/job/%s/deployments",
-                cli_esc(cli, json_text(d, "JobID"))) < 0) {
-        cli_row(table, "%s (error)|<none>|<none>", region);
-        return;
-    }
+                cli_esc(cli, json_text(d, "JobID"))) < 0)
+        region = nm_arena_printf(cli->arena, "%s (error)", region);
     json_array_foreach (all, i, one)
-        if (!x && json_int(one, "JobVersion") == json_int(d, "JobVersion"))
-            x = one;
-    cli_row(table, "%s|%s|%s", region, x ? cli_id(cli, json_text(x, "ID")) : "<none>",
-            x ? json_text(x, "Status") : "<none>");
-    json_decref(all);
+        if (!found && json_int(one, "JobVersion") == json_int(d, "JobVersion"))
+            found = one;
+    return json_pack("{s:s, s:s, s:s}", "Region", region, "ID",
+                     found ? cli_id(cli, json_text(found, "ID")) : "<none>", "Status",
+                     found ? json_text(found, "Status") : "<none>");
 }
 
-static void deployment_print_regions(struct cli *cli, const json_t *d)
+/* Returns region_read_deployment() of each region, or NULL if the job cannot be read. */
+static json_t *deployment_read_regions(struct cli *cli, const json_t *d)
 {
     const char *region = cli->region, *ns = cli->ns;
-    struct cli_table table = { 0 };
-    json_t *job = NULL, *r;
+    json_t *job = NULL, *rows = NULL, *r;
     const json_t *regions;
     const char **names;
     size_t i;
@@ -101,15 +101,43 @@ static void deployment_print_regions(struct cli *cli, const json_t *d)
         json_array_foreach ((json_t *)(uintptr_t)regions, i, r)
             names[i] = nm_arena_str(cli->arena, json_text(r, "Name"));
         qsort(names, json_array_size(regions), sizeof *names, nm_text_compare);
-        cli_row(&table, "Region|ID|Status");
+        rows = json_array();
         for (i = 0; i < json_array_size(regions); i++)
-            table_add_region(cli, &table, names[i], d);
-        cli_heading("Multiregion Deployment");
-        cli_table_print(&table, "");
+            json_array_append_new(rows, region_read_deployment(cli, names[i], d));
     }
     json_decref(job);
     cli->region = region;
     cli->ns = ns;
+    return rows;
+}
+
+bool cli_deployment_has_failed_region(struct cli *cli, const json_t *deployment)
+{
+    json_auto_t *rows = deployment_read_regions(cli, deployment);
+    json_t *row;
+    size_t i;
+
+    json_array_foreach (rows, i, row)
+        if (nm_state_is(json_text(row, "Status"), NM_DEPLOYMENT_FAILED))
+            return true;
+    return false;
+}
+
+static void deployment_print_regions(struct cli *cli, const json_t *d)
+{
+    json_auto_t *rows = deployment_read_regions(cli, d);
+    struct cli_table table = { 0 };
+    json_t *row;
+    size_t i;
+
+    if (!rows)
+        return;
+    cli_row(&table, "Region|ID|Status");
+    json_array_foreach (rows, i, row)
+        cli_row(&table, "%s|%s|%s", json_text(row, "Region"), json_text(row, "ID"),
+                json_text(row, "Status"));
+    cli_heading("Multiregion Deployment");
+    cli_table_print(&table, "");
 }
 
 void cli_print_deployment(struct cli *cli, const json_t *d, bool with_job)

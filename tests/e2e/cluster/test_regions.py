@@ -494,6 +494,7 @@ def test_one_job_in_both(server_count):
     job.wait_for_deployments('blocked', 'failed', 1)
     expect_refusal(lambda: job.run(west, 'two', 'explode'), 'on_failure')
     d = west.get('/v1/job/both/deployments')[0]['ID']
+    assert 'another region has failed' in west.cli('deployment', 'status', '-monitor', d, code=1, NOMAD_CLI_SHOW_HINTS='1')
     assert 'unblocked' in west.cli('deployment', 'unblock', d)
     job.wait_for_deployments('successful', 'failed', 1)
 
@@ -504,7 +505,7 @@ def test_one_job_in_both(server_count):
     job.wait_for_output('four')
     assert job.job_versions() == {5}, job.job_versions()
 
-    west.cli('job', 'revert', '-detach', 'both', '0')
+    west.cli('job', 'revert', 'both', '0')  # West is blocked until east has finished.
     west.until(lambda: job.job_versions() == {6}, 'the same version in both')
     job.wait_for_deployments('successful', 'successful', 6)
     job.wait_for_output('one')
