@@ -136,6 +136,12 @@ static const char *job_format_next_launch(struct cli *cli, const json_t *json)
     return nm_arena_printf(cli->arena, "%s (%s from now)", stamp, text);
 }
 
+/* A dispatched job keeps the block `parameterized` of its parent. */
+static bool job_is_parameterized(const json_t *job)
+{
+    return json_member(job, "ParameterizedJob") && !json_bool(job, "Dispatched");
+}
+
 static void job_print_head(struct cli *cli, const json_t *job, const json_t *health)
 {
     struct cli_table table = { 0 };
@@ -152,11 +158,8 @@ static void job_print_head(struct cli *cli, const json_t *job, const json_t *hea
     if (health && isatty(STDOUT_FILENO))
         cli_row(&table, "Health|%s", json_text(health, "State"));
     cli_row(&table, "Periodic|%s", json_member(job, "Periodic") ? "true" : "false");
-    cli_row(&table, "Parameterized|%s",
-            json_member(job, "ParameterizedJob") && !json_bool(job, "Dispatched")
-                ? "true"
-                : "false");
-    if (json_member(job, "Periodic") && !json_member(job, "ParameterizedJob") &&
+    cli_row(&table, "Parameterized|%s", job_is_parameterized(job) ? "true" : "false");
+    if (json_member(job, "Periodic") && !job_is_parameterized(job) &&
         !json_bool(job, "Stop"))
         cli_row(&table, "Next Periodic Launch|%s", job_format_next_launch(cli, job));
     cli_kv_print(&table);
@@ -417,7 +420,7 @@ static void job_print_children(struct cli *cli, const json_t *job)
     if (cli_get(cli, &s, "/v1/job/%s/summary", cli_esc(cli, json_text(job, "ID"))) < 0)
         return;
     kids = json_member(s, "Children");
-    if (json_member(job, "ParameterizedJob"))
+    if (job_is_parameterized(job))
         job_print_parameters(cli, json_member(job, "ParameterizedJob"));
     cli_heading(json_member(job, "Periodic") ? "Children Job Summary"
                                              : "Parameterized Job Summary");
@@ -476,8 +479,7 @@ int cli_job_status(struct cli *cli)
     health = cli_get_health(cli, id);
     job_print_head(cli, job, health);
     if (!cli_flag(cli, "short")) {
-        if ((json_member(job, "Periodic") || json_member(job, "ParameterizedJob")) &&
-            !*json_text(job, "ParentID"))
+        if (json_member(job, "Periodic") || job_is_parameterized(job))
             job_print_children(cli, job);
         else
             r = job_print(cli, job, health);

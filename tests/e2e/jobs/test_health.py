@@ -333,6 +333,7 @@ def test_dispatched_periodic_job_has_a_metric():
     agent.cli('job', 'periodic', 'force', '-detach', child)
     agent.until(lambda: {gauge['Labels']['job']: gauge['Value'] for gauge in agent.get('/v1/metrics')['Gauges']
                          if gauge['Name'] == 'nomad.nomad.job_health'} == {'report': 0, child: 2}, 'the metric')
+    check_contains(agent.cli('job', 'status', child), 'Next Periodic Launch', f'{child}/periodic-')
 
 
 def test_stopped_job_is_not_healthy_in_top():
