@@ -52,9 +52,14 @@ static struct nm_ip ip_translate(struct nm_ip ip)
     return ip;
 }
 
+bool nm_destination_is_loopback(const struct nm_ip *ip)
+{
+    return networks_contain(loopback, ip);
+}
+
 static bool ip_is_local(const struct nm_ip *ip)
 {
-    return networks_contain(loopback, ip) || networks_contain(nm_metadata_networks, ip);
+    return nm_destination_is_loopback(ip) || networks_contain(nm_metadata_networks, ip);
 }
 
 bool nm_destination_is_local(const char *address)
@@ -67,7 +72,7 @@ bool nm_destination_is_local(const char *address)
     return ip_is_local(&ip);
 }
 
-static struct nm_ip destination_get_ip(const struct sockaddr *address)
+struct nm_ip nm_destination_get_ip(const struct sockaddr *address)
 {
     const struct sockaddr_in *four = (const void *)address;
     const struct sockaddr_in6 *six = (const void *)address;
@@ -80,21 +85,12 @@ static struct nm_ip destination_get_ip(const struct sockaddr *address)
     return ip_translate(ip);
 }
 
-static int destination_check_port(const struct sockaddr *address, const char *allowed,
-                                  struct nm_error *reterr)
+int nm_destination_get_port(const struct sockaddr *address)
 {
     const struct sockaddr_in *four = (const void *)address;
     const struct sockaddr_in6 *six = (const void *)address;
-    int port = ntohs(address->sa_family == AF_INET ? four->sin_port : six->sin6_port);
 
-    for (const char *item = allowed; (item = strstr(item, ",!")); item++)
-        if (strtol(item + strlen(",!"), NULL, 10) == port)
-            return nm_fail(reterr, -EPERM,
-                           "jobs cannot request the port %d, through which they could "
-                           "read metadata services. The operator can allow them with "
-                           "the client's option \"metadata.namespaces\"",
-                           port);
-    return 0;
+    return ntohs(address->sa_family == AF_INET ? four->sin_port : six->sin6_port);
 }
 
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
@@ -105,9 +101,9 @@ int nm_destination_check(const struct sockaddr *address, const char *allowed,
 
     if (address->sa_family != AF_INET && address->sa_family != AF_INET6)
         return nm_fail(reterr, -EPERM, "jobs can request only IP addresses");
-    ip = destination_get_ip(address);
+    ip = nm_destination_get_ip(address);
     if (networks_contain(allowed, &ip) || !ip_is_local(&ip))
-        return destination_check_port(address, allowed, reterr);
+        return 0;
     nm_ip_text(&ip, text);
     return nm_fail(reterr, -EPERM,
                    "jobs cannot request %s, because it is a loopback, link-local or "

@@ -22,9 +22,14 @@ extern const char nm_metadata_networks[];
 bool nm_networks_next(const char **networks, struct nm_ip *ret);
 /* Returns 0 if a job can cause a connection to the address, or else -EPERM with a message
  * that names the operator's setting. `allowed` lists the exceptions: networks, separated
- * by commas. A later item such as "!8500" denies this port at all addresses. */
+ * by commas. */
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr);
+/* These functions take an address of IPv4 or IPv6. An IPv6 address that leads to an IPv4
+ * address is returned as the latter. */
+struct nm_ip nm_destination_get_ip(const struct sockaddr *address);
+int nm_destination_get_port(const struct sockaddr *address);
+bool nm_destination_is_loopback(const struct nm_ip *ip);
 /* Returns true if this text is one of these addresses. Each machine reaches a different
  * program at such an address. */
 bool nm_destination_is_local(const char *address);

@@ -84,6 +84,8 @@ struct net_transfer {
     const char *header, *grpc_status, *grpc_message;
     struct nm_buf body;
     struct nm_error error;
+    int (*check_address)(const struct sockaddr *address, void *arg,
+                         struct nm_error *reterr);
     struct nm_error refusal; /* why an address was not tried */
     char detail[CURL_ERROR_SIZE];
 };
@@ -411,6 +413,9 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
         return CURL_SOCKET_BAD;
     if (allowed && nm_destination_check(&address->addr, allowed, &transfer->refusal) < 0)
         return CURL_SOCKET_BAD;
+    if (transfer->check_address &&
+        transfer->check_address(&address->addr, transfer->arg, &transfer->refusal) < 0)
+        return CURL_SOCKET_BAD;
     fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
     if (fd < 0)
         transfer_record_shortage(transfer);
@@ -710,6 +715,7 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
         .accepts_partial_body = request->accepts_partial_body,
         .only_connects = request->only_connects,
         .on_body = request->on_body,
+        .check_address = request->check_address,
         .is_grpc = fetch->grpc != NULL,
         .timeout_ns = fetch->timeout_ns > 0 ? fetch->timeout_ns : DEFAULT_TIMEOUT_NS,
     };

@@ -188,6 +188,7 @@ bool net_tls_get_own(const struct net_tls *tls, const char *region,
 /* ---- outgoing HTTP requests ----------------------------------------------------------
  * A request follows no redirect and uses no proxy. All members but `fetch.url` are
  * optional. */
+struct sockaddr;
 struct net_request {
     struct nm_fetch fetch;
     const char *const *header_names, *const *header_values;
@@ -209,6 +210,10 @@ struct net_request {
      * function returns false, it gets the same part again after net_request_resume(). It
      * must not cancel the request. */
     bool (*on_body)(const void *bytes, size_t size, void *arg);
+    /* Is called with the `arg` of `done` for each address that `allowed_networks` admits.
+     * A negative result prevents the connection. */
+    int (*check_address)(const struct sockaddr *address, void *arg,
+                         struct nm_error *reterr);
 };
 struct net_response {
     /* Not NULL if no response arrived. The code is -EAGAIN if this process lacks

@@ -6,7 +6,6 @@
  * calls Node.FindAbandoned, whose response has the index of the last loss. */
 #include "client/hooks/hooks.h"
 #include "client/node/node.h"
-#include "plugin/facts.h"
 #include "rpc/rpc.h"
 
 #define LEADER_RETRY_NS (2 * NM_SECOND)
@@ -19,14 +18,6 @@ struct cleanup_wait {
     uint64_t generation;
     bool is_reported; /* the task has an event about the wait */
 };
-
-bool task_runs_elsewhere(const struct task_runner *task)
-{
-    const struct plugin *driver = task_driver(task);
-
-    return driver && (nm_streq(plugin_fact(driver, FACT_ISOLATION), "elsewhere") ||
-                      plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE);
-}
 
 static void cleanup_wait_finish(struct cleanup_wait *wait, const struct nm_error *error)
 {

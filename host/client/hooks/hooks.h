@@ -66,10 +66,6 @@ int hook_validate_check(const struct task_runner *task, struct nm_error *reterr)
 int hook_storage_check(const struct task_runner *task, struct nm_error *reterr);
 int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr);
 
-/* ---- hook_cleanup.c ---------------------------------------------------------------- */
-/* Returns true if the driver runs the task on another machine. */
-bool task_runs_elsewhere(const struct task_runner *task);
-
 /* ---- hook_identity.c --------------------------------------------------------------- */
 /* Writes renewed identity tokens for the task. If `quiet` is true, the task is neither
  * signaled nor restarted. */

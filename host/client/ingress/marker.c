@@ -66,7 +66,7 @@ static void marker_send_request(void *arg)
     struct marker_target *target = arg;
     struct marker_watch *watch = target->watch;
 
-    target->probe = probe_start(watch->client, "", watch->request, target->address,
+    target->probe = probe_start(watch->client, NULL, watch->request, target->address,
                                 watch->port, marker_on_answer, target);
 }
 

@@ -20,8 +20,9 @@ bool catalog_is_denied_check(const struct services_check *check)
 
     return (plugin_driver_flags(check->registration->outside->plugin) &
             NOMAD_RUNS_CHECKS) &&
-           can_reach_any_host && alloc->client->cloud != CLOUD_NONE &&
-           !client_allows_metadata(alloc->client, alloc->alloc->namespace);
+           can_reach_any_host &&
+           !client_allows_metadata(alloc->client, alloc->alloc->namespace) &&
+           (alloc->client->cloud != CLOUD_NONE || alloc_has_confined_checks(alloc));
 }
 
 bool catalog_runs_check(const struct services_check *check)

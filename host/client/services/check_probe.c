@@ -19,7 +19,8 @@
 
 struct secrets_probe {
     struct client *client;
-    struct nm_arena *arena; /* owns this object and its texts */
+    struct nm_arena *arena;           /* owns this object and its texts */
+    const struct alloc_runner *alloc; /* NULL for probes of the client */
     const struct nm_service_check *spec;
     probe_cb *fn;
     void *arg;
@@ -97,10 +98,7 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
                                struct net_request *request)
 {
     const struct nm_service_check *spec = probe->spec;
-    _cleanup_(nm_buf_done) struct nm_buf networks = { 0 };
     nomad_strings names = { 0 }, values = { 0 };
-    /* The job chooses the method and the body, and so could call these APIs. */
-    nm_ints denied = protected_ports_list_apis(probe->client, probe->namespace, arena);
 
     for (uint32_t i = 0; i < spec->header.n; i++) {
         if (probe->hops && nm_strcaseeq(spec->header.k[i], "host"))
@@ -110,10 +108,6 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
             nm_strings_push(arena, &values, spec->header.v[i].v[k]);
         }
     }
-    nm_buf_puts(&networks, request->fetch.allowed_networks);
-    for (uint32_t i = 0; i < denied.n; i++)
-        nm_buf_printf(&networks, ",!%d", (int)denied.v[i]);
-    request->fetch.allowed_networks = nm_arena_str(arena, nm_buf_cstr(&networks));
     request->fetch.header = "Connection: close";
     request->header_names = names.v;
     request->header_values = values.v;
@@ -222,6 +216,26 @@ static void probe_on_response(const struct net_response *response, void *arg)
                      code == 200 ? "nomad: http ok" : response->body);
 }
 
+static int probe_check_address(const struct sockaddr *address, void *arg,
+                               struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct secrets_probe *probe = arg;
+    int port = nm_destination_get_port(address);
+    nm_ints apis = { 0 };
+
+    /* The job chooses the method and the body, and so could call these APIs. */
+    if (nm_streq(probe->spec->type, "http"))
+        apis = protected_ports_list_apis(probe->client, probe->namespace, arena);
+    if (protected_ports_contain(&apis, port))
+        return nm_fail(reterr, -EPERM,
+                       "jobs cannot request the port %d, through which they could read "
+                       "metadata services. The operator can allow them with the client's "
+                       "option \"metadata.namespaces\"",
+                       port);
+    return probe->alloc ? alloc_check_destination(probe->alloc, address, reterr) : 0;
+}
+
 static void probe_send(struct secrets_probe *probe)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -236,6 +250,7 @@ static void probe_send(struct secrets_probe *probe)
         .server_name = probe->spec->tls_server_name,
         .tenant = probe->namespace,
         .body_bytes_max = BODY_MAX,
+        .check_address = probe_check_address,
     };
 
     /* Services can listen on the loopback interface. */
@@ -274,7 +289,7 @@ static size_t probe_count_bytes(const struct secrets_probe *probe)
     return bytes;
 }
 
-struct secrets_probe *probe_start(struct client *client, const char *namespace,
+struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,
                                   const struct nm_service_check *spec, const char *ip,
                                   int64_t port, probe_cb *fn, void *arg)
 {
@@ -285,10 +300,13 @@ struct secrets_probe *probe_start(struct client *client, const char *namespace,
     bool uses_tls = false;
 
     client_ref(client);
-    *probe = (struct secrets_probe){
-        .client = client, .arena = arena, .spec = spec, .fn = fn, .arg = arg
-    };
-    probe->namespace = nm_arena_str(arena, namespace);
+    *probe = (struct secrets_probe){ .client = client,
+                                     .arena = arena,
+                                     .alloc = alloc,
+                                     .spec = spec,
+                                     .fn = fn,
+                                     .arg = arg };
+    probe->namespace = nm_arena_str(arena, alloc ? alloc->alloc->namespace : "");
     probe->address = task_env_host_port(arena, ip, port);
     if (nm_streq(spec->type, "grpc")) {
         probe->method = "POST";
@@ -307,7 +325,7 @@ struct secrets_probe *probe_start(struct client *client, const char *namespace,
                                            .bytes = probe_count_bytes(probe),
                                            .on_granted = probe_begin,
                                            .arg = probe };
-    if (share_acquire(client, namespace, &probe->ticket))
+    if (share_acquire(client, probe->namespace, &probe->ticket))
         probe_begin(probe);
     return probe;
 }

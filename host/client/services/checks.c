@@ -482,8 +482,8 @@ static void check_run_external(struct services_check *check)
         NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
             check->spec->timeout.ns &&
         check_address(check, &ip, &port, NM_UNREAD) == 0) {
-        check->probe = probe_start(alloc->client, alloc->alloc->namespace, check->spec,
-                                   ip, port, check_on_confirmation, check);
+        check->probe = probe_start(alloc->client, alloc, check->spec, ip, port,
+                                   check_on_confirmation, check);
     } else if (check->catalog_status != CHECK_PENDING) {
         check->start_ns = 0;
         check_set_result(&result, check);
@@ -513,8 +513,7 @@ static void check_run(void *arg)
         return;
     }
     check->probe =
-        probe_start(client, check->registration->services->alloc->alloc->namespace,
-                    check->spec, ip, port,
+        probe_start(client, check->registration->services->alloc, check->spec, ip, port,
                     check->registration->outside && catalog_is_denied_check(check)
                         ? check_set_result_as_catalog
                         : check_set_result,

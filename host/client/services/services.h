@@ -116,7 +116,8 @@ catalog_find_service(const struct services_registration *registration, catalog_c
  * check_set_catalog_result(). */
 bool catalog_runs_check(const struct services_check *check);
 /* Returns true if the client runs a check that the catalog could run. The catalog would
- * follow the job's address or redirect to a metadata service, and show the response. */
+ * follow the job's address or redirect to a metadata service or a service of the node,
+ * and show the response. */
 bool catalog_is_denied_check(const struct services_check *check);
 
 /* Returns the service's mesh settings in the form for plugins, or NULL. `service` is the
@@ -197,15 +198,24 @@ void check_set_catalog_result(struct services_check *check, enum check_status st
 int check_address(struct services_check *check, const char **ret_ip, int64_t *ret_port,
                   struct nm_error *reterr);
 
-/* Probes a service once. fn is called once, later. `code` is the HTTP status.
- * (check_probe.c) */
+/* Returns true if checks of the allocation reach the node only at the allocation's ports.
+ * (check_destination.c) */
+bool alloc_has_confined_checks(const struct alloc_runner *alloc);
+/* Returns -EPERM if such a check cannot connect to the address, and -EAGAIN if the agent
+ * lacks the resources to decide this. */
+struct sockaddr;
+int alloc_check_destination(const struct alloc_runner *alloc,
+                            const struct sockaddr *address, struct nm_error *reterr);
+
+/* Probes a service once. fn is called once, later. `code` is the HTTP status. `alloc`
+ * must outlive the probe, and is NULL for probes of the client. (check_probe.c) */
 struct probe_result {
     bool ok, warns; /* warns: failed, but only a warning */
     int64_t code;
     const char *output;
 };
 typedef void probe_cb(const struct probe_result *result, void *arg);
-struct secrets_probe *probe_start(struct client *client, const char *namespace,
+struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,
                                   const struct nm_service_check *spec, const char *ip,
                                   int64_t port, probe_cb *fn, void *arg);
 void probe_cancel(struct secrets_probe *probe); /* fn is not called */

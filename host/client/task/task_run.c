@@ -20,6 +20,7 @@
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
+#include "plugin/facts.h"
 #include "client/task/task_run_state.h"
 #include "jobspec/jobspec.h"
 #include "plugin/task_memory.h"
@@ -237,6 +238,14 @@ struct plugin *task_driver(const struct task_runner *task)
     struct plugins *plugins = task_client(task)->plugins;
 
     return plugins ? plugins_find(plugins, NOMAD_DRIVER, task->task->driver) : NULL;
+}
+
+bool task_runs_elsewhere(const struct task_runner *task)
+{
+    const struct plugin *driver = task_driver(task);
+
+    return driver && (nm_streq(plugin_fact(driver, FACT_ISOLATION), "elsewhere") ||
+                      plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE);
 }
 
 int task_create_handle(struct task_runner *task)

@@ -38,6 +38,8 @@ void task_finish_killed(struct task_runner *task);
 struct plugin *task_driver(const struct task_runner *task); /* NULL: not on this node */
 int task_create_handle(struct task_runner *task);           /* sets run->err on failure */
 void task_driver_event(const char *message, void *arg);     /* arg: the task */
+/* Returns true if the driver runs the task on another machine. */
+bool task_runs_elsewhere(const struct task_runner *task);
 void task_enter_running(struct task_runner *task);
 void task_start_cleanup(struct task_runner *task); /* the program has ended */
 void task_on_destroyed(const struct nm_error *error,

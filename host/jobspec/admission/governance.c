@@ -66,10 +66,8 @@ static bool task_reserves_ports(const struct nm_task *task)
     return false;
 }
 
-/* Returns true if the task can get the node's network, whatever the default of its driver
- * is. Only the client knows the value of a variable. */
-static bool task_implies_host_mode(const struct nm_task_group *group,
-                                   const struct nm_task *task)
+bool jobspec_task_implies_host_mode(const struct nm_task_group *group,
+                                    const struct nm_task *task)
 {
     const struct nm_value *config = task->config;
 
@@ -98,7 +96,7 @@ static void governance_deny_host_mode(struct nm_arena *arena,
         const struct nm_task *task = group->tasks.v[i];
         const char *hint;
 
-        if (task_implies_host_mode(group, task))
+        if (jobspec_task_implies_host_mode(group, task))
             hint = "";
         else if (!group->networks.n && !nm_strings_has(network_drivers, task->driver))
             hint = ". If the driver gives tasks their own network, install its current "

@@ -15,6 +15,10 @@ struct namespace_choice {
     ((conf) ? (struct namespace_choice){ (conf)->default_, (conf)->allowed,              \
                                          (conf)->denied }                                \
             : (struct namespace_choice){ 0 })
+/* Returns true if the task can get the node's network, whatever the default of its driver
+ * is. A variable counts, because only the client knows its value. */
+bool jobspec_task_implies_host_mode(const struct nm_task_group *group,
+                                    const struct nm_task *task);
 /* Adds an error message for everything that the job uses and its namespace does not
  * allow. `network_drivers` are known to give each task its own network by default. */
 void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
@@ -37,7 +41,7 @@ bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
  * accepts. Commas separate the names. "*" or a missing key means all namespaces. */
 #define JOBSPEC_NODE_NAMESPACES "nomad.namespaces"
 /* The reason in a placement failure, for a node that does not accept the namespace. */
-#define JOBSPEC_NAMESPACE_REFUSED \
+#define JOBSPEC_NAMESPACE_REFUSED                                                        \
     "namespace is listed in the node's metadata " JOBSPEC_NODE_NAMESPACES
 
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace);

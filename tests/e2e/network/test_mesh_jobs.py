@@ -243,7 +243,7 @@ def test_huge_number_blocks_no_other_service():
     assert proxy['Config']['a'] >= 2**63
     # The client learns the result of this check only from a list.
     check = 'address = "127.0.0.1"\ncheck {\ntype = "tcp"\ninterval = "1s"\ntimeout = "30s"\n}'
-    job_run(agent, 'other', group % ('other', consul.port, check))
+    job_run(agent, 'other', group.replace('bridge', 'host') % ('other', consul.port, check))
     agent.until(lambda: agent.get('/v1/job/other/deployment')['Status'] == 'successful', 'the deployment of the other job')
     agent.close()
 

@@ -12,7 +12,9 @@ import threading
 
 from lib import Agent, check_contains, check_equal, conda_install, fail_unless, wait_until
 from lib.azure import Azure
-from lib.hostile import METADATA_ADDRESSES
+from lib.consul import Consul
+from lib.engine import Engine
+from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, job_submit, metadata_service_start, shell
 from lib.installed import LOOPBACK_DOWNLOADS
 from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
 
@@ -156,6 +158,77 @@ def test_metadata_is_not_reached():
     for address in METADATA_ADDRESSES:
         socket.create_connection((address, TRAP_PORT)).recv(1)
     check_equal([address.removeprefix('::ffff:') for address in trap.reached], list(METADATA_ADDRESSES))  # only the connections of this test
+
+
+def test_checks_reach_no_service_of_the_node():
+    """A group without the node's network must not get it through its checks. Its own ports and other machines stay open."""
+    agent = agent_create()
+    consul = Consul().start()
+    Engine(bridge=True).start().create_image('web:1')
+    agent.config.write_text(agent.config.read_text() + f'''consul {{\n address = "{consul.addr}"\n}}
+        client {{\n options {{\n "metadata.namespaces" = "trusted"\n}}\n}}\n''')
+    (agent.dir / 'far').mkdir()
+    metadata_service_start(agent.dir / 'far', (80, 8000))
+    subprocess.run(['ip', 'address', 'add', 'fd00:5::1', 'dev', 'lo'], check=True)
+    private = site_start('127.0.0.1:2375'), site_start(f'{NODE_IP}:2376')
+    site_start(f'{NODE_IP}:80')
+    agent.start().cli('namespace', 'apply', 'trusted')
+    web = 'exec busybox httpd -f -p 8000 -h /etc'
+
+    def network(mode, port=''):
+        return f'network {{\n mode = "{mode}"\n port "p" {{\n{port}\n}}\n}}\n'
+
+    def service(name, address, port, path='/', provider='nomad', more=''):
+        return (f'service {{\n name = "{name}"\n provider = "{provider}"\n address = "{address}"\n port = "{port}"\n'
+                f'check {{\n type = "http"\n path = "{path}"\n interval = "1s"\n timeout = "30s"\n{more}\n}}\n}}\n')
+
+    def local(name, provider='nomad'):
+        return service(name, '127.0.0.1', 2375, f'/{name}', provider)
+
+    # The name of each service begins with the expected result: a denial, or the status of the response.
+    bridge, redirect = network('bridge', 'to = 8000'), '/to/127.0.0.1:2375/'
+    groups = {
+        'bridge': bridge + local('denied-loopback') + service('denied-name', 'localhost', 2375) + service('denied-any', '0.0.0.0', 2375) +
+        service('denied-mapped', '::ffff:127.0.0.1', 2375) + service('denied-node', NODE_IP, 2376) + service('denied-six', 'fd00:5::1', 2376) +
+        service('denied-address', '127.0.0.1', 'p') + service('denied-redirect', NODE_IP, 80, redirect) + service('200-own', '', 'p', '/passwd') +
+        service('200-alloc', '', 'p', '/passwd', more='address_mode = "alloc"') + service('200-far', CLOUD_IP, 8000) + service('404-proxy', NODE_IP, 80),
+        'consul': bridge + local('denied-consul', 'consul') + service('denied-consul-redirect', NODE_IP, 80, redirect, 'consul') +
+        service('200-consul', '', 'p', '/passwd', 'consul'),
+        'none': network('none', 'static = 2376') + service('denied-reserved', '', 'p'),
+        'host': network('host') + local('404-consul', 'consul'),
+        'plain': local('404-plain'),
+        'trusted': network('bridge') + local('404-trusted')}
+    for name, group in groups.items():
+        job_submit(agent, name, shell(web if group.startswith(bridge) else 'exec sleep 600'), kind='service', group=group,
+                   namespace='trusted' if name == 'trusted' else 'default')
+    driver = 'address_mode = "driver"\n'
+    job_submit(agent, 'container', f'image = "web:1"\n{shell("echo > /page; " + web.replace("/etc", "/"))}', driver='docker', kind='service',
+               group=local('denied-container', 'consul'),
+               task=service('200-driver', '', 8000, '/page', 'consul', driver).replace('check {', driver + 'check {'))
+
+    def is_expected(check):
+        result = check['Service'].split('-')[0]
+        if result == 'denied':
+            return "cannot request the node's port" in check['Output'] and 'metadata.namespaces' in check['Output']
+        return result == str(check.get('StatusCode')) or f': {result} ' in check['Output']
+
+    expected = ''.join(groups.values()).count('check {') + 2
+    seen = {}
+
+    def results_are_expected():
+        for alloc in agent.get('/v1/allocations?namespace=*'):
+            if alloc['ClientStatus'] == 'running':
+                checks = agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks?namespace={alloc["Namespace"]}')
+                seen.update({check['Service']: check for check in checks.values()})
+        return sum(map(is_expected, seen.values())) == expected
+
+    try:
+        agent.until(results_are_expected, 'the results of all checks')
+    finally:
+        print({name: check['Output'][:200] for name, check in seen.items() if not is_expected(check)})
+    check_equal({request.split()[0] for requests in private for request in requests}, {'/404-consul', '/404-plain', '/404-trusted'})
+    types = {check['ServiceName']: check['Type'] for check in consul.call('GET', 'agent/checks').values()}
+    check_equal((types['404-consul'], types['200-consul']), ('http', 'ttl'))
 
 
 def test_depth_of_submodules_is_limited():

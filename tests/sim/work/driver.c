@@ -489,7 +489,8 @@ static void probe_answer(void *arg)
         probe->done(&result, probe->arg);
 }
 
-struct secrets_probe *REPLACED(probe_start)(struct client *client, const char *ns,
+struct secrets_probe *REPLACED(probe_start)(struct client *client,
+                                            const struct alloc_runner *alloc,
                                             const struct nm_service_check *check,
                                             const char *ip, int64_t port, probe_cb *done,
                                             void *arg)

@@ -919,7 +919,7 @@ static void interim_response_is_not_the_result(void **state)
 
     response_status = 503;
     world_start_client(world);
-    probe_start(world->client, "default", &spec, "127.0.0.1", net_listener_port(li),
+    probe_start(world->client, NULL, &spec, "127.0.0.1", net_listener_port(li),
                 probe_store_result, &result);
     UNTIL(world, result.output);
     assert_false(result.ok);
@@ -947,9 +947,9 @@ static void hanging_checks_do_not_fail_others(void **state)
     getsockname(fd, (void *)&silent, &(socklen_t){ sizeof silent });
     world_start_client(world);
     for (size_t i = 0; i < NM_COUNT(hanging); i++)
-        hanging[i] = probe_start(world->client, "default", &spec, "127.0.0.1",
+        hanging[i] = probe_start(world->client, NULL, &spec, "127.0.0.1",
                                  ntohs(silent.sin_port), probe_store_result, &unanswered);
-    probe_start(world->client, "default", &spec, "127.0.0.1", port, probe_store_result,
+    probe_start(world->client, NULL, &spec, "127.0.0.1", port, probe_store_result,
                 &result);
     UNTIL(world, result.output);
     assert_true(result.ok);
@@ -983,7 +983,7 @@ static void check_waits_if_the_agent_lacks_descriptors(void **state)
 
     world_start_client(world);
     sockets_to_refuse = 1;
-    probe_start(world->client, "default", &spec, "127.0.0.1", net_listener_port(li),
+    probe_start(world->client, NULL, &spec, "127.0.0.1", net_listener_port(li),
                 probe_store_result, &result);
     UNTIL(world, result.output);
     assert_true(result.ok);

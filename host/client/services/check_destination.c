@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides at which ports the checks of a job can reach the node.
+ *
+ * A check starts in the network of the node, and the job chooses its address, method and
+ * body. Services of the node, and its firewall, often trust such local requests. So a
+ * hardened client allows them only to groups that can use the node's network anyway. */
+#include <linux/rtnetlink.h>
+#include <unistd.h>
+
+#include "base/destination.h"
+#include "client/network/network.h"
+#include "client/services/services.h"
+#include "client/task/task_run.h"
+#include "jobspec/admission/governance.h"
+#include "plugin/facts.h"
+
+/* Returns true only if the servers refuse the task in a namespace without the network
+ * mode "host" (governance.c). The result does not depend on the state of the driver. */
+static bool task_can_use_node_network(const struct task_runner *task)
+{
+    const struct nm_network_resource *network = alloc_network_config(task->alloc);
+    const struct plugin *driver = task_driver(task);
+
+    if (!driver || task_runs_elsewhere(task))
+        return false;
+    if (jobspec_task_implies_host_mode(task->alloc->tg, task->task))
+        return true;
+    if (network)
+        return nm_empty(network->mode) || nm_streq(network->mode, "host");
+    return !nm_streq(plugin_fact(driver, FACT_NETWORK), "own");
+}
+
+bool alloc_has_confined_checks(const struct alloc_runner *alloc)
+{
+    if (client_allows_metadata(alloc->client, alloc->alloc->namespace))
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (task_can_use_node_network(alloc->tasks[i]))
+            return false;
+    return true;
+}
+
+/* Returns true if the connection leads to a task. A reserved port is not enough: if the
+ * node does not forward it, a service of the node can listen there. */
+static bool alloc_receives_connection(const struct alloc_runner *alloc,
+                                      const struct nm_ip *ip, int port)
+{
+    struct nm_ip own;
+
+    if (alloc_has_own_network(alloc) &&
+        !nm_streq(alloc_network_config(alloc)->mode, "none") &&
+        alloc_has_port(alloc, ip, port))
+        return true;
+    /* Another orchestrator can run a task in the network of this machine. */
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (task->has_network && task_runs_elsewhere(task) &&
+            nm_ip_parse(nm_s(task->network.ip), &own) == 0 && nm_ip_contains(&own, ip))
+            return true;
+    }
+    return false;
+}
+
+/* Returns 1 if the kernel delivers packets for the address to this node, 0 if it does
+ * not, or a negative errno. Unlike a list of interfaces, the route also covers local
+ * networks, and its cost does not grow with the number of tasks. See rtnetlink(7). */
+static int route_is_local(const struct nm_ip *ip)
+{
+    _cleanup_close_ int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+    size_t size = (size_t)ip->width / 8;
+    struct {
+        struct nlmsghdr header;
+        struct rtmsg route;
+        struct rtattr attribute;
+        uint8_t address[16];
+    } message = {
+        .header = { .nlmsg_len =
+                        (uint32_t)NLMSG_LENGTH(sizeof(struct rtmsg) + RTA_LENGTH(size)),
+                    .nlmsg_type = RTM_GETROUTE,
+                    .nlmsg_flags = NLM_F_REQUEST },
+        .route = { .rtm_family = ip->width == 32 ? AF_INET : AF_INET6,
+                   .rtm_dst_len = (uint8_t)ip->width },
+        .attribute = { .rta_len = (uint16_t)RTA_LENGTH(size), .rta_type = RTA_DST },
+    };
+
+    for (size_t i = 0; i < size; i++)
+        message.address[i] = (uint8_t)(ip->addr >> 8 * (size - 1 - i));
+    /* The kernel answers within send(2). The rest of its answer is discarded. */
+    if (fd < 0 || send(fd, &message, message.header.nlmsg_len, 0) < 0 ||
+        recv(fd, &message, sizeof message, MSG_DONTWAIT) < 0)
+        return -errno;
+    return message.header.nlmsg_type == RTM_NEWROUTE &&
+           message.route.rtm_type == RTN_LOCAL;
+}
+
+int alloc_check_destination(const struct alloc_runner *alloc,
+                            const struct sockaddr *address, struct nm_error *reterr)
+{
+    struct nm_ip ip = nm_destination_get_ip(address);
+    int port = nm_destination_get_port(address), is_local = 1;
+    char text[NM_IP_TEXT];
+
+    if (!alloc_has_confined_checks(alloc) || alloc_receives_connection(alloc, &ip, port))
+        return 0;
+    /* The public URL of a service can lead to a proxy on the same node. */
+    if (!nm_destination_is_loopback(&ip))
+        is_local = port == 80 || port == 443 ? 0 : route_is_local(&ip);
+    if (is_local < 0) {
+        bool is_shortage = is_local == -EMFILE || is_local == -ENFILE ||
+                           is_local == -ENOBUFS || is_local == -ENOMEM;
+
+        return nm_fail(reterr, is_shortage ? -EAGAIN : is_local,
+                       "cannot find the route: %s", strerror(-is_local));
+    }
+    if (!is_local)
+        return 0;
+    nm_ip_text(&ip, text);
+    return nm_fail(reterr, -EPERM,
+                   "checks of this group cannot request the node's port %d at %s: use a "
+                   "port of the group. The operator can allow it with the client's "
+                   "option \"metadata.namespaces\"",
+                   port, text);
+}
