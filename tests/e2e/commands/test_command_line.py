@@ -846,6 +846,11 @@ def test_mistakes_in_job_files(agent):
         output = cli_with_hints(agent, 'job', 'run', '-detach', *args, agent.job_file(text), code=1)
         if wanted not in output:
             raise Failure(f'no {wanted!r} in {output!r}')
+    own_values = ('service {\nprovider = "nomad"\ncheck {\ntype = "command"\n}\n}\n'
+                  'template {\nchange_mode = "rollout"\n}\ndriver =')
+    file = agent.job_file(good.replace('driver =', own_values).replace('"fail"', '"fial"'))
+    output = cli_with_hints(agent, 'job', 'run', '-detach', file, code=1)
+    check_equal(re.findall(r'==> (\w+) = "', output), ['mode'])
     for text in 'services:\n  a: {}\n', 'kind: Pod\napiVersion: v1\n':
         file = agent.job_file(text)
         check_contains(cli_with_hints(agent, 'job', 'run', file, code=1), f'nomad job import {file}')
