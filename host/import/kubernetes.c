@@ -283,6 +283,7 @@ static void kubernetes_add_object(struct kubernetes *kubernetes, struct input *o
     if (nm_streq(kind, "Namespace"))
         object_check_mesh(object);
     if (nm_has_suffix(kind, "List")) {
+        input_consume(input_get(object, "kind")); /* only the items can be unused */
         INPUT_EACH (item, input_get(object, "items"))
             kubernetes_add_object(kubernetes, item);
     } else if (kubernetes_find(kubernetes, kind, name)) {
@@ -343,9 +344,13 @@ void kubernetes_convert(struct input *documents)
         group_finish(pod->group);
         object_check_namespace(pod->workload, kubernetes.namespace);
     }
-    IMPORT_EACH (struct input, object, kubernetes.objects)
+    IMPORT_EACH (struct input, object, kubernetes.objects) {
         if (nm_streq(object->scope, "Service"))
             object_check_namespace(object, kubernetes.namespace);
+        if (nm_streq(object->scope, "PersistentVolumeClaim") &&
+            !input_is_partly_read(object))
+            object->scope = "unused";
+    }
     /* An object of which nothing was read is reported as a whole. */
     IMPORT_EACH (struct input, object, kubernetes.objects)
         for (size_t i = 0; i < NM_COUNT(identity) && input_is_partly_read(object); i++)

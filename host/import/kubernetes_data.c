@@ -344,67 +344,99 @@ static void mount_check_claim(const struct kubernetes_mount *mount, const char *
         }
 }
 
-/* Counts the mounts of a volume. *ret_is_common is true if each container mounts the
- * part that `part` mounts, or the whole volume. */
-static unsigned pod_count_mounts(struct kubernetes_pod *pod,
-                                 const struct kubernetes_mount *part, bool *ret_is_common)
+/* How the containers of a pod use the volume of a mount. */
+struct kubernetes_sharing {
+    unsigned mount_count;   /* mounts of the volume */
+    unsigned overlap_count; /* those that reach files of the mount, including itself */
+    bool is_common;         /* each container mounts the same part, or the whole volume */
+};
+
+static struct kubernetes_sharing mount_get_sharing(const struct kubernetes_mount *part)
 {
     static const char *const lists[] = { "containers", "initContainers" };
-    unsigned count = 0;
+    struct kubernetes_sharing sharing = { .is_common = true };
+    struct nm_arena *arena = part->pod->import->arena;
+    const char *folder = nm_arena_printf(arena, "%s/", part->subpath);
 
-    *ret_is_common = true;
     for (size_t i = 0; i < NM_COUNT(lists); i++)
-        INPUT_EACH (container, input_get(pod->spec, lists[i])) {
+        INPUT_EACH (container, input_get(part->pod->spec, lists[i])) {
             bool has_part = false;
 
             INPUT_EACH (mount, input_get(container, "volumeMounts"))
                 if (nm_streq(input_peek(mount, "name"), part->name)) {
                     const char *subpath =
                         subpath_normalize(mount, input_peek(mount, "subPath"));
+                    const char *other = nm_arena_printf(arena, "%s/", subpath);
 
                     has_part |= !*subpath || nm_streq(subpath, part->subpath);
-                    count++;
+                    sharing.mount_count++;
+                    sharing.overlap_count +=
+                        nm_has_prefix(folder, other) || nm_has_prefix(other, folder);
                 }
-            *ret_is_common &= has_part;
+            sharing.is_common &= has_part;
         }
-    return count;
+    return sharing;
+}
+
+/* Adds a tmpfs to which all users can write, and returns the block of its options. */
+static struct output *mount_add_tmpfs(const struct kubernetes_mount *mount)
+{
+    struct output *options = output_block(
+        task_mount(mount->task, "tmpfs", "", mount->target, mount->is_read_only),
+        "tmpfs_options", NULL);
+
+    output_number(options, "mode", 01777);
+    input_report(mount->origin, DIFFERENCE_TMPFS);
+    return options;
+}
+
+/* Returns the folder in /alloc of an emptyDir, or NULL if only root could write to it. */
+static const char *pod_get_open_folder(struct kubernetes_pod *pod, const char *name)
+{
+    static const char *const open_folders[] = { "data", "tmp" };
+    nomad_strings *names = &pod->empty_dirs;
+
+    if (!nm_strings_has(names, name))
+        nm_strings_push(pod->import->arena, names, name);
+    for (uint32_t i = 0; i < names->n && i < NM_COUNT(open_folders); i++)
+        if (nm_streq(names->v[i], name))
+            return open_folders[i];
+    return NULL;
 }
 
 static void mount_convert_empty_dir(const struct kubernetes_mount *mount,
                                     struct input *node)
 {
-    static const char *const open_folders[] = { "data", "tmp" }; /* all users can write */
     struct import *import = mount->pod->import;
-    nomad_strings *names = &mount->pod->empty_dirs;
-    const char *folder = nm_arena_printf(import->arena, "empty-%s",
-                                         project_make_name(import, mount->name));
+    struct kubernetes_sharing sharing = mount_get_sharing(mount);
     bool is_user_writer =
         !mount->is_read_only && strspn(nm_s(mount->task->user), "123456789");
-    bool is_common;
+    bool can_use_tmpfs = is_user_writer && sharing.overlap_count == 1;
+    const char *folder = NULL;
 
     input_accept(node, "medium", "");
-    if (pod_count_mounts(mount->pod, mount, &is_common) == 1 &&
-        input_accept(node, "medium", "Memory")) {
-        struct output *block =
-            task_mount(mount->task, "tmpfs", "", mount->target, mount->is_read_only);
-
-        output_number(output_block(block, "tmpfs_options", NULL), "size",
+    if (sharing.mount_count == 1 && input_accept(node, "medium", "Memory")) {
+        output_number(mount_add_tmpfs(mount), "size",
                       kubernetes_read_bytes(node, "sizeLimit"));
-        output_number(output_block(block, "tmpfs_options", NULL), "mode", 01777);
-        input_report(mount->origin, DIFFERENCE_TMPFS);
         return;
     }
-    if (!nm_strings_has(names, mount->name))
-        nm_strings_push(import->arena, names, mount->name);
-    for (uint32_t i = 0; i < names->n && i < NM_COUNT(open_folders); i++)
-        if (nm_streq(names->v[i], mount->name))
-            folder = open_folders[i];
-    if (*mount->subpath || nm_has_prefix(folder, "empty-"))
+    if (!can_use_tmpfs || !*mount->subpath)
+        folder = pod_get_open_folder(mount->pod, mount->name);
+    /* No field of a job creates a folder on the disk for another user than root. */
+    if (!folder && can_use_tmpfs) {
+        mount_add_tmpfs(mount);
+        input_report(mount->origin, DIFFERENCE_EMPTY_DIR_IN_MEMORY);
+        return;
+    }
+    if (!folder || *mount->subpath)
         input_report(mount->origin,
                      is_user_writer ? DIFFERENCE_EMPTY_DIR_OWNER : DIFFERENCE_EMPTY_DIR);
+    if (!folder)
+        folder = nm_arena_printf(import->arena, "empty-%s",
+                                 project_make_name(import, mount->name));
     if (mount->is_read_only)
         input_report(mount->origin, DIFFERENCE_EMPTY_DIR_WRITABLE);
-    if (!is_common)
+    if (!sharing.is_common)
         input_report(mount->origin, DIFFERENCE_EMPTY_DIR_SHARED);
     task_mount(mount->task, "bind",
                nm_arena_printf(import->arena, "../alloc/%s%s", folder, mount->subpath),

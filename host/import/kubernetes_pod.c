@@ -236,6 +236,8 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
     pod->group->has_host_network = input_flag(pod->spec, "hostNetwork", false);
     INPUT_EACH (volume, input_get(pod->spec, "volumes"))
         volume->scope = "unused"; /* until a container mounts it */
+    INPUT_EACH (claim, input_get(pod->workload, "spec.volumeClaimTemplates"))
+        claim->scope = "unused";
     INPUT_EACH (node, input_get(pod->spec, "containers")) {
         struct import_task *task = pod_add_container(pod, node);
 

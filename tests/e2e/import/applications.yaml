@@ -335,18 +335,19 @@ kubernetes-shop:
         runAsUser: 999
         fsGroup: 998
         sysctls: [{name: kernel.shm_rmid_forced, value: "1"}, {name: net.ipv4.ip_unprivileged_port_start, value: "80"}]
-      volumes: [{name: page, emptyDir: {}}, {name: more, emptyDir: {}}, {name: key, secret: {secretName: db, defaultMode: 0400}}]
+      volumes: [{name: page, emptyDir: {}}, {name: more, emptyDir: {}}, {name: own, emptyDir: {}}, {name: key, secret: {secretName: db, defaultMode: 0400}}]
       initContainers:
         - name: prepare
           image: busybox:1
           command: [sh, -ec, 'cat /proc/sys/net/ipv4/ip_unprivileged_port_start > /page/first-port; touch /key/more/x; echo $(cat /key/word) @ > /page/index.html']
           volumeMounts: [{name: page, mountPath: /page}, {name: more, mountPath: /key/more}, {name: key, mountPath: /key}]
       containers:
-        - {name: app, image: "busybox:1", args: [sleep, "9999"]}
+        - {name: app, image: "busybox:1", args: [sleep, "9999"], volumeMounts: [{name: own, mountPath: /own, subPath: app}]}
         - {name: web, image: "busybox:1", args: [httpd, -f, -h, /page], volumeMounts: [{name: page, mountPath: /page}]}
     ---
   answers:
     - [app, wget -qO- 127.0.0.1, hunter2 @]
+    - [app, "id -u > /own/user; cat /own/user", "999"]
     - [web, cat /page/first-port /proc/sys/net/ipv4/ip_unprivileged_port_start /proc/sys/kernel/shm_rmid_forced, 80 80 1]
     - [app, "wget -qO- db-0.db; wget -qO- db-1.db.default.svc.cluster.local", db-0.1 db-1.1, db-0.1 db-0.2 db-1.1 db-1.2]
     - [app, "wget -qO- db | wc -l", "@"]

@@ -92,6 +92,10 @@
 #define EMPTY_SUBPATH(user)                                                              \
     POD("securityContext: {runAsUser: " user "}, volumes: [name: v]",                    \
         "volumeMounts: [{name: v, mountPath: /v, subPath: s}]")
+#define EMPTY_PARTS(other)                                                               \
+    POD("securityContext: {runAsUser: 1}, volumes: [name: v]",                           \
+        "volumeMounts: [{name: v, mountPath: /v, subPath: s}, "                          \
+        "{name: v, mountPath: /w, subPath: '" other "'}]")
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
@@ -889,8 +893,35 @@ static const struct {
       IMPORT_CHANGED,
       { "network_aliases = [\"s\"" } },
     { SELECTED("", "", "trafficDistribution: PreferClose"), IMPORT_CHANGED, { NULL } },
-    { EMPTY_SUBPATH("1001"), IMPORT_SETUP, { "cannot write to these mounts" } },
-    { EMPTY_SUBPATH("0"), IMPORT_CHANGED, { "!cannot write to these mounts" } },
+    { EMPTY_SUBPATH("1001"), IMPORT_CHANGED, { "become a tmpfs", "mode = 1023" } },
+    { EMPTY_SUBPATH("0"), IMPORT_CHANGED, { "!cannot write to these mounts", "!tmpfs" } },
+    { EMPTY_PARTS("s2"), IMPORT_CHANGED, { "become a tmpfs", "!../alloc" } },
+    { POD("securityContext: {runAsUser: 1}, volumes: [name: a, name: b]",
+          "volumeMounts: [{name: a, mountPath: /a, subPath: s}, "
+          "{name: b, mountPath: /b}]"),
+      IMPORT_CHANGED,
+      { "../alloc/data", "!../alloc/tmp" } },
+    { EMPTY_PARTS("s"), IMPORT_SETUP, { "cannot write to these mounts", "!tmpfs" } },
+    { EMPTY_PARTS("s/t"), IMPORT_SETUP, { "cannot write to these mounts", "!tmpfs" } },
+    { EMPTY_PARTS(""), IMPORT_SETUP, { "cannot write to these mounts", "!tmpfs" } },
+    { POD("securityContext: {runAsUser: 1}, volumes: [name: a, name: b, name: c]",
+          "volumeMounts: [{name: a, mountPath: /a}, {name: b, mountPath: /b}, "
+          "{name: c, mountPath: /c}]"),
+      IMPORT_CHANGED,
+      { "../alloc/data", "../alloc/tmp", "\"tmpfs\" target = \"/c\"" } },
+    { POD("", "") "---\n{kind: PersistentVolumeClaim, metadata: {name: c}, "
+                  "spec: {storageClassName: fast}}",
+      IMPORT_CHANGED,
+      { "uses these values. file.yaml:6: PersistentVolumeClaim/c" } },
+    { WORKLOAD("StatefulSet", "", "volumeClaimTemplates: [metadata: {name: v}]", ""),
+      IMPORT_CHANGED,
+      { "uses these values." } },
+    { POD("", "") "---\n{apiVersion: v1, kind: List, items: []}",
+      IMPORT_CHANGED,
+      { NULL } },
+    { POD("", "") "---\n{kind: List, items: [{kind: Secret}, {kind: NetworkPolicy}]}",
+      IMPORT_ACCESS,
+      { "[policies]", "uses these values." } },
     { PREPARED("b", "/d"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("a", "/e"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("b", "/e:nocopy"), IMPORT_CHANGED, { "![\"/e\"]" } },
