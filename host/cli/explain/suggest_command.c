@@ -18,6 +18,17 @@ static const char *deployment_arguments_format(struct cli *cli, const json_t *de
                              cli_id(cli, json_text(deployment, "ID")));
 }
 
+static bool deployment_is_system(struct cli *cli, const json_t *deployment)
+{
+    const char *ns = cli->ns;
+    json_auto_t *job = NULL;
+
+    cli->ns = json_text(deployment, "Namespace");
+    (void)cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, json_text(deployment, "JobID")));
+    cli->ns = ns;
+    return nm_streq(json_text(job, "Type"), "system");
+}
+
 bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_when_healthy)
 {
     int64_t wanted = 0, healthy = 0;
@@ -39,6 +50,18 @@ bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_whe
         !cli_hints_enabled(cli))
         return false;
     fflush(stdout);
+    if (deployment_is_system(cli, deployment)) {
+        fprintf(stderr,
+                "\n==> The canaries replace the old version on their nodes: %lld of %lld "
+                "are healthy. When all are healthy, update the other nodes: nomad job "
+                "promote %s\n    To end the update: nomad deployment fail %s\n"
+                "    Without auto_revert, the canaries then keep the new version until "
+                "you run nomad job revert\n",
+                (long long)healthy, (long long)wanted,
+                job_arguments_format(cli, deployment),
+                deployment_arguments_format(cli, deployment));
+        return true;
+    }
     if (healthy < wanted)
         fprintf(stderr,
                 "\n==> The new version runs beside the old one: %lld of %lld canaries "

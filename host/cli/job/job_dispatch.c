@@ -83,6 +83,43 @@ static bool has_failed(const json_t *a)
             nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_LOST));
 }
 
+/* Returns true if the job is periodic, so that its dispatched jobs only launch others. */
+static bool job_is_periodic(struct cli *cli, const char *id)
+{
+    json_auto_t *job = NULL;
+
+    return cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, id)) == 0 &&
+           json_member(job, "Periodic");
+}
+
+static bool allocs_have_ended(const json_t *allocs)
+{
+    for (size_t i = 0; i < json_array_size(allocs); i++) {
+        const char *status = json_text(json_array_get(allocs, i), "ClientStatus");
+
+        if (nm_state_is(status, NM_ALLOC_PENDING) ||
+            nm_state_is(status, NM_ALLOC_RUNNING))
+            return false;
+    }
+    return true;
+}
+
+/* Reads the allocations of a dead job when they have ended. A stopped job is dead while
+ * its tasks still shut down. */
+static int allocs_wait_end(struct cli *cli, const char *job, json_t **ret)
+{
+    unsigned long long index = 0;
+    int r;
+
+    do {
+        json_decref(nm_take(ret));
+        r = cli_get_newest(cli, ret, "/v1/job/%s/allocations?index=%llu&wait=30s",
+                           cli_esc(cli, job), index);
+        index = NM_MAX(cli->index, 1u);
+    } while (r >= 0 && !allocs_have_ended(*ret));
+    return r;
+}
+
 /* Waits until the job is dead. Returns 0 if its allocations succeeded, and 2 if one
  * failed or if the job ended without having done its work. */
 static int dispatch_wait_end(struct cli *cli, const char *job)
@@ -111,7 +148,7 @@ static int dispatch_wait_end(struct cli *cli, const char *job)
         }
         json_decref(j);
     }
-    if (cli_get_newest(cli, &list, "/v1/job/%s/allocations", cli_esc(cli, job)) < 0)
+    if (allocs_wait_end(cli, job, &list) < 0)
         return cli_fail("Error querying job allocations: %s", cli->err.what);
     putchar('\n');
     json_array_foreach (list, i, a) {
@@ -142,6 +179,10 @@ int cli_job_dispatch(struct cli *cli)
 
     if (r)
         return r;
+    if (cli_flag(cli, "wait") && job_is_periodic(cli, id))
+        return cli_fail("Job \"%s\" is periodic, so a dispatched job has no result to "
+                        "wait for. Dispatch it without -wait",
+                        id);
     body = dispatch_create_request(cli);
     if (!body)
         return 1;
@@ -168,5 +209,6 @@ int cli_job_dispatch(struct cli *cli)
         if (r == 0 && !cli_flag(cli, "wait"))
             cli_hint_submitted_health(cli, job, false);
     }
-    return r == 0 && cli_flag(cli, "wait") ? dispatch_wait_end(cli, job) : r;
+    /* After a failed placement (2), the work starts as soon as a node has room for it. */
+    return r != 1 && cli_flag(cli, "wait") ? dispatch_wait_end(cli, job) : r;
 }

@@ -566,6 +566,13 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
             !monitor_is_deployment_only(cli))
             cli_print_addresses(cli, json_text(d, "JobID"));
         ends_blocked = monitor_ends_at_block(cli, d);
+        if (!ends_blocked && nm_state_is(status, NM_DEPLOYMENT_BLOCKED) &&
+            cli_hints_enabled(cli) && !nm_map_put(reported, status, cli)) {
+            fputs("\n==> This command waits for the other regions. If the job has "
+                  "canaries, each region needs its own promotion\n",
+                  stderr);
+            lines = 0;
+        }
         json_decref(d);
         if (back) {
             putchar('\n');

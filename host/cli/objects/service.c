@@ -142,6 +142,23 @@ static const char *service_find(struct cli *cli, const char *prefix)
     return found;
 }
 
+/* Prints the health of the instances' jobs that are not healthy, because the list also
+ * contains instances whose checks fail. */
+static void registrations_hint_health(struct cli *cli, const json_t *list)
+{
+    struct nm_map *jobs = nm_map_new();
+
+    for (size_t i = 0; i < json_array_size(list) && cli_hints_enabled(cli); i++) {
+        const char *job_id = json_text(json_array_get(list, i), "JobID");
+        json_auto_t *health =
+            nm_map_put(jobs, job_id, cli) ? NULL : cli_get_health(cli, job_id);
+
+        if (!nm_streq(json_text(health, "State"), "healthy"))
+            cli_hint_health(cli, health);
+    }
+    nm_map_free(jobs);
+}
+
 int cli_service_info(struct cli *cli)
 {
     static const char *const names[][2] = { { "per-page", "per_page" },
@@ -163,6 +180,7 @@ int cli_service_info(struct cli *cli)
         r = 0;
         (cli_flag(cli, "verbose") ? print_verbose : print_registrations)(cli, list);
         cli_print_next_page(cli);
+        registrations_hint_health(cli, list);
     }
     json_decref(list);
     return r;

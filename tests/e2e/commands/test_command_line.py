@@ -126,6 +126,26 @@ def test_dispatch_waits_for_job(agent):
         child = agent.until(lambda: agent.get('/v1/jobs?prefix=cut/'), 'the dispatched job')[0]['ID']
         agent.cli('alloc', 'stop', '-detach', agent.wait_for_alloc(child)['ID'])
         check_contains(waiting.result(), 'was stopped before it had finished')
+    agent.cli('job', 'run', agent.job_file(JOB % ('often', 'batch', 'parameterized {}\n periodic { crons = ["@yearly"] }', '', 'exit 0')))
+    check_contains(agent.cli('job', 'dispatch', '-wait', 'often', code=1), 'without -wait')
+    check_equal(agent.get('/v1/jobs?prefix=often/'), [])
+
+
+def test_dispatch_waits_for_a_node_and_for_the_shutdown(agent):
+    """'job dispatch -wait' outlasts a failed placement, and reports a stopped allocation only after its end."""
+    agent.cli('job', 'run', agent.job_file(JOB % ('late', 'batch', 'parameterized {}', '', 'exit 0')))
+    agent.cli('job', 'run', agent.job_file(JOB % ('slow', 'batch', 'parameterized {}', '', "trap 'sleep 1; exit' INT TERM; " + LIVE)))
+    agent.cli('node', 'eligibility', '-self', '-disable')
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        late, slow = (pool.submit(agent.cli, 'job', 'dispatch', '-wait', name, code=code) for name, code in (('late', 0), ('slow', 2)))
+        agent.until(lambda: sum(e['Status'] == 'blocked' for e in agent.get('/v1/evaluations')) == 2, 'the failed placements')
+        agent.cli('node', 'eligibility', '-self', '-enable')
+        child = agent.get('/v1/jobs?prefix=slow/')[0]['ID']
+        agent.wait_for_log(agent.wait_for_alloc(child)['ID'], 'out')
+        agent.cli('job', 'stop', '-detach', child)
+        check_contains(late.result(), 'failed to place')
+        check_contains(slow.result(), 'was stopped before it finished')
+        check_lacks(slow.result(), 'finished with status "running"')
 
 
 def test_restart_replaces_the_allocations_of_a_system_job(agent):
@@ -141,6 +161,16 @@ def test_restart_replaces_the_allocations_of_a_system_job(agent):
     check_equal([alloc['DesiredStatus'] for alloc in agent.allocs('each')], ['run'] * 3)
     agent.cli(*command)
     check_equal(len({alloc['ID'] for alloc in agent.allocs('each', 'running')} - old), 3)
+
+
+def test_canary_of_a_system_job_is_not_beside_the_old_version(agent):
+    update = 'update {\n min_healthy_time = "0s"\n canary = 100\n }'
+    agent.cli('job', 'run', agent.job_file(JOB % ('each', 'system', update, '', 'exec sleep 900')))
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB % ('each', 'system', update, '', 'exec sleep 901')))
+    agent.until(lambda: agent.get('/v1/job/each/deployment')['JobVersion'] == 1, 'the update')
+    status = cli_with_hints(agent, 'job', 'status', 'each')
+    check_contains(status, 'replace the old version on their nodes', 'nomad job promote each')
+    check_lacks(status, 'keep the old one')
 
 
 def test_restart_with_new_allocation(agent):

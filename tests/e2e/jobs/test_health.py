@@ -534,6 +534,7 @@ def test_check_counts_while_the_successor_downloads():
     os.remove('/srv/site/ok')
     health_wait(agent, 'web', 'down', 'Check "alive"')
     check_contains(agent.get('/v1/jobs/health')[0]['Reason'], 'Prefetch Failed')
+    check_contains(agent.cli('service', 'info', 'web', NOMAD_CLI_SHOW_HINTS='1'), 'Job "web" is down')
 
 
 def test_batch_job_is_down_while_its_failed_task_ends():
