@@ -3,6 +3,7 @@
 #include "net/site_certificate.h"
 
 #include <ctype.h>
+#include <openssl/core_names.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
@@ -63,13 +64,36 @@ static bool leaf_read(X509 *leaf, struct nm_arena *arena, struct site_certificat
     return is_valid;
 }
 
+/* Returns true if no number of an RSA key is longer than its modulus allows. OpenSSL
+ * signs with factors and exponents of any length, and does not compare them with it. */
+static bool rsa_has_short_numbers(const EVP_PKEY *key)
+{
+    OSSL_PARAM *numbers = NULL;
+    bool is_short = EVP_PKEY_todata(key, EVP_PKEY_KEYPAIR, &numbers) == 1;
+
+    for (OSSL_PARAM *number = numbers; is_short && number->key; number++) {
+        size_t bytes_max = (size_t)EVP_PKEY_get_size(key);
+
+        if (nm_streq(number->key, OSSL_PKEY_PARAM_RSA_E))
+            bytes_max = 8;
+        else if (nm_has_prefix(number->key, OSSL_PKEY_PARAM_RSA_FACTOR))
+            bytes_max = bytes_max * 2 / 3;
+        is_short = number->data_size <= bytes_max;
+    }
+    for (OSSL_PARAM *number = numbers; number && number->key; number++)
+        nm_wipe(number->data, number->data_size);
+    OSSL_PARAM_free(numbers);
+    return is_short;
+}
+
 /* Larger keys would let one site use up the processor time of a shared proxy. */
 static bool key_is_common(const EVP_PKEY *key)
 {
     char curve[32];
 
     if (EVP_PKEY_is_a(key, "RSA"))
-        return EVP_PKEY_get_bits(key) >= 2048 && EVP_PKEY_get_bits(key) <= 4096;
+        return EVP_PKEY_get_bits(key) >= 2048 && EVP_PKEY_get_bits(key) <= 4096 &&
+               rsa_has_short_numbers(key);
     return EVP_PKEY_get_group_name(key, curve, sizeof curve, NULL) &&
            (nm_streq(curve, SN_X9_62_prime256v1) || nm_streq(curve, SN_secp384r1));
 }

@@ -10,6 +10,13 @@
 /* A key update has 27 bytes, and never reaches the limits of the protocol above TLS. A
  * real peer needs one for about 360 GB (RFC 8446, 5.5). */
 #define KEY_UPDATES_MAX 256
+/* One call of OpenSSL continues to read as long as the peer sends no application data,
+ * for example only HelloRequest or session tickets. A handshake has about 20 events. */
+#define CONTROL_EVENTS_MAX 2048
+/* OpenSSL compares each key share with each group. A real ClientHello has up to 2 KB, and
+ * a ticket with the certificate of the client. */
+#define CLIENT_HELLO_BYTES_MAX (16 << 10)
+#define PEM_BYTES_MAX (128 << 10)
 
 typedef int security_callback(const SSL *ssl, const SSL_CTX *context, int operation,
                               int bits, int nid, void *object, void *arg);
@@ -68,7 +75,7 @@ static bool der_is_expensive_key(const uint8_t *der, size_t size)
 
 bool nm_pem_is_safe(const void *text, size_t size)
 {
-    BIO *input = size && size <= INT_MAX ? BIO_new_mem_buf(text, (int)size) : NULL;
+    BIO *input = size && size <= PEM_BYTES_MAX ? BIO_new_mem_buf(text, (int)size) : NULL;
     bool is_safe = input || !size;
 
     /* Some readers of OpenSSL skip a malformed block, so this loop continues too. */
@@ -79,6 +86,7 @@ bool nm_pem_is_safe(const void *text, size_t size)
 
         if (PEM_read_bio(input, &name, &header, &der, &length) == 1)
             is_safe = count < NM_CHAIN_CERTIFICATES_MAX && !*header &&
+                      !nm_streq(name, PEM_STRING_PKCS8) && /* encrypted */
                       !der_defines_curve(der, (size_t)length) &&
                       !der_is_expensive_key(der, (size_t)length) &&
                       !der_has_relative_name(der, (size_t)length);
@@ -110,6 +118,8 @@ static int message_check(const uint8_t *message, size_t size, int version)
 {
     size_t offset = SSL3_HM_HEADER_LENGTH, count = 0;
 
+    if (message[0] == SSL3_MT_CLIENT_HELLO && size > CLIENT_HELLO_BYTES_MAX)
+        return SSL_R_EXCESSIVE_MESSAGE_SIZE;
     if (message[0] != SSL3_MT_CERTIFICATE)
         return 0;
     if (der_defines_curve(message, size))
@@ -130,22 +140,39 @@ static int message_check(const uint8_t *message, size_t size, int version)
     return 0;
 }
 
+/* Returns true for a record without application data, and for a handshake message.
+ * OpenSSL itself limits consecutive empty records. */
+static bool tls_event_is_control(int type, const uint8_t *data, size_t size)
+{
+    if (type == SSL3_RT_HEADER || type == SSL3_RT_INNER_CONTENT_TYPE)
+        return size && data[0] != SSL3_RT_APPLICATION_DATA;
+    return type == SSL3_RT_HANDSHAKE;
+}
+
 /* OpenSSL calls no other function between the receipt and the decoding of a message. This
  * one cannot return an error, so it overwrites the message, which OpenSSL then refuses.
- * `arg` is the number of key updates that the connection has received. */
+ * `arg` has two counters: control events in the low 16 bits, and key updates above. */
 static void tls_on_message(int is_sent, int version, int type, const void *data,
                            size_t size, SSL *ssl, void *arg)
 {
     uint8_t *message = (uint8_t *)(uintptr_t)data;
-    uintptr_t update_count = (uintptr_t)arg;
-    int reason;
+    uintptr_t event_count = (uintptr_t)arg & 0xffff, update_count = (uintptr_t)arg >> 16;
+    int reason = 0;
 
-    if (is_sent || type != SSL3_RT_HANDSHAKE || size <= SSL3_HM_HEADER_LENGTH)
+    if (is_sent || !tls_event_is_control(type, message, size))
         return;
-    if (message[0] == SSL3_MT_KEY_UPDATE)
-        SSL_set_msg_callback_arg(ssl, (void *)++update_count);
-    reason = update_count > KEY_UPDATES_MAX ? SSL_R_TOO_MANY_KEY_UPDATES
-                                            : message_check(message, size, version);
+    if (++event_count > CONTROL_EVENTS_MAX) {
+        /* Some messages have no content to overwrite. This flag ends the reading. */
+        ERR_raise(ERR_LIB_SSL, SSL_R_EXCESSIVE_MESSAGE_SIZE);
+        SSL_set_shutdown(ssl, SSL_get_shutdown(ssl) | SSL_RECEIVED_SHUTDOWN);
+        return;
+    }
+    if (type == SSL3_RT_HANDSHAKE && size > SSL3_HM_HEADER_LENGTH) {
+        update_count += message[0] == SSL3_MT_KEY_UPDATE;
+        reason = update_count > KEY_UPDATES_MAX ? SSL_R_TOO_MANY_KEY_UPDATES
+                                                : message_check(message, size, version);
+    }
+    SSL_set_msg_callback_arg(ssl, (void *)(update_count << 16 | event_count));
     if (!reason)
         return;
     ERR_raise(ERR_LIB_SSL, reason);

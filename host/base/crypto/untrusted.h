@@ -17,15 +17,15 @@
     "the chain is too long, does not use named curves, or has a revocation list with a " \
     "relative name"
 
-/* Returns false if a PEM text has such a key or certificate, an encrypted block, or more
- * than NM_CHAIN_CERTIFICATES_MAX blocks. Private keys in PKCS #8 must be RSA or ECDSA.
- * Call it before the text is decoded. */
+/* Returns false if a PEM text has such a key or certificate, an encrypted block, more
+ * than NM_CHAIN_CERTIFICATES_MAX blocks, or more than 128 KiB. Private keys in PKCS #8
+ * must be RSA or ECDSA. Call it before the text is decoded. */
 bool nm_pem_is_safe(const void *text, size_t size);
 
 /* Makes an SSL_CTX refuse chains with such certificates or with more of them, expensive
- * Diffie-Hellman groups, and floods of key updates. For a chain, the first error is then
- * SSL_R_UNSUPPORTED_ELLIPTIC_CURVE, SSL_R_BAD_EXTENSION or SSL_R_EXCESSIVE_MESSAGE_SIZE.
- * Call it only once for each context. */
+ * Diffie-Hellman groups, and floods of anything but application data. For a chain, the
+ * first error is then SSL_R_UNSUPPORTED_ELLIPTIC_CURVE, SSL_R_BAD_EXTENSION or
+ * SSL_R_EXCESSIVE_MESSAGE_SIZE. Call it only once for each context. */
 void nm_tls_limit_peers(void *context);
 
 #endif

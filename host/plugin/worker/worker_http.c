@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/crypto/untrusted.h"
 #include "base/curl.h"
 #include "base/text/url.h"
 #include "nomad/http.h"
@@ -164,6 +165,14 @@ static void http_set_server_name(struct http_call *call, struct curl_slist **hea
     curl_url_cleanup(u);
 }
 
+static CURLcode http_limit_peer(CURL *curl, void *context, void *arg)
+{
+    (void)curl;
+    (void)arg;
+    nm_tls_limit_peers(context);
+    return CURLE_OK;
+}
+
 static void http_set_connection(struct http_call *call)
 {
     const struct nomad_http_request *rq = call->rq;
@@ -186,6 +195,8 @@ static void http_set_connection(struct http_call *call)
         curl_easy_setopt(call->curl, CURLOPT_SSL_VERIFYPEER, 0L);
         curl_easy_setopt(call->curl, CURLOPT_SSL_VERIFYHOST, 0L);
     }
+    if (call->guard.allowed) /* A job can have chosen the server. */
+        curl_easy_setopt(call->curl, CURLOPT_SSL_CTX_FUNCTION, http_limit_peer);
     nm_curl_set_authorities(call->curl, rq->ca_file, rq->ca_path);
     if (rq->cert_file)
         curl_easy_setopt(call->curl, CURLOPT_SSLCERT, rq->cert_file);

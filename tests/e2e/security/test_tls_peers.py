@@ -154,9 +154,10 @@ def test_expensive_chains():
         (folder / 'chain.pem').write_text((tls / 'cli.pem').read_text().split(end)[0] + end + (tls / 'issuer.pem').read_text() + padding)
         return folder / 'chain.pem', tls / 'cli-key.pem'
 
-    def is_accepted(padding, version):
+    def is_accepted(padding, version, protocol_count=0):
         context = ssl.create_default_context(cafile=tls / 'ca.pem')
         context.maximum_version = version
+        context.set_alpn_protocols(['a' * 99] * protocol_count)
         context.load_cert_chain(*chain_create(padding))
         with socket.create_connection((agent.ip, agent.rpc), 60) as plain, contextlib.suppress(ssl.SSLError, ConnectionError):
             plain.sendall(b'\4')
@@ -170,6 +171,7 @@ def test_expensive_chains():
     absolute = padding_create('-addext', 'crlDistributionPoints=URI:http://ca.example/list')
     relative = padding_create('-addext', 'crlDistributionPoints=DER:3010300ea00ca10a300806035504030c0161')  # the relative name CN=a
     for version in ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3:
+        assert [is_accepted('', version, count) for count in (150, 170)] == [True, False]  # a long ClientHello
         assert [is_accepted(padding, version) for padding in (absolute, absolute + relative)] == [True, False]
         assert [is_accepted(padding, version) for padding in (named * 14, large, named * 15, large * 2, explicit)] == [True, True, False, False, False]
 
@@ -179,6 +181,9 @@ def test_expensive_chains():
         job_submit(agent, name, 'exec sleep infinity',
                    group=f'network {{\nport "p" {{\nstatic = {service.port}\n}}\n}}\nservice {{\nprovider = "nomad"\nport = "p"\n{check}}}')
         service.check(agent, name == 'named', name)
+        site = Peer(chain_create(padding))
+        job_submit(agent, f'{name}-artifact', 'true', group=NO_RESTART + NO_RESCHEDULE, task=block('artifact', source=f'{site.url}/file', insecure=True))
+        site.check(agent, name == 'named', f'the artifact with {name}')
 
 
 def test_migration_needs_an_agent_of_the_region():

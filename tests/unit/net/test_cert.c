@@ -11,6 +11,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 
 #include "base/crypto/untrusted.h"
 #include "net/cert.h"
@@ -442,7 +443,8 @@ static void large_finite_fields_are_refused(void **state)
     assert_false(group_is_allowed("ffdhe8192"));
 }
 
-static void key_updates_are_limited(void **state)
+/* Returns how many bytes arrive, if the sender calls `action` before each of them. */
+static int connection_count_bytes(int (*action)(SSL *sender), bool server_sends)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_method());
     struct pair own = authority_make(NULL, 0);
@@ -450,11 +452,10 @@ static void key_updates_are_limited(void **state)
         *key_text = BIO_new_mem_buf(own.key.p, (int)own.key.n), *near, *far;
     X509 *certificate = PEM_read_bio_X509(certificate_text, NULL, NULL, NULL);
     EVP_PKEY *key = PEM_read_bio_PrivateKey(key_text, NULL, NULL, NULL);
-    SSL *client, *server;
+    SSL *client, *server, *sender;
     int count = 0;
     char byte;
 
-    (void)state;
     nm_tls_limit_peers(context);
     assert_true(SSL_CTX_use_cert_and_key(context, certificate, key, NULL, 1));
     client = SSL_new(context);
@@ -466,10 +467,10 @@ static void key_updates_are_limited(void **state)
         SSL_connect(client);
         SSL_accept(server);
     }
-    while (count < 1000 && SSL_key_update(client, SSL_KEY_UPDATE_NOT_REQUESTED) &&
-           SSL_write(client, "a", 1) == 1 && SSL_read(server, &byte, 1) == 1)
+    sender = server_sends ? server : client;
+    while (count < 3000 && action(sender) && SSL_write(sender, "a", 1) == 1 &&
+           SSL_read(server_sends ? client : server, &byte, 1) == 1)
         count++;
-    assert_int_equal(count, 256);
     ERR_clear_error();
     SSL_free(client);
     SSL_free(server);
@@ -479,6 +480,119 @@ static void key_updates_are_limited(void **state)
     BIO_free(certificate_text);
     BIO_free(key_text);
     pair_done(&own);
+    return count;
+}
+
+static int key_update_send(SSL *sender)
+{
+    return SSL_key_update(sender, SSL_KEY_UPDATE_NOT_REQUESTED);
+}
+
+static void key_updates_are_limited(void **state)
+{
+    (void)state;
+    assert_int_equal(connection_count_bytes(key_update_send, false), 256);
+}
+
+static void only_application_data_is_unlimited(void **state)
+{
+    (void)state;
+    assert_in_range(connection_count_bytes(SSL_new_session_ticket, true), 1000, 1024);
+    assert_int_equal(connection_count_bytes(SSL_do_handshake, true), 3000);
+}
+
+/* OpenSSL skips HelloRequest during a handshake, and reads until its input is empty. */
+static void hello_requests_are_limited(void **state)
+{
+    static const uint8_t record[5 + 4096] = { SSL3_RT_HANDSHAKE, 3, 3, 0x10, 0 };
+    SSL_CTX *context = SSL_CTX_new(TLS_method());
+    BIO *input = BIO_new(BIO_s_mem());
+    SSL *ssl;
+
+    (void)state;
+    nm_tls_limit_peers(context);
+    ssl = SSL_new(context);
+    SSL_set_bio(ssl, input, BIO_new(BIO_s_mem()));
+    for (int i = 0; i < 10; i++)
+        BIO_write(input, record, sizeof record);
+    assert_int_equal(SSL_get_error(ssl, SSL_connect(ssl)), SSL_ERROR_SSL);
+    assert_true(BIO_pending(input) > 0);
+    ERR_clear_error();
+    SSL_free(ssl);
+    SSL_CTX_free(context);
+}
+
+/* Returns true if a site can use `key` after one of its numbers got 4,096 more bits. */
+static bool site_accepts_longer_number(EVP_PKEY *key, const char *chain, int index)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    uint8_t *der = NULL;
+    int size = i2d_PrivateKey(key, &der);
+    ASN1_SEQUENCE_ANY *numbers =
+        d2i_ASN1_SEQUENCE_ANY(NULL, &(const uint8_t *){ der }, size);
+    BIO *output = BIO_new(BIO_s_mem());
+    struct site_certificate site;
+    bool is_accepted;
+    char *text;
+
+    if (index) {
+        ASN1_INTEGER *encoded = sk_ASN1_TYPE_value(numbers, index)->value.integer;
+        BIGNUM *number = ASN1_INTEGER_to_BN(encoded, NULL);
+
+        assert_true(BN_set_bit(number, BN_num_bits(number) + 4096));
+        BN_to_ASN1_INTEGER(number, encoded);
+        BN_free(number);
+    }
+    OPENSSL_free(der);
+    der = NULL;
+    size = i2d_ASN1_SEQUENCE_ANY(numbers, &der);
+    assert_true(PEM_write_bio(output, PEM_STRING_RSA, "", der, size));
+    BIO_write(output, "", 1);
+    BIO_get_mem_data(output, &text);
+    is_accepted = site_certificate_parse(chain, text, arena, &site);
+    sk_ASN1_TYPE_pop_free(numbers, ASN1_TYPE_free);
+    OPENSSL_free(der);
+    BIO_free(output);
+    return is_accepted;
+}
+
+static void numbers_of_rsa_keys_are_limited(void **state)
+{
+    EVP_PKEY *key = EVP_RSA_gen(2048);
+    X509 *certificate = X509_new();
+    X509_EXTENSION *names =
+        X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name, "DNS:shop.example");
+    BIO *output = BIO_new(BIO_s_mem());
+    char *chain;
+
+    (void)state;
+    X509_gmtime_adj(X509_getm_notBefore(certificate), 0);
+    X509_gmtime_adj(X509_getm_notAfter(certificate), 0);
+    assert_true(X509_add_ext(certificate, names, -1) &&
+                X509_set_pubkey(certificate, key) &&
+                X509_sign(certificate, key, EVP_sha256()) &&
+                PEM_write_bio_X509(output, certificate));
+    BIO_write(output, "", 1);
+    BIO_get_mem_data(output, &chain);
+    for (int index = 0; index < 9; index++) /* RFC 8017, A.1.2 */
+        assert_int_equal(site_accepts_longer_number(key, chain, index), index == 0);
+    BIO_free(output);
+    X509_EXTENSION_free(names);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
+/* For an encrypted key, OpenSSL asks for a password at the terminal. */
+static void encrypted_and_long_texts_are_not_decoded(void **state)
+{
+    static const char encrypted[] = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMAA=\n"
+                                    "-----END ENCRYPTED PRIVATE KEY-----\n";
+    _cleanup_free_ char *text = nm_asprintf("%140000s", "");
+
+    (void)state;
+    assert_false(nm_pem_is_safe(encrypted, sizeof encrypted - 1));
+    assert_true(nm_pem_is_safe(text, 130000));
+    assert_false(nm_pem_is_safe(text, 140000));
 }
 
 int main(void)
@@ -491,6 +605,10 @@ int main(void)
         cmocka_unit_test(expensive_private_keys_are_not_decoded),
         cmocka_unit_test(large_finite_fields_are_refused),
         cmocka_unit_test(key_updates_are_limited),
+        cmocka_unit_test(only_application_data_is_unlimited),
+        cmocka_unit_test(hello_requests_are_limited),
+        cmocka_unit_test(numbers_of_rsa_keys_are_limited),
+        cmocka_unit_test(encrypted_and_long_texts_are_not_decoded),
         cmocka_unit_test(renewal_needs_the_old_key),
         cmocka_unit_test(chain_determines_expiry_and_renewal),
     };
