@@ -437,6 +437,20 @@ static void config_warn_ignored(const struct agent_flags *flags)
     }
 }
 
+/* Warns about blocks that lack the one key without which they do nothing. */
+static void config_warn_incomplete(const struct nm_agent_config *cfg,
+                                   const struct agent_flags *flags)
+{
+    const struct nm_agent_snapshot_agent *snapshots = cfg->server->snapshot_agent;
+
+    if (cfg->audit->sink.n && !NM_HAS(nm_agent_audit, cfg->audit, enabled))
+        config_warn(flags, "audit has no effect: no request is recorded. Add enabled = "
+                           "true.");
+    if (snapshots && !snapshots->storage.n)
+        config_warn(flags, "server.snapshot_agent has no effect: no snapshot is saved. "
+                           "Add a storage block.");
+}
+
 /* ---- audit log ----------------------------------------------------------------------
  */
 static int audit_check_sink(const struct nm_agent_audit_sink *sink,
@@ -669,6 +683,9 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
     if (has_role && !flags->dev && !(cfg->tls->http && cfg->tls->rpc))
         config_warn(flags, "mTLS is not configured - Nomad is not secure without mTLS!");
     config_warn_ignored(flags);
+    /* Without a role, config validate can have read only a part of the files. */
+    if (has_role)
+        config_warn_incomplete(cfg, flags);
     config_warn_locked_out(cfg, flags);
     config_warn_audit_types(cfg, flags);
     if (cfg->telemetry->require_token && !cfg->acl->enabled)

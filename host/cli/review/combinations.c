@@ -588,6 +588,27 @@ static void port_map_check(struct job_review *review, const struct job_setting *
     }
 }
 
+/* Only groups with the count 0 get the count of a region. The default of a group's count
+ * is scaling.min. A stored job already has the counts of its region. */
+static void region_count_check(struct job_review *review, const struct job_setting *count)
+{
+    const struct job_setting *job = review->settings.v[0];
+
+    for (uint32_t i = 0; i < job->children.n; i++) {
+        const struct job_setting *group = job->children.v[i];
+        const char *own = block_get_text(group, "count");
+
+        if (!*own)
+            own = block_get_text(setting_find_child(group, "scaling"), "min");
+        if (group->group && nm_streq(own, "0"))
+            return;
+    }
+    if (count->place)
+        review_report(review, HCL_WARNING, count,
+                      "No group uses this count. Write count = 0 in each group that "
+                      "needs the count of its region.");
+}
+
 static void payload_check(struct job_review *review, const struct job_setting *block)
 {
     if (!setting_find_child(review->settings.v[0], "parameterized"))
@@ -701,6 +722,8 @@ void review_check_combinations(struct job_review *review,
     } else if (setting->text &&
                nm_streq(setting->parent->path, "group.task.config.port_map")) {
         port_map_check(review, setting);
+    } else if (nm_streq(setting->path, "multiregion.region.count")) {
+        region_count_check(review, setting);
     } else if (nm_streq(setting->path, "group.task.dispatch_payload")) {
         payload_check(review, setting);
     } else if (setting->object && setting_is(setting, "service.check")) {

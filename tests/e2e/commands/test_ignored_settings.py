@@ -23,3 +23,19 @@ def test_settings_without_effect():
                                   ('create', {'type': 'host', 'plugin_id': 'mkdir', 'capacity_max': '1GiB'}, 'another plugin')):
         check_contains(agent.cli('volume', command, '-', stdin=json.dumps(spec), code=1, NOMAD_CLI_SHOW_HINTS=''), 'no effect on the storage', remedy)
     agent.close()
+
+
+def test_blocks_of_the_agent_without_their_main_key():
+    agent = Agent()
+    path = agent.etc / 'blocks.hcl'
+
+    def validate(text):
+        path.write_text('data_dir = "/tmp/a"\nserver { enabled = true }\n' + text)
+        return agent.cli('config', 'validate', str(path))
+
+    blocks = 'audit {\n %(switch)s\n sink "a" {}\n}\nserver {\n snapshot_agent {\n %(storage)s\n retain = 3\n}\n}\n'
+    check_contains(validate(blocks % {'switch': '', 'storage': ''}), 'audit has no effect', 'snapshot_agent has no effect')
+    for switch in 'enabled = true', 'enabled = false':
+        assert 'has no effect' not in validate(blocks % {'switch': switch, 'storage': 'storage "local" { path = "/tmp/b" }'})
+    assert 'has no effect' not in validate('')
+    agent.close()
