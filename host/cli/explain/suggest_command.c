@@ -32,7 +32,7 @@ static bool deployment_is_system(struct cli *cli, const json_t *deployment)
 bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_when_healthy)
 {
     int64_t wanted = 0, healthy = 0;
-    bool is_manual = false;
+    bool is_manual = false, has_updated_group = false;
     const char *name;
     json_t *g;
 
@@ -41,6 +41,9 @@ bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_whe
         return false;
     json_object_foreach (json_member(deployment, "TaskGroups"), name, g) {
         is_manual |= json_int(g, "DesiredCanaries") && !json_bool(g, "AutoPromote");
+        has_updated_group |=
+            json_bool(g, "Promoted") ||
+            (!json_int(g, "DesiredCanaries") && json_int(g, "PlacedAllocs"));
         if (json_bool(g, "Promoted"))
             continue;
         wanted += json_int(g, "DesiredCanaries");
@@ -75,6 +78,10 @@ bool cli_hint_promotion(struct cli *cli, const json_t *deployment, bool only_whe
             ": nomad job promote %s\n    To keep the old one: nomad deployment fail %s\n",
             job_arguments_format(cli, deployment),
             deployment_arguments_format(cli, deployment));
+    if (has_updated_group)
+        fputs("    Promoted groups and groups without canaries are updated now. Without "
+              "auto_revert, they keep the new version until you run nomad job revert\n",
+              stderr);
     return true;
 }
 
@@ -98,7 +105,8 @@ void cli_hint_not_scaled(struct cli *cli, const char *job)
         fprintf(stderr,
                 "\n==> The job can be scaled as soon as its deployment is complete. To "
                 "end the deployment now: nomad deployment fail %s, or to stop the job: "
-                "nomad job stop %s\n",
+                "nomad job stop %s\n    With auto_revert, a failed deployment also "
+                "reverts the job to its last stable version\n",
                 deployment_arguments_format(cli, d), job_arguments_format(cli, d));
     json_decref(d);
 }

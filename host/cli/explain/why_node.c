@@ -451,6 +451,8 @@ static void hint_distinct_hosts(struct cli *cli, const json_t *job, const json_t
 
     json_array_foreach ((json_t *)(uintptr_t)nodes, i, node)
         n += cli_job_allows_node(job, node);
+    if (n >= json_int(group, "Count"))
+        return; /* Other groups or requirements exclude nodes, so the numbers mislead. */
     fprintf(cli_hint_stream(cli),
             "\n==> Each allocation of " CLI_GROUPS
             " requires a separate node (distinct_hosts): %lld nodes are required, and "

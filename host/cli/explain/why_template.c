@@ -29,16 +29,36 @@ static const char *missing_variable_parse_next(struct cli *cli, const char *text
     return end;
 }
 
-/* Returns a policy name that is derived from the path, so that the suggested command
- * overwrites no existing policy. */
-static const char *policy_name(struct cli *cli, const char *path)
+/* Returns a policy name that is derived from the rules and their job, so that the
+ * suggested command overwrites no policy of another job or variable. */
+static const char *policy_name(struct cli *cli, const char *path, const char *rules,
+                               const char *job_options)
 {
-    char *name = nm_arena_printf(cli->arena, "read-%.100s", path);
+    uint64_t hash =
+        nm_hash64(rules, strlen(rules), nm_hash64(job_options, strlen(job_options), 0));
+    char *name = nm_arena_printf(cli->arena, "read-%.100s-%016llx", path,
+                                 (unsigned long long)hash);
 
     for (char *p = name; *p; p++)
         if (!isalnum((unsigned char)*p))
             *p = '-';
     return name;
+}
+
+/* Formats the options that attach a policy to the identity of an allocation. The identity
+ * of a dispatched job or of a periodic launch names its parent. */
+static const char *policy_format_job_options(struct cli *cli, const json_t *alloc)
+{
+    const char *id = json_text(alloc, "JobID"), *ns = cli->ns;
+    json_auto_t *job = NULL;
+
+    cli->ns = json_text(alloc, "Namespace");
+    if (cli_get(cli, &job, "/v1/job/%s", cli_esc(cli, id)) == 0 &&
+        *json_text(job, "ParentID"))
+        id = json_text(job, "ParentID");
+    cli->ns = ns;
+    return nm_arena_printf(cli->arena, "-namespace %s -job %s",
+                           json_text(alloc, "Namespace"), cli_shell_quote(cli, id));
 }
 
 static const char *policy_command_format(struct cli *cli, const json_t *alloc,
@@ -48,14 +68,14 @@ static const char *policy_command_format(struct cli *cli, const json_t *alloc,
                                         "namespace \"%s\" { variables { path \"%s\" { "
                                         "capabilities = [\"read\"] } } }",
                                         dependency->ns, dependency->path);
+    const char *job_options = policy_format_job_options(cli, alloc);
 
     return nm_arena_printf(
         cli->arena,
         "The job is not allowed to read the variable. To allow it, run: echo %s | nomad "
-        "acl policy apply %s-namespace %s -job %s %s -",
-        cli_shell_quote(cli, rules), cli_format_target(cli, NULL),
-        json_text(alloc, "Namespace"), cli_shell_quote(cli, json_text(alloc, "JobID")),
-        policy_name(cli, dependency->path));
+        "acl policy apply %s%s %s -",
+        cli_shell_quote(cli, rules), cli_format_target(cli, NULL), job_options,
+        policy_name(cli, dependency->path, rules, job_options));
 }
 
 static const char *variable_hint_format(struct cli *cli, const json_t *alloc,

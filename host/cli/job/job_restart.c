@@ -548,6 +548,43 @@ static json_t *allocs_select(const struct job_restart *restart, const json_t *jo
     return some;
 }
 
+/* Returns true if a task of the allocation is paused, and none runs. */
+static bool alloc_is_paused(const json_t *alloc)
+{
+    bool is_paused = false;
+    const char *name;
+    json_t *task;
+
+    json_object_foreach (json_member(alloc, "TaskStates"), name, task) {
+        if (nm_state_is(json_text(task, "State"), NM_TASK_RUNNING))
+            return false;
+        is_paused |= nm_state_is(json_text(task, "State"), NM_TASK_PENDING) &&
+                     nm_has_suffix(json_text(task, "Paused"), "_pause");
+    }
+    return is_paused && !cli_alloc_has_failed(alloc);
+}
+
+/* Removes the paused allocations from the list, because a restart does not start their
+ * tasks. Returns an exit code. */
+static int allocs_skip_paused(struct cli *cli, json_t *allocs)
+{
+    size_t count = json_array_size(allocs);
+
+    for (size_t i = count; i-- > 0;) {
+        const json_t *alloc = json_array_get(allocs, i);
+
+        if (!alloc_is_paused(alloc))
+            continue;
+        cli_print_event(cli, "==> ", "Skipping allocation \"%s\": it is paused",
+                        cli_id(cli, json_text(alloc, "ID")));
+        json_array_remove(allocs, i);
+    }
+    if (count && !json_array_size(allocs))
+        return cli_fail("Nothing was restarted, because the tasks are paused. To start "
+                        "them, use 'nomad alloc pause -state=run'");
+    return 0;
+}
+
 /* Prints a hint for each of the names that no allocation has as a group or task. */
 static void names_hint_unknown(const json_t *allocs, const char *const *names,
                                size_t count, bool are_tasks)
@@ -589,6 +626,8 @@ int cli_job_restart(struct cli *cli)
         names_hint_unknown(list, restart.tasks, restart.tasks_n, true);
     }
     some = allocs_select(&restart, job, list);
+    if (code == 0 && !cli_flag(cli, "reschedule"))
+        code = allocs_skip_paused(cli, some);
     if (percent)
         restart.batch =
             (int64_t)ceil((double)json_array_size(some) * (double)restart.batch / 100);

@@ -85,7 +85,8 @@ void plan_hint_failed_allocs(struct cli *cli, const json_t *job, const json_t *p
 {
     const char *id = json_text(job, "ID");
     json_t *allocs = NULL, *a;
-    size_t i, failed = 0;
+    bool is_sysbatch = nm_streq(json_text(job, "Type"), "sysbatch");
+    size_t i, failed = 0, running = 0;
 
     if (!cli_hints_enabled(cli) ||
         strcmp(json_text(json_member(plan, "Diff"), "Type"), "None") ||
@@ -95,11 +96,17 @@ void plan_hint_failed_allocs(struct cli *cli, const json_t *job, const json_t *p
         failed += nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_FAILED) &&
                   nm_state_is(json_text(a, "DesiredStatus"), NM_DESIRED_RUN) &&
                   !*json_text(a, "NextAllocation");
+        running += nm_state_is(json_text(a, "ClientStatus"), NM_ALLOC_RUNNING);
     }
     json_decref(allocs);
-    if (failed)
-        fprintf(stderr,
-                "\n==> The job has failed allocations (%zu). To replace them without a "
-                "change of the job: nomad job restart %s\n",
-                failed, cli_format_object(cli, cli->ns, id));
+    if (!failed)
+        return;
+    /* `job restart` interrupts running work, but no evaluation repeats sysbatch work. */
+    fprintf(stderr,
+            "\n==> The job has failed allocations (%zu). To replace them without a "
+            "change of the job: nomad job %s %s\n",
+            failed, running && !is_sysbatch ? "eval -force-reschedule" : "restart",
+            cli_format_object(cli, cli->ns, id));
+    if (running && is_sysbatch)
+        fputs("    That command also restarts the running allocations\n", stderr);
 }

@@ -359,10 +359,12 @@ static void hint_volume_place(struct cli *cli)
         if (!hit || !strcmp(json_text(value, "Namespace"), own))
             hit = value;
     if (hit && (!nm_streq(json_text(hit, "Namespace"), own) || !cli_given(cli, "type")))
-        fprintf(stderr, "\n==> \"%s\" is a %s: nomad volume delete -type %s %s\n",
-                cli->args[0],
-                strcmp(type, "host") != 0 ? "volume of another namespace" : "host volume",
-                type, cli_format_object(cli, json_text(hit, "Namespace"), cli->args[0]));
+        fprintf(stderr,
+                "\n==> The namespace \"%s\" has the %s volume \"%s\". To delete that "
+                "volume and its data: nomad volume delete -type %s %s\n",
+                json_text(hit, "Namespace"), type,
+                json_text(hit, nm_streq(type, "host") ? "Name" : "ID"), type,
+                cli_format_object(cli, json_text(hit, "Namespace"), cli->args[0]));
     json_decref(hits);
     json_decref(all);
 }
@@ -427,7 +429,8 @@ int cli_volume_delete(struct cli *cli)
                     "\n==> Stop the jobs of these allocations first. To list them: nomad "
                     "volume status %s\n",
                     cli_format_object(cli, cli->ns, id));
-        hint_volume_place(cli);
+        if (id == cli->args[0]) /* Otherwise volume_find() has found the volume. */
+            hint_volume_place(cli);
         return 1;
     }
     printf("Successfully deleted volume \"%s\"!\n", id);

@@ -373,11 +373,9 @@ static void empty_list_draw(const struct top *top, struct nm_buf *out)
         const struct top_row *row = iter.val;
         if (!strcmp(row->name, top->filter) && !row->allocs) {
             nm_buf_printf(
-                out, "No allocation is running. To see the reason: nomad job status %s%s",
-                strcmp(row->ns, "default") ? "-namespace " : "",
-                strcmp(row->ns, "default") ? cli_printable(top->cli, row->ns) : "");
-            nm_buf_printf(out, "%s%s", strcmp(row->ns, "default") ? " " : "",
-                          cli_shell_quote(top->cli, cli_printable(top->cli, row->name)));
+                out, "No allocation is running. To see the reason: nomad job status %s",
+                cli_format_object(top->cli, cli_printable(top->cli, row->ns),
+                                  cli_printable(top->cli, row->name)));
             return;
         }
     }

@@ -62,6 +62,14 @@ static struct restart_request *restarts_new(struct rpc_call *call,
     return request;
 }
 
+static bool alloc_has_paused_task(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_PAUSED)
+            return true;
+    return false;
+}
+
 void serve_alloc_restart(struct rpc_call *call, void *arg)
 {
     const struct nm_alloc_restart_request *rq = call->req;
@@ -114,7 +122,9 @@ void serve_alloc_restart(struct rpc_call *call, void *arg)
         if (task_runner_restart(task, reason, false, &error) < 0)
             nm_strings_push(call->arena, &errors, error.what);
     }
-    if (errors.n == 1)
+    if (!request->n && alloc_has_paused_task(alloc))
+        call_refuse(call, 500, "Task not running: it is paused");
+    else if (errors.n == 1)
         call_refuse(call, 500, "%s", errors.v[0]);
     else if (errors.n)
         call_refuse(call, 500, "%s", nm_multierror(call->arena, &errors));

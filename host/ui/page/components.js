@@ -28,6 +28,11 @@ export const paths = {
   service: (name, ns) => `/ui/services/${encode(name)}@${encode(ns || 'default')}`,
 };
 
+// Shows a command for an object in the region of the page. Without `namespace`, the command needs none.
+export const command = (words, id, namespace) => h('code', {}, ['nomad', words, ...[
+  ...(session.region ? ['-region', session.region] : []), ...(namespace ? ['-namespace', namespace] : []), id,
+].map(format.quoteForShell)].join(' '));
+
 export const link = (href, ...kids) => h('a', { href }, ...kids);
 export const jobLink = (id, ns) => link(paths.job(id, ns), format.jobLabel(id, ns));
 

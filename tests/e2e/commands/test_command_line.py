@@ -171,6 +171,58 @@ def test_canary_of_a_system_job_is_not_beside_the_old_version(agent):
     status = cli_with_hints(agent, 'job', 'status', 'each')
     check_contains(status, 'replace the old version on their nodes', 'nomad job promote each')
     check_lacks(status, 'keep the old one')
+    agent.cli('deployment', 'fail', '-detach', agent.get('/v1/job/each/deployment')['ID'])
+    agent.cli('job', 'revert', 'each', '0')  # A stable version needs no promotion.
+    check_equal(agent.get('/v1/job/each/deployment')['TaskGroups']['g']['DesiredCanaries'], 0)
+
+
+def test_promotion_hint_names_groups_that_do_not_wait(agent):
+    def run(seconds, *options):
+        job = json.loads(agent.cli('job', 'run', '-output', agent.job_file(JOB % ('two', 'service', '', QUICK, f'exec sleep {seconds}'))))
+        first = job['Job']['TaskGroups'][0]
+        job['Job']['TaskGroups'].append({**first, 'Name': 'careful', 'Update': {**first['Update'], 'Canary': 1}})
+        agent.cli('job', 'run', '-json', *options, agent.job_file(json.dumps(job)))
+    run(900)
+    run(901, '-detach')
+    agent.until(lambda: agent.get('/v1/job/two/deployment')['JobVersion'] == 1, 'the update')
+    check_contains(cli_with_hints(agent, 'job', 'status', 'two'), 'nomad job promote two', 'they keep the new version')
+
+
+def test_restart_skips_paused_allocations(agent):
+    agent.cli('job', 'run', agent.job_file(JOB % ('two', 'service', '', 'count = 2\n' + QUICK, 'exec sleep 900')))
+    for alloc, code, text in zip(agent.allocs('two'), (0, 1), ('Restarting 1 allocation', 'Nothing was restarted')):
+        agent.cli('alloc', 'pause', '-state=pause', alloc['ID'], 't')
+        agent.until(lambda: agent.get(f'/v1/allocation/{alloc["ID"]}')['TaskStates']['t']['State'] == 'pending', 'the pause')
+        check_contains(agent.cli('job', 'restart', '-on-error=fail', 'two', code=code), f'Skipping allocation "{alloc["ID"][:8]}"', text)
+        check_contains(agent.cli('alloc', 'restart', alloc['ID'], code=1), 'it is paused')
+
+
+def test_hint_for_failed_allocations_spares_the_running_ones(agent):
+    script = '[ $NOMAD_ALLOC_INDEX = 0 ] && exec sleep 900'
+    file = agent.job_file(JOB % ('work', 'batch', '', 'count = 2\n' + NEVER_AGAIN, script))
+    agent.cli('job', 'run', file)
+    agent.until(lambda: agent.allocs('work', 'running') and agent.allocs('work', 'failed'), 'one failure')
+    check_contains(cli_with_hints(agent, 'job', 'plan', file), 'nomad job eval -force-reschedule work\n')
+    running = agent.allocs('work', 'running')[0]['ID']
+    agent.cli('job', 'eval', '-force-reschedule', 'work')
+    check_equal(len(agent.allocs('work')), 3)
+    check_equal(agent.get(f'/v1/allocation/{running}')['DesiredStatus'], 'run')
+
+
+def test_policy_hints_of_several_jobs_work_together(agent):
+    """Each job gets its own policy. That of a dispatched job is attached to its parent."""
+    agent.cli('var', 'put', 'app/secret', 'k=v')
+    commands = []
+    for name in 'one', 'two':
+        job = JOB % (name, 'batch', 'parameterized {}', '', 'true')
+        agent.cli('job', 'run', agent.job_file(with_template(job, '{{ with nomadVar "app/secret" }}{{ .k }}{{ end }}')))
+        child = re.search(r'Job ID = (\S+)', agent.cli('job', 'dispatch', '-detach', name))[1]
+        commands.append(agent.until(lambda: re.search(r'To allow it, run: (.*)', cli_with_hints(agent, 'job', 'status', child)), 'the hint')[1])
+    for command in commands:
+        subprocess.run(command.replace('| nomad ', f'| {agent.bin} '), shell=True, check=True, capture_output=True, env=dict(os.environ, **agent.cli_env))
+    for name in 'one', 'two':
+        child = re.search(r'Job ID = (\S+)', agent.cli('job', 'dispatch', '-detach', name))[1]
+        agent.until(lambda: agent.allocs(child, 'complete'), 'a job that has read the variable')
 
 
 def test_restart_with_new_allocation(agent):
@@ -962,7 +1014,8 @@ def test_volume_of_other_namespace(agent):
                       'capability {\n  access_mode = "single-node-writer"\n  attachment_mode = "file-system"\n}\n')
     for _ in range(3):
         check_contains(agent.cli('volume', 'create', file), 'Volume "notes" ready')
-        check_contains(cli_with_hints(agent, 'volume', 'delete', '-type', 'host', 'notes', code=1), 'volume delete -type host -namespace team-h notes\n')
+        check_contains(cli_with_hints(agent, 'volume', 'delete', '-type', 'host', 'notes', code=1), 'The namespace "team-h" has',
+                       'volume delete -type host -namespace team-h notes\n')
         agent.cli('volume', 'delete', '-type', 'host', '-namespace', 'team-h', 'notes')
 
 

@@ -49,6 +49,23 @@ def test_address_has_region():
     browser.until(f'{EDITOR}?.getValue() === ""', 'the draft of the other region')
 
 
+def test_advice_suits_the_job():
+    """A command names the namespace of its job, and the page promises no replacement for a system job."""
+    agent = Agent().start()
+    agent.cli('namespace', 'apply', 'team')
+    agent.cli('var', 'put', '-namespace', 'team', 'app/secret', 'k=v')
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['900']}}
+    waiting = {**task, 'Templates': [{'EmbeddedTmpl': '{{ with nomadVar "app/secret" }}{{ .k }}{{ end }}', 'DestPath': 'local/k'}]}
+    for name, namespace, own in ('reader', 'team', waiting), ('each', 'default', task):
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Namespace': namespace, 'Type': 'system', 'TaskGroups': [{'Name': 'g', 'Tasks': [own]}]}})
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(agent.cli('ui', '-show-url', '-namespace', 'team', 'reader').split()[-1])
+    browser.see('nomad job status -namespace team reader')
+    page_navigate(browser, f'allocations/{agent.wait_for_alloc("each")["ID"]}')
+    browser.click('Stop')
+    browser.see('does not replace it until the system job is evaluated again')
+
+
 def test_editor_opens_current_job():
     """The stored file lacks a later change of the job."""
     agent = Agent(jobs=False).start(node=False)

@@ -83,6 +83,10 @@ function overviewTab(alloc) {
 
 const TABS = { '': overviewTab, logs: logsTab, fs: filesTab, exec: terminalTab };
 
+const describeStop = (alloc) => (['system', 'sysbatch'].includes(alloc.Job?.Type)
+  ? `The scheduler does not replace it until the ${alloc.Job.Type} job is evaluated again, for example with “nomad job eval”.`
+  : 'The scheduler replaces it if the job still needs it.');
+
 export function allocView(route, state) {
   const { id, tab = '' } = route.params;
   const res = read(`/v1/allocation/${id}`, ['Allocation']);
@@ -90,7 +94,7 @@ export function allocView(route, state) {
   if (wait) return { title: 'Allocation', body: wait };
   const alloc = res.data;
   const stop = async () => {
-    if (await openDialog({ title: 'Stop this allocation?', text: 'The scheduler replaces it if the job still needs it.', verb: 'Stop', tone: 'bad' }))
+    if (await openDialog({ title: 'Stop this allocation?', text: describeStop(alloc), verb: 'Stop', tone: 'bad' }))
       perform('The allocation stops', () => call('PUT', `/v1/allocation/${id}/stop`));
   };
   const live = alloc.ClientStatus === 'running' && alloc.DesiredStatus === 'run';

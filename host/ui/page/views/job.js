@@ -4,7 +4,7 @@ import { h, redraw } from '../view.js';
 import { call, get, getIfExists, poll, read } from '../api.js';
 import * as format from '../format.js';
 import {
-  addressLink, allocStrip, allocTally, allowedButton, allowedLink, choice, currentCounts, deploymentProgress, emptyState, externalLink, facts, isAllowed, link, moreButton,
+  addressLink, allocStrip, allocTally, allowedButton, allowedLink, choice, command, currentCounts, deploymentProgress, emptyState, externalLink, facts, isAllowed, link, moreButton,
   openDialog, paths, perform, placeholder, statusMark, table, tabs, time,
 } from '../components.js';
 import { editor } from '../editor.js';
@@ -99,10 +99,10 @@ export function findTaskFailure(alloc) {
 }
 
 // Returns the remedy for a template that waits for a variable ("Missing: nomad.var.block(a/b@default.global)").
-function variableRemedy(text, current) {
+function variableRemedy(text, alloc) {
   const [, path, ns, denied] = /nomad\.var\.block\(([^@)]*)@?([^.)]*)[^)]*\)( \(Permission denied)?/.exec(text) || [];
   if (!path) return null;
-  if (denied) return ['The job has no right to read it: ', h('code', {}, `nomad job status ${format.quoteForShell(current)}`), ' prints the command that gives it. '];
+  if (denied) return ['The job has no right to read it: ', command('job status', alloc.JobID, alloc.Namespace), ' prints the command that gives it. '];
   if (!isAllowed('WRITE_VARIABLE', ns, { prefix: path })) return null;
   return [link(`/ui/variables/new?path=${encodeURIComponent(path)}&ns=${encodeURIComponent(ns || 'default')}`, 'Make this variable'), ' · '];
 }
@@ -122,7 +122,7 @@ function failureNotices(allocs, status) {
   }
   return h('div', {}, [...byCause.values()].map(([{ alloc, task, text, waits, restarts, time: at }, ...others]) =>
     h('div', { class: `notice ${waits ? 'wait' : 'bad'}` }, h('strong', {}, `Task ${task} ${waits ? 'waits' : 'fails'}. `), text, ' (', time(at), '). ',
-      restarts ? `${format.plural(restarts, 'restart')}. ` : null, variableRemedy(text, alloc.JobID),
+      restarts ? `${format.plural(restarts, 'restart')}. ` : null, variableRemedy(text, alloc),
       waits || !isAllowed('READ_LOGS', alloc.Namespace) ? null : [link(paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(task)}`), 'Logs'), ' · '],
       link(paths.alloc(alloc.ID), 'Allocation'), others.length ? ` and ${format.plural(others.length, 'other')}` : null)));
 }
@@ -224,7 +224,7 @@ function recommendationSection(job) {
     ['Mean use', (r) => formatResource(r, r.Stats?.mean)],
     ['Maximum use', (r) => formatResource(r, r.Stats?.max)],
     ['Recommended', (r) => formatResource(r, r.Value)],
-    ['To apply it', (r) => h('code', {}, `nomad recommendation apply ${r.ID}`), 'text'],
+    ['To apply it', (r) => command('recommendation apply', r.ID, job.Namespace), 'text'],
   ], list, (r) => r.ID)];
 }
 
@@ -266,7 +266,7 @@ function versionsTab(job) {
   const wait = placeholder(res);
   if (wait) return wait;
   const revert = async (v) => {
-    if (await openDialog({ title: `Revert to version ${v.Version}?`, text: 'This version is registered again, with a new version number.', verb: 'Revert' }))
+    if (await openDialog({ title: `Revert to version ${v.Version}?`, text: `This version is registered again, with a new version number.${v.Multiregion?.Regions?.length ? ' This can change the job in all its regions.' : ''}`, verb: 'Revert' }))
       perform(`${job.ID} is as in version ${v.Version}`, () => call('POST', jobUrl(job.ID, job.Namespace, '/revert'), { JobID: job.ID, JobVersion: v.Version }));
   };
   return res.data.Versions.map((v, i) => h('details', { key: v.Version, open: i === 0, class: 'version' },

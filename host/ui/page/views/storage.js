@@ -5,7 +5,7 @@ import { h } from '../view.js';
 import { call, get, getOptional, poll, read, session } from '../api.js';
 import * as format from '../format.js';
 import {
-  allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time, tokenScope,
+  allowedButton, command, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time, tokenScope,
 } from '../components.js';
 
 const POLL_MS = 4000; // Events of volumes need rights that few tokens have.
@@ -164,7 +164,7 @@ const pluginTable = (plugins) => table('CSI plugins', [
   ['Plugin', (plugin) => plugin.ID, 'name'],
   ['Nodes', (plugin) => statusMark(healthState(plugin.NodesHealthy, plugin.NodesExpected))],
   ['Controllers', (plugin) => (plugin.ControllerRequired ? statusMark(healthState(plugin.ControllersHealthy, plugin.ControllersExpected)) : 'not required'), 'wide'],
-  ['Remedy', (plugin) => (isPluginHealthy(plugin) ? '' : [h('code', {}, `nomad plugin status ${format.quoteForShell(plugin.ID)}`), ' prints the reason.']), 'text'],
+  ['Remedy', (plugin) => (isPluginHealthy(plugin) ? '' : [command('plugin status', plugin.ID), ' prints the reason.']), 'text'],
 ], format.attentionFirst(plugins.map((plugin) => withPresentCounts(plugin, plugin.ID)), (plugin) => [isPluginHealthy(plugin) ? 'good' : 'bad']), (plugin) => plugin.ID);
 
 // Returns one of the lists. Each needs a right of its own, so an error does not hide the others.
