@@ -31,6 +31,7 @@ struct secrets_probe {
     const char *address;             /* of the service, with the port */
     const char *url, *method, *body; /* of the current request */
     unsigned hops;
+    bool omits_host; /* an absolute redirect has ended the job's Host header */
     bool is_postponed;
     int64_t until_ns; /* monotonic deadline */
 };
@@ -101,8 +102,8 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
     nomad_strings names = { 0 }, values = { 0 };
 
     for (uint32_t i = 0; i < spec->header.n; i++) {
-        if (probe->hops && nm_strcaseeq(spec->header.k[i], "host"))
-            continue; /* the job's Host header does not apply after a redirect */
+        if (probe->omits_host && nm_strcaseeq(spec->header.k[i], "host"))
+            continue;
         for (uint32_t k = 0; k < spec->header.v[i].n; k++) {
             nm_strings_push(arena, &names, spec->header.k[i]);
             nm_strings_push(arena, &values, spec->header.v[i].v[k]);
@@ -145,6 +146,8 @@ static void probe_follow_redirect(struct secrets_probe *probe, int code,
             probe->method = "GET";
             probe->body = NULL;
         }
+        /* As in Consul and Nomad, a location without a scheme keeps the Host header. */
+        probe->omits_host |= location[strcspn(location, ":/?#")] == ':';
         probe->url = nm_arena_str(arena, url);
         probe_send(probe);
     }

@@ -471,14 +471,16 @@ static void http_check_follows_redirects(void **state)
 {
     static const struct {
         const char *to, *asked, *output;
+        bool keeps_host;
     } moves[] = {
-        { "/error", "GET /error HTTP/1.1", "body" },
-        { "error?a=1#b", "GET /a/error?a=1 HTTP/1.1", "body" },
-        { "?a=1", "GET /a/health?a=1 HTTP/1.1", "body" },
-        { "http://127.0.0.1:%d", "GET / HTTP/1.1", "body" },
+        { "/error", "GET /error HTTP/1.1", "body", true },
+        { "error?a=1#b", "GET /a/error?a=1 HTTP/1.1", "body", true },
+        { "?a=1", "GET /a/health?a=1 HTTP/1.1", "body", true },
+        { "/?to=http://x", "GET /?to=http://x HTTP/1.1", "body", true },
+        { "http://127.0.0.1:%d", "GET / HTTP/1.1", "body", false },
         { "ftp://x.org/", "",
-          "nomad: redirected to 'ftp://x.org/', which this node cannot request" },
-        { "health", "", "nomad: Get \"health\": stopped after 10 redirects" },
+          "nomad: redirected to 'ftp://x.org/', which this node cannot request", false },
+        { "health", "", "nomad: Get \"health\": stopped after 10 redirects", false },
     };
     struct world *world = *state;
     struct net_listener *li = check_server_start(world);
@@ -493,7 +495,7 @@ static void http_check_follows_redirects(void **state)
                     alloc_new_with_service(
                         "{\"Name\":\"moves\",\"Type\":\"http\",\"Path\":\"/a/health\","
                         "\"Method\":\"POST\",\"Body\":\"x\",\"Interval\":5000000,"
-                        "\"Timeout\":60000000000}",
+                        "\"Timeout\":60000000000,\"Header\":{\"Host\":[\"shop\"]}}",
                         "", net_listener_port(li)));
     for (size_t i = 0; i < NM_COUNT(moves); i++) {
         snprintf(to, sizeof to, moves[i].to, net_listener_port(li));
@@ -503,6 +505,9 @@ static void http_check_follows_redirects(void **state)
                          nm_streq(result->status, "failure") &&
                          nm_streq(result->output, moves[i].output) &&
                          nm_streq(last_request, moves[i].asked));
+        if (*moves[i].asked)
+            assert_int_equal(strstr(last_head, "Host: shop\r") != NULL,
+                             moves[i].keeps_host);
     }
     redirect_target = ""; /* a redirect without Location counts as a normal response */
     UNTIL(world,
