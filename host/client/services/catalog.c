@@ -728,7 +728,8 @@ static bool service_has_check(const struct nomad_service *service,
         const struct nomad_check *check = service->checks.v[i];
 
         if (nm_streq(check->id, wanted->id))
-            return !nm_streq(check->type, "ttl") || !nm_streq(wanted->type, "http");
+            return !nm_streq(check->type, "ttl") ||
+                   !(check_type_features(wanted->type) & CHECK_CONNECTS);
     }
     return false;
 }

@@ -9,6 +9,7 @@
 
 struct fake_service {
     char id[200], name[32], address[32], tag[32], node[40], alloc[40], check[100];
+    bool has_ttl; /* the check waits for results, until the next registration */
     char rights[40];
     int64_t port, status;
 };
@@ -82,7 +83,7 @@ static void fake_catalog_answer(void *arg)
     const struct nomad_service *list[FAKE_SERVICES];
     void *checks[FAKE_SERVICES];
     struct catalog_found found = { .services = list };
-    const char *none[] = { "" }, *rights[1];
+    const char *none[] = { "" }, *rights[1], *tags[FAKE_SERVICES];
     char text[40];
 
     if (fake_catalog.away)
@@ -102,6 +103,7 @@ static void fake_catalog_answer(void *arg)
         c[i] =
             (struct nomad_check){ .size = sizeof c[i],
                                   .id = service->check,
+                                  .type = service->has_ttl ? "ttl" : "",
                                   .status = fake_catalog.check_status,
                                   .output = fake_catalog.omits_output ? "" : "looked" };
         checks[i] = &c[i];
@@ -116,6 +118,11 @@ static void fake_catalog_answer(void *arg)
                                     .partition = "",
                                     .owner = &o[i],
                                     .checks = { service->check[0] ? 1 : 0, &checks[i] } };
+        tags[i] = service->tag;
+        if (service->has_ttl) { /* The client compares checks only if metadata exists. */
+            s[i].meta = (nomad_map){ 1, none, none };
+            s[i].tags = (nomad_strings){ *service->tag ? 1 : 0, &tags[i] };
+        }
         list[found.services_n++] = &s[i];
     }
     if (call->login) {
@@ -246,6 +253,7 @@ static void fake_catalog_put(const struct nomad_service *service)
     snprintf(x->tag, sizeof x->tag, "%s", service->tags.n ? service->tags.v[0] : "");
     snprintf(x->node, sizeof x->node, "%s", service->owner->node_id);
     snprintf(x->alloc, sizeof x->alloc, "%s", service->owner->alloc_id);
+    x->has_ttl = false;
     snprintf(x->check, sizeof x->check, "%s",
              service->checks.n ? ((const struct nomad_check *)service->checks.v[0])->id
                                : "");

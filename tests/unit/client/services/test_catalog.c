@@ -351,6 +351,16 @@ static void lost_check_is_a_fault(void **state)
     UNTIL(world, world_has_fault(world, "has lost one of its checks"));
 }
 
+/* An earlier run of the agent has run the check itself. Its last result would expire. */
+static void catalog_takes_over_a_check(void **state)
+{
+    struct world *world = *state;
+
+    world_run_listed_check(world, "tcp");
+    fake_service(WEB)->has_ttl = true;
+    UNTIL(world, !fake_service(WEB)->has_ttl);
+}
+
 static void check_report(struct alloc_runner *alloc, bool passes)
 {
     check_set_result(&(struct probe_result){ .ok = passes, .output = "" },
@@ -839,6 +849,7 @@ int main(void)
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
+        WORLD_TEST(catalog_takes_over_a_check),
         WORLD_TEST(refused_result_is_a_fault),
         WORLD_TEST(update_keeps_the_status_in_the_catalog),
         WORLD_TEST(restart_of_a_task_ends_the_success_in_the_catalog),
