@@ -13,6 +13,7 @@
  * ignores ports that a driver ignores, such as those of a container in the network of the
  * node. A task's service that names an undefined port is an error, as in Nomad, unless
  * the container of the task publishes the port. */
+#include "jobspec/admission/governance.h"
 #include "jobspec/validate/validate.h"
 
 /* Limits of the search for a misspelled label, and of the maps in "port_map". They keep
@@ -89,6 +90,40 @@ static int64_t mapping_get_port(const struct nm_value *value)
     if (value->type == NM_STRING && nm_parse_i64(value->s, &port) < 0)
         port = 0;
     return port > 0 && port <= UINT16_MAX ? port : 0;
+}
+
+/* Returns false if this value of "port_protocols" can restrict the port to UDP. */
+static bool protocols_allow_tcp(const struct nm_value *protocols, const char *label)
+{
+    bool is_list = protocols->type == NM_LIST;
+
+    for (size_t i = 0; i < (is_list ? protocols->n : 1); i++) {
+        const struct nm_value *map = is_list ? protocols->v[i] : protocols;
+
+        if (map->type != NM_MAP)
+            return false;
+        for (size_t k = 0; k < map->n; k++)
+            if ((nm_streq(map->k[k], label) || strstr(map->k[k], "${")) &&
+                !(map->v[k]->type == NM_STRING && nm_streq(map->v[k]->s, "tcp")))
+                return false;
+    }
+    return true;
+}
+
+bool jobspec_task_publishes_port(const struct nm_task *task, const char *label)
+{
+    const struct nm_value *ports = nm_value_get(task->config, "ports");
+    const struct nm_value *protocols = nm_value_get(task->config, "port_protocols");
+    const char *mode = nm_value_get_str(task->config, "network_mode", "");
+
+    if (!*mode || strstr(mode, "${") || strstr(label, "${") ||
+        !container_publishes_ports(task) ||
+        (protocols && !protocols_allow_tcp(protocols, label)))
+        return false;
+    for (size_t i = 0; ports && ports->type == NM_LIST && i < ports->n; i++)
+        if (ports->v[i]->type == NM_STRING && nm_streq(ports->v[i]->s, label))
+            return true;
+    return config_find_mapping(task, label) != NULL;
 }
 
 /* Calls `fn` for each label in "ports" and "port_map". */

@@ -24,10 +24,6 @@ struct node_port {
 /* Returns a struct node_port for each port that task_fill_ports() passes to a driver. A
  * container engine can forward each of them, in every mode. */
 nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *arena);
-/* Returns true if that list contains the port at this address. */
-struct nm_ip;
-bool alloc_has_port(const struct alloc_runner *alloc, const struct nm_ip *ip,
-                    int64_t number);
 /* Calls launcher_set_held_ports() with the ports of all allocations. */
 void node_ports_send(const struct client *client, const char *namespace, launcher_cb *cb,
                      void *arg);

@@ -3,8 +3,6 @@
  * which denies them to other namespaces (executor/isolation/held_ports.h). */
 #include "client/network/network.h"
 
-#include "base/ip.h"
-
 #define PORT_COUNT 65536
 
 /* held_ports.c describes the format of a report. */
@@ -16,12 +14,6 @@ struct port_visitor {
     void (*visit)(struct port_visitor *visitor, struct node_port port);
     struct nm_arena *arena;
     void *arg;
-};
-
-struct port_search {
-    const struct nm_ip *ip;
-    int64_t number;
-    bool is_found;
 };
 
 struct report_line {
@@ -94,24 +86,6 @@ nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *aren
 
     alloc_visit_ports(alloc, (struct port_visitor){ list_add_port, arena, &ports });
     return ports;
-}
-
-static void search_compare_port(struct port_visitor *visitor, struct node_port port)
-{
-    struct port_search *search = visitor->arg;
-    struct nm_ip ip;
-
-    if (port.number == search->number && nm_ip_parse(port.address, &ip) == 0)
-        search->is_found |= nm_ip_contains(&ip, search->ip);
-}
-
-bool alloc_has_port(const struct alloc_runner *alloc, const struct nm_ip *ip,
-                    int64_t number)
-{
-    struct port_search search = { ip, number, false };
-
-    alloc_visit_ports(alloc, (struct port_visitor){ search_compare_port, NULL, &search });
-    return search.is_found;
 }
 
 static bool lines_have_address(const struct report_line *line, const char *address)

@@ -10,6 +10,7 @@
 #include "base/destination.h"
 #include "client/network/network.h"
 #include "client/services/services.h"
+#include "client/task/task.h"
 #include "client/task/task_run.h"
 #include "jobspec/admission/governance.h"
 #include "plugin/facts.h"
@@ -40,23 +41,50 @@ bool alloc_has_confined_checks(const struct alloc_runner *alloc)
     return true;
 }
 
-/* Returns true if the connection leads to a task. A reserved port is not enough: if the
- * node does not forward it, a service of the node can listen there. */
+static bool address_equals(const char *text, const struct nm_ip *ip)
+{
+    struct nm_ip parsed;
+
+    return nm_ip_parse(nm_s(text), &parsed) == 0 && nm_ip_contains(&parsed, ip);
+}
+
+/* Returns the label of the group's port at this address, or NULL. The ports in the
+ * resources of a task do not count, because the node does not forward them. */
+static const char *alloc_find_port_label(const struct alloc_runner *alloc,
+                                         const struct nm_ip *ip, int port)
+{
+    const struct nm_allocated_resources *resources = alloc->alloc->allocated_resources;
+    uint32_t count = resources && resources->shared ? resources->shared->ports.n : 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        const struct nm_allocated_port_mapping *mapping = resources->shared->ports.v[i];
+
+        if (mapping->value == port && address_equals(mapping->host_ip, ip))
+            return mapping->label;
+    }
+    return NULL;
+}
+
+/* Returns true if the connection leads to a task. A reserved port is not enough: if
+ * nothing forwards it, a service of the node can listen there. */
 static bool alloc_receives_connection(const struct alloc_runner *alloc,
                                       const struct nm_ip *ip, int port)
 {
-    struct nm_ip own;
+    const char *label = alloc_find_port_label(alloc, ip, port);
 
-    if (alloc_has_own_network(alloc) &&
-        !nm_streq(alloc_network_config(alloc)->mode, "none") &&
-        alloc_has_port(alloc, ip, port))
+    if (label && alloc_has_own_network(alloc) &&
+        !nm_streq(alloc_network_config(alloc)->mode, "none"))
         return true;
-    /* Another orchestrator can run a task in the network of this machine. */
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
 
+        /* An engine starts a container only if its published ports are unused. */
+        if (label && task_runner_accepts_requests(task) &&
+            jobspec_task_publishes_port(task->task, label))
+            return true;
+        /* Another orchestrator can run a task in the network of this machine. */
         if (task->has_network && task_runs_elsewhere(task) &&
-            nm_ip_parse(nm_s(task->network.ip), &own) == 0 && nm_ip_contains(&own, ip))
+            address_equals(task->network.ip, ip))
             return true;
     }
     return false;

@@ -19,6 +19,9 @@ struct namespace_choice {
  * is. A variable counts, because only the client knows its value. */
 bool jobspec_task_implies_host_mode(const struct nm_task_group *group,
                                     const struct nm_task *task);
+/* Returns true if the task leaves the network of its group with network_mode, and its
+ * engine publishes the port with this label for TCP. Variables give false. (ports.c) */
+bool jobspec_task_publishes_port(const struct nm_task *task, const char *label);
 /* Adds an error message for everything that the job uses and its namespace does not
  * allow. `network_drivers` are known to give each task its own network by default. */
 void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,

@@ -170,7 +170,7 @@ def test_checks_reach_no_service_of_the_node():
     (agent.dir / 'far').mkdir()
     metadata_service_start(agent.dir / 'far', (80, 8000))
     subprocess.run(['ip', 'address', 'add', 'fd00:5::1', 'dev', 'lo'], check=True)
-    private = site_start('127.0.0.1:2375'), site_start(f'{NODE_IP}:2376')
+    private = site_start('127.0.0.1:2375'), *(site_start(f'{NODE_IP}:{port}') for port in (2376, 2377, 2378))
     site_start(f'{NODE_IP}:80')
     agent.start().cli('namespace', 'apply', 'trusted')
     web = 'exec busybox httpd -f -p 8000 -h /etc'
@@ -195,6 +195,8 @@ def test_checks_reach_no_service_of_the_node():
         'consul': bridge + local('denied-consul', 'consul') + service('denied-consul-redirect', NODE_IP, 80, redirect, 'consul') +
         service('200-consul', '', 'p', '/passwd', 'consul'),
         'none': network('none', 'static = 2376') + service('denied-reserved', '', 'p'),
+        'task': network('bridge') + f'''task "u" {{\n driver = "exec"\n config {{\n{shell("exec sleep 600")}\n}}\n{service("denied-task", "", "q")}
+            resources {{\n cpu = 20\n memory = 32\n network {{\n port "q" {{\n static = 2377\n}}\n}}\n}}\n}}\n''',
         'host': network('host') + local('404-consul', 'consul'),
         'plain': local('404-plain'),
         'trusted': network('bridge') + local('404-trusted')}
@@ -202,9 +204,13 @@ def test_checks_reach_no_service_of_the_node():
         job_submit(agent, name, shell(web if group.startswith(bridge) else 'exec sleep 600'), kind='service', group=group,
                    namespace='trusted' if name == 'trusted' else 'default')
     driver = 'address_mode = "driver"\n'
-    job_submit(agent, 'container', f'image = "web:1"\n{shell("echo > /page; " + web.replace("/etc", "/"))}', driver='docker', kind='service',
+    container = f'image = "web:1"\n{shell("echo > /page; " + web.replace("/etc", "/"))}\n'
+    job_submit(agent, 'container', container, driver='docker', kind='service',
                group=local('denied-container', 'consul'),
                task=service('200-driver', '', 8000, '/page', 'consul', driver).replace('check {', driver + 'check {'))
+    job_submit(agent, 'published', container + 'network_mode = "bridge"\n ports = ["p", "udp"]\n port_protocols {\n udp = "udp"\n}', driver='docker',
+               kind='service', group=network('none', 'to = 8000\n}\n port "udp" {\n static = 2378'),
+               task=service('200-published', '', 'p', '/page') + service('denied-udp', '', 'udp'))
 
     def is_expected(check):
         result = check['Service'].split('-')[0]
@@ -212,7 +218,7 @@ def test_checks_reach_no_service_of_the_node():
             return "cannot request the node's port" in check['Output'] and 'metadata.namespaces' in check['Output']
         return result == str(check.get('StatusCode')) or f': {result} ' in check['Output']
 
-    expected = ''.join(groups.values()).count('check {') + 2
+    expected = ''.join(groups.values()).count('check {') + 4
     seen = {}
 
     def results_are_expected():
