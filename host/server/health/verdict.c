@@ -81,6 +81,7 @@ struct service_tally {
 
 struct group_tally {
     const struct nm_task_group *group;
+    int64_t count;    /* wanted allocations, including those of unreachable regions */
     int64_t present;  /* allocations that have not ended, or have done their work */
     int64_t live;     /* present allocations that have not ended */
     int64_t canaries; /* present allocations that run in addition to the count */
@@ -229,6 +230,9 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
 {
     struct health_tally *tally = NM_GET(arena, struct health_tally);
     const struct nm_job_health *last = job_find_last_health(store, job);
+    const struct nm_job_failover *failover =
+        store_job_failover(store, job->namespace, job->id);
+    int64_t *shares = NM_GET_N(arena, job->task_groups.n + 1, int64_t);
     bool is_sysbatch = nm_streq(job->type, "sysbatch");
 
     nm_arena_keep(arena, nm_arena_of(job));
@@ -246,10 +250,15 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .has_services = job_has_services(job),
         .groups = NM_GET_N(arena, job->task_groups.n + 1, struct group_tally),
     };
+    if (failover)
+        jobspec_failover_shares(job, &failover->regions, job->region, shares);
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        tally->groups[i].group = job->task_groups.v[i];
-        tally->groups[i].has_ignored_check =
-            health_group_has_ignored_check(job->task_groups.v[i]);
+        struct group_tally *group = &tally->groups[i];
+
+        group->group = job->task_groups.v[i];
+        group->has_ignored_check = health_group_has_ignored_check(group->group);
+        if (__builtin_add_overflow(group->group->count, shares[i], &group->count))
+            group->count = INT64_MAX;
     }
     qsort(tally->groups, job->task_groups.n, sizeof *tally->groups, group_compare);
     for (uint32_t i = 0; last && !job->stop && i < last->established.n; i++) {
@@ -1359,7 +1368,7 @@ static bool alloc_leaves_work(const struct health_tally *tally,
 {
     return tally->is_system && tally->is_batch &&
            alloc->job->version >= jobspec_release(tally->job) &&
-           sched_alloc_index(alloc->name) < group->group->count &&
+           sched_alloc_index(alloc->name) < group->count &&
            !sched_alloc_find_late_success(tally->store, alloc);
 }
 
@@ -1672,7 +1681,7 @@ static bool alloc_is_surplus(const struct health_tally *tally,
         !sched_alloc_stays_done(alloc, tally->job))
         return true;
     next = store_alloc(tally->store, nm_s(alloc->next_allocation));
-    return sched_alloc_index(alloc->name) >= group->group->count ||
+    return sched_alloc_index(alloc->name) >= group->count ||
            (next && (alloc_is_live(next) || sched_alloc_stays_done(next, tally->job)));
 }
 
@@ -1729,8 +1738,7 @@ static bool group_needs_all_names(const struct group_tally *group)
     int64_t possible = group->present - group->canaries + group->ended;
 
     return group->has_unscanned && (group->ended || group->has_outdated) &&
-           NM_MIN(possible, group->group->count) >
-               NM_MAX(group->established, group->reached);
+           NM_MIN(possible, group->count) > NM_MAX(group->established, group->reached);
 }
 
 bool health_tally_is_complete(const struct health_tally *tally)
@@ -1752,7 +1760,7 @@ static void group_add_placement(const struct health_tally *tally,
         alloc_is_live(alloc) && !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN);
     int64_t index = sched_alloc_index(alloc->name);
 
-    if (tally->is_batch || group->established >= group->group->count ||
+    if (tally->is_batch || group->established >= group->count ||
         !(is_recent || is_live) || alloc_runs_as_canary(alloc) ||
         (nm_state_is(alloc->desired_status, NM_DESIRED_STOP) &&
          !sched_stop_needs_replacement(alloc)))
@@ -1765,7 +1773,7 @@ static void group_add_placement(const struct health_tally *tally,
     group->ended += !is_live;
     group->has_unscanned |= alloc->create_index > tally->census->scan_index;
     /* An ended instance beyond the count returns with another name. */
-    if (index >= group->reached && (is_live || index < group->group->count))
+    if (index >= group->reached && (is_live || index < group->count))
         nm_list_push(tally->arena, &group->indexes,
                      nm_arena_mem(tally->arena, &index, sizeof index));
 }
@@ -1981,7 +1989,7 @@ static const char *group_describe_placement(struct health_tally *tally,
 static bool group_is_held(const struct group_tally *group)
 {
     return group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED) &&
-           (group->group->count || group->live);
+           (group->count || group->live);
 }
 
 static bool group_is_closed(const struct group_tally *group)
@@ -2050,7 +2058,7 @@ static bool group_lacks_canary(const struct health_tally *tally,
 static bool group_is_short(const struct health_tally *tally,
                            const struct group_tally *group)
 {
-    int64_t count = group->group->count;
+    int64_t count = group->count;
 
     /* Outside of its schedule, a service is not wanted, but batch work remains due. */
     if (!tally->is_batch && group_is_closed(group))
@@ -2348,7 +2356,7 @@ static bool job_lacks_allocs(const struct health_tally *tally)
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
-        if (group->present < group->group->count && !group_is_closed(group))
+        if (group->present < group->count && !group_is_closed(group))
             return true;
     }
     return false;
@@ -2563,8 +2571,7 @@ static void tally_count_established(struct health_tally *tally)
             (!count || !group->has_outdated || group_count_is_exact(tally, group) ||
              group_starts_at_once(tally, group)))
             count = group->present - group->canaries;
-        group->established =
-            group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);
+        group->established = group_is_closed(group) ? 0 : NM_MIN(count, group->count);
         if (!group->loss)
             group->loss = group_find_older_loss(group);
     }

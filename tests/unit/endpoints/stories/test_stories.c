@@ -472,6 +472,29 @@ static void step_crash(struct story *story, char **words)
     step_restart(story, words);
 }
 
+/* Bypasses the rollout, which would have to reach the other region. */
+static void step_failover(struct story *story, char **words)
+{
+    struct world *world = story->world;
+    struct nm_job_register_request *request = REQ(world, nm_job_register_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_job *regions = job_from_json(
+        world,
+        nm_arena_printf(arena,
+                        "{\"TaskGroups\":[{\"Count\":0}],\"Multiregion\":{"
+                        "\"Failover\":{\"After\":1},\"Regions\":[{\"Name\":\"global\"},"
+                        "{\"Name\":\"lost\",\"Count\":%s}]}}",
+                        words[0]));
+
+    jobspec_keep_counts(regions, nm_arena_of(regions));
+    request->job = NM_COPY(
+        arena, nm_job, store_job(world->server->store, "default", story_job_id(story)));
+    request->job->multiregion = NM_COPY(arena, nm_multiregion, regions->multiregion);
+    server_propose(world->server, FSM_job_register, &nm_job_register_request_schema,
+                   request, NULL, NULL);
+    story_advance(story, SETTLE_NS);
+}
+
 static void step_job(struct story *story, char **words)
 {
     value_set_fields(story, story->job, words);
@@ -613,6 +636,8 @@ static const struct step {
     { "join", step_join, false },      /* VARIABLE TEXT|VARIABLE...: concatenates */
     /* N STATUS|purged: the server changes the node, and fails before the evaluations */
     { "crash", step_crash, true },
+    /* COUNT: adds an unreachable region with this count to a job with one group */
+    { "failover", step_failover, true },
     /* The arguments of the checks are patterns for fnmatch(). */
     { "expect", step_expect, false },     /* FIELDS of the last response */
     { "allocs", step_allocs, false },     /* NAME/NODE/VERSION/STATUS... until they end */
