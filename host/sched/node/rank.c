@@ -471,7 +471,10 @@ void rank_score_node(const struct node_rank *rank, uint32_t slot,
         (rank->cpu_per_device > 0 || rank->memory_per_device > 0))
         score_add(ret, SCORE_STRANDED, rank_stranded_score(rank, slot, need), true);
     collisions = tally_get(&rank->collisions, slot);
-    v = collisions ? -(double)(collisions + 1) / (double)rank->request->tg->count : 0;
+    /* A failover can place an older version of a group with the count 0. */
+    v = collisions
+            ? -(double)(collisions + 1) / (double)NM_MAX(rank->request->tg->count, 1)
+            : 0;
     score_add(ret, SCORE_ANTI_AFFINITY, v, collisions > 0);
     v = rank->n_affinities ? rank_affinity_score(rank, slot) : 0;
     score_add(ret, SCORE_AFFINITY, v, rank->n_affinities > 0);

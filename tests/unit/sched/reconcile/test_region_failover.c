@@ -126,6 +126,39 @@ static void a_held_update_does_not_prevent_the_failover(void **state)
     }
 }
 
+/* The stable version has the count 0, and one node must take several allocations. */
+static void a_standby_region_places_all_during_an_update(void **state)
+{
+    _cleanup_unref_ struct nm_rollout *rollout = NM_MAKE(nm_rollout);
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_init(&world);
+    world_add_nodes(&world, 1);
+    register_job(&world, 0);
+    job = world_copy_job(&world);
+    job->stable = true;
+    world_put_job(&world, job);
+    job = world_copy_job(&world);
+    job->stable = false;
+    job_task(job)->resources->memory_mb++;
+    world_put_job(&world, job);
+    rollout->namespace = "default";
+    rollout->job_id = "j";
+    rollout->version = store_job(world.st, "default", "j")->version;
+    store_begin(world.st, ++world.index);
+    store_put(world.st, STORE_ROLLOUTS, rollout);
+    store_end(world.st);
+    world_evaluate_job(&world, "job-register");
+
+    set_lost_region(&world, "east");
+    world_evaluate_job(&world, "region-failover");
+    assert_int_equal(world.out.placed.n, 3);
+    assert_true(world_find_alloc(&world, 2)->job->stable);
+    world_done(&world);
+}
+
 static void a_deployment_ends_after_the_region_is_back(void **state)
 {
     struct world world;
@@ -152,6 +185,7 @@ int main(void)
         cmocka_unit_test(a_lost_region_is_replaced),
         cmocka_unit_test(a_region_without_allocations_helps),
         cmocka_unit_test(a_held_update_does_not_prevent_the_failover),
+        cmocka_unit_test(a_standby_region_places_all_during_an_update),
         cmocka_unit_test(a_deployment_ends_after_the_region_is_back),
     };
 
