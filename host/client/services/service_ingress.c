@@ -50,9 +50,26 @@ static const char *registration_get_role(const struct services_registration *reg
                                                                                 : NULL;
 }
 
+/* Returns the service whose checks apply. A TCP port of a proxy usually has none, because
+ * their connections would reach the instances. It then uses those of the port "http". */
+static const struct services_registration *
+registration_find_checked(const struct services_registration *registration)
+{
+    const struct client_services *services = registration->services;
+
+    if (registration->service->checks.n ||
+        !jobspec_ingress_parse_tcp_label(registration_get_role(registration)))
+        return registration;
+    for (size_t i = 0; i < services->n; i++)
+        if (nm_streq(nm_s(registration_get_role(&services->list[i])), "http"))
+            return &services->list[i];
+    return registration;
+}
+
 const char *
 registration_get_ingress_health(const struct services_registration *registration)
 {
+    const struct services_registration *checked;
     const char *health = "passing";
 
     if (!registration_get_role(registration))
@@ -63,15 +80,17 @@ registration_get_ingress_health(const struct services_registration *registration
         /* The task still answers. It gets requests only if no other instance passes. */
         health = "pending";
     }
+    checked = registration_find_checked(registration);
+    for (size_t i = 0; i < checked->checks_n; i++) {
+        if (checked->checks[i].status == CHECK_FAILURE)
+            return "failing";
+        if (checked->checks[i].status == CHECK_PENDING)
+            health = "pending";
+    }
+    /* A proxy that hangs is also outdated, but serves no routes, so this comes last. */
     if (!registration->service->ingress.n &&
         alloc_has_outdated_proxy(registration->services->alloc))
         return NM_INGRESS_OUTDATED;
-    for (size_t i = 0; i < registration->checks_n; i++) {
-        if (registration->checks[i].status == CHECK_FAILURE)
-            return "failing";
-        if (registration->checks[i].status == CHECK_PENDING)
-            health = "pending";
-    }
     return health;
 }
 

@@ -200,6 +200,35 @@ static void proxy_stays_available_while_it_stops_for_a_restart(void **state)
     assert_string_equal(health, "passing");
 }
 
+static void failing_check_counts_for_a_tcp_port_and_an_outdated_proxy(void **state)
+{
+    struct task_runner *task =
+        task_start_with_delay(*state, alloc_new_with_service("", "", 24110));
+    struct nm_task *spec = task->alloc->tg->tasks.v[0];
+    struct nm_ingress_plugin plugin = { 0 };
+    struct nm_service http = { .port_label = "http" }, tcp = { .port_label = "tcp_22" };
+    struct client_services services = { .alloc = task->alloc, .n = 2 };
+    struct services_check check = { 0 };
+    struct services_registration ports[] = {
+        { .services = &services, .service = &tcp },
+        { .services = &services, .service = &http, .checks = &check, .checks_n = 1 },
+    };
+    _cleanup_(nm_buf_done) struct nm_buf found = { 0 };
+
+    services.list = ports;
+    spec->ingress_plugin = &plugin;
+    for (int i = 0; i < 4; i++) {
+        check.status = i % 2 ? CHECK_FAILURE : CHECK_SUCCESS;
+        task->has_outdated_routes = i >= 2;
+        nm_buf_printf(&found, "%s %s;", registration_get_ingress_health(&ports[0]),
+                      registration_get_ingress_health(&ports[1]));
+    }
+    spec->ingress_plugin = NULL;
+    task->has_outdated_routes = false;
+    assert_string_equal(nm_buf_cstr(&found), "passing passing;failing failing;"
+                                             "outdated outdated;failing failing;");
+}
+
 static void recovery_does_not_offer_a_stopping_task(void **state)
 {
     struct world *world = *state;
@@ -1041,6 +1070,7 @@ int main(void)
         WORLD_TEST(instance_is_unhealthy_while_its_task_stops_for_a_restart),
         WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
         WORLD_TEST(proxy_stays_available_while_it_stops_for_a_restart),
+        WORLD_TEST(failing_check_counts_for_a_tcp_port_and_an_outdated_proxy),
         WORLD_TEST(recovery_does_not_offer_a_stopping_task),
         WORLD_TEST(check_results_decide_the_health),
         WORLD_TEST(service_uses_the_address_of_a_remote_task),
