@@ -199,6 +199,8 @@ void nm_tls_limit_peers(void *context)
 {
     SSL_CTX_set_msg_callback(context, tls_on_message);
     SSL_CTX_set_msg_callback_arg(context, NULL);
+    /* A server skips the early data that it rejects, and counts no empty records. */
+    SSL_CTX_set_recv_max_early_data(context, 0);
     SSL_CTX_set0_security_ex_data(
         context, (void *)(uintptr_t)SSL_CTX_get_security_callback(context));
     SSL_CTX_set_security_callback(context, tls_check_security);

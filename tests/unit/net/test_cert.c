@@ -522,6 +522,46 @@ static void hello_requests_are_limited(void **state)
     SSL_CTX_free(context);
 }
 
+/* After a ClientHello that announces early data, OpenSSL skips empty records. */
+static void early_data_is_not_skipped(void **state)
+{
+    static const char hello[] = "\26\3\1\0\x74\1\0\0\x70\3\3"
+                                "the random value has 32 bytes..."
+                                "\0\0\2\23\1\1\0\0\x45"
+                                "\0\x2b\0\3\2\3\4"     /* supported_versions */
+                                "\0\x0a\0\4\0\2\0\x1d" /* supported_groups */
+                                "\0\x0d\0\4\0\2\4\3"   /* signature_algorithms */
+                                "\0\x2a\0\0"           /* early_data */
+                                "\0\x33\0\x26\0\x24\0\x1d\0\x20" /* key_share */
+                                "the key of X25519 has 32 bytes..";
+    SSL_CTX *context = SSL_CTX_new(TLS_method());
+    BIO *input = BIO_new(BIO_s_mem());
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    X509 *certificate = X509_new();
+    SSL *ssl;
+
+    (void)state;
+    X509_gmtime_adj(X509_getm_notBefore(certificate), 0);
+    X509_gmtime_adj(X509_getm_notAfter(certificate), 0);
+    assert_true(X509_set_pubkey(certificate, key) &&
+                X509_sign(certificate, key, EVP_sha256()) &&
+                SSL_CTX_use_cert_and_key(context, certificate, key, NULL, 1));
+    nm_tls_limit_peers(context);
+    ssl = SSL_new(context);
+    SSL_set_bio(ssl, input, BIO_new(BIO_s_mem()));
+    BIO_write(input, hello, sizeof hello - 1);
+    assert_int_equal(SSL_get_error(ssl, SSL_accept(ssl)), SSL_ERROR_WANT_READ);
+    for (int i = 0; i < 3000; i++)
+        BIO_write(input, "\27\3\3\0\0", 5);
+    assert_int_equal(SSL_get_error(ssl, SSL_accept(ssl)), SSL_ERROR_SSL);
+    assert_true(BIO_pending(input) > 0);
+    ERR_clear_error();
+    SSL_free(ssl);
+    SSL_CTX_free(context);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
 /* Returns true if a site can use `key` after one of its numbers got 4,096 more bits. */
 static bool site_accepts_longer_number(EVP_PKEY *key, const char *chain, int index)
 {
@@ -607,6 +647,7 @@ int main(void)
         cmocka_unit_test(key_updates_are_limited),
         cmocka_unit_test(only_application_data_is_unlimited),
         cmocka_unit_test(hello_requests_are_limited),
+        cmocka_unit_test(early_data_is_not_skipped),
         cmocka_unit_test(numbers_of_rsa_keys_are_limited),
         cmocka_unit_test(encrypted_and_long_texts_are_not_decoded),
         cmocka_unit_test(renewal_needs_the_old_key),
