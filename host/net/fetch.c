@@ -8,10 +8,16 @@
  * [F2] Transfers share no connection, TLS session or resolved name. Otherwise a request
  *      could use an address or an identity that only another request is allowed to use.
  * [F3] libcurl reads no file of certificates, which would delay the loop for each
- *      connection. It uses those of a struct net_tls. */
+ *      connection. It uses those of a struct net_tls.
+ * [F4] libcurl never reads directly from a peer that a job has chosen. One call continues
+ *      for as long as filler arrives, such as HTTP/2 frames without content. When such a
+ *      transfer is connected, a limited relay replaces its socket.
+ * [F5] The input of these transfers waits in a queue, and each tenant gets a limited
+ *      time in each loop iteration. Thousands of them can be ready at once. */
 #include "net/internal.h"
 
 #include <ctype.h>
+#include <fcntl.h>
 #include <netinet/tcp.h>
 #include <unistd.h>
 
@@ -39,6 +45,9 @@
  * Above the limit, only tenants with fewer than the assured number start further ones. */
 #define ABANDONED_LOOKUPS_MAX 128
 #define ABANDONED_LOOKUPS_ASSURED 8
+/* Input of [F4] in addition to the body: the TLS handshake, headers and frames. */
+#define OVERHEAD_BYTES_MAX (64u << 10)
+#define TENANT_ITERATION_NS (10 * NM_MILLISECOND) /* [F5] */
 #define GRPC_PREFIX 5 /* bytes before a message: a compression flag and the length */
 
 struct net_fetcher {
@@ -47,13 +56,23 @@ struct net_fetcher {
     struct nm_timer timer;
     struct net_tls *system_tls; /* NULL until the first TLS connection needs it */
     struct net_transfer *transfers;
+    struct nm_list watches; /* struct socket_watch */
+    struct nm_list queue;   /* struct net_transfer, for [F5] */
+    struct nm_timer queue_timer;
     size_t fetch_count; /* transfers of net_fetch() that were given to libcurl */
 };
 
 struct socket_watch {
     uv_poll_t poll;
+    struct nm_list item; /* in fetcher->watches */
     struct net_fetcher *fetcher;
     int fd, events;
+};
+
+/* An open socket of a transfer of [F4] that has no relay yet. */
+struct direct_socket {
+    struct direct_socket *next;
+    int fd;
 };
 
 struct net_transfer {
@@ -66,7 +85,7 @@ struct net_transfer {
     const char *url, *allowed_networks, *wanted_header, *tenant, *certificate_names;
     bool (*on_body)(const void *bytes, size_t size, void *arg);
     size_t body_bytes_max;
-    bool accepts_partial_body, only_connects, is_grpc;
+    bool accepts_partial_body, only_connects, is_grpc, is_limited;
     struct nm_timer timer;
     int64_t timeout_ns, deadline_ns;
     bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused;
@@ -77,7 +96,11 @@ struct net_transfer {
         void *arg;
         const char *verb;
         bool is_counted;
-    } fetch; /* only for net_fetch() */
+    } fetch;                              /* only for net_fetch() */
+    struct direct_socket *direct_sockets; /* libcurl tries several addresses at once */
+    struct limited_relay *relay;          /* [F4] */
+    int relay_fd;                         /* the end of the relay that libcurl owns */
+    struct nm_list queued;
 
     long status;
     size_t header_bytes;
@@ -111,6 +134,8 @@ static void transfer_free(struct net_transfer *transfer)
     env_timer_cancel(&fetcher->loop->env, &transfer->timer);
     curl_multi_remove_handle(fetcher->multi, transfer->curl);
     curl_easy_cleanup(transfer->curl);
+    limited_relay_close(transfer->relay);
+    nm_list_del(&transfer->queued);
     for (struct curl_slist *header = transfer->headers; header; header = header->next)
         nm_wipe(header->data, strlen(header->data));
     curl_slist_free_all(transfer->headers);
@@ -213,7 +238,9 @@ static void transfer_set_error(struct net_transfer *transfer, CURLcode code)
     curl_easy_getinfo(transfer->curl, CURLINFO_OS_ERRNO, &number);
     if (is_unresolved)
         transfer_check_descriptors(transfer);
-    if ((is_unresolved || code == CURLE_COULDNT_CONNECT) && transfer->refusal.code) {
+    if ((is_unresolved || code == CURLE_COULDNT_CONNECT ||
+         code == CURLE_ABORTED_BY_CALLBACK) &&
+        transfer->refusal.code) {
         *error = transfer->refusal;
     } else if (code == CURLE_COULDNT_CONNECT && (!number || number == ECONNREFUSED)) {
         nm_fail(error, -ECONNREFUSED, "dial tcp %s: connect: connection refused", host);
@@ -306,6 +333,50 @@ static int fetcher_set_timer(CURLM *multi, long after_ms, void *arg)
     return 0;
 }
 
+static void fetcher_run_queue(void *arg);
+
+static void transfer_enqueue(struct net_transfer *transfer)
+{
+    struct net_fetcher *fetcher = transfer->fetcher;
+
+    if (!transfer->queued.next)
+        nm_list_add(&fetcher->queue, &transfer->queued);
+    if (!fetcher->queue_timer.armed)
+        env_timer(&fetcher->loop->env, &fetcher->queue_timer, 0, fetcher_run_queue,
+                  fetcher);
+}
+
+static void fetcher_run_queue(void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_map_freep) struct nm_map *tenants = nm_map_new();
+    struct net_fetcher *fetcher = arg;
+    struct nm_list end;
+
+    /* Running one transfer can remove any other transfer from the queue. */
+    nm_list_add(&fetcher->queue, &end);
+    while (fetcher->queue.next != &end) {
+        struct net_transfer *transfer =
+            NM_CONTAINER(fetcher->queue.next, struct net_transfer, queued);
+        uint64_t *used_ns = nm_map_get(tenants, transfer->tenant), start_ns = uv_hrtime();
+
+        if (!used_ns) {
+            used_ns = NM_GET(arena, uint64_t);
+            nm_map_put(tenants, nm_arena_str(arena, transfer->tenant), used_ns);
+        }
+        nm_list_del(&transfer->queued);
+        if (*used_ns >= TENANT_ITERATION_NS) {
+            transfer_enqueue(transfer);
+            continue;
+        }
+        if (limited_relay_release(transfer->relay))
+            transfer_enqueue(transfer);
+        fetcher_run(fetcher, transfer->relay_fd, CURL_CSELECT_IN);
+        *used_ns += uv_hrtime() - start_ns;
+    }
+    nm_list_del(&end);
+}
+
 static void socket_watch_on_poll(uv_poll_t *poll, int status, int events)
 {
     struct socket_watch *watch = poll->data;
@@ -333,8 +404,10 @@ static int fetcher_watch_socket(CURL *curl, curl_socket_t fd, int what, void *ar
 
     (void)curl;
     if (what == CURL_POLL_REMOVE) {
-        if (watch)
+        if (watch) {
+            nm_list_del(&watch->item);
             uv_close((uv_handle_t *)&watch->poll, socket_watch_on_closed);
+        }
         return 0;
     }
     if (!watch) {
@@ -345,12 +418,28 @@ static int fetcher_watch_socket(CURL *curl, curl_socket_t fd, int what, void *ar
             free(watch);
             return 0; /* This transfer times out. An error would end all transfers. */
         }
+        nm_list_add(&fetcher->watches, &watch->item);
         curl_multi_assign(fetcher->multi, fd, watch);
     }
     watch->events = what & CURL_POLL_IN ? UV_READABLE : 0;
     watch->events |= what & CURL_POLL_OUT ? UV_WRITABLE : 0;
     uv_poll_start(&watch->poll, watch->events, socket_watch_on_poll);
     return 0;
+}
+
+/* Makes the descriptor `fd` of libcurl refer to another socket. */
+static void fetcher_replace_socket(struct net_fetcher *fetcher, int fd, int new_fd)
+{
+    NM_LIST_EACH (item, &fetcher->watches) {
+        struct socket_watch *watch = NM_CONTAINER(item, struct socket_watch, item);
+
+        if (watch->fd != fd)
+            continue;
+        /* libuv removes the old socket now, and adds the new one before it waits. */
+        uv_poll_stop(&watch->poll);
+        uv_poll_start(&watch->poll, watch->events, socket_watch_on_poll);
+    }
+    dup3(new_fd, fd, O_CLOEXEC);
 }
 
 static struct net_fetcher *fetcher_get(struct net_loop *loop)
@@ -362,6 +451,8 @@ static struct net_fetcher *fetcher_get(struct net_loop *loop)
     curl_global_init(CURL_GLOBAL_DEFAULT);
     fetcher = loop->fetcher = nm_alloc(sizeof *fetcher);
     fetcher->loop = loop;
+    nm_list_init(&fetcher->watches);
+    nm_list_init(&fetcher->queue);
     fetcher->multi = curl_multi_init();
     curl_multi_setopt(fetcher->multi, CURLMOPT_PIPELINING, CURLPIPE_NOTHING); /* [F2] */
     curl_multi_setopt(fetcher->multi, CURLMOPT_SOCKETFUNCTION, fetcher_watch_socket);
@@ -385,6 +476,7 @@ void fetcher_free(struct net_fetcher *fetcher)
     }
     curl_multi_cleanup(fetcher->multi);
     env_timer_cancel(&fetcher->loop->env, &fetcher->timer);
+    env_timer_cancel(&fetcher->loop->env, &fetcher->queue_timer);
     net_tls_free(fetcher->system_tls);
     free(fetcher);
 }
@@ -421,15 +513,76 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
         transfer_record_shortage(transfer);
     else if (!allowed && address->family != AF_UNIX) /* A job sets its own timeout. */
         setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof retries);
+    if (fd >= 0 && transfer->is_limited) {
+        struct direct_socket *direct = NM_GET(transfer->arena, struct direct_socket);
+
+        *direct = (struct direct_socket){ transfer->direct_sockets, fd };
+        transfer->direct_sockets = direct;
+    }
     return fd;
+}
+
+static int transfer_close_socket(void *arg, curl_socket_t fd)
+{
+    struct direct_socket **link = &((struct net_transfer *)arg)->direct_sockets;
+
+    while (*link && (*link)->fd != fd)
+        link = &(*link)->next;
+    if (*link)
+        *link = (*link)->next;
+    return close(fd);
+}
+
+static void transfer_on_input(bool is_exceeded, void *arg)
+{
+    struct net_transfer *transfer = arg;
+
+    transfer->is_truncated |= is_exceeded;
+    transfer_enqueue(transfer);
+}
+
+/* Inserts the relay of [F4], after libcurl has connected one socket and closed the
+ * others. Returns false if no descriptors are free. */
+static bool transfer_insert_relay(struct net_transfer *transfer)
+{
+    const struct direct_socket *direct = nm_take(&transfer->direct_sockets);
+    int pair[2], peer_fd;
+
+    if (!direct)
+        return true;
+    peer_fd = fcntl(direct->fd, F_DUPFD_CLOEXEC, 3);
+    if (peer_fd < 0 ||
+        socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) < 0) {
+        transfer_record_shortage(transfer);
+        nm_closep(&peer_fd);
+        return false;
+    }
+    fetcher_replace_socket(transfer->fetcher, direct->fd, pair[1]);
+    close(pair[1]);
+    limited_relay_close(transfer->relay); /* libcurl repeats a refused request */
+    transfer->relay = limited_relay_new(transfer->fetcher->loop, peer_fd, pair[0],
+                                        transfer->body_bytes_max + OVERHEAD_BYTES_MAX,
+                                        transfer_on_input, transfer);
+    transfer->relay_fd = direct->fd;
+    return true;
+}
+
+static int transfer_on_connected(void *arg, char *peer_ip, char *local_ip, int peer_port,
+                                 int local_port)
+{
+    (void)peer_ip;
+    (void)local_ip;
+    (void)peer_port;
+    (void)local_port;
+    return transfer_insert_relay(arg) ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
 
 static CURLcode transfer_limit_peer(CURL *curl, void *context, void *arg)
 {
     (void)curl;
-    (void)arg;
     nm_tls_limit_peers(context);
-    return CURLE_OK;
+    /* With TLS, HTTP/2 can start before transfer_on_connected(). */
+    return transfer_insert_relay(arg) ? CURLE_OK : CURLE_ABORTED_BY_CALLBACK;
 }
 
 static CURLcode transfer_on_tls(CURL *curl, void *context, void *arg)
@@ -441,7 +594,8 @@ static CURLcode transfer_on_tls(CURL *curl, void *context, void *arg)
     struct net_tls **tls =
         transfer->tls ? &transfer->tls : &transfer->fetcher->system_tls;
 
-    transfer_limit_peer(curl, context, NULL);
+    if (transfer_limit_peer(curl, context, transfer) != CURLE_OK)
+        return CURLE_ABORTED_BY_CALLBACK;
     if (!*tls && net_tls_new(&defaults, tls, NM_UNREAD) < 0)
         return CURLE_SSL_CACERT_BADFILE;
     if (transfer->certificate_names &&
@@ -640,9 +794,9 @@ static void transfer_set_tls(struct net_transfer *transfer,
     curl_easy_setopt(curl, CURLOPT_SSL_SESSIONID_CACHE, 0L); /* [F2] */
     curl_easy_setopt(curl, CURLOPT_CAINFO, NULL);            /* [F3] */
     curl_easy_setopt(curl, CURLOPT_CAPATH, NULL);
+    curl_easy_setopt(curl, CURLOPT_SSL_CTX_DATA, transfer);
     if (nm_empty(fetch->ca_pem)) {
         curl_easy_setopt(curl, CURLOPT_SSL_CTX_FUNCTION, transfer_on_tls);
-        curl_easy_setopt(curl, CURLOPT_SSL_CTX_DATA, transfer);
         if (transfer->certificate_names) /* OpenSSL compares them. */
             curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
     } else {
@@ -687,6 +841,12 @@ static void transfer_set_connection(struct net_transfer *transfer,
     curl_easy_setopt(curl, CURLOPT_HEADERDATA, transfer);
     curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, transfer_on_body);
     curl_easy_setopt(curl, CURLOPT_WRITEDATA, transfer);
+    if (transfer->is_limited) {
+        curl_easy_setopt(curl, CURLOPT_PREREQFUNCTION, transfer_on_connected);
+        curl_easy_setopt(curl, CURLOPT_PREREQDATA, transfer);
+        curl_easy_setopt(curl, CURLOPT_CLOSESOCKETFUNCTION, transfer_close_socket);
+        curl_easy_setopt(curl, CURLOPT_CLOSESOCKETDATA, transfer);
+    }
     if (request->fetch.connect_to)
         transfer_connect_to(transfer, request->fetch.connect_to);
 }
@@ -717,6 +877,8 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
         .on_body = request->on_body,
         .check_address = request->check_address,
         .is_grpc = fetch->grpc != NULL,
+        .is_limited =
+            fetch->allowed_networks && !request->on_body && !request->only_connects,
         .timeout_ns = fetch->timeout_ns > 0 ? fetch->timeout_ns : DEFAULT_TIMEOUT_NS,
     };
     if (transfer->next)

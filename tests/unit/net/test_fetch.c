@@ -148,7 +148,8 @@ struct exchange {
     struct net_loop *loop;
     struct net_listener *listener;
     char url[64];
-    const char *answer; /* NULL: the server does not answer */
+    const char *answer;   /* NULL: the server does not answer */
+    struct nm_buf frames; /* if not empty, the server sends them and does not close */
     char request[512];
     int closed_count, error_code;
     struct result result;
@@ -158,6 +159,10 @@ static void exchange_on_data(struct net_conn *conn, struct nm_buf *in, void *arg
 {
     struct exchange *exchange = arg;
 
+    net_write(conn, exchange->frames.p, exchange->frames.n);
+    if (exchange->frames.n)
+        exchange->answer = NULL;
+    nm_buf_done(&exchange->frames);
     if (!strstr(nm_buf_cstr(in), "\r\n\r\n") || !exchange->answer)
         return;
     snprintf(exchange->request, sizeof exchange->request, "%s", nm_buf_cstr(in));
@@ -250,6 +255,53 @@ static void responses_are_limited(void **state)
     exchange->answer = NULL;
     request.fetch.timeout_ns = 20 * NM_MILLISECOND;
     assert_int_equal(exchange_run(exchange, request), -ETIME);
+}
+
+/* Calls a gRPC server that sends frames of an unknown type before its answer. */
+static int exchange_run_grpc(struct exchange *exchange, int filler_count)
+{
+    static const char answer[] = "\0\0\1\1\4\0\0\0\1\x88" /* the status 200 */
+                                 "\0\0\7\0\0\0\0\0\1\0\0\0\0\2ok"
+                                 "\0\0\17\1\5\0\0\0\1\0\13grpc-status\1"
+                                 "0";
+
+    nm_buf_put(&exchange->frames, "\0\0\0\4\0\0\0\0\0", 9); /* SETTINGS */
+    for (int i = 0; i < filler_count; i++)
+        nm_buf_put(&exchange->frames, "\0\0\0\x63\0\0\0\0\0", 9);
+    nm_buf_put(&exchange->frames, answer, sizeof answer - 1);
+    return exchange_run(exchange,
+                        (struct net_request){ .fetch.grpc = "",
+                                              .fetch.allowed_networks = "127.0.0.1/32",
+                                              .fetch.timeout_ns = NM_MINUTE,
+                                              .body_bytes_max = 100 });
+}
+
+/* libcurl reads such frames in one call, for as long as they arrive. */
+static void frames_without_content_are_limited(void **state)
+{
+    struct exchange *exchange = *state;
+
+    assert_int_equal(exchange_run_grpc(exchange, 7000), 0);
+    assert_string_equal(exchange->result.text, "ok");
+    assert_int_equal(exchange_run_grpc(exchange, 8000), -EFBIG);
+    while (exchange->closed_count < 2)
+        net_loop_run_once(exchange->loop);
+}
+
+static void extensions_of_chunks_are_limited(void **state)
+{
+    _cleanup_(nm_buf_done) struct nm_buf answer = { 0 };
+    struct net_request request = { .fetch.allowed_networks = "127.0.0.1/32",
+                                   .body_bytes_max = 100 };
+    struct exchange *exchange = *state;
+
+    nm_buf_puts(&answer, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
+    nm_buf_printf(&answer, "1\r\na\r\n1;%070000d\r\nb\r\n0\r\n\r\n", 0);
+    exchange->answer = nm_buf_cstr(&answer);
+    assert_int_equal(exchange_run(exchange, request), -EFBIG);
+    request.accepts_partial_body = true;
+    assert_int_equal(exchange_run(exchange, request), 0);
+    assert_string_equal(exchange->result.text, "a");
 }
 
 static void request_uses_no_proxy_and_no_redirect(void **state)
@@ -377,6 +429,8 @@ int main(void)
         EXCHANGE_TEST(slow_lookup_does_not_block_the_loop),
         EXCHANGE_TEST(hanging_lookups_are_limited),
         EXCHANGE_TEST(responses_are_limited),
+        EXCHANGE_TEST(frames_without_content_are_limited),
+        EXCHANGE_TEST(extensions_of_chunks_are_limited),
         EXCHANGE_TEST(request_uses_no_proxy_and_no_redirect),
         EXCHANGE_TEST(connection_without_request_is_closed),
     };
