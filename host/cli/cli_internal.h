@@ -460,7 +460,8 @@ const json_t *cli_find_task_reason(const json_t *alloc, const char *task);
 /* Returns advice for a task that ended with this event, or NULL. */
 const char *cli_exit_advice(const json_t *event);
 /* Prints which allocations use the ports that could not be assigned to a task group. */
-void cli_hint_ports(struct cli *cli, const json_t *metric, const json_t *allocs);
+void cli_hint_ports(struct cli *cli, const json_t *job, const json_t *metric,
+                    const json_t *nodes, const json_t *allocs);
 /* Prints the addresses of a job that was just deployed. */
 void cli_print_addresses(struct cli *cli, const char *job);
 /* Returns a message about another allocation that uses the same port on another address,

@@ -72,7 +72,8 @@ int cluster_open(struct cluster_setup *setup, struct cli *cli, bool member)
             "This machine already belongs to a cluster: %s/cluster.json exists. To "
             "replace "
             "its certificate, run 'nomad cluster renew'. To start "
-            "again, stop the agent and remove %s/cluster.json, %s/tls and %s.",
+            "again, stop the agent and remove %s/cluster.json, %s/tls and %s. That "
+            "deletes this machine's keys, state and task data: keep a backup.",
             setup->dir, setup->dir, setup->dir, setup->data);
     if (r == 0 && !member)
         r = old_certificates_check(setup);

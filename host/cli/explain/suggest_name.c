@@ -169,6 +169,58 @@ static void hint_undefined_port(struct cli *cli, const char *what)
             label, label, cli_label_to_variable(cli->arena, label), label);
 }
 
+/* Adds a line to `rules`, unless they contain it. */
+static const char *policy_add_rule(struct cli *cli, const char *rules, const char *rule)
+{
+    return strstr(rules, rule) ? rules
+                               : nm_arena_printf(cli->arena, "%s    %s\n", rules, rule);
+}
+
+static const char *volume_format_rule(struct cli *cli, const json_t *volume)
+{
+    if (nm_streq(json_text(volume, "Type"), "csi"))
+        return "plugin { policy = \"read\" }";
+    return nm_arena_printf(cli->arena, "host_volume \"%s\" { policy = \"%s\" }",
+                           json_text(volume, "Source"),
+                           json_bool(volume, "ReadOnly") ? "read" : "write");
+}
+
+/* Prints the rules that the servers require for the job; see caller_may_run_group(). */
+static void hint_rights(struct cli *cli, const json_t *job, const char *ns)
+{
+    const char *rules = "", *capabilities = "", *name;
+    json_t *group, *task, *volume;
+    size_t i, k;
+
+    json_array_foreach (json_member(job, "TaskGroups"), i, group) {
+        json_object_foreach (json_member(group, "Volumes"), name, volume)
+            rules = policy_add_rule(cli, rules, volume_format_rule(cli, volume));
+        json_array_foreach (json_member(group, "Tasks"), k, task)
+            if (json_member(task, "CSIPluginConfig"))
+                capabilities = "\"csi-register-plugin\"";
+    }
+    if (cli_flag(cli, "policy-override"))
+        capabilities = nm_arena_printf(cli->arena, "%s%s\"sentinel-override\"",
+                                       capabilities, *capabilities ? ", " : "");
+    if (*capabilities)
+        capabilities =
+            nm_arena_printf(cli->arena, "\n      capabilities = [%s]", capabilities);
+    fprintf(stderr,
+            "\n==> To run this job, a token needs a policy with:\n    namespace \"%s\" { "
+            "policy = \"write\"%s }\n%s",
+            ns, capabilities, rules);
+}
+
+/* Returns true if the request failed because the token lacks a right for this job. Other
+ * answers with the status 403 state their own reason. */
+static bool error_is_missing_right(const struct cli *cli)
+{
+    return cli->status == 403 && *cli->token &&
+           strstr(cli->err.what, "Permission denied") &&
+           !strstr(cli->err.what, "refused by policy") &&
+           !strstr(cli->err.what, "auto_revert would start");
+}
+
 static void hint_place(struct cli *cli, const json_t *job)
 {
     const char *what = nm_arena_str(cli->arena, cli->err.what),
@@ -178,11 +230,8 @@ static void hint_place(struct cli *cli, const json_t *job)
         return;
     if (!*ns)
         ns = nm_empty(cli->ns) ? "default" : cli->ns;
-    if (cli->status == 403 && *cli->token && !strstr(what, "refused by policy"))
-        fprintf(stderr,
-                "\n==> To run this job, a token needs a policy with: namespace \"%s\" { "
-                "policy = \"write\" }\n",
-                ns);
+    if (error_is_missing_right(cli))
+        hint_rights(cli, job, ns);
     else if (strstr(what, "is in nonexistent namespace"))
         hint_missing_object(cli, ns, "/v1/namespaces",
                             nm_arena_printf(cli->arena, "nomad namespace apply %s",

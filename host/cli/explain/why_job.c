@@ -265,9 +265,10 @@ static void hint_group(struct cli *cli, const json_t *job, const json_t *group,
         hint_drivers(cli, job, group, nodes);
     cli_hint_storage_filtered(cli, metric);
     cli_hint_filtered(cli, job, group, metric, nodes);
-    cli_hint_ports(cli, metric, allocs);
-    if (metric_is_resource_shortage(metric))
-        hint_nearest_node(cli, job, group, nodes, allocs);
+    if (!metric_is_resource_shortage(metric))
+        return; /* The metric does not say which nodes were filtered. */
+    cli_hint_ports(cli, job, metric, nodes, allocs);
+    hint_nearest_node(cli, job, group, nodes, allocs);
 }
 
 /* ---- hints that several groups share ----------------------------------------------- */

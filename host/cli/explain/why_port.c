@@ -79,19 +79,34 @@ const char *cli_find_port_conflict(struct cli *cli, const json_t *alloc,
 }
 
 /* ---- port conflicts ---------------------------------------------------------------- */
-static const json_t *port_find_holder(int64_t port, const json_t *allocs)
+static bool alloc_is_on_node_for_job(const json_t *alloc, const json_t *job,
+                                     const json_t *nodes)
+{
+    json_t *node;
+    size_t i;
+
+    json_array_foreach ((json_t *)(uintptr_t)nodes, i, node)
+        if (nm_streq(json_text(node, "ID"), json_text(alloc, "NodeID")))
+            return cli_job_allows_node(job, node);
+    return false;
+}
+
+static const json_t *port_find_holder(int64_t port, const json_t *job,
+                                      const json_t *nodes, const json_t *allocs)
 {
     json_t *a, *p;
     size_t i, k;
 
     json_array_foreach ((json_t *)(uintptr_t)allocs, i, a)
         json_array_foreach (alloc_ports(a), k, p)
-            if (json_int(p, "Value") == port && alloc_is_live(a))
+            if (json_int(p, "Value") == port && alloc_is_live(a) &&
+                alloc_is_on_node_for_job(a, job, nodes))
                 return a;
     return NULL;
 }
 
-void cli_hint_ports(struct cli *cli, const json_t *metric, const json_t *allocs)
+void cli_hint_ports(struct cli *cli, const json_t *job, const json_t *metric,
+                    const json_t *nodes, const json_t *allocs)
 {
     static const char begin[] = "network: reserved port collision ";
     const char *what;
@@ -99,16 +114,18 @@ void cli_hint_ports(struct cli *cli, const json_t *metric, const json_t *allocs)
 
     json_object_foreach (json_member(metric, "DimensionExhausted"), what, n) {
         const char *is = strrchr(what, '=');
-        const json_t *a = is && nm_has_prefix(what, begin)
-                              ? port_find_holder(strtoll(is + 1, NULL, 10), allocs)
-                              : NULL;
+        const json_t *a =
+            is && nm_has_prefix(what, begin)
+                ? port_find_holder(strtoll(is + 1, NULL, 10), job, nodes, allocs)
+                : NULL;
 
         if (a)
-            fprintf(
-                cli_hint_stream(cli),
-                "\n==> Port %s is taken by job \"%s\" (allocation \"%s\"). Use another "
-                "port, or remove 'static', so that the node selects a free one.\n",
-                is + 1, json_text(a, "JobID"), cli_id(cli, json_text(a, "ID")));
+            fprintf(cli_hint_stream(cli),
+                    "\n==> Port %s is taken by job \"%s\" (allocation \"%s\", namespace "
+                    "\"%s\"). Use another "
+                    "port, or remove 'static', so that the node selects a free one.\n",
+                    is + 1, json_text(a, "JobID"), cli_id(cli, json_text(a, "ID")),
+                    json_text(a, "Namespace"));
     }
 }
 

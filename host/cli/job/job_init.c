@@ -163,8 +163,10 @@ static const char *template_text(struct cli *cli, const char *name)
         cli_fail("Error retrieving variable: %s", cli->err.what);
     else if (!json_member(json_member(value, "Items"), "template"))
         cli_fail("Job template \"%s%s\" has no item named \"template\"; add one with the "
-                 "text of the template: nomad var put -force %s%s%s template=@file",
-                 dir, name, cli_format_target(cli, cli->ns), dir, name);
+                 "text of the template: nomad var get -out=json %s | nomad var put "
+                 "-in=json -out=none %s- template=@FILE",
+                 dir, name, cli_format_object(cli, cli->ns, json_text(value, "Path")),
+                 cli_format_target(cli, cli->ns));
     else
         text =
             nm_arena_str(cli->arena, json_text(json_member(value, "Items"), "template"));

@@ -28,6 +28,8 @@ struct job_restart {
     bool needs_evals; /* The job is a system job; see alloc_request_replacement(). */
     struct nm_buf errors;
     size_t errors_n;
+    size_t
+        unstarted_count; /* allocations that were skipped, because no task has started */
 };
 
 static bool list_contains(const char *const *list, size_t count, const char *text)
@@ -60,11 +62,59 @@ static void restart_tasks(struct job_restart *restart, const char *id, const cha
     json_decref(body);
 }
 
+/* Returns true if a task of the allocation is pending, and none runs. */
+static bool alloc_has_only_pending_tasks(const json_t *alloc)
+{
+    bool is_pending = false;
+    const char *name;
+    json_t *task;
+
+    json_object_foreach (json_member(alloc, "TaskStates"), name, task) {
+        if (nm_state_is(json_text(task, "State"), NM_TASK_RUNNING))
+            return false;
+        is_pending |= nm_state_is(json_text(task, "State"), NM_TASK_PENDING);
+    }
+    return is_pending;
+}
+
+/* Restarts each pending task by its name. As in Nomad, a request without a name succeeds
+ * even if no task runs. The state can be outdated, so only the node can decide. */
+static void alloc_restart_pending(struct job_restart *restart, const json_t *alloc)
+{
+    const char *id = json_text(alloc, "ID"), *name;
+    struct cli *cli = restart->cli;
+    bool is_skipped = true;
+    json_t *task;
+
+    json_object_foreach (json_member(alloc, "TaskStates"), name, task) {
+        json_auto_t *body = json_pack("{s:s}", "TaskName", name);
+
+        if (!nm_state_is(json_text(task, "State"), NM_TASK_PENDING))
+            continue;
+        if (cli_put(cli, body, NULL, "/v1/client/allocation/%s/restart", id) == 0)
+            cli_print_event(cli, "    ", "Restarted task \"%s\" in allocation \"%s\"",
+                            name, cli_id(cli, id));
+        else if (strstr(cli->err.what, "Task not running"))
+            continue;
+        else
+            restart_fail(restart, id, name, cli->err.what);
+        is_skipped = false;
+    }
+    if (is_skipped)
+        cli_print_event(cli, "    ",
+                        "Skipping allocation \"%s\": its tasks wait for their start",
+                        cli_id(cli, id));
+    restart->unstarted_count += is_skipped;
+}
+
 static void alloc_restart_in_place(struct job_restart *restart, const json_t *a)
 {
     const char *id = json_text(a, "ID");
 
-    if (!restart->tasks_n) {
+    if (!restart->tasks_n && !cli_flag(restart->cli, "all-tasks") &&
+        alloc_has_only_pending_tasks(a)) {
+        alloc_restart_pending(restart, a);
+    } else if (!restart->tasks_n) {
         cli_print_event(restart->cli, "    ",
                         "Restarting %s tasks in allocation \"%s\" for group \"%s\"",
                         cli_flag(restart->cli, "all-tasks") ? "all" : "running",
@@ -431,9 +481,17 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
         }
         errors_before = restart->errors_n;
     }
+    if (restart->unstarted_count == n)
+        return cli_fail("Nothing was restarted, because the tasks wait for their start. "
+                        "To see the reason: nomad job status %s",
+                        cli_format_object(restart->cli, restart->cli->ns, job));
     if (!restart->errors_n) {
         cli_print_event(restart->cli, "==> ", "Job restart finished");
-        puts("\nJob restarted successfully!");
+        if (restart->unstarted_count)
+            printf("\n%zu of %zu allocations were restarted.\n",
+                   n - restart->unstarted_count, n);
+        else
+            puts("\nJob restarted successfully!");
         fflush(stdout);
         if (cli_hints_enabled(restart->cli))
             fprintf(stderr,
@@ -555,13 +613,11 @@ static bool alloc_is_paused(const json_t *alloc)
     const char *name;
     json_t *task;
 
-    json_object_foreach (json_member(alloc, "TaskStates"), name, task) {
-        if (nm_state_is(json_text(task, "State"), NM_TASK_RUNNING))
-            return false;
+    json_object_foreach (json_member(alloc, "TaskStates"), name, task)
         is_paused |= nm_state_is(json_text(task, "State"), NM_TASK_PENDING) &&
                      nm_has_suffix(json_text(task, "Paused"), "_pause");
-    }
-    return is_paused && !cli_alloc_has_failed(alloc);
+    return is_paused && alloc_has_only_pending_tasks(alloc) &&
+           !cli_alloc_has_failed(alloc);
 }
 
 /* Removes the paused allocations from the list, because a restart does not start their
@@ -581,7 +637,8 @@ static int allocs_skip_paused(struct cli *cli, json_t *allocs)
     }
     if (count && !json_array_size(allocs))
         return cli_fail("Nothing was restarted, because the tasks are paused. To start "
-                        "them, use 'nomad alloc pause -state=run'");
+                        "them, use 'nomad alloc pause -state=run'. They then ignore "
+                        "their schedule until you set -state=scheduled");
     return 0;
 }
 

@@ -12,6 +12,7 @@
 struct node_drain_watch {
     struct cli *cli;
     const char *node;
+    const char *options; /* options that repeat the drain; NULL: they are unknown */
     /* over: the drain has ended; deleted: all drained allocations have stopped */
     bool over, deleted;
     bool is_node_down;
@@ -70,6 +71,38 @@ static bool watch_alloc_can_run(const struct node_drain_watch *watch, const json
     return alloc_is_running(alloc) || nm_state_is(status, NM_ALLOC_UNKNOWN);
 }
 
+/* Formats the options of node drain that create this drain. Returns NULL without one. */
+static const char *drain_format_options(struct cli *cli, const json_t *drain)
+{
+    int64_t deadline_ns = json_int(drain, "Deadline");
+    const char *end = deadline_ns ? "-force" : "-no-deadline";
+    char duration[40];
+
+    if (!drain)
+        return NULL;
+    if (deadline_ns > 0) {
+        nm_duration_text(deadline_ns, duration);
+        end = nm_arena_printf(cli->arena, "-deadline %s", duration);
+    }
+    return nm_arena_printf(cli->arena, "%s%s", end,
+                           json_bool(drain, "IgnoreSystemJobs") ? " -ignore-system" : "");
+}
+
+static int watch_fail_canceled(const struct node_drain_watch *watch)
+{
+    struct cli *cli = watch->cli;
+    const char *remedy =
+        "repeat 'nomad node drain -enable' with the options of that drain";
+
+    if (watch->options)
+        remedy =
+            nm_arena_printf(cli->arena, "run: nomad node drain -enable %s %s",
+                            watch->options, cli_format_object(cli, NULL, watch->node));
+    return cli_fail("The drain of node \"%s\" was canceled, so allocations can still run "
+                    "on it. To drain the node again, %s",
+                    watch->node, remedy);
+}
+
 static int watch_update_node(struct node_drain_watch *watch)
 {
     json_t *n = NULL;
@@ -82,10 +115,7 @@ static int watch_update_node(struct node_drain_watch *watch)
     watch->is_node_down = nm_state_is(json_text(n, "Status"), NM_NODE_DOWN);
     if (!strcmp(json_text(json_member(n, "LastDrain"), "Status"), "canceled")) {
         json_decref(n);
-        return cli_fail(
-            "The drain of node \"%s\" was canceled, so allocations can still run on it. "
-            "To drain the node again, run: nomad node drain -enable %s",
-            watch->node, cli_format_object(watch->cli, NULL, watch->node));
+        return watch_fail_canceled(watch);
     }
     if (!json_member(n, "DrainStrategy")) {
         cli_print_event(watch->cli, "", "Drain complete for node %s", watch->node);
@@ -93,6 +123,9 @@ static int watch_update_node(struct node_drain_watch *watch)
     } else if (watch->is_node_down) {
         json_decref(n);
         return cli_fail("Node \"%s\" down", watch->node);
+    } else {
+        watch->options =
+            drain_format_options(watch->cli, json_member(n, "DrainStrategy"));
     }
     json_decref(n);
     return 0;
@@ -116,9 +149,13 @@ static void drain_print_result(struct cli *cli, const char *node, size_t staying
 
 /* Monitors until the drain has ended and its allocations have stopped. `before` lists the
  * allocations of the node before the drain, or is NULL. Returns 0 or an exit code. */
-static int drain_watch(struct cli *cli, const char *node, const json_t *before)
+static int drain_watch(struct cli *cli, const char *node, const json_t *drain,
+                       const json_t *before)
 {
-    struct node_drain_watch watch = { .cli = cli, .node = node, .seen = nm_map_new() };
+    struct node_drain_watch watch = { .cli = cli,
+                                      .node = node,
+                                      .options = drain_format_options(cli, drain),
+                                      .seen = nm_map_new() };
     size_t staying_count = 0;
     uint64_t index = 0;
     int r = 0;
@@ -220,7 +257,7 @@ static int drain_update(struct cli *cli, const char *node, int64_t deadline)
                                            "node \"%s\"?",
                                            on ? "enable" : "disable", node);
     json_auto_t *before = NULL;
-    json_t *body;
+    json_auto_t *body = NULL;
     int r = cli_confirm(cli, question);
 
     if (r == 0)
@@ -233,7 +270,6 @@ static int drain_update(struct cli *cli, const char *node, int64_t deadline)
         (void)cli_get(cli, &before, "/v1/node/%s/allocations", node);
     body = drain_create_request(cli, node, deadline);
     r = cli_put(cli, body, NULL, "/v1/node/%s/drain", node);
-    json_decref(body);
     if (r < 0)
         return cli_fail("Error updating drain specification: %s", cli->err.what);
     if (!follow) {
@@ -242,7 +278,7 @@ static int drain_update(struct cli *cli, const char *node, int64_t deadline)
     }
     cli_print_event(cli, "", "Press Ctrl-C to stop monitoring; the drain continues");
     cli_print_event(cli, "", "Node \"%s\" drain strategy set", node);
-    return drain_watch(cli, node, before);
+    return drain_watch(cli, node, json_member(body, "DrainSpec"), before);
 }
 
 int cli_node_drain(struct cli *cli)
@@ -275,7 +311,7 @@ int cli_node_drain(struct cli *cli)
         return 0;
     }
     cli_print_event(cli, "", "Monitoring node \"%s\": Ctrl-C to detach monitoring", node);
-    r = drain_watch(cli, node, NULL);
+    r = drain_watch(cli, node, json_member(n, "DrainStrategy"), NULL);
     json_decref(n);
     return r;
 }

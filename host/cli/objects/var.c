@@ -287,7 +287,7 @@ int cli_var_list(struct cli *cli)
 /* ---- put and purge ----------------------------------------------------------------- */
 /* Reports that the variable was changed since it was read. */
 static int variable_fail_conflict(struct cli *cli, const struct nm_buf *answer,
-                                  const char *given)
+                                  const char *given, bool is_write)
 {
     json_t *value = json_loadb((const char *)answer->p, answer->n, 0, NULL);
     long long index = (long long)json_int(value, "ModifyIndex");
@@ -298,6 +298,10 @@ static int variable_fail_conflict(struct cli *cli, const struct nm_buf *answer,
         "with -force or -check-index=%lld.\n",
         given, index, cli_timestamp(cli, json_int(value, "ModifyTime")), index);
 
+    if (is_write && index && cli_hints_enabled(cli))
+        fputs("==> Both options delete the items that the command does not name. To keep "
+              "them: nomad var get -out=json PATH | nomad var put -in=json - KEY=VALUE\n",
+              stderr);
     json_decref(value);
     return r;
 }
@@ -317,7 +321,8 @@ static int variable_request(struct cli *cli, const char *method, const char *pat
     if (r < 0)
         r = cli_fail("Error %s variable: %s", doing, cli->err.what);
     else if (cli->status == 409)
-        r = variable_fail_conflict(cli, &raw.answer, nm_s(index));
+        r = variable_fail_conflict(cli, &raw.answer, nm_s(index),
+                                   nm_streq(method, "PUT"));
     else if (cli->status != 200 && cli->status != 204 &&
              cli_set_response_error(cli, &raw.answer) < 0)
         r = cli_fail("Error %s variable: %s", doing, cli->err.what);

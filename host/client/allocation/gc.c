@@ -265,7 +265,8 @@ bool gc_delay_alloc(struct alloc_runner *alloc)
     if (resource && !alloc->awaits_disk_share) {
         _cleanup_free_ char *text = nm_asprintf(
             "Ended allocations of this namespace with sticky or migrating disks use too "
-            "much %s on this node. Run \"nomad system gc\", or purge their jobs",
+            "much %s on this node. To delete their data, purge their jobs. \"nomad "
+            "system gc\" also removes ended jobs of all other namespaces",
             resource);
 
         for (size_t i = 0; i < alloc->tasks_n; i++)

@@ -196,6 +196,23 @@ static bool secrets_schedule_retry(struct secrets_hook *hook)
     return true;
 }
 
+/* Returns the error for a missing variable; the caller frees it. The job chooses the
+ * names, so the error contains a command only if a shell cannot interpret them. */
+static char *secrets_describe_missing(struct secrets_hook *hook)
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~/";
+    const char *path = secrets_current(hook)->path, *ns = secrets_namespace(hook);
+
+    if (path[strspn(path, plain)] || ns[strspn(ns, plain)])
+        return nm_asprintf("the variable \"%s\" does not exist in namespace \"%s\": "
+                           "names can contain only letters, digits and - _ ~ /",
+                           path, ns);
+    return nm_asprintf("the variable \"%s\" does not exist in namespace \"%s\"; create "
+                       "it: nomad var put -namespace %s %s KEY=VALUE",
+                       path, ns, ns, path);
+}
+
 static void secrets_on_variable(const struct nm_error *error, void *resp, void *arg)
 {
     const struct nm_variables_read_response *response = resp;
@@ -210,11 +227,7 @@ static void secrets_on_variable(const struct nm_error *error, void *resp, void *
     if (hook->watch && hook->watch != hook->task->changes.secret_recovery)
         hook->watch->variable_index = error ? 0 : response->meta.index;
     if (error || !response->data) {
-        const char *path = secrets_current(hook)->path;
-        _cleanup_free_ char *none =
-            nm_asprintf("the variable \"%s\" does not exist in namespace \"%s\"; create "
-                        "it: nomad var put -namespace %s %s KEY=VALUE",
-                        path, secrets_namespace(hook), secrets_namespace(hook), path);
+        _cleanup_free_ char *none = secrets_describe_missing(hook);
 
         secrets_finish(hook, error ? error->what : none);
         return;
@@ -597,9 +610,9 @@ void hook_secrets_running(struct task_runner *task)
         nm_unref(watch->spec);
         watch->spec = NM_COPY(NULL, nm_secret, specs.v[watch->index]);
         if (alloc_memory_charge(task->alloc, nm_arena_of(watch->spec), 0, &error) < 0) {
-            task_runner_message(task, "Secret",
-                                nm_arena_printf(arena, "Secrets are not watched: %s",
-                                                error.what));
+            task_runner_message(
+                task, "Secret",
+                nm_arena_printf(arena, "Secrets are not watched: %s", error.what));
             hook_secrets_stop(task);
             return;
         }

@@ -120,6 +120,9 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             puts("\nRun after this import:");
             is_setup = false;
         }
+        if (file->is_secret && !file->fetch_command)
+            puts("  # The next command deletes the items of the variable that the file "
+                 "lacks.");
         printf("  %s", file->command);
         file_print_argument(import, file, paths.v[i]);
     }

@@ -197,6 +197,24 @@ def test_restart_skips_paused_allocations(agent):
         check_contains(agent.cli('alloc', 'restart', alloc['ID'], code=1), 'it is paused')
 
 
+def test_restart_of_pending_tasks(agent):
+    """A task that waits for its next attempt starts at once. A task that waits for its first start is reported as skipped."""
+    unwatched = 'update {\n max_parallel = 0\n }'
+    job = JOB % ('waits', 'service', '', unwatched, 'exec sleep 900')
+    agent.cli('job', 'run', '-detach', agent.job_file(with_template(job, '{{ with nomadVar "nomad/jobs/waits" }}{{ .k }}{{ end }}')))
+    agent.until(lambda: 'Create the variable' in cli_with_hints(agent, 'job', 'status', 'waits'), 'the waiting task')
+    check_contains(agent.cli('job', 'restart', '-yes', 'waits', code=1), 'Skipping allocation', 'Nothing was restarted')
+
+    job = JOB % ('again', 'service', '', unwatched, '[ -e local/ran ] && exec sleep 900; touch local/ran')
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace('attempts = 0', 'attempts = 1\n delay = "1h"\n interval = "24h"')))
+
+    def task():
+        return next(((alloc['TaskStates'] or {}).get('t', {}) for alloc in agent.allocs('again')), {})
+    agent.until(lambda: task().get('Restarts') and task()['State'] == 'pending', 'the delay')
+    check_contains(agent.cli('job', 'restart', '-yes', 'again'), 'successfully')
+    agent.until(lambda: task()['State'] == 'running', 'the restart')
+
+
 def test_hint_for_failed_allocations_spares_the_running_ones(agent):
     script = '[ $NOMAD_ALLOC_INDEX = 0 ] && exec sleep 900'
     file = agent.job_file(JOB % ('work', 'batch', '', 'count = 2\n' + NEVER_AGAIN, script))
@@ -223,6 +241,27 @@ def test_policy_hints_of_several_jobs_work_together(agent):
     for name in 'one', 'two':
         child = re.search(r'Job ID = (\S+)', agent.cli('job', 'dispatch', '-detach', name))[1]
         agent.until(lambda: agent.allocs(child, 'complete'), 'a job that has read the variable')
+
+
+@pytest.mark.parametrize('path', ['*', 'app/secret@*'])
+def test_no_policy_hint_for_a_pattern(agent, path):
+    """The author of a job cannot make the hint grant more than one variable."""
+    job = with_template(JOB % ('all', 'batch', '', NEVER_AGAIN, 'true'), '{{ with nomadVar "%s" }}{{ .k }}{{ end }}' % path)
+    agent.cli('job', 'run', '-detach', '-allow-invalid-tasks', agent.job_file(job))
+    agent.until(lambda: re.search('Missing: |Template failed', json.dumps(agent.allocs('all'))), 'the event')
+    output = cli_with_hints(agent, 'job', 'status', 'all')
+    check_lacks(output, 'acl policy apply')
+    check_lacks(output, 'var put')
+
+
+def test_path_of_a_secret_is_not_part_of_a_command(agent):
+    """The job can read all paths of the namespace, so the servers answer that the variable is missing."""
+    agent.put('/v1/acl/policy/all', {'Name': 'all', 'JobACL': {'Namespace': 'default', 'JobID': 'sly'},
+                                     'Rules': 'namespace "default" { variables { path "*" { capabilities = ["read"] } } }'})
+    secret = 'secret "s" {\n provider = "nomad"\n path = "a;reboot"\n }\n resources {'
+    agent.cli('job', 'run', '-detach', agent.job_file((JOB % ('sly', 'batch', '', NEVER_AGAIN, 'true')).replace('resources {', secret)))
+    agent.until(lambda: 'does not exist' in json.dumps(agent.allocs('sly')), 'the event')
+    check_lacks(json.dumps(agent.allocs('sly')), 'var put')
 
 
 def test_restart_with_new_allocation(agent):
@@ -331,10 +370,10 @@ def test_canceled_drain_is_an_error(agent):
     agent.put('/v1/jobs', {'Job': job})
     agent.until(lambda: len(agent.allocs('live', 'running')) == 3, 'three allocations')
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        monitor = pool.submit(agent.cli, 'node', 'drain', '-enable', '-self', '-yes', code=1)
+        monitor = pool.submit(agent.cli, 'node', 'drain', '-enable', '-no-deadline', '-ignore-system', '-self', '-yes', code=1)
         agent.until(lambda: agent.get('/v1/nodes')[0]['Drain'], 'the drain')
         agent.cli('node', 'drain', '-disable', '-self', '-yes')
-    check_contains(monitor.result(), 'was canceled', 'nomad node drain -enable')
+    check_contains(monitor.result(), 'was canceled', 'nomad node drain -enable -no-deadline -ignore-system ')
     check_lacks(monitor.result(), 'Drain complete')
 
 
@@ -427,6 +466,13 @@ def test_job_init_templates(agent):
     agent.cli('var', 'put', 'nomad/job-templates/web', 'template=job "x" {}')
     agent.cli('job', 'init', '-template', 'web', 'new.hcl')
     check_equal((agent.dir / 'new.hcl').read_text(), 'job "x" {}')
+
+    agent.cli('var', 'put', 'nomad/job-templates/db', 'description=kept')
+    check_contains(cli_with_hints(agent, 'var', 'put', 'nomad/job-templates/db', 'template=x', code=1), 'delete the items')
+    command = re.search('template: (.*)', agent.cli('job', 'init', '-template', 'db', 'db.hcl', code=1))[1]
+    subprocess.run(re.sub('@file', '@new.hcl', command.replace('nomad var', f'{agent.bin} var'), flags=re.I),
+                   shell=True, check=True, cwd=agent.dir, env=dict(os.environ, **agent.cli_env))
+    check_equal(agent.get('/v1/var/nomad/job-templates/db')['Items'], {'description': 'kept', 'template': 'job "x" {}'})
 
 
 def test_values_of_variables(agent):
@@ -779,6 +825,22 @@ def test_static_port_on_two_addresses(agent):
     check_contains(output, f'also uses port {port} on this node, at 127.0.0.1. Listen only on ::1 ($NOMAD_IP_p)')
 
 
+def test_port_hint_names_a_job_on_a_usable_node(agent):
+    Agent(name='other', join=agent).start()
+    agent.until(lambda: [node['Status'] for node in agent.get('/v1/nodes')] == ['ready'] * 2, 'both nodes')
+    port, = free_ports(1)
+    group = 'count = 2\n network {\n port "p" {\n static = %d\n }\n }\n' % port
+    holders = {node['ID']: f'holder-{node["Name"]}' for node in agent.get('/v1/nodes')}
+    for node, name in holders.items():
+        place = 'constraint {\n attribute = "${node.unique.id}"\n value = "%s"\n }' % node
+        agent.cli('job', 'run', agent.job_file(JOB % (name, 'service', place, group + QUICK, 'exec sleep 900')))
+    for usable, name in holders.items():
+        for node in holders:
+            agent.cli('node', 'eligibility', '-enable' if node == usable else '-disable', node)
+        output = cli_with_hints(agent, 'job', 'plan', agent.job_file(JOB % ('late', 'service', '', group, LIVE)))
+        check_contains(output, f'Port {port} is taken by job "{name}"')
+
+
 TEMPLATE = """
       template {
         destination = "local/page"
@@ -1128,6 +1190,16 @@ def test_hints_for_missing_rights():
     guest = agent.put('/v1/acl/token', {'Name': 'guest', 'Type': 'client', 'Policies': ['see']})['SecretID']
     file = agent.job_file(JOB % ('j', 'service', '', '', LIVE))
     check_contains(cli_with_hints(agent, 'job', 'run', file, code=1, NOMAD_TOKEN=guest), 'namespace "default" { policy = "write" }')
+    volume = 'volume "v" {\n type = "host"\n source = "data"\n read_only = true\n }'
+    more = ('job', 'run', '-detach', '-policy-override', agent.job_file(JOB % ('more', 'service', '', volume, LIVE)))
+    rules = re.search(r'a policy with:\n((?:    .*\n)+)', cli_with_hints(agent, *more, code=1, NOMAD_TOKEN=guest))[1]
+    agent.put('/v1/acl/policy/hint', {'Name': 'hint', 'Rules': rules})
+    writer = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['hint']})['SecretID']
+    agent.cli(*more, NOMAD_TOKEN=writer)
+    agent.cli('operator', 'scheduler', 'set-config', '-reject-job-registration=true')
+    check_lacks(cli_with_hints(agent, *more, code=1, NOMAD_TOKEN=writer), 'needs a policy')
+    file = agent.job_file(JOB % ('j', 'service', '', '', LIVE))
+    agent.cli('operator', 'scheduler', 'set-config', '-reject-job-registration=false')
     cli_with_hints(agent, 'job', 'run', '-detach', file)
     cli_with_hints(agent, 'job', 'stop', '-detach', 'j')
     agent.cli('job', 'run', '-detach', agent.job_file(JOB % ('work', 'batch', '', '', LIVE)))
