@@ -247,16 +247,19 @@ static void job_print_failover(struct cli *cli, const json_t *allocs)
 
     json_array_foreach (allocs, i, a) {
         const char *why = json_text(a, "DesiredDescription");
+        const char *status = json_text(a, "ClientStatus");
+        bool runs = nm_state_is(status, NM_ALLOC_RUNNING);
 
         if (!nm_state_is(json_text(a, "DesiredStatus"), NM_DESIRED_RUN) ||
+            !(runs || nm_state_is(status, NM_ALLOC_PENDING)) ||
             !strstr(why, "unreachable region"))
             continue;
         key = nm_arena_printf(cli->arena, "%s|%s", json_text(a, "TaskGroup"), why);
-        json_object_set_new(counts, key, json_integer(json_int(counts, key) + 1));
+        json_object_set_new(counts, key, json_integer(json_int(counts, key) + runs));
     }
     if (json_object_size(counts)) {
         cli_heading("Failover");
-        cli_row(&table, "Task Group|Reason|Allocations");
+        cli_row(&table, "Task Group|Reason|Running");
         json_object_foreach (counts, key, n)
             cli_row(&table, "%s|%lld", key, (long long)json_integer_value(n));
         cli_table_print(&table, "");

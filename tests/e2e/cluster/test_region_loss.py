@@ -206,7 +206,8 @@ def test_late_region_restores_no_purged_job():
 def test_copy_of_a_job_changes_one_region():
     """The stored job has the count of its region. It must reach neither another region nor the failover."""
     west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
-    east.cli('job', 'run', east.job_file(re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 1000}, flags=re.S)))
+    fragile = JOB.replace('task "main"', 'restart {\nattempts = 0\n}\nreschedule {\ndelay = "1h"\n}\ntask "main"')
+    east.cli('job', 'run', east.job_file(re.sub(r'region "north" {.*?}', '', fragile % {'seconds': 1000}, flags=re.S)))
     east.cli('job', 'stop', '-detach', 'web')
     assert 'Only region "east" changes' in east.cli('job', 'start', '-detach', 'web', NOMAD_CLI_SHOW_HINTS='1')
     started = east.get('/v1/job/web')['Version']
@@ -238,6 +239,12 @@ def test_copy_of_a_job_changes_one_region():
     assert (job['Version'], job['TaskGroups'][0]['Count']) == (0, 3)
     west.kill()
     wait_for_running(east, 4)
+    # The table "Failover" does not count an allocation that has failed.
+    assert re.search(r'unreachable region: west +3$', east.cli('job', 'status', 'web'), re.M)
+    added = next(a for a in east.allocs('web', 'running') if a['Name'].endswith('[3]'))
+    east.cli('alloc', 'signal', '-s', 'KILL', added['ID'])
+    east.until(lambda: east.allocs('web', 'failed'), 'the allocation has failed')
+    assert re.search(r'unreachable region: west +2$', east.cli('job', 'status', 'web'), re.M)
 
 
 def test_failover_restores_no_purged_job():
