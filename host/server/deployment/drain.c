@@ -27,6 +27,7 @@
  */
 #include "server/internal.h"
 #include "server/census.h"
+#include "server/deployment/failover.h"
 #include "server/deployment/survey.h"
 #include "server/watchers.h"
 
@@ -244,10 +245,13 @@ static void job_choose_allocs(struct drain_pass *pass)
     for (uint32_t i = 0; i < pass->j->task_groups.n; i++) {
         const struct nm_task_group *group = NM_AT(nm_task_group, pass->j->task_groups, i);
         const struct drain_tally *tally = &pass->tally[i];
-        int64_t staying =
-            group->count - (group->migrate ? group->migrate->max_parallel : 1);
-        int64_t moves = tally->settled - staying;
+        int64_t staying, moves;
 
+        if (!tally->broken.n && !tally->drainable.n)
+            continue;
+        staying = failover_get_count(pass->store, pass->j, group) -
+                  (group->migrate ? group->migrate->max_parallel : 1);
+        moves = tally->settled - staying;
         for (uint32_t k = 0; k < tally->broken.n && moves > 0; k++, moves--)
             nm_strings_push(pass->arena, &pass->go, tally->broken.v[k]);
         moves = NM_MIN(moves, tally->healthy - staying);

@@ -62,6 +62,7 @@
 
 #include "base/logging/log.h"
 #include "jobspec/jobspec.h"
+#include "server/deployment/failover.h"
 #include "server/internal.h"
 #include "server/object_lock.h"
 #include "server/watchers.h"
@@ -113,7 +114,7 @@ struct gc_run {
     int64_t now;
     struct server_retention t;
     struct nm_eval_reap_request *reap;
-    struct nm_map *taken; /* evaluations that are deleted with their job */
+    struct nm_map *taken;           /* evaluations that are deleted with their job */
     struct nm_map *history_lengths; /* for run_history_is_long() */
     uint64_t kept_parent; /* create index of the last periodic job that keeps a run */
     size_t evals, allocs, jobs, deployments, nodes;
@@ -271,7 +272,7 @@ static bool alloc_expects_successor(const struct store *store,
         return false;
     /* A promoted canary or a new start of the job fills the group without a successor. */
     return nm_streq(job->type, "sysbatch") || counts->queued ||
-           counts->starting + counts->running < group->count ||
+           counts->starting + counts->running < failover_get_count(store, job, group) ||
            (deployment && fsm_deployment_is_active(deployment));
 }
 

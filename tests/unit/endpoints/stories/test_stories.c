@@ -490,6 +490,11 @@ static void step_failover(struct story *story, char **words)
     request->job = NM_COPY(
         arena, nm_job, store_job(world->server->store, "default", story_job_id(story)));
     request->job->multiregion = NM_COPY(arena, nm_multiregion, regions->multiregion);
+    if (words[1]) {
+        struct nm_task_group *group = request->job->task_groups.v[0];
+
+        ((struct nm_task *)group->tasks.v[0])->user = nm_arena_str(arena, words[1]);
+    }
     server_propose(world->server, FSM_job_register, &nm_job_register_request_schema,
                    request, NULL, NULL);
     story_advance(story, SETTLE_NS);
@@ -636,7 +641,8 @@ static const struct step {
     { "join", step_join, false },      /* VARIABLE TEXT|VARIABLE...: concatenates */
     /* N STATUS|purged: the server changes the node, and fails before the evaluations */
     { "crash", step_crash, true },
-    /* COUNT: adds an unreachable region with this count to a job with one group */
+    /* COUNT [USER]: adds an unreachable region with this count to a job with one group,
+     * and changes the user of its task */
     { "failover", step_failover, true },
     /* The arguments of the checks are patterns for fnmatch(). */
     { "expect", step_expect, false },     /* FIELDS of the last response */
