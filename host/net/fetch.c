@@ -19,6 +19,7 @@
 #include <ctype.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/crypto/untrusted.h"
@@ -69,10 +70,13 @@ struct socket_watch {
     int fd, events;
 };
 
-/* An open socket of a transfer of [F4] that has no relay yet. */
+/* A socket of a transfer of [F4] that has no relay yet. The inode shows whether libcurl
+ * has closed it. A callback for closing is unsafe: libcurl 8.14 calls it after the
+ * transfer was freed. */
 struct direct_socket {
     struct direct_socket *next;
     int fd;
+    ino_t inode;
 };
 
 struct net_transfer {
@@ -88,7 +92,7 @@ struct net_transfer {
     bool accepts_partial_body, only_connects, is_grpc, is_limited;
     struct nm_timer timer;
     int64_t timeout_ns, deadline_ns;
-    bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused;
+    bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused, is_reset;
     net_response_cb *done; /* NULL: the transfer was reported or canceled */
     void *arg;
     struct {
@@ -251,6 +255,10 @@ static void transfer_set_error(struct net_transfer *transfer, CURLcode code)
     } else if (is_unresolved) {
         nm_fail(error, -EHOSTUNREACH, "dial tcp: lookup %.*s: no such host",
                 (int)strcspn(host, ":"), host);
+    } else if (transfer->is_reset &&
+               (code == CURLE_GOT_NOTHING || code == CURLE_SSL_CONNECT_ERROR)) {
+        /* The relay of [F4] shows libcurl only the end of the input. */
+        nm_fail(error, -EIO, "read tcp %s: connection reset by peer", host);
     } else {
         nm_fail(error, -EIO, "%s",
                 *transfer->detail ? transfer->detail : curl_easy_strerror(code));
@@ -287,7 +295,7 @@ static void transfer_finish(struct net_transfer *transfer, CURLcode code)
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
     if (is_partial && transfer->accepts_partial_body && !transfer_is_streamed(transfer))
         code = CURLE_OK;
-    if (code != CURLE_OK &&
+    if ((code != CURLE_OK || !transfer->has_all_headers) &&
         (transfer->is_truncated || transfer->header_bytes > HEADER_BYTES_MAX))
         nm_fail(&transfer->error, -EFBIG, "the response is too large");
     else if (code != CURLE_OK)
@@ -492,6 +500,14 @@ static int transfer_on_lookup(void *resolver, void *reserved, void *arg)
     return 0;
 }
 
+/* Returns 0 if the descriptor is not an open socket. */
+static ino_t socket_get_inode(int fd)
+{
+    struct stat status;
+
+    return fstat(fd, &status) == 0 && S_ISSOCK(status.st_mode) ? status.st_ino : 0;
+}
+
 static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
                                           struct curl_sockaddr *address)
 {
@@ -516,28 +532,19 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
     if (fd >= 0 && transfer->is_limited) {
         struct direct_socket *direct = NM_GET(transfer->arena, struct direct_socket);
 
-        *direct = (struct direct_socket){ transfer->direct_sockets, fd };
+        *direct =
+            (struct direct_socket){ transfer->direct_sockets, fd, socket_get_inode(fd) };
         transfer->direct_sockets = direct;
     }
     return fd;
 }
 
-static int transfer_close_socket(void *arg, curl_socket_t fd)
-{
-    struct direct_socket **link = &((struct net_transfer *)arg)->direct_sockets;
-
-    while (*link && (*link)->fd != fd)
-        link = &(*link)->next;
-    if (*link)
-        *link = (*link)->next;
-    return close(fd);
-}
-
-static void transfer_on_input(bool is_exceeded, void *arg)
+static void transfer_on_input(int error, void *arg)
 {
     struct net_transfer *transfer = arg;
 
-    transfer->is_truncated |= is_exceeded;
+    transfer->is_truncated |= error == -EFBIG;
+    transfer->is_reset |= error == -ECONNRESET || error == -EPIPE;
     transfer_enqueue(transfer);
 }
 
@@ -548,6 +555,8 @@ static bool transfer_insert_relay(struct net_transfer *transfer)
     const struct direct_socket *direct = nm_take(&transfer->direct_sockets);
     int pair[2], peer_fd;
 
+    while (direct && socket_get_inode(direct->fd) != direct->inode)
+        direct = direct->next;
     if (!direct)
         return true;
     peer_fd = fcntl(direct->fd, F_DUPFD_CLOEXEC, 3);
@@ -844,8 +853,6 @@ static void transfer_set_connection(struct net_transfer *transfer,
     if (transfer->is_limited) {
         curl_easy_setopt(curl, CURLOPT_PREREQFUNCTION, transfer_on_connected);
         curl_easy_setopt(curl, CURLOPT_PREREQDATA, transfer);
-        curl_easy_setopt(curl, CURLOPT_CLOSESOCKETFUNCTION, transfer_close_socket);
-        curl_easy_setopt(curl, CURLOPT_CLOSESOCKETDATA, transfer);
     }
     if (request->fetch.connect_to)
         transfer_connect_to(transfer, request->fetch.connect_to);

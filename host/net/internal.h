@@ -121,10 +121,10 @@ bool limit_admits_task(size_t own_count, size_t total_count);
 void charge_budget_free(struct charge_budget *budget);
 
 /* Takes over both sockets. on_input() reports that limited_relay_release() has work, and
- * whether the peer was disconnected because it sent more than bytes_max. */
+ * the error of the peer's connection: 0, or -EFBIG if it sent more than bytes_max. */
 struct limited_relay *limited_relay_new(struct net_loop *loop, int peer_fd, int pair_fd,
                                         size_t bytes_max,
-                                        void (*on_input)(bool is_exceeded, void *arg),
+                                        void (*on_input)(int error, void *arg),
                                         void *arg);
 /* Writes a piece of the input, or its end, to the pair. Returns true if more waits. */
 bool limited_relay_release(struct limited_relay *relay);

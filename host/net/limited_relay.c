@@ -10,7 +10,7 @@ struct limited_relay {
     struct net_conn *peer, *library; /* NULL: closed */
     struct nm_buf input;             /* of the peer, not released yet */
     size_t remaining_bytes;
-    void (*on_input)(bool is_exceeded, void *arg); /* NULL after limited_relay_close() */
+    void (*on_input)(int error, void *arg); /* NULL after limited_relay_close() */
     void *arg;
 };
 
@@ -25,7 +25,7 @@ static void limited_relay_on_data(struct net_conn *conn, struct nm_buf *in, void
         nm_buf_put(&relay->input, in->p, size);
         if (size < in->n)
             net_close(conn);
-        relay->on_input(size < in->n, relay->arg);
+        relay->on_input(size < in->n ? -EFBIG : 0, relay->arg);
     } else if (relay->peer) {
         net_write(relay->peer, in->p, in->n);
     }
@@ -58,21 +58,20 @@ static void limited_relay_free_if_unused(struct limited_relay *relay)
 static void limited_relay_on_closed(struct net_conn *conn, int code, void *arg)
 {
     struct limited_relay *relay = arg;
+    bool is_peer = conn == relay->peer;
 
-    (void)code;
-    if (conn == relay->library)
-        relay->library = NULL;
-    else
+    if (is_peer)
         relay->peer = NULL;
+    else
+        relay->library = NULL;
     if (relay->on_input)
-        relay->on_input(false, relay->arg);
+        relay->on_input(is_peer ? code : 0, relay->arg);
     limited_relay_free_if_unused(relay);
 }
 
 struct limited_relay *limited_relay_new(struct net_loop *loop, int peer_fd, int pair_fd,
                                         size_t bytes_max,
-                                        void (*on_input)(bool is_exceeded, void *arg),
-                                        void *arg)
+                                        void (*on_input)(int error, void *arg), void *arg)
 {
     static const struct net_conn_ops ops = { .data = limited_relay_on_data,
                                              .closed = limited_relay_on_closed };

@@ -304,6 +304,65 @@ static void extensions_of_chunks_are_limited(void **state)
     assert_string_equal(exchange->result.text, "a");
 }
 
+static void headers_above_the_limit_are_too_large(void **state)
+{
+    _cleanup_free_ char *answer =
+        nm_asprintf("HTTP/1.1 200 OK\r\nX: %070000d\r\n\r\n", 0);
+    const struct net_request request = { .fetch.allowed_networks = "127.0.0.1/32",
+                                         .body_bytes_max = 100,
+                                         .accepts_partial_body = true };
+    struct exchange *exchange = *state;
+
+    exchange->answer = answer;
+    assert_int_equal(exchange_run(exchange, request), -EFBIG);
+}
+
+static void exchange_on_poll(void *arg)
+{
+    (void)arg;
+}
+
+/* Runs one loop iteration that waits for at most a millisecond. */
+static void exchange_poll(struct exchange *exchange)
+{
+    struct nm_env *env = net_loop_env(exchange->loop);
+    struct nm_timer timer = { 0 };
+
+    env_timer(env, &timer, NM_MILLISECOND, exchange_on_poll, NULL);
+    net_loop_run_once(exchange->loop);
+    env_timer_cancel(env, &timer);
+}
+
+/* Closing a socket with unread input resets its connection. */
+static void reset_is_reported_through_the_relay(void **state)
+{
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0), fd;
+    struct exchange *exchange = *state;
+    socklen_t size = sizeof address;
+    char byte;
+
+    assert_int_equal(bind(listener, (struct sockaddr *)&address, size), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&address, &size), 0);
+    snprintf(exchange->url, sizeof exchange->url, "http://127.0.0.1:%d/",
+             ntohs(address.sin_port));
+    net_request_send(exchange->loop,
+                     &(struct net_request){ .fetch.url = exchange->url,
+                                            .fetch.allowed_networks = "127.0.0.1/32" },
+                     exchange_on_response, exchange);
+    while ((fd = accept(listener, NULL, NULL)) < 0)
+        exchange_poll(exchange);
+    while (recv(fd, &byte, 1, MSG_DONTWAIT) < 0)
+        exchange_poll(exchange);
+    close(fd);
+    close(listener);
+    while (!exchange->result.done)
+        net_loop_run_once(exchange->loop);
+    assert_non_null(strstr(exchange->result.text, "connection reset by peer"));
+}
+
 static void request_uses_no_proxy_and_no_redirect(void **state)
 {
     struct exchange *exchange = *state;
@@ -431,6 +490,8 @@ int main(void)
         EXCHANGE_TEST(responses_are_limited),
         EXCHANGE_TEST(frames_without_content_are_limited),
         EXCHANGE_TEST(extensions_of_chunks_are_limited),
+        EXCHANGE_TEST(headers_above_the_limit_are_too_large),
+        EXCHANGE_TEST(reset_is_reported_through_the_relay),
         EXCHANGE_TEST(request_uses_no_proxy_and_no_redirect),
         EXCHANGE_TEST(connection_without_request_is_closed),
     };
