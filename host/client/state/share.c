@@ -10,6 +10,8 @@
 #define RUNNING_ASSURED 2
 /* Each kind gets at most this fraction of the limit for open files. */
 #define FILES_DIVISOR 4
+/* A check has its connection and the socket pair of a relay (net/limited_relay.c). */
+#define FILES_PER_PROBE 3
 /* After an idle time, a namespace can start the operations of this time at once. */
 #define BURST_NS (4 * NM_SECOND)
 #define BYTES_PER_START (16u << 10)
@@ -70,12 +72,13 @@ static struct namespace_share *share_get(struct client *client, const char *name
 static bool share_has_room(const struct namespace_share *share)
 {
     size_t weight = share->running_count, max = limits[share->kind].running_max;
+    size_t files_each = share->kind == SHARE_PROBE ? FILES_PER_PROBE : 1;
     struct rlimit files;
 
     if (share->running_count < RUNNING_ASSURED)
         return true;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
-        max = NM_MIN(max, (size_t)(files.rlim_cur / FILES_DIVISOR));
+        max = NM_MIN(max, (size_t)(files.rlim_cur / FILES_DIVISOR / files_each));
     for (struct namespace_share *each = share->client->shares; each; each = each->next)
         if (each->kind == share->kind)
             weight += each->running_count;

@@ -64,14 +64,15 @@ def test_hanging_checks_leave_descriptors():
                    task=f'service {{\n name = "{name}"\n provider = "nomad"\n port = "p"\n{checks}}}', **options)
 
     agent, silent = agent_start(), SilentServer()
+    share = 64 // 3  # an eighth of the files, and three for each check
     submit('hostile', silent.port, 600, namespace='other')
-    agent.until(lambda: len(silent.connections) >= 64, 'the checks')
+    agent.until(lambda: len(silent.connections) >= share, 'the checks')
     submit('plain', Registry().server_port, 1)
     alloc = agent.wait_for_alloc('plain', 'running')
     agent.until(lambda: 'http ok' in str(agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks')), 'the check of another namespace')
-    assert len(silent.connections) == 64
+    assert len(silent.connections) == share
     silent.connections[0].close()
-    agent.until(lambda: len(silent.connections) > 64, 'a check that has waited')
+    agent.until(lambda: len(silent.connections) > share, 'a check that has waited')
     hostile_stop(agent)
 
 
