@@ -316,6 +316,9 @@ struct cli cli_service_open(struct cli *cli, const char *service, const char *ad
 void cli_service_close(struct cli *cli, struct cli *other);
 /* Quotes a word for a shell, if necessary. */
 const char *cli_shell_quote(struct cli *cli, const char *w);
+/* Quotes the first argument of a suggested command. If it begins with a dash, the result
+ * begins with "--", because a name such as -address=URL would otherwise be an option. */
+const char *cli_format_argument(struct cli *cli, const char *name);
 /* Formats the options that direct a suggested command to the agent and region of this
  * command, and to the namespace `ns`. `ns` is NULL if the suggested command needs none.
  * Each option ends with a space. */

@@ -387,7 +387,7 @@ static void put_word(struct nm_buf *buffer, const char *w)
 {
     if (*w &&
         !w[strspn(w, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-                     "-_./:=,@%+*")]) {
+                     "-_./:=,@%+")]) {
         nm_buf_puts(buffer, w);
         return;
     }
@@ -408,6 +408,12 @@ const char *cli_shell_quote(struct cli *cli, const char *w)
     w = nm_arena_str(cli->arena, nm_buf_cstr(&buffer));
     nm_buf_done(&buffer);
     return w;
+}
+
+const char *cli_format_argument(struct cli *cli, const char *name)
+{
+    return nm_arena_printf(cli->arena, "%s%s", *name == '-' && name[1] ? "-- " : "",
+                           cli_shell_quote(cli, name));
 }
 
 const char *cli_format_target(struct cli *cli, const char *ns)
@@ -443,7 +449,7 @@ const char *cli_format_command(struct cli *cli, const char *words, const char *n
 const char *cli_format_object(struct cli *cli, const char *ns, const char *name)
 {
     return nm_arena_printf(cli->arena, "%s%s", cli_format_target(cli, ns),
-                           cli_shell_quote(cli, name));
+                           cli_format_argument(cli, name));
 }
 
 void cli_print_next_page(struct cli *cli)

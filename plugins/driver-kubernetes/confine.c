@@ -525,7 +525,7 @@ static int object_confine(struct kubernetes_confinement *limits, json_t *object)
     const struct kubernetes_field *table;
 
     limits->subject = kind;
-    if (!*kind || strlen(kind) > KIND_LENGTH_MAX || strchr(kind, '.'))
+    if (!*kind || strlen(kind) > KIND_LENGTH_MAX || strpbrk(kind, ".*?[\\\"\n"))
         return nomad_fail(limits->task, -EINVAL,
                           "each object of the manifest needs a kind, such as ConfigMap");
     if (strcmp(version, "v1") != 0) {

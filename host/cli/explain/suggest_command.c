@@ -254,7 +254,9 @@ static const char *meta_options_format(struct cli *cli, const char *keys)
         keys += strspn(keys, "[ ");
         n = strcspn(keys, " ]");
         if (n)
-            text = nm_arena_printf(cli->arena, "%s -meta %.*s=...", text, (int)n, keys);
+            text =
+                nm_arena_printf(cli->arena, "%s -meta %s=...", text,
+                                cli_shell_quote(cli, nm_arena_strn(cli->arena, keys, n)));
     }
     return text;
 }

@@ -176,12 +176,18 @@ static const char *policy_add_rule(struct cli *cli, const char *rules, const cha
                                : nm_arena_printf(cli->arena, "%s    %s\n", rules, rule);
 }
 
+/* Returns the name, or a placeholder if it would widen a suggested policy. */
+static const char *policy_filter_name(const char *name)
+{
+    return strpbrk(name, "*\"\\${}\n") ? "NAME" : name;
+}
+
 static const char *volume_format_rule(struct cli *cli, const json_t *volume)
 {
     if (nm_streq(json_text(volume, "Type"), "csi"))
         return "plugin { policy = \"read\" }";
     return nm_arena_printf(cli->arena, "host_volume \"%s\" { policy = \"%s\" }",
-                           json_text(volume, "Source"),
+                           policy_filter_name(json_text(volume, "Source")),
                            json_bool(volume, "ReadOnly") ? "read" : "write");
 }
 
@@ -208,7 +214,7 @@ static void hint_rights(struct cli *cli, const json_t *job, const char *ns)
     fprintf(stderr,
             "\n==> To run this job, a token needs a policy with:\n    namespace \"%s\" { "
             "policy = \"write\"%s }\n%s",
-            ns, capabilities, rules);
+            policy_filter_name(ns), capabilities, rules);
 }
 
 /* Returns true if the request failed because the token lacks a right for this job. Other

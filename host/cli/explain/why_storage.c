@@ -68,7 +68,8 @@ static void hint_plugin_job(struct cli *cli, const char *ns, const char *job,
         fprintf(cli_hint_stream(cli),
                 "\n==> Storage plugin \"%s\": no task of its job \"%s\" is running. To "
                 "see the reason: nomad job status %s-namespace %s %s\n",
-                plugin, job, cli_format_target(cli, NULL), ns, cli_shell_quote(cli, job));
+                plugin, job, cli_format_target(cli, NULL), ns,
+                cli_format_argument(cli, job));
         ++*told;
     }
     json_decref(allocs);

@@ -116,6 +116,9 @@ const char *cli_variable_advice(struct cli *cli, const json_t *alloc, const char
     const char *all = "";
     struct missing_dependency dependency;
 
+    /* Other events can contain the output of a task or a check. */
+    if (!nm_has_prefix(text, "Missing: "))
+        return NULL;
     while ((text = missing_variable_parse_next(cli, text, &dependency)))
         all = nm_arena_printf(cli->arena, "%s%s%s", all, *all ? lead : "",
                               variable_hint_format(cli, alloc, &dependency));

@@ -21,6 +21,7 @@
 
 struct job_restart {
     struct cli *cli;
+    const json_t *job;
     int64_t batch, wait_ns;
     const char *const *groups, *const *tasks;
     size_t groups_n, tasks_n;
@@ -28,8 +29,8 @@ struct job_restart {
     bool needs_evals; /* The job is a system job; see alloc_request_replacement(). */
     struct nm_buf errors;
     size_t errors_n;
-    size_t
-        unstarted_count; /* allocations that were skipped, because no task has started */
+    size_t unstarted_count;     /* allocations whose main tasks have not started */
+    bool has_restarted_helpers; /* Lifecycle tasks of such an allocation were running. */
 };
 
 static bool list_contains(const char *const *list, size_t count, const char *text)
@@ -77,6 +78,32 @@ static bool alloc_has_only_pending_tasks(const json_t *alloc)
     return is_pending;
 }
 
+static bool task_is_main(const json_t *job, const json_t *alloc, const char *name)
+{
+    json_t *group, *task;
+    size_t i, k;
+
+    json_array_foreach (json_member(job, "TaskGroups"), i, group)
+        json_array_foreach (json_member(group, "Tasks"), k, task)
+            if (nm_streq(json_text(group, "Name"), json_text(alloc, "TaskGroup")) &&
+                nm_streq(json_text(task, "Name"), name))
+                return !*json_text(json_member(task, "Lifecycle"), "Hook");
+    return true;
+}
+
+static bool alloc_has_main_task(const json_t *job, const json_t *alloc,
+                                enum nm_state state)
+{
+    const char *name;
+    json_t *task;
+
+    json_object_foreach (json_member(alloc, "TaskStates"), name, task)
+        if (nm_state_is(json_text(task, "State"), state) &&
+            task_is_main(job, alloc, name))
+            return true;
+    return false;
+}
+
 /* Restarts each pending task by its name. As in Nomad, a request without a name succeeds
  * even if no task runs. The state can be outdated, so only the node can decide. */
 static void alloc_restart_pending(struct job_restart *restart, const json_t *alloc)
@@ -102,7 +129,7 @@ static void alloc_restart_pending(struct job_restart *restart, const json_t *all
     }
     if (is_skipped)
         cli_print_event(cli, "    ",
-                        "Skipping allocation \"%s\": its tasks wait for their start",
+                        "Skipping allocation \"%s\": its main tasks wait for their start",
                         cli_id(cli, id));
     restart->unstarted_count += is_skipped;
 }
@@ -120,6 +147,12 @@ static void alloc_restart_in_place(struct job_restart *restart, const json_t *a)
                         cli_flag(restart->cli, "all-tasks") ? "all" : "running",
                         cli_id(restart->cli, id), json_text(a, "TaskGroup"));
         restart_tasks(restart, id, NULL);
+        if (!cli_flag(restart->cli, "all-tasks") &&
+            alloc_has_main_task(restart->job, a, NM_TASK_PENDING) &&
+            !alloc_has_main_task(restart->job, a, NM_TASK_RUNNING)) {
+            restart->has_restarted_helpers = true;
+            alloc_restart_pending(restart, a);
+        }
     }
     for (size_t i = 0; i < restart->tasks_n; i++) {
         if (!json_member(json_member(a, "TaskStates"), restart->tasks[i]))
@@ -481,9 +514,10 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
         }
         errors_before = restart->errors_n;
     }
-    if (restart->unstarted_count == n)
-        return cli_fail("Nothing was restarted, because the tasks wait for their start. "
+    if (restart->unstarted_count == n && !restart->errors_n)
+        return cli_fail("%s was restarted, because the tasks wait for their start. "
                         "To see the reason: nomad job status %s",
+                        restart->has_restarted_helpers ? "No main task" : "Nothing",
                         cli_format_object(restart->cli, restart->cli->ns, job));
     if (!restart->errors_n) {
         cli_print_event(restart->cli, "==> ", "Job restart finished");
@@ -500,7 +534,7 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
                     cli_format_target(restart->cli, NULL),
                     cli_shell_quote(restart->cli,
                                     json_text(json_array_get(list, 0), "Namespace")),
-                    cli_shell_quote(restart->cli, job));
+                    cli_format_argument(restart->cli, job));
         return 0;
     }
     cli_print_event(restart->cli, "==> ", "Job restart finished with errors");
@@ -677,6 +711,7 @@ int cli_job_restart(struct cli *cli)
         else if (cli_get_newest(cli, &list, "/v1/job/%s/allocations", cli_esc(cli, id)) <
                  0)
             code = cli_fail("Error retrieving allocations: %s", cli->err.what);
+        restart.job = job;
     }
     if (code == 0 && cli_hints_enabled(cli)) {
         names_hint_unknown(list, restart.groups, restart.groups_n, false);

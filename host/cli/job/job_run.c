@@ -674,7 +674,9 @@ static void hint_child_jobs(struct cli *cli, const char *id, bool queue_ends)
             nm_state_is(json_text(j, "Status"), NM_JOB_DEAD) ||
             (queue_ends && !child_has_left_queue(j)))
             continue;
-        if (n++ < 5)
+        if (n++ == 0)
+            names = cli_format_argument(cli, json_text(j, "ID"));
+        else if (n <= 5)
             names = nm_arena_printf(cli->arena, "%s %s", names,
                                     cli_shell_quote(cli, json_text(j, "ID")));
     }
@@ -684,7 +686,7 @@ static void hint_child_jobs(struct cli *cli, const char *id, bool queue_ends)
             stderr,
             "    %zu of its runs %s still active. To stop %s: nomad job stop %s%s%s\n", n,
             n == 1 ? "is" : "are", n == 1 ? "it" : "them",
-            cli_format_target(cli, cli->ns), names + 1, n > 5 ? " ..." : "");
+            cli_format_target(cli, cli->ns), names, n > 5 ? " ..." : "");
 }
 
 static int job_stop_by_argument(struct cli *cli, const char *arg)

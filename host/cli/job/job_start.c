@@ -35,7 +35,7 @@ static bool job_hint_stopped(struct cli *cli, const char *job_id)
                 "start it: nomad job start %s-namespace %s %s\n",
                 job_id, cli_format_target(cli, NULL),
                 cli_shell_quote(cli, json_text(status, "Namespace")),
-                cli_shell_quote(cli, job_id));
+                cli_format_argument(cli, job_id));
     json_decref(status);
     return is_stopped;
 }

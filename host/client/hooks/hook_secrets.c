@@ -209,8 +209,8 @@ static char *secrets_describe_missing(struct secrets_hook *hook)
                            "names can contain only letters, digits and - _ ~ /",
                            path, ns);
     return nm_asprintf("the variable \"%s\" does not exist in namespace \"%s\"; create "
-                       "it: nomad var put -namespace %s %s KEY=VALUE",
-                       path, ns, ns, path);
+                       "it: nomad var put -namespace %s %s%s KEY=VALUE",
+                       path, ns, ns, *path == '-' ? "-- " : "", path);
 }
 
 static void secrets_on_variable(const struct nm_error *error, void *resp, void *arg)

@@ -30,7 +30,8 @@ export const paths = {
 
 // Shows a command for an object in the region of the page. Without `namespace`, the command needs none.
 export const command = (words, id, namespace) => h('code', {}, ['nomad', words, ...[
-  ...(session.region ? ['-region', session.region] : []), ...(namespace ? ['-namespace', namespace] : []), id,
+  ...(session.region ? ['-region', session.region] : []), ...(namespace ? ['-namespace', namespace] : []),
+  ...(id.startsWith('-') ? ['--'] : []), id, // A name such as -address=URL must not become an option.
 ].map(format.quoteForShell)].join(' '));
 
 export const link = (href, ...kids) => h('a', { href }, ...kids);

@@ -30,6 +30,22 @@ static bool patterns_match(const nomad_strings *patterns, const char *text)
     return false;
 }
 
+/* Returns true if the text would allow more than itself in a list of patterns. */
+static bool text_is_pattern(const char *text)
+{
+    return strpbrk(text, "*?[\\\"\n") != NULL;
+}
+
+/* Refuses such a text without the usual advice to add it to the setting. */
+static int pattern_refuse(struct nomad_task *task, const char *setting)
+{
+    return nomad_fail(task, -EPERM,
+                      "a value with a pattern or a quote is not allowed by %s of the "
+                      "agent's plugin \"%s\": do not copy it there, because it can allow "
+                      "other values too",
+                      setting, nomad_plugin.name);
+}
+
 static bool names_contain(const char *const *names, size_t count, const char *name)
 {
     for (size_t i = 0; i < count; i++)
@@ -166,6 +182,8 @@ int rights_check_device(struct nomad_task *task, const nomad_strings *allowed,
 {
     if ((*path == '/' || device_is_cdi_name(path)) && patterns_match(allowed, path))
         return 0;
+    if (text_is_pattern(path))
+        return pattern_refuse(task, "allow_devices");
     return nomad_fail(task, -EPERM,
                       "the device \"%s\" is not allowed: add it to allow_devices of the "
                       "agent's plugin \"%s\"",
@@ -302,7 +320,9 @@ static int registry_check(struct nomad_task *task, bool hardened,
     if (allowed->n) /* an IPv6 address does not match itself as a pattern */
         is_allowed =
             list_contains(allowed, registry) || patterns_match(allowed, registry);
-    if (!is_allowed)
+    if (!is_allowed && text_is_pattern(registry + (*registry == '[')))
+        code = pattern_refuse(task, "allow_registries");
+    else if (!is_allowed)
         code = nomad_fail(task, -EPERM,
                           "the registry \"%s\" is not allowed: list it, and all other "
                           "registries of your jobs, in allow_registries of the agent's "
@@ -452,9 +472,13 @@ static int security_check(const struct option_value *value, const char *prefix)
 
     if (asprintf(&option, "%s%s", prefix, value->text) < 0)
         abort();
-    if (strcmp(option, "no-new-privileges") != 0 &&
-        fnmatch("no-new-privileges[:=]true", option, 0) != 0 &&
-        !patterns_match(&value->rights->allow_security_opts, option))
+    if (!strcmp(option, "no-new-privileges") ||
+        fnmatch("no-new-privileges[:=]true", option, 0) == 0 ||
+        patterns_match(&value->rights->allow_security_opts, option))
+        code = 0;
+    else if (text_is_pattern(option))
+        code = pattern_refuse(value->task, "allow_security_opts");
+    else
         code = nomad_fail(value->task, -EPERM,
                           "the security option \"%s\" is not allowed: add it to "
                           "allow_security_opts of the agent's plugin \"%s\"",
@@ -557,7 +581,11 @@ static int network_owner_check(const struct option_value *value)
         return 0;
     if (asprintf(&entry, "%s/%s", namespace, network) < 0)
         abort();
-    if (!patterns_match(&rights->allow_networks, entry))
+    if (patterns_match(&rights->allow_networks, entry))
+        code = 0;
+    else if (text_is_pattern(entry))
+        code = pattern_refuse(value->task, "allow_networks");
+    else
         code = nomad_fail(value->task, -EPERM,
                           "%s = \"%s\" is not allowed: add \"%s\" to allow_networks of "
                           "the agent's plugin \"%s\"",

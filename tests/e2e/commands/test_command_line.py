@@ -215,6 +215,29 @@ def test_restart_of_pending_tasks(agent):
     agent.until(lambda: task()['State'] == 'running', 'the restart')
 
 
+def test_restart_with_a_sidecar_and_a_pending_main_task(agent):
+    side = 'task "side" {\n driver = "raw_exec"\n lifecycle {\n hook = "prestart"\n sidecar = true\n }\n config {\n command = "/bin/sleep"\n args = ["900"]\n }\n }'
+    job = JOB % ('waits', 'service', '', 'update {\n max_parallel = 0\n }\n' + side, 'exec sleep 900')
+    agent.cli('job', 'run', '-detach', agent.job_file(with_template(job, '{{ with nomadVar "nomad/jobs/waits" }}{{ .k }}{{ end }}')))
+    agent.until(lambda: 'Missing: ' in json.dumps(agent.allocs('waits')), 'the waiting task')
+    check_contains(agent.cli('job', 'restart', '-yes', 'waits', code=1), 'No main task was restarted')
+
+
+def test_names_in_a_job_do_not_change_suggested_commands(agent):
+    """As an option, the name of this job would send the operator's token to another address."""
+    name = '-address=elsewhere:1'
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB % (name, 'batch', 'parameterized {\n meta_required = ["a;reboot"]\n }', '', 'true')))
+    check_contains(cli_with_hints(agent, 'job', 'dispatch', '--', name, code=1), "-meta 'a;reboot'=...")
+    check_contains(cli_with_hints(agent, 'alloc', 'status', '--', name, code=1), f'nomad job allocs -- {name}')
+
+
+def test_error_of_a_task_is_not_read_as_a_missing_variable(agent):
+    job = JOB % ('sly', 'batch', '', NEVER_AGAIN, 'true')
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace('/bin/sh', '/nomad.var.block(db) (Permission denied')))
+    agent.wait_for_alloc('sly', 'failed')
+    check_lacks(cli_with_hints(agent, 'job', 'status', 'sly'), 'acl policy apply')
+
+
 def test_hint_for_failed_allocations_spares_the_running_ones(agent):
     script = '[ $NOMAD_ALLOC_INDEX = 0 ] && exec sleep 900'
     file = agent.job_file(JOB % ('work', 'batch', '', 'count = 2\n' + NEVER_AGAIN, script))
@@ -1191,6 +1214,8 @@ def test_hints_for_missing_rights():
     file = agent.job_file(JOB % ('j', 'service', '', '', LIVE))
     check_contains(cli_with_hints(agent, 'job', 'run', file, code=1, NOMAD_TOKEN=guest), 'namespace "default" { policy = "write" }')
     volume = 'volume "v" {\n type = "host"\n source = "data"\n read_only = true\n }'
+    sly = agent.job_file(JOB % ('sly', 'service', '', volume.replace('"data"', '"*"'), LIVE))
+    check_contains(cli_with_hints(agent, 'job', 'run', sly, code=1, NOMAD_TOKEN=guest), 'host_volume "NAME"')
     more = ('job', 'run', '-detach', '-policy-override', agent.job_file(JOB % ('more', 'service', '', volume, LIVE)))
     rules = re.search(r'a policy with:\n((?:    .*\n)+)', cli_with_hints(agent, *more, code=1, NOMAD_TOKEN=guest))[1]
     agent.put('/v1/acl/policy/hint', {'Name': 'hint', 'Rules': rules})

@@ -64,6 +64,9 @@ def test_waiting_job_has_no_past_failure():
     counts = browser.js('''return import(new URL("components.js", document.querySelector("script[src]").src))
         .then(({ currentCounts }) => [{ running: 1, starting: 1, failed: 7 }, { failed: 7 }].map((all) => currentCounts("service", all)))''')
     expect_equal(counts, [{'running': 1, 'starting': 1}, {'failed': 7}], 'the counts of a service')
+    words = browser.js('''return import(new URL("components.js", document.querySelector("script[src]").src))
+        .then(({ command }) => JSON.stringify(command("job status", "-address=elsewhere")))''')
+    expect_equal("-- '-address=elsewhere'" in words, True, f'the end of the options in {words}')
 
 
 def test_page_hides_neither_runs_nor_unreadable_checks():

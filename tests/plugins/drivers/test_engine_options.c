@@ -80,6 +80,11 @@ static const struct attack {
     { "mount*.driver_config.options", "device=/", "cannot mount volume", "volume" },
     { "network_mode", "container:other", "allow_privileged", NULL },
     { "network_mode", "bank", "bank", NULL },
+#ifdef DRIVER_docker
+    { "network_mode", "*", "do not copy", NULL },
+#endif
+    { "security_opt", "*", "do not copy", NULL },
+    { "devices.host_path", "/dev/*", "do not copy", NULL },
     { "sysctl", "net.ipv4.ip_forward=0", "sysctl for the network", NULL },
     { "sysctl", "net.ipv4.tcp_congestion_control=bbr", "allow_sysctls", NULL },
     { "sysctl", "net.ipv4.conf.all.route_localnet=1", "allow_sysctls", NULL },

@@ -591,6 +591,7 @@ static void objects_without_a_rule_are_rejected(void **state)
         { "", "{apiVersion: networking.k8s.io/v1, kind: Ingress}",
           "unchecked_kinds = [\"Ingress.networking.k8s.io\"]" },
         { "", "{apiVersion: networking.k8s.io/v1, kind: Set}", "unchecked_kinds" },
+        { "", "{apiVersion: apps/v1, kind: '*'}", "needs a kind" },
         { "", "{apiVersion: apps/v1, kind: Service}", "unchecked_kinds" },
         { "", "{apiVersion: apps/v1, kind: Set, spec: {any: 1}}", NULL },
         { "", "{apiVersion: apps/../v1, kind: Set}", "is not valid" },

@@ -63,6 +63,7 @@ static void words_are_quoted_for_the_shell(void **state)
     assert_string_equal(cli_shell_quote(&cli, "a b"), "'a b'");
     assert_string_equal(cli_shell_quote(&cli, "it's"), "'it'\\''s'");
     assert_string_equal(cli_shell_quote(&cli, ""), "''");
+    assert_string_equal(cli_shell_quote(&cli, "*"), "'*'");
     nm_arena_free(cli.arena);
 }
 
