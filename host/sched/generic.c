@@ -571,6 +571,13 @@ static bool placement_try(struct sched_context *context,
     if (other) {
         nm_arena_keep(context->arena, nm_arena_of(other));
         tg = sched_group(other, tg->name);
+        /* The stored count of a version lacks the allocations of a failover. */
+        if (tg->count < placement->tg->count && jobspec_has_failover(context->job)) {
+            struct nm_task_group *more = NM_SHALLOW(context->arena, nm_task_group, tg);
+
+            more->count = placement->tg->count;
+            tg = more;
+        }
         deployment =
             placement->keeps_deployment
                 ? nm_arena_str(context->arena, nm_s(placement->prev->deployment_id))

@@ -228,7 +228,8 @@ struct node_selector *selector_get(struct sched_context *context,
         job_allocs_load(context, job);
     allocs = job_allocs_get_group(context, tg->name);
     for (selector = allocs->selectors; selector; selector = selector->next_of_group) {
-        if (selector->request.job == job && selector->request.tg == tg)
+        /* The copies of a version's group differ only in the count, for a failover. */
+        if (selector->request.job == job && selector->request.tg->count == tg->count)
             return selector;
     }
     ctx_count_work(context, WORK_PREPARE);

@@ -41,6 +41,8 @@ struct group_progress {
         *earlier_version; /* the version that `earlier_results` describes */
     nomad_map earlier_results;
     bool awaits_promotion; /* only for groups of the evaluated job */
+    /* The index of the failover that adds allocations to the count 0; otherwise 0. */
+    uint64_t failover_index;
 };
 
 struct job_progress {
@@ -276,7 +278,9 @@ static void progress_count_alloc(struct sched_context *context,
 
         group_progress->live++;
         group_progress->outdated += !current;
-        if (!current && progress_needs_update(context, progress, group_progress->tg))
+        /* A failover runs the stable version while an update is held. */
+        if (!current && !group_progress->failover_index &&
+            progress_needs_update(context, progress, group_progress->tg))
             return;
         /* The update of another job can still be rejected while it has only canaries. */
         if (progress->job != context->job && !progress->system &&
@@ -336,6 +340,28 @@ static void progress_read_order(struct sched_context *context,
                  nm_state_is(stored->state, NM_ORDER_EXPIRED))
             group_progress->obstacle = "its schedule has ended";
         ctx_count_work(context, WORK_VISIT);
+    }
+}
+
+/* Marks the groups that have allocations only because of a failover. */
+static void progress_read_failover(struct sched_context *context,
+                                   struct job_progress *progress)
+{
+    const struct nm_job *job = progress->job;
+    const struct nm_job_failover *failover =
+        store_job_failover(context->st, job->namespace, job->id);
+    int64_t *shares;
+
+    if (!failover)
+        return;
+    shares = NM_GET_N(context->scratch, job->task_groups.n + 1, int64_t);
+    jobspec_failover_shares(job, &failover->regions, job->region, shares);
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *tg = job->task_groups.v[i];
+        struct group_progress *group = nm_map_get(progress->groups, tg->name);
+
+        if (!tg->count && shares[i])
+            group->failover_index = failover->modify_index;
     }
 }
 
@@ -411,6 +437,7 @@ static struct job_progress *progress_new(struct sched_context *context,
         nm_map_put(progress->groups, group_progress->tg->name, group_progress);
         ctx_count_work(context, WORK_VISIT);
     }
+    progress_read_failover(context, progress);
     progress->succeeded = nm_map_new();
     if (job != context->job) /* A job can depend on many jobs with long histories. */
         store_iter_set_transient(&it);
@@ -475,6 +502,14 @@ bool dependency_group_has_begun(struct sched_context *context, const char *group
     return progress->live > progress->outdated || progress->complete;
 }
 
+bool dependency_group_awaits_failover(struct sched_context *context, const char *group)
+{
+    const struct group_progress *progress =
+        nm_map_get(progress_get(context, "")->groups, group);
+
+    return !progress->live && progress->newest_index < progress->failover_index;
+}
+
 bool dependency_group_is_outdated(struct sched_context *context, const char *group)
 {
     const struct group_progress *progress =
@@ -530,6 +565,9 @@ static void verdict_add_group(const struct job_progress *progress,
      */
     if (group_progress->awaits_promotion)
         wanted = NM_MIN(wanted, NM_MAX(group_progress->live, 1));
+    /* The region can lack the capacity for a whole failover. That must not block it. */
+    if (group_progress->failover_index)
+        wanted = NM_MAX(group_progress->live, 1);
     if (nm_streq(condition, "started"))
         reached += group_progress->running + group_progress->exited;
     else if (nm_streq(condition, "healthy"))

@@ -328,6 +328,47 @@ static bool group_keeps_state(struct order_decision *decision,
             (!context->batch && dependency_group_has_begun(context, was->name)));
 }
 
+static bool group_starts_for_failover(struct sched_context *context,
+                                      const struct nm_task_group *tg)
+{
+    return !tg->count && (tg->depends_on.n || context->job->depends_on.n) &&
+           jobspec_has_failover(context->job) &&
+           dependency_group_awaits_failover(context, tg->name);
+}
+
+/* Returns true if a released group must wait again. A standby region releases its groups
+ * while their dependencies have no allocations. If the failover cannot meet a dependency,
+ * for example a job that was stopped since, the group stays released. */
+static bool group_waits_again(struct sched_context *context,
+                              const struct nm_task_group *tg,
+                              const struct nm_group_order *was)
+{
+    const nm_list *lists[] = { &context->job->depends_on, &tg->depends_on };
+    const struct nm_job *released = group_find_released_version(context, tg, was, NULL);
+    bool waits = false;
+
+    /* A held update can add a dependency on a group that the failover does not start. */
+    if (released &&
+        !dependencies_are_equal(&sched_group(released, tg->name)->depends_on, lists[1]))
+        return false;
+    for (size_t i = 0; i < NM_COUNT(lists); i++) {
+        for (uint32_t k = 0; k < lists[i]->n; k++) {
+            const struct nm_dependency *dependency = lists[i]->v[k];
+            const char *state = dependency_check(context, dependency)->state;
+            const char *id =
+                nm_empty(dependency->job) ? context->job->id : dependency->job;
+
+            if (nm_state_is(state, NM_DEPENDENCY_MET))
+                continue;
+            if (!nm_state_is(state, NM_DEPENDENCY_WAITING) ||
+                !store_job_failover(context->st, context->job->namespace, id))
+                return false;
+            waits = true;
+        }
+    }
+    return waits;
+}
+
 /* Sets the results of a released group. A preview has none, because the caller of
  * Job.Plan does not need the right to read jobs. */
 static void group_set_results(struct order_decision *decision,
@@ -354,9 +395,12 @@ static struct nm_group_order *group_decide(struct order_decision *decision, uint
     const struct nm_group_order *was =
         order_find_group(context, decision->stored, tg->name, at);
     struct nm_group_order *order = NM_NEW(context->arena, nm_group_order);
-    bool decides;
+    bool is_failover = group_starts_for_failover(context, tg), decides;
 
     if (was && !group_keeps_state(decision, tg, was))
+        was = NULL;
+    if (is_failover && was && group_order_is_released(was) &&
+        group_waits_again(context, tg, was))
         was = NULL;
     order->name = tg->name;
     order->state = nm_state_text(NM_ORDER_RELEASED);
@@ -366,6 +410,9 @@ static struct nm_group_order *group_decide(struct order_decision *decision, uint
                                                                     : context->in->now_ns;
     group_check_dependencies(context, &context->job->depends_on, decides, order);
     group_check_dependencies(context, &tg->depends_on, decides, order);
+    /* A stored failure would also block all later failovers. */
+    if (is_failover && decides && nm_state_is(order->state, NM_ORDER_FAILED))
+        order->state = nm_state_text(NM_ORDER_WAITING);
     /* If a retry fails again, that is a new failure: it gets a new `since`, so that the
      * leader stores it. */
     if (was && nm_streq(was->state, order->state) &&

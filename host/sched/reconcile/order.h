@@ -59,6 +59,9 @@ struct nm_dependency_status *dependency_check(struct sched_context *context,
 /* Returns true if an allocation of this group of the evaluated job proves that the group
  * was released earlier. */
 bool dependency_group_has_begun(struct sched_context *context, const char *group);
+/* Returns true if this group of the evaluated job has the count 0, and a failover that
+ * adds allocations to it has not started any yet. */
+bool dependency_group_awaits_failover(struct sched_context *context, const char *group);
 /* Returns true if this group of the evaluated job runs or restores an older release. */
 bool dependency_group_is_outdated(struct sched_context *context, const char *group);
 /* Returns true if all allocations of a batch group of the evaluated job have terminated

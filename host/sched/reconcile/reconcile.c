@@ -220,6 +220,19 @@ static const char *deployment_find_cancellation(struct sched_context *ctx,
     return reason;
 }
 
+/* Returns true if a failover in a standby region runs an earlier release of the group. */
+static bool group_keeps_release(const struct sched_context *ctx,
+                                const struct nm_task_group *tg,
+                                const struct nm_group_order *order)
+{
+    const struct nm_job *released;
+
+    if (tg->count || !jobspec_has_failover(ctx->job))
+        return false;
+    released = group_find_released_version(ctx, tg, order, NULL);
+    return released && released != ctx->job;
+}
+
 /* Returns true if a failed deployment must not block a group that has started again
  * since. A rejected update stays rejected while any group has an earlier release.
  * A group that the operator has rejected before its first start does not start again. */
@@ -238,6 +251,7 @@ static bool deployment_failure_is_obsolete(struct sched_context *ctx,
             nm_dict_get(&deployment->task_groups, order->name);
 
         is_outdated |= dependency_group_is_outdated(ctx, order->name);
+        is_outdated |= group_keeps_release(ctx, ctx->job->task_groups.v[i], order);
         starts_again |= state && (state->placed_allocs || !is_rejected) &&
                         !nm_state_is(order->state, NM_ORDER_FAILED) &&
                         !group_order_is_closed(order) &&

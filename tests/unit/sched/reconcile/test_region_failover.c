@@ -33,7 +33,8 @@ static void set_lost_region(struct world *world, const char *region)
     failover->job_id = "j";
     if (region)
         nm_strings_push(nm_arena_of(failover), &failover->regions, region);
-    store_begin(world->st, ++world->index);
+    failover->modify_index = ++world->index;
+    store_begin(world->st, world->index);
     store_put(world->st, STORE_JOB_FAILOVERS, failover);
     store_end(world->st);
     nm_unref(failover);
@@ -126,31 +127,167 @@ static void a_held_update_does_not_prevent_the_failover(void **state)
     }
 }
 
+static void start_rollout(struct world *world)
+{
+    _cleanup_unref_ struct nm_rollout *rollout = NM_MAKE(nm_rollout);
+
+    rollout->namespace = "default";
+    rollout->job_id = "j";
+    rollout->version = store_job(world->st, "default", "j")->version;
+    store_begin(world->st, ++world->index);
+    store_put(world->st, STORE_ROLLOUTS, rollout);
+    store_end(world->st);
+    world_evaluate_job(world, "job-register");
+}
+
+/* Replaces the job by a stable version, and that by an update that waits for a region. */
+static void hold_update(struct world *world, struct nm_job *job)
+{
+    job->stable = true;
+    world_put_job(world, job);
+    job = world_copy_job(world);
+    job->stable = false;
+    job_task(job)->resources->memory_mb++;
+    world_put_job(world, job);
+    start_rollout(world);
+}
+
 /* The stable version has the count 0, and one node must take several allocations. */
 static void a_standby_region_places_all_during_an_update(void **state)
 {
-    _cleanup_unref_ struct nm_rollout *rollout = NM_MAKE(nm_rollout);
     struct world world;
-    struct nm_job *job;
 
     (void)state;
     world_init(&world);
     world_add_nodes(&world, 1);
     register_job(&world, 0);
+    hold_update(&world, world_copy_job(&world));
+
+    set_lost_region(&world, "east");
+    world_evaluate_job(&world, "region-failover");
+    assert_int_equal(world.out.placed.n, 3);
+    assert_true(world_find_alloc(&world, 2)->job->stable);
+    world_done(&world);
+}
+
+static void a_standby_region_follows_spread_targets_during_an_update(void **state)
+{
+    struct nm_spread_target *target;
+    struct nm_spread *spread;
+    struct nm_arena *arena;
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_init(&world);
+    world_put_node(&world, node_new("a"));
+    world_put_node(&world, node_new("b"));
+    register_job(&world, 0);
     job = world_copy_job(&world);
-    job->stable = true;
-    world_put_job(&world, job);
+    arena = nm_arena_of(job);
+    target = NM_NEW(arena, nm_spread_target);
+    target->value = "b";
+    target->percent = 100;
+    spread = NM_NEW(arena, nm_spread);
+    spread->attribute = "${node.unique.id}";
+    spread->weight = 100;
+    nm_list_push(arena, &spread->spread_target, target);
+    nm_list_push(arena, &job->spreads, spread);
+    hold_update(&world, job);
+
+    set_lost_region(&world, "east");
+    world_evaluate_job(&world, "region-failover");
+    assert_int_equal(world_count_on_node(&world, "b"), 3);
+    assert_true(world_find_alloc(&world, 2)->job->stable);
+    world_done(&world);
+}
+
+/* The dependency runs the stable version, which must be enough for the next group. */
+static void check_order_during_an_update(bool has_failed)
+{
+    struct nm_dependency *dependency;
+    struct nm_task_group *after;
+    struct nm_job_order *order;
+    struct nm_arena *arena;
+    struct world world;
+    struct nm_job *job;
+
+    world_init(&world);
+    world_add_nodes(&world, 3);
+    register_job(&world, 0);
     job = world_copy_job(&world);
-    job->stable = false;
-    job_task(job)->resources->memory_mb++;
+    arena = nm_arena_of(job);
+    after = NM_COPY(arena, nm_task_group, job_group(job));
+    after->name = "after";
+    dependency = NM_NEW(arena, nm_dependency);
+    dependency->group = "g";
+    dependency->condition = "started";
+    nm_list_push(arena, &after->depends_on, dependency);
+    nm_list_push(arena, &job->task_groups, after);
+    hold_update(&world, job);
+    if (has_failed) {
+        _cleanup_unref_ struct nm_deployment *deployment =
+            NM_COPY(NULL, nm_deployment, world_latest_deployment(&world));
+
+        deployment->status = "failed";
+        deployment->modify_time = world.now;
+        store_put_deployment(world.st, ++world.index, deployment);
+    }
+
+    for (int i = 0; i < 2; i++) {
+        order = NM_COPY(NULL, nm_job_order, world.out.order);
+        store_begin(world.st, ++world.index);
+        store_put(world.st, STORE_JOB_ORDERS, order);
+        store_end(world.st);
+        nm_unref(order);
+        world.now += NM_SECOND;
+        if (i == 0)
+            set_lost_region(&world, "east");
+        world_evaluate_job(&world, "region-failover");
+        assert_int_equal(world.out.placed.n, 3);
+        assert_true(world_find_alloc(&world, 2)->job->stable);
+        world_report_all(&world, "running");
+    }
+    assert_int_equal(world_count_running(&world), 6);
+    world_done(&world);
+}
+
+static void a_standby_region_keeps_the_order_during_an_update(void **state)
+{
+    (void)state;
+    check_order_during_an_update(false);
+    check_order_during_an_update(true);
+}
+
+static void a_failover_ignores_a_dependency_that_a_held_update_adds(void **state)
+{
+    struct nm_dependency *dependency;
+    struct nm_task_group *before;
+    struct nm_job_order *order;
+    struct nm_arena *arena;
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_init(&world);
+    world_add_nodes(&world, 3);
+    register_job(&world, 0);
+    hold_update(&world, world_copy_job(&world));
+    job = world_copy_job(&world);
+    arena = nm_arena_of(job);
+    before = NM_COPY(arena, nm_task_group, job_group(job));
+    before->name = "before";
+    dependency = NM_NEW(arena, nm_dependency);
+    dependency->group = "before";
+    nm_list_push(arena, &job_group(job)->depends_on, dependency);
+    nm_list_push(arena, &job->task_groups, before);
     world_put_job(&world, job);
-    rollout->namespace = "default";
-    rollout->job_id = "j";
-    rollout->version = store_job(world.st, "default", "j")->version;
+    start_rollout(&world);
+    order = NM_COPY(NULL, nm_job_order, world.out.order);
     store_begin(world.st, ++world.index);
-    store_put(world.st, STORE_ROLLOUTS, rollout);
+    store_put(world.st, STORE_JOB_ORDERS, order);
     store_end(world.st);
-    world_evaluate_job(&world, "job-register");
+    nm_unref(order);
 
     set_lost_region(&world, "east");
     world_evaluate_job(&world, "region-failover");
@@ -186,6 +323,9 @@ int main(void)
         cmocka_unit_test(a_region_without_allocations_helps),
         cmocka_unit_test(a_held_update_does_not_prevent_the_failover),
         cmocka_unit_test(a_standby_region_places_all_during_an_update),
+        cmocka_unit_test(a_standby_region_follows_spread_targets_during_an_update),
+        cmocka_unit_test(a_standby_region_keeps_the_order_during_an_update),
+        cmocka_unit_test(a_failover_ignores_a_dependency_that_a_held_update_adds),
         cmocka_unit_test(a_deployment_ends_after_the_region_is_back),
     };
 
