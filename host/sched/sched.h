@@ -181,6 +181,10 @@ void sched_inflight_remove(struct sched *sched, const struct nm_plan *plan,
  * the entry with the replacement is missing, the evaluation runs again and uses this
  * function to find the allocations that still need a replacement. */
 bool sched_stop_needs_replacement(const struct nm_alloc *stop);
+/* Returns the count of a group of the job, plus the allocations that this region runs for
+ * unreachable regions. During a failover, the cost grows with the number of groups. */
+int64_t sched_get_group_count(const struct store *store, const struct nm_job *job,
+                              const struct nm_task_group *group);
 /* Returns true if the allocation was lost, moved or preempted, or has failed, and `job`,
  * the newest version, still lacks its replacement. */
 bool sched_alloc_awaits_replacement(const struct store *store,

@@ -75,27 +75,23 @@ bool sched_alloc_was_interrupted(const struct nm_alloc *alloc)
            nm_streq(alloc->desired_description, WHY_TAINTED);
 }
 
-/* Returns true if the name of the allocation is within the count of its group, including
- * the allocations that a failover adds. */
-static bool alloc_is_within_count(const struct store *store, const struct nm_alloc *alloc,
-                                  const struct nm_job *job,
-                                  const struct nm_task_group *group)
+int64_t sched_get_group_count(const struct store *store, const struct nm_job *job,
+                              const struct nm_task_group *group)
 {
-    int64_t index = sched_alloc_index(alloc->name);
-    const struct nm_job_failover *failover;
+    const struct nm_job_failover *failover =
+        store_job_failover(store, job->namespace, job->id);
     _cleanup_free_ int64_t *shares = NULL;
+    int64_t count = group->count;
 
-    if (index < group->count)
-        return true;
-    failover = store_job_failover(store, job->namespace, job->id);
     if (!failover)
-        return false;
+        return count;
     shares = nm_alloc(job->task_groups.n * sizeof *shares);
     jobspec_failover_shares(job, &failover->regions, job->region, shares);
     for (uint32_t i = 0; i < job->task_groups.n; i++)
-        if (job->task_groups.v[i] == group)
-            return index - group->count < shares[i];
-    return false;
+        if (job->task_groups.v[i] == group &&
+            __builtin_add_overflow(count, shares[i], &count))
+            return INT64_MAX;
+    return count;
 }
 
 bool sched_alloc_awaits_replacement(const struct store *store,
@@ -103,11 +99,14 @@ bool sched_alloc_awaits_replacement(const struct store *store,
                                     const struct nm_job *job)
 {
     const struct nm_task_group *group;
+    int64_t index;
 
     if (!sched_alloc_terminal(alloc) || !nm_empty(alloc->next_allocation))
         return false;
     group = sched_group(job, alloc->task_group);
-    if (!group || !alloc_is_within_count(store, alloc, job, group))
+    index = sched_alloc_index(alloc->name);
+    if (!group ||
+        (index >= group->count && index >= sched_get_group_count(store, job, group)))
         return false;
     if (nm_streq(job->type, "system"))
         return (!sched_alloc_server_terminal(alloc) ||

@@ -28,7 +28,6 @@
 
 #include "base/logging/log.h"
 #include "base/memory/hash.h"
-#include "server/deployment/failover.h"
 #include "server/deployment/survey.h"
 #include "server/object_lock.h"
 #include "server/walk.h"
@@ -171,7 +170,7 @@ static bool job_has_outdated_alloc(const struct store *store, const struct nm_jo
 
         if (row->is_terminal && !sched_alloc_awaits_replacement(store, alloc, job))
             continue;
-        if (group && !group->count && !failover_get_count(store, job, group))
+        if (group && !group->count && !sched_get_group_count(store, job, group))
             continue; /* the allocation is stopped, not updated */
         if (!own || own->version == job->version)
             continue;

@@ -27,7 +27,6 @@
  */
 #include "server/internal.h"
 #include "server/census.h"
-#include "server/deployment/failover.h"
 #include "server/deployment/survey.h"
 #include "server/watchers.h"
 
@@ -249,7 +248,7 @@ static void job_choose_allocs(struct drain_pass *pass)
 
         if (!tally->broken.n && !tally->drainable.n)
             continue;
-        staying = failover_get_count(pass->store, pass->j, group) -
+        staying = sched_get_group_count(pass->store, pass->j, group) -
                   (group->migrate ? group->migrate->max_parallel : 1);
         moves = tally->settled - staying;
         for (uint32_t k = 0; k < tally->broken.n && moves > 0; k++, moves--)

@@ -22,7 +22,6 @@
  *      leader or no ready client, so such a region counts as unreachable. */
 #include "rpc/rpc.h"
 #include "jobspec/jobspec.h"
-#include "server/deployment/failover.h"
 #include "server/internal.h"
 #include "server/watchers.h"
 
@@ -272,25 +271,6 @@ static bool region_runs_job(struct failover_job *job, const char *region)
 }
 
 /* ---- jobs -------------------------------------------------------------------------- */
-int64_t failover_get_count(const struct store *store, const struct nm_job *job,
-                           const struct nm_task_group *group)
-{
-    const struct nm_job_failover *failover =
-        store_job_failover(store, job->namespace, job->id);
-    _cleanup_free_ int64_t *shares = NULL;
-    int64_t count = group->count;
-
-    if (!failover)
-        return count;
-    shares = nm_alloc(job->task_groups.n * sizeof *shares);
-    jobspec_failover_shares(job, &failover->regions, job->region, shares);
-    for (uint32_t i = 0; i < job->task_groups.n; i++)
-        if (job->task_groups.v[i] == group &&
-            __builtin_add_overflow(count, shares[i], &count))
-            return INT64_MAX;
-    return count;
-}
-
 static void watched_remove(struct failover_job *job)
 {
     struct failover_watcher *watcher = job->watcher;

@@ -62,7 +62,6 @@
 
 #include "base/logging/log.h"
 #include "jobspec/jobspec.h"
-#include "server/deployment/failover.h"
 #include "server/internal.h"
 #include "server/object_lock.h"
 #include "server/watchers.h"
@@ -272,7 +271,8 @@ static bool alloc_expects_successor(const struct store *store,
         return false;
     /* A promoted canary or a new start of the job fills the group without a successor. */
     return nm_streq(job->type, "sysbatch") || counts->queued ||
-           counts->starting + counts->running < failover_get_count(store, job, group) ||
+           counts->starting + counts->running <
+               sched_get_group_count(store, job, group) ||
            (deployment && fsm_deployment_is_active(deployment));
 }
 
