@@ -4,6 +4,8 @@
 
 #include <ctype.h>
 
+#include "jobspec/variable_path.h"
+
 /* A part of "Missing: nomad.var.block(a/b@default.global) (Permission denied), ...". */
 struct missing_dependency {
     const char *path, *ns;
@@ -78,15 +80,6 @@ static const char *policy_command_format(struct cli *cli, const json_t *alloc,
         policy_name(cli, dependency->path, rules, job_options));
 }
 
-/* Returns true if the text is a plain name. The author of the job chooses it, and a
- * pattern or a quote would widen the suggested policy. */
-static bool name_is_plain(const char *text)
-{
-    while (isalnum((unsigned char)*text) || (*text && strchr("-_~/", *text)))
-        text++;
-    return !*text;
-}
-
 static const char *variable_hint_format(struct cli *cli, const json_t *alloc,
                                         const struct missing_dependency *dependency)
 {
@@ -94,7 +87,9 @@ static const char *variable_hint_format(struct cli *cli, const json_t *alloc,
     json_t *found = NULL;
     int r;
 
-    if (!name_is_plain(dependency->path) || !name_is_plain(dependency->ns))
+    /* The job chooses the names. A pattern or a quote would widen the policy. */
+    if (!jobspec_has_only_path_characters(dependency->path) ||
+        !jobspec_has_only_path_characters(dependency->ns))
         return "No variable can have this name. Use only letters, digits and - _ ~ / in "
                "the template's path.";
     if (dependency->denied)

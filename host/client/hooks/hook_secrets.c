@@ -26,6 +26,7 @@
 #include "client/state/alloc_memory.h"
 #include "client/template/template_hook.h"
 #include "jobspec/fixed_names.h"
+#include "jobspec/variable_path.h"
 
 #define FETCH_TIME (30 * NM_SECOND)
 #define FETCH_RETRY_NS NM_SECOND /* pause before a secret is requested again */
@@ -200,11 +201,9 @@ static bool secrets_schedule_retry(struct secrets_hook *hook)
  * names, so the error contains a command only if a shell cannot interpret them. */
 static char *secrets_describe_missing(struct secrets_hook *hook)
 {
-    static const char plain[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~/";
     const char *path = secrets_current(hook)->path, *ns = secrets_namespace(hook);
 
-    if (path[strspn(path, plain)] || ns[strspn(ns, plain)])
+    if (!jobspec_has_only_path_characters(path) || !jobspec_has_only_path_characters(ns))
         return nm_asprintf("the variable \"%s\" does not exist in namespace \"%s\": "
                            "names can contain only letters, digits and - _ ~ /",
                            path, ns);

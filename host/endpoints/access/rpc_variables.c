@@ -14,6 +14,7 @@
 #include "base/text/strings.h"
 #include "acl/acl.h"
 #include "endpoints/internal.h"
+#include "jobspec/variable_path.h"
 
 #define TOTAL_MAX (64 * 1024)
 #define PATH_MAX_LEN 128
@@ -25,18 +26,7 @@
 
 static bool path_has_valid_characters(const char *p)
 {
-    size_t n = strlen(p);
-
-    if (n == 0 || n > PATH_MAX_LEN)
-        return false;
-    for (; *p; p++) {
-        bool alnum = (*p >= 'a' && *p <= 'z') || (*p >= 'A' && *p <= 'Z') ||
-                     (*p >= '0' && *p <= '9');
-
-        if (!alnum && !strchr("-_~/", *p))
-            return false;
-    }
-    return true;
+    return *p && strlen(p) <= PATH_MAX_LEN && jobspec_has_only_path_characters(p);
 }
 
 /* Validates a path. The top-level directory "nomad" is reserved, except for some paths
