@@ -566,11 +566,11 @@ static void links_of_the_task_stay_inside(void **state)
 {
     struct fixture *fixture = *state;
     struct case_ case_;
-    char path[256], outside[200];
+    char path[256], outside[200], task_path[64], script[128];
     struct exec_spec *spec;
     struct nomad_mount mount = { .size = sizeof mount,
                                  .host_path = outside,
-                                 .task_path = "/way/out",
+                                 .task_path = task_path,
                                  .propagation = "" };
     DIR *dir;
     int n = 0;
@@ -578,7 +578,9 @@ static void links_of_the_task_stay_inside(void **state)
     NEED_ROOT;
     REQUEST_OK(fixture, mkdir, "outside", 0777, "");
     snprintf(outside, sizeof outside, "%s/outside", fixture->alloc);
-    spec = isolated_spec(fixture, &case_, "echo x > /way/out/made; ls /");
+    snprintf(task_path, sizeof task_path, "/way/nomad-link-test-%d", (int)getpid());
+    snprintf(script, sizeof script, "echo x > %s/made; ls /", task_path);
+    spec = isolated_spec(fixture, &case_, script);
     snprintf(path, sizeof path, "%s/way", case_.root);
     assert_return_code(symlink("../../../../../../../../../../tmp", path), errno);
     snprintf(path, sizeof path, "%s/proc", case_.root);
@@ -591,7 +593,8 @@ static void links_of_the_task_stay_inside(void **state)
         n++;
     closedir(dir);
     assert_int_equal(n, 3);
-    assert_int_equal(access("/tmp/out", F_OK), -1);
+    snprintf(path, sizeof path, "/tmp%s", strrchr(task_path, '/'));
+    assert_int_equal(access(path, F_OK), -1);
 }
 
 static void task_above_its_memory_limit_is_killed(void **state)
