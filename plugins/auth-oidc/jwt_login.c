@@ -65,13 +65,26 @@ static const char *token_check_times(const struct oidc_catalog_login *login,
     return NULL;
 }
 
+/* A provider can sign for all its tenants with the same keys. Without BoundIssuer, keys
+ * from a discovery document are therefore valid only for the issuer of this document. */
+static bool token_has_allowed_issuer(const struct oidc_catalog_login *login,
+                                     const struct jwt *token)
+{
+    const json_t *bound = json_object_get(login->config, "BoundIssuer");
+
+    if (json_array_size(bound))
+        return jwt_claim_contains(json_object_get(token->claims, "iss"), bound);
+    return !json_object_get(login->memo, "issuer") ||
+           !strcmp(json_text(token->claims, "iss"), json_text(login->memo, "issuer"));
+}
+
 static const char *token_check_parties(const struct oidc_catalog_login *login,
                                        const struct jwt *token)
 {
     const json_t *bound = json_object_get(login->config, "BoundAudiences");
     const json_t *audience = json_object_get(token->claims, "aud");
 
-    if (!login_allows_claim(login, "BoundIssuer", json_object_get(token->claims, "iss")))
+    if (!token_has_allowed_issuer(login, token))
         return "invalid issuer (iss) claim";
     if ((audience || json_array_size(bound)) && !jwt_claim_contains(audience, bound))
         return "invalid audience (aud) claim: audience claim does not match any expected "
@@ -141,6 +154,7 @@ static void jwt_login_on_discovery(struct oidc_catalog_login *login)
 {
     const char *issuer = json_text(login->response, "issuer");
 
+    json_put_text(login->memo, "issuer", issuer);
     if (!login_has_document(login))
         login_refuse(login, 401, NO_PROVIDER "%s", login_describe_response(login, ": "));
     else if (strcmp(issuer, login->issuer) != 0)

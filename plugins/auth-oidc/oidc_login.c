@@ -164,6 +164,9 @@ static void oidc_begin(struct oidc_catalog_login *login)
 {
     if (!*login->issuer)
         login_refuse(login, 500, CONFIG "discovery URL is empty: invalid parameter");
+    else if (strcmp(login->request->method_type, "OIDC") != 0)
+        login_refuse(login, 400, "unsupported auth-method type: %s",
+                     login->request->method_type);
     else if (!login_set_authorities(login, "DiscoveryCaPem"))
         login_refuse(login, 500, CONFIG "invalid CA certificate");
     else

@@ -36,66 +36,109 @@ static const struct nm_value *claims_parse(struct nm_arena *arena,
     return all;
 }
 
-/* Returns a claim by its name ("role") or its JSON pointer ("/a/b"), or NULL. */
+/* Returns the member or item that one part of a JSON pointer names, or NULL. */
+static const struct nm_value *claim_get_child(const struct nm_value *parent,
+                                              const char *part, size_t length)
+{
+    _cleanup_(nm_buf_done) struct nm_buf name = { 0 };
+    uint64_t index;
+
+    for (size_t i = 0; i < length; i++) {
+        if (part[i] == '~' && (part[i + 1] == '0' || part[i + 1] == '1'))
+            nm_buf_putc(&name, part[++i] == '0' ? '~' : '/');
+        else
+            nm_buf_putc(&name, part[i]);
+    }
+    if (parent->type != NM_LIST)
+        return nm_value_get(parent, nm_buf_cstr(&name));
+    if (nm_parse_u64(nm_buf_cstr(&name), &index) < 0 || index >= parent->n)
+        return NULL;
+    return parent->v[index];
+}
+
+/* Returns a claim by its name ("role") or its JSON pointer ("/a/b", RFC 6901), or NULL.
+ */
 static const struct nm_value *claims_get_at_path(const struct nm_value *claims,
                                                  const char *path)
 {
-    char name[256];
-
     if (*path != '/')
         return nm_value_get(claims, path);
     while (claims && *path == '/') {
-        size_t n = strcspn(++path, "/");
+        size_t length = strcspn(++path, "/");
 
-        snprintf(name, sizeof name, "%.*s", (int)n, path);
-        claims = claims->type == NM_MAP ? nm_value_get(claims, name) : NULL;
-        path += n;
+        claims = claim_get_child(claims, path, length);
+        path += length;
     }
     return claims;
 }
 
-static const char *claim_text(const struct nm_value *value, struct nm_arena *arena)
+/* Appends a single value as text, unless it is missing or null. Returns false for a list
+ * or an object. */
+static bool claim_append_text(struct nm_arena *arena, const struct nm_value *value,
+                              nomad_strings *texts)
 {
-    if (!value || value->type == NM_LIST || value->type == NM_MAP ||
-        value->type == NM_NULL)
-        return NULL;
-    return value->type == NM_STRING ? value->s
-           : value->type == NM_BOOL ? (value->b ? "true" : "false")
-           : value->type == NM_INT  ? nm_arena_printf(arena, "%lld", (long long)value->i)
-                                    : nm_arena_printf(arena, "%g", value->f);
+    if (!value || value->type == NM_NULL)
+        return true;
+    if (value->type == NM_STRING)
+        nm_strings_push(arena, texts, value->s);
+    else if (value->type == NM_BOOL)
+        nm_strings_push(arena, texts, value->b ? "true" : "false");
+    else if (value->type == NM_INT)
+        nm_strings_push(arena, texts,
+                        nm_arena_printf(arena, "%lld", (long long)value->i));
+    else if (value->type == NM_FLOAT)
+        nm_strings_push(arena, texts, nm_arena_printf(arena, "%.15g", value->f));
+    else
+        return false;
+    return true;
 }
 
-static struct nm_acl_claims *claims_map(const struct nm_acl_auth_method_config *cfg,
-                                        const struct nm_value *claims,
-                                        struct nm_arena *arena)
+static int claims_map_values(struct nm_arena *arena, const nomad_map *mappings,
+                             const struct nm_value *claims, nomad_map *values,
+                             struct nm_error *reterr)
 {
-    struct nm_acl_claims *acl_claims = NM_NEW(arena, nm_acl_claims);
-    const nm_strings_map none = { 0 };
+    for (uint32_t i = 0; i < mappings->n; i++) {
+        nomad_strings texts = { 0 };
 
-    acl_claims->list = none;
-    for (uint32_t i = 0; i < cfg->claim_mappings.n; i++) {
-        const char *text =
-            claim_text(claims_get_at_path(claims, cfg->claim_mappings.k[i]), arena);
-
-        if (text)
-            nm_map_set(arena, &acl_claims->value, cfg->claim_mappings.v[i], text);
+        if (!claim_append_text(arena, claims_get_at_path(claims, mappings->k[i]), &texts))
+            return nm_fail_http(reterr, 500,
+                                "the claim \"%s\" is not a single value: an operator "
+                                "must change ClaimMappings of the auth method",
+                                mappings->k[i]);
+        if (texts.n)
+            nm_map_set(arena, values, mappings->v[i], texts.v[0]);
     }
-    acl_claims->list.k = NM_GET_N(arena, cfg->list_claim_mappings.n + 1, const char *);
-    acl_claims->list.v = NM_GET_N(arena, cfg->list_claim_mappings.n + 1, nomad_strings);
-    for (uint32_t i = 0; i < cfg->list_claim_mappings.n; i++) {
-        const struct nm_value *value =
-            claims_get_at_path(claims, cfg->list_claim_mappings.k[i]);
-        nomad_strings *to = &acl_claims->list.v[acl_claims->list.n];
+    return 0;
+}
 
-        acl_claims->list.k[acl_claims->list.n++] = cfg->list_claim_mappings.v[i];
+/* Several claims can be mapped to the same list, which then has all their values. */
+static int claims_map_lists(struct nm_arena *arena, const nomad_map *mappings,
+                            const struct nm_value *claims, nm_strings_map *lists,
+                            struct nm_error *reterr)
+{
+    lists->k = NM_GET_N(arena, mappings->n + 1, const char *);
+    lists->v = NM_GET_N(arena, mappings->n + 1, nomad_strings);
+    for (uint32_t i = 0; i < mappings->n; i++) {
+        const struct nm_value *value = claims_get_at_path(claims, mappings->k[i]);
         /* Some providers, such as AD FS, send a single value without a list. */
-        if (claim_text(value, arena))
-            nm_strings_push(arena, to, claim_text(value, arena));
-        for (size_t k = 0; value && value->type == NM_LIST && k < value->n; k++)
-            if (claim_text(value->v[k], arena))
-                nm_strings_push(arena, to, claim_text(value->v[k], arena));
+        bool is_list = value && value->type == NM_LIST;
+        size_t count = is_list ? value->n : 1;
+        uint32_t position = 0;
+
+        while (position < lists->n && !nm_streq(lists->k[position], mappings->v[i]))
+            position++;
+        if (position == lists->n)
+            lists->k[lists->n++] = mappings->v[i];
+        for (size_t item = 0; item < count; item++)
+            if (!claim_append_text(arena, is_list ? value->v[item] : value,
+                                   &lists->v[position]))
+                return nm_fail_http(
+                    reterr, 500,
+                    "the claim \"%s\" is not a list of single values: an operator must "
+                    "change ListClaimMappings of the auth method",
+                    mappings->k[i]);
     }
-    return acl_claims;
+    return 0;
 }
 
 struct login_variables {
@@ -153,6 +196,35 @@ static int binding_rule_match(const struct nm_acl_binding_rule *rule,
     return 0;
 }
 
+static bool bind_variable_is_known(const struct nm_acl_auth_method *method,
+                                   const char *name)
+{
+    const nomad_map *mappings = &method->config->claim_mappings;
+
+    for (uint32_t i = 0; nm_has_prefix(name, "value.") && i < mappings->n; i++)
+        if (nm_streq(name + strlen("value."), mappings->v[i]))
+            return true;
+    return nm_streq(name, "auth_method_type") || nm_streq(name, "auth_method_name");
+}
+
+/* Fails for an unknown variable, because the rest of the bind name can be the name of
+ * another policy or role. */
+static int binding_rule_check_variables(const struct nm_acl_binding_rule *rule,
+                                        const struct nm_acl_auth_method *method,
+                                        struct nm_arena *arena, struct nm_error *reterr)
+{
+    for (const char *at = nm_s(rule->bind_name); (at = strstr(at, "${")) != NULL; at++) {
+        const char *name = nm_arena_strn(arena, at + 2, strcspn(at + 2, "}"));
+
+        if (!bind_variable_is_known(method, name))
+            return nm_fail_http(reterr, 500,
+                                "binding rule %s has the unknown variable \"%s\": an "
+                                "operator must change its bind name or ClaimMappings",
+                                rule->id, name);
+    }
+    return 0;
+}
+
 static int acl_token_apply_binding_rules(struct endpoint_call *call,
                                          const struct nm_acl_auth_method *method,
                                          const struct nm_acl_claims *claims,
@@ -172,6 +244,8 @@ static int acl_token_apply_binding_rules(struct endpoint_call *call,
             return reterr->code;
         if (!matches)
             continue;
+        if (binding_rule_check_variables(rule, method, call->arena, reterr) < 0)
+            return reterr->code;
         name = login_expand_text(call->arena, rule->bind_name, method, claims);
         if (nm_streq(rule->bind_type, "management")) {
             token->type = "management";
@@ -235,12 +309,20 @@ static int login_make_token(struct endpoint_call *call,
                             const struct nm_value *said, struct nm_acl_token *token,
                             struct nm_error *error)
 {
-    const struct nm_acl_claims *claims = claims_map(method->config, said, call->arena);
-    const char *lacks =
-        login_find_unknown_variable(call->arena, method->token_name_format, claims);
+    const struct nm_acl_auth_method_config *config = method->config;
+    struct nm_acl_claims *claims = NM_NEW(call->arena, nm_acl_claims);
+    const char *lacks;
 
-    if (method->config->verbose_logging)
+    if (config->verbose_logging)
         claims_log("somebody logs in", said);
+    /* A claim of the wrong type must not count as missing: it would satisfy a selector
+     * with "!=" or "not in". */
+    if (claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
+                          error) < 0 ||
+        claims_map_lists(call->arena, &config->list_claim_mappings, said, &claims->list,
+                         error) < 0)
+        return error->code;
+    lacks = login_find_unknown_variable(call->arena, method->token_name_format, claims);
     if (lacks)
         return nm_fail_http(error, 500, "failed to generate ACL token name: %s", lacks);
     token->type = "client";

@@ -178,6 +178,51 @@ def test_single_group_without_list():
     w.agent.stop()
 
 
+def test_selectors_see_each_mapped_claim():
+    """A claim that is present never counts as missing, which would satisfy a negative selector."""
+    world, provider = World(), Provider()
+    world.auth_method_create('keys', 'JWT', 'value.role != "12345678" and "guest" not in list.groups', JWKSURL=f'{provider.url}/keys',
+                             BoundAudiences=['nomad'], ClaimMappings={'role': 'role', '/accounts/1/role': 'role'},
+                             ListClaimMappings={'groups': 'groups', 'teams': 'groups', '/https:~1~1example.com/~0~01': 'groups'})
+    for claims, answer in (({'role': None, 'groups': ['web', None], 'accounts': [{'role': 12345678}]}, 'Successfully'),
+                           ({'role': ['12345678', 'other']}, 'claim "role"'),
+                           ({'groups': [{'name': 'guest'}]}, 'claim "groups"'),
+                           ({'groups': {'guest': True}}, 'claim "groups"'),
+                           ({'role': 12345678.0}, 'no role or policy'),
+                           ({'accounts': [{}, {'role': 12345678}]}, 'no role or policy'),
+                           ({'groups': ['guest'], 'teams': ['web']}, 'no role or policy'),
+                           ({'teams': ['guest']}, 'no role or policy'),
+                           ({'https://example.com': {'~~1': ['guest']}}, 'no role or policy')):
+        output = world.login('keys', f'-login-token={provider.create_token(**claims)}', code=int(answer != 'Successfully'))
+        assert answer in ' '.join(output.split()), claims
+
+
+def test_variables_of_bind_names():
+    """An unknown variable fails the login, because the rest of the name can be another policy. A missing claim is empty."""
+    world, provider = World(), Provider()
+    world.auth_method_create('keys', 'JWT', JWKSURL=f'{provider.url}/keys', BoundAudiences=['nomad'], ClaimMappings={'team': 'unit'})
+    rule = world.agent.get(f'/v1/acl/binding-rule/{world.agent.get("/v1/acl/binding-rules")[0]["ID"]}')
+    for name, claims, code in (('s${value.unit}', {'team': 'ee'}, 0), ('see${value.unit}', {}, 0),
+                               ('see${value.team}', {'team': '-web'}, 1), ('see${unit}', {'team': '-web'}, 1)):
+        world.agent.put(f'/v1/acl/binding-rule/{rule["ID"]}', {**rule, 'BindName': name})
+        output = world.login('keys', f'-login-token={provider.create_token(**claims)}', code=code)
+        assert not code or 'unknown variable' in ' '.join(output.split())
+
+
+def test_discovery_binds_the_issuer():
+    """A provider can sign for all its tenants with the same keys, so only the claim iss distinguishes them."""
+    world, provider = World(), Provider()
+    settings = {'OIDCDiscoveryURL': provider.url, 'BoundAudiences': ['nomad']}
+    world.auth_method_create('tenant', 'JWT', **settings)
+    world.auth_method_create('listed', 'JWT', BoundIssuer=['other'], **settings)
+    world.auth_method_create('keys', 'JWT', JWKSURL=f'{provider.url}/keys', **settings)
+    for method, issuer, code in ('tenant', provider.url, 0), ('tenant', 'other', 1), ('tenant', None, 1), ('listed', 'other', 0), ('keys', 'other', 0):
+        output = world.login(method, f'-login-token={provider.create_token(iss=issuer)}', code=code)
+        assert not code or 'invalid issuer' in ' '.join(output.split())
+    with pytest.raises(Failure, match='unsupported auth-method type: JWT'):
+        world.agent.put('/v1/acl/oidc/auth-url', {'AuthMethodName': 'tenant', 'ClientNonce': 'n', 'RedirectURI': 'https://evil.example/'})
+
+
 def test_fetched_keys():
     """JSON Web Tokens are checked with the current keys of their issuer."""
     w, p = World(), Provider()
