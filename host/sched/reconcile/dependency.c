@@ -610,6 +610,19 @@ static nm_list dependency_list_groups(struct sched_context *context,
     return l;
 }
 
+bool dependency_needs_failover(struct sched_context *context,
+                               const struct nm_dependency *dependency)
+{
+    const struct job_progress *progress = progress_get(context, dependency->job);
+    nm_list groups =
+        progress ? dependency_list_groups(context, progress, dependency) : (nm_list){ 0 };
+
+    for (uint32_t i = 0; i < groups.n; i++)
+        if (NM_AT(group_progress, groups, i)->failover_index)
+            return true;
+    return false;
+}
+
 static struct nm_dependency_status *status_set(struct nm_dependency_status *status,
                                                enum nm_state state, const char *reason)
 {

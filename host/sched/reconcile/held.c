@@ -82,12 +82,39 @@ bool alloc_never_took_over(const struct nm_alloc *alloc)
     return false;
 }
 
+/* Returns true if dependencies hold back only the newest release of a group: the group
+ * runs an earlier one, or each unmet dependency does so with the region's own count. */
+static bool group_only_awaits_update(const struct reconcile_group *group)
+{
+    struct sched_context *context = group->reconciler->context;
+    bool awaits_update = false;
+
+    if (group_order_is_closed(group->order))
+        return false;
+    if (dependency_group_is_outdated(context, group->name))
+        return true;
+    for (uint32_t i = 0; i < group->order->dependencies.n; i++) {
+        const struct nm_dependency_status *status = group->order->dependencies.v[i];
+        const struct nm_task_group *before;
+
+        if (nm_state_is(status->state, NM_DEPENDENCY_MET) ||
+            nm_state_is(status->state, NM_DEPENDENCY_IGNORED))
+            continue;
+        before = nm_empty(status->job) ? sched_group(context->job, status->group) : NULL;
+        if (!before || !before->count ||
+            !dependency_group_is_outdated(context, before->name))
+            return false;
+        awaits_update = true;
+    }
+    return awaits_update;
+}
+
 const struct nm_job *group_find_failover_version(const struct reconcile_group *group)
 {
     const struct reconciler *reconciler = group->reconciler;
     const struct nm_job *released;
 
-    if (!group_order_is_released(group->order))
+    if (!group_order_is_released(group->order) && !group_only_awaits_update(group))
         return NULL;
     released =
         group_find_released_version(reconciler->context, group->tg, group->order, NULL);

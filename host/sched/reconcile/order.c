@@ -355,13 +355,11 @@ static bool group_waits_again(struct sched_context *context,
         for (uint32_t k = 0; k < lists[i]->n; k++) {
             const struct nm_dependency *dependency = lists[i]->v[k];
             const char *state = dependency_check(context, dependency)->state;
-            const char *id =
-                nm_empty(dependency->job) ? context->job->id : dependency->job;
 
             if (nm_state_is(state, NM_DEPENDENCY_MET))
                 continue;
             if (!nm_state_is(state, NM_DEPENDENCY_WAITING) ||
-                !store_job_failover(context->st, context->job->namespace, id))
+                !dependency_needs_failover(context, dependency))
                 return false;
             waits = true;
         }

@@ -62,6 +62,9 @@ bool dependency_group_has_begun(struct sched_context *context, const char *group
 /* Returns true if this group of the evaluated job has the count 0, and a failover that
  * adds allocations to it has not started any yet. */
 bool dependency_group_awaits_failover(struct sched_context *context, const char *group);
+/* Returns true if a group of the dependency has allocations only during a failover. */
+bool dependency_needs_failover(struct sched_context *context,
+                               const struct nm_dependency *dependency);
 /* Returns true if this group of the evaluated job runs or restores an older release. */
 bool dependency_group_is_outdated(struct sched_context *context, const char *group);
 /* Returns true if all allocations of a batch group of the evaluated job have terminated

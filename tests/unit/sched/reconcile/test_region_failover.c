@@ -259,6 +259,99 @@ static void a_standby_region_keeps_the_order_during_an_update(void **state)
     check_order_during_an_update(true);
 }
 
+static void evaluate_and_store_order(struct world *world, const char *trigger)
+{
+    _cleanup_unref_ struct nm_job_order *order = NULL;
+
+    world->now += NM_SECOND;
+    world_evaluate_job(world, trigger);
+    order = NM_COPY(NULL, nm_job_order, world->out.order);
+    store_begin(world->st, ++world->index);
+    store_put(world->st, STORE_JOB_ORDERS, order);
+    store_end(world->st);
+}
+
+/* Runs a stable version with two allocations of "g", and `count` of a group after it. */
+static void start_two_groups(struct world *world, int64_t count)
+{
+    struct nm_dependency *dependency;
+    struct nm_task_group *after;
+    struct nm_arena *arena;
+    struct nm_job *job;
+
+    world_init(world);
+    world_add_nodes(world, 3);
+    register_job(world, 2);
+    job = world_copy_job(world);
+    arena = nm_arena_of(job);
+    after = NM_COPY(arena, nm_task_group, job_group(job));
+    after->name = "after";
+    after->count = count;
+    dependency = NM_NEW(arena, nm_dependency);
+    dependency->group = "g";
+    dependency->condition = "started";
+    nm_list_push(arena, &after->depends_on, dependency);
+    nm_list_push(arena, &job->task_groups, after);
+    job->stable = true;
+    world_put_job(world, job);
+    for (int i = 0; i < 2; i++) {
+        evaluate_and_store_order(world, "job-register");
+        world_report_all(world, "running");
+    }
+    assert_int_equal(world_count_running(world), 2 + count);
+}
+
+/* The failover is not the reason why the dependency lacks an allocation. */
+static void a_failover_does_not_wait_again_for_a_degraded_group(void **state)
+{
+    struct world world;
+
+    (void)state;
+    start_two_groups(&world, 0);
+    world_report_alloc(&world, world_find_alloc(&world, 0), "pending");
+    set_lost_region(&world, "east");
+    world_evaluate_job(&world, "region-failover");
+    assert_int_equal(world.out.placed.n, 6);
+    world_done(&world);
+}
+
+static void a_failover_does_not_wait_for_the_update_of_a_dependency(void **state)
+{
+    (void)state;
+    for (int count = 0; count < 2; count++) {
+        struct world world;
+        struct nm_job *job;
+
+        start_two_groups(&world, count);
+        job = world_copy_job(&world);
+        job->stable = false;
+        for (uint32_t i = 0; i < 2; i++) {
+            struct nm_task_group *group = job->task_groups.v[i];
+
+            ((struct nm_task *)group->tasks.v[0])->resources->memory_mb++;
+        }
+        world_put_job(&world, job);
+        start_rollout(&world);
+        evaluate_and_store_order(&world, "job-register");
+
+        set_lost_region(&world, "east");
+        evaluate_and_store_order(&world, "region-failover");
+        assert_int_equal(world.out.placed.n, 6);
+        world_report_all(&world, "running");
+        evaluate_and_store_order(&world, "region-failover");
+        assert_int_equal(world.out.placed.n, 0);
+        assert_int_equal(world_count_running(&world), 8 + count);
+        for (struct store_iter it = store_allocs_by_job(world.st, "default", "j");;) {
+            const struct nm_alloc *alloc = store_next(&it);
+
+            if (!alloc)
+                break;
+            assert_true(alloc->job->stable);
+        }
+        world_done(&world);
+    }
+}
+
 static void a_failover_ignores_a_dependency_that_a_held_update_adds(void **state)
 {
     struct nm_dependency *dependency;
@@ -325,6 +418,8 @@ int main(void)
         cmocka_unit_test(a_standby_region_places_all_during_an_update),
         cmocka_unit_test(a_standby_region_follows_spread_targets_during_an_update),
         cmocka_unit_test(a_standby_region_keeps_the_order_during_an_update),
+        cmocka_unit_test(a_failover_does_not_wait_again_for_a_degraded_group),
+        cmocka_unit_test(a_failover_does_not_wait_for_the_update_of_a_dependency),
         cmocka_unit_test(a_failover_ignores_a_dependency_that_a_held_update_adds),
         cmocka_unit_test(a_deployment_ends_after_the_region_is_back),
     };
