@@ -319,10 +319,19 @@ static void check_warn_services(struct job_admit_check *check, const nm_list *se
 
 static void check_warn_instances(struct job_admit_check *check)
 {
-    for (uint32_t i = 0; i < check->job->task_groups.n; i++) {
-        const struct nm_task_group *group = check->job->task_groups.v[i];
+    const struct nm_job *job = check->job;
+    uint32_t region_count = jobspec_has_failover(job) ? job->multiregion->regions.n : 0;
+    uint32_t own = region_count ? jobspec_region_at(job, nm_s(job->region)) : 0;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
         int64_t count = NM_MAX(group->count, group->scaling ? group->scaling->max : 0);
 
+        /* After a failover, this region can run the instances of all others. */
+        for (uint32_t k = 0; k < region_count; k++)
+            if (k != own &&
+                __builtin_add_overflow(count, jobspec_region_count(job, k, i), &count))
+                count = INT64_MAX;
         check_warn_services(check, &group->services, count);
         for (uint32_t k = 0; k < group->tasks.n; k++)
             check_warn_services(check, &NM_AT(nm_task, group->tasks, k)->services, count);

@@ -123,10 +123,24 @@ static bool update_stops_unchecked(const struct store *store, const struct nm_jo
     return replaced_at_once > SERVER_REPLACEMENTS_MAX;
 }
 
+/* Returns for each group how many allocations a failover adds. The caller frees it. */
+static int64_t *job_get_failover_shares(const struct store *store,
+                                        const struct nm_job *job)
+{
+    static const nomad_strings none;
+    const struct nm_job_failover *failover =
+        store_job_failover(store, job->namespace, job->id);
+    int64_t *shares = nm_alloc((job->task_groups.n + 1) * sizeof *shares);
+
+    jobspec_failover_shares(job, failover ? &failover->regions : &none, job->region,
+                            shares);
+    return shares;
+}
+
 /* Returns false for a group that starts nothing, declines the check, or is unchanged and
  * does not run now either. */
 static bool group_needs_check(const struct update_check *check,
-                              const struct nm_task_group *group)
+                              const struct nm_task_group *group, int64_t share)
 {
     const struct nm_task_group *was = sched_group(check->old, group->name);
     const struct nm_job_summary *summary =
@@ -134,7 +148,7 @@ static bool group_needs_check(const struct update_check *check,
     const struct nm_task_group_summary *allocs =
         summary ? nm_dict_get(&summary->summary, group->name) : NULL;
 
-    if (!group->count || (group->update && !jobspec_group_prefetches(group)))
+    if ((!group->count && !share) || (group->update && !jobspec_group_prefetches(group)))
         return false;
     return !was || (allocs && allocs->running) ||
            !nm_equal(&nm_task_group_schema, was, group);
@@ -278,10 +292,11 @@ static int64_t plan_count_running_stops(const struct nm_plan *plan)
 static bool job_loses_all_allocs(const struct store *store, const struct nm_job *job,
                                  const struct sched_output *output)
 {
+    _cleanup_free_ int64_t *shares = job_get_failover_shares(store, job);
     bool has_count = false;
 
     for (uint32_t i = 0; i < job->task_groups.n; i++)
-        has_count |= NM_AT(nm_task_group, job->task_groups, i)->count > 0;
+        has_count |= NM_AT(nm_task_group, job->task_groups, i)->count > 0 || shares[i];
     return has_count && !output->order && !output->placed.n &&
            plan_count_running_stops(output->plan) >= job_count_running(store, job);
 }
@@ -409,6 +424,8 @@ static size_t check_get_group_limit(const struct update_check *check)
 static void check_ask_nodes(struct update_check *check)
 {
     _cleanup_(nm_places_done) struct nm_places drivers = { 0 };
+    _cleanup_free_ int64_t *shares =
+        job_get_failover_shares(endpoint_store(check->call), check->job);
     nm_list present = check_list_present_nodes(check);
     size_t asked = 0, limit = check_get_group_limit(check);
     const struct nm_plan *plan = check->output.plan;
@@ -421,7 +438,7 @@ static void check_ask_nodes(struct update_check *check)
     for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
         struct group_check *group = &check->groups[i];
 
-        if (group->is_accepted || !group_needs_check(check, group->group))
+        if (group->is_accepted || !group_needs_check(check, group->group, shares[i]))
             continue;
         if (!group->is_planned) {
             group->rejection = group_check_drivers(check, group->group, &drivers);

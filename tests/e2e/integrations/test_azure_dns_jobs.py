@@ -207,6 +207,9 @@ def test_servers_without_the_plugin():
     for count in 20, 21:
         job['TaskGroups'][0]['Count'] = count
         assert ('registers at most 20' in server.put('/v1/jobs', {'Job': job})['Warnings']) == (count == 21)
+    job['TaskGroups'][0]['Count'] = 11
+    job['Multiregion'] = {'Failover': {'After': 10**9}, 'Regions': [{'Name': job['Region']}, {'Name': 'other'}]}
+    assert 'can have 22 instances' in server.put('/v1/job/web/plan', {'Job': job})['Warnings']
 
 
 def test_service_changes_provider():
