@@ -203,6 +203,7 @@ int cli_eval_status(struct cli *cli)
 static int broker_check_paused(struct cli *cli)
 {
     json_t *answer = NULL;
+    const char *target;
     bool paused;
 
     if (cli_get(cli, &answer, "/v1/operator/scheduler/configuration") < 0)
@@ -211,10 +212,12 @@ static int broker_check_paused(struct cli *cli)
     json_decref(answer);
     if (paused)
         return 0;
-    puts("Evaluations can be deleted only while the evaluation broker is paused:\n"
-         "  nomad operator scheduler set-config -pause-eval-broker=true\n"
-         "  nomad eval delete ...\n"
-         "  nomad operator scheduler set-config -pause-eval-broker=false");
+    target = cli_format_target(cli, NULL);
+    printf("Evaluations can be deleted only while the evaluation broker is paused:\n"
+           "  nomad operator scheduler set-config %s-pause-eval-broker=true\n"
+           "  nomad eval delete %s...\n"
+           "  nomad operator scheduler set-config %s-pause-eval-broker=false\n",
+           target, target, target);
     return cli_fail("Eval broker is not paused");
 }
 

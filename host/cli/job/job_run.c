@@ -32,6 +32,28 @@ static json_t *job_read_checked(struct cli *cli, int *ret_exit)
     return NULL;
 }
 
+/* Returns the regions of a multiregion job, or NULL. */
+static json_t *job_regions(const json_t *job)
+{
+    return (json_t *)(uintptr_t)json_member(json_member(job, "Multiregion"), "Regions");
+}
+
+/* Formats the arguments of `job stop` for the stored job that has refused an update. */
+static const char *job_format_purge(struct cli *cli, const json_t *job)
+{
+    static const char lead[] = "region \"";
+    const char *region = strstr(cli->err.what, lead);
+    bool is_global = json_array_size(job_regions(job));
+    struct cli target = *cli;
+
+    if (is_global && region) {
+        region += strlen(lead);
+        target.region = nm_arena_strn(cli->arena, region, strcspn(region, "\""));
+    }
+    return nm_arena_printf(cli->arena, "-purge %s%s", is_global ? "-global " : "",
+                           cli_format_object(&target, cli->ns, json_text(job, "ID")));
+}
+
 static void job_explain_rejection(struct cli *cli, const json_t *job)
 {
     const char *update = strstr(cli->err.what, "cannot update ");
@@ -40,8 +62,8 @@ static void job_explain_rejection(struct cli *cli, const json_t *job)
         !cli_hints_disabled())
         fprintf(stderr,
                 "\n==> An update cannot change the kind of a job. Use another job name, "
-                "or first remove the job and its history: nomad job stop -purge %s\n",
-                cli_format_object(cli, cli->ns, json_text(job, "ID")));
+                "or first remove the job and its history: nomad job stop %s\n",
+                job_format_purge(cli, job));
     review_explain_rejection(cli->review, cli->err.what);
     cli_hint_not_taken(cli, job);
 }
@@ -130,12 +152,6 @@ static json_t *register_body(struct cli *cli, json_t *job, int *ret)
     if (cli->submission)
         json_object_set(body, "Submission", cli->submission);
     return body;
-}
-
-/* Returns the regions of a multiregion job, or NULL. */
-static json_t *job_regions(const json_t *job)
-{
-    return (json_t *)(uintptr_t)json_member(json_member(job, "Multiregion"), "Regions");
 }
 
 /* Returns the regions that a registration would change, or NULL if it changes only the
@@ -336,7 +352,7 @@ static void plan_print_dry_run(const json_t *job, const json_t *plan)
 
 /* Formats the options that this command shares with the command that is suggested
  * next. */
-static const char *options_format_shared(struct cli *cli)
+static const char *options_format_shared(struct cli *cli, bool is_multiregion)
 {
     static const char *const names[] = { "var",    "var-file",  "address",
                                          "region", "namespace", "vault-namespace" };
@@ -347,10 +363,18 @@ static const char *options_format_shared(struct cli *cli)
     for (size_t i = 0; i < NM_COUNT(flags); i++)
         if (cli_flag(cli, flags[i]))
             text = nm_arena_printf(cli->arena, "%s-%s ", text, flags[i]);
-    for (size_t i = 0; i < NM_COUNT(names); i++)
-        for (size_t k = 0, n = cli_list(cli, names[i], &v); k < n; k++)
+    for (size_t i = 0; i < NM_COUNT(names); i++) {
+        size_t count = cli_list(cli, names[i], &v);
+
+        /* The index of a plan is valid only in its region. */
+        if (is_multiregion && nm_streq(names[i], "region")) {
+            v = &cli->region;
+            count = !nm_empty(cli->region);
+        }
+        for (size_t k = 0; k < count; k++)
             text = nm_arena_printf(cli->arena, "%s-%s=%s ", text, names[i],
                                    cli_shell_quote(cli, v[k]));
+    }
     return text;
 }
 
@@ -370,10 +394,16 @@ static void print_plan(struct cli *cli, const json_t *job, const json_t *plan,
     cli_print_order(cli, json_member(plan, "Order"));
     putchar('\n');
     warnings_print(cli, json_text(plan, "Warnings"));
-    printf("Job Modify Index: %lld\nTo apply this plan, run:\n\n",
-           (long long)json_int(plan, "JobModifyIndex"));
-    printf("nomad job run -check-index %lld %s%s\n\n%s",
-           (long long)json_int(plan, "JobModifyIndex"), options_format_shared(cli),
+    printf("Job Modify Index: %lld\n", (long long)json_int(plan, "JobModifyIndex"));
+    /* A region in the file overrides -region, so no command can check this index. */
+    if (*json_text(job, "Region") && !nm_streq(json_text(job, "Region"), cli->region))
+        return;
+    printf("To apply this plan%s, run:\n\nnomad job run -check-index %lld %s%s\n\n%s",
+           json_array_size(job_get_changed_regions(cli, job))
+               ? " and those of the other regions"
+               : "",
+           (long long)json_int(plan, "JobModifyIndex"),
+           options_format_shared(cli, json_array_size(job_regions(job))),
            cli_shell_quote(cli, path), plan_hint);
 }
 

@@ -299,9 +299,11 @@ static int variable_fail_conflict(struct cli *cli, const struct nm_buf *answer,
         given, index, cli_timestamp(cli, json_int(value, "ModifyTime")), index);
 
     if (is_write && index && cli_hints_enabled(cli))
-        fputs("==> Both options delete the items that the command does not name. To keep "
-              "them: nomad var get -out=json PATH | nomad var put -in=json - KEY=VALUE\n",
-              stderr);
+        fprintf(stderr,
+                "==> Both options delete the items that the command does not name. To "
+                "keep them: nomad var get -out=json %sPATH | nomad var put -in=json %s- "
+                "KEY=VALUE\n",
+                cli_format_target(cli, cli->ns), cli_format_target(cli, cli->ns));
     json_decref(value);
     return r;
 }

@@ -247,6 +247,28 @@ def test_copy_of_a_job_changes_one_region():
     assert re.search(r'unreachable region: west +2$', east.cli('job', 'status', 'web'), re.M)
 
 
+def test_suggested_commands_name_their_region():
+    """Each region has its own index, its own broker, and its own copy of the job."""
+    west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
+    source = re.sub(r'region "north" {.*?}', '', JOB % {'seconds': 1000}, flags=re.S)
+    path = east.job_file(source)
+    east.cli('job', 'run', path)
+    for region in 'west', 'east':
+        commands = re.findall(r'^nomad (job run .*)', east.cli('job', 'plan', path, code=None), flags=re.M)
+        east.cli(*next(command for command in commands if f'-region={region} ' in command).split())
+    plan = east.cli('job', 'plan', east.job_file(source.replace('multiregion {', 'region = "west"\nmultiregion {')), code=None)
+    assert plan.count('nomad job run') == 1 and '-region=west' in plan, plan
+    assert 'set-config -region west -pause' in east.cli('eval', 'delete', '-region=west', '-yes', '-filter=Status == x', code=1)
+    west.cli('var', 'put', 'a', 'b=c')
+    assert 'put -in=json -region west -' in east.cli('var', 'put', '-region=west', 'a', 'd=e', code=1, NOMAD_CLI_SHOW_HINTS='1')
+
+    path = east.job_file(re.sub(r'failover {.*?}', '', source, flags=re.S).replace('multiregion {', 'type = "system"\nmultiregion {')
+                         .replace('count = 3', 'count = 1'))
+    refusal = east.cli('job', 'run', path, code=1, NOMAD_CLI_SHOW_HINTS='1')
+    assert 'nomad job stop -purge -global -region west web' in refusal, refusal
+    east.cli(*refusal.split(': nomad ')[-1].split())
+
+
 def test_failover_restores_no_purged_job():
     """A region that is unreachable during a purge does not send the job again, and ends its failover."""
     west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
