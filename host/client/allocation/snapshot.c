@@ -4,12 +4,18 @@
  * folder.
  *
  * The tar is created piece by piece, and only one piece is in memory. Files may change
- * meanwhile: their content is cut or filled with zeros to the size in the header. Errors
- * are written to a last entry, NOMAD-<id>-ERROR.log, as Nomad does, because a tar that
- * was partly sent cannot be withdrawn.
+ * meanwhile: their content is cut or filled with zeros to the size in the header. The
+ * first error ends the tar with an entry NOMAD-<id>-ERROR.log, as in Nomad, because a tar
+ * that was partly sent cannot be withdrawn.
  *
  * The header of a file with holes lists its extents, and only these are sent. libarchive
- * cannot do this work: its writer must be given the zeros of each hole. */
+ * cannot do this work: its writer must be given the zeros of each hole.
+ *
+ * Nomad's clients skip hard links, and limit the number of extents. So the tar has a copy
+ * of a file for each of its names, and the zeros of holes that do not fit into the list.
+ * A job could multiply its data in both ways. Each file can therefore grow by the factor
+ * GROWTH_MAX, and all further bytes count as surplus, which has one limit for the disk.
+ * The result does not depend on the order of the files. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -23,6 +29,10 @@
 #define PIECE (128 * BLOCK)
 #define DEPTH_MAX 128
 #define EXTENTS_PER_PIECE 8
+#define GROWTH_MAX 8
+/* The surplus can exceed the size of the disk by this amount. Programs such as BusyBox
+ * and Git have hundreds of names. */
+#define SURPLUS_BASE_MB 1024
 
 struct snapshot_level {
     DIR *dir;
@@ -33,7 +43,8 @@ struct snapshot_level {
 struct snapshot_file {
     int fd; /* -1 between files */
     struct stat st;
-    int64_t scanned; /* The extents before this offset are known. */
+    int64_t scanned;    /* The extents before this offset are known. */
+    int64_t data_bytes; /* size of these extents, without the holes that were joined */
     /* Smaller holes are sent as zeros. The value grows if there are too many extents. */
     int64_t hole_min;
     size_t extent_count, sent_count;
@@ -48,6 +59,7 @@ struct client_snapshot {
     size_t depth;
     char path[PATH_MAX]; /* relative path of the current entry */
     struct snapshot_file file;
+    int64_t surplus_left; /* in bytes */
     bool finished;
     struct nm_error err; /* the first error */
     struct nm_buf out;
@@ -95,6 +107,7 @@ static void file_scan_extent(struct snapshot_file *file)
     }
     end = NM_MAX(end, start + 1);
     file->scanned = end + NM_MIN(-end & (BLOCK - 1), size - end);
+    file->data_bytes += file->scanned - start;
     file_join_extents(file);
     file_append_extent(file,
                        (struct nm_tar_extent){ start - start % BLOCK, file->scanned });
@@ -141,6 +154,30 @@ static void snapshot_open_folder(struct client_snapshot *snapshot, size_t name_n
     close(fd);
 }
 
+/* Counts the surplus of the current file, whose extents are known. If the limit is
+ * exceeded, records the error, closes the file, and returns false. */
+static bool snapshot_admit_file(struct client_snapshot *snapshot)
+{
+    struct snapshot_file *file = &snapshot->file;
+    /* Each name of the file gets an equal share, so no list of inodes is needed. */
+    int64_t share = file->data_bytes / NM_MAX((int64_t)file->st.st_nlink, 1);
+    int64_t bytes = 0;
+
+    for (size_t i = 0; i < file->extent_count; i++)
+        bytes += file->extents[i].end - file->extents[i].start;
+    if (bytes / GROWTH_MAX > share)
+        snapshot->surplus_left -= bytes - GROWTH_MAX * share;
+    if (snapshot->surplus_left >= 0)
+        return true;
+    nm_fail(&snapshot->err, -EFBIG,
+            "copies for hard links and zeros of fragmented sparse files exceed the size "
+            "of the ephemeral disk by more than %d MB, at %s",
+            SURPLUS_BASE_MB, snapshot->path);
+    nm_closep(&file->fd);
+    file->fd = -1;
+    return false;
+}
+
 static void snapshot_open_file(struct client_snapshot *snapshot, const struct stat *st)
 {
     struct snapshot_file *file = &snapshot->file;
@@ -148,13 +185,14 @@ static void snapshot_open_file(struct client_snapshot *snapshot, const struct st
     file->fd = snapshot_open(snapshot, O_RDONLY);
     file->st = *st;
     file->hole_min = BLOCK;
-    file->scanned = 0;
+    file->scanned = file->data_bytes = 0;
     file->extent_count = file->sent_count = 0;
     if (file->fd < 0 || st->st_blocks < st->st_size / S_BLKSIZE)
         return;
-    file->scanned = st->st_size;
+    file->scanned = file->data_bytes = st->st_size;
     file_append_extent(file, (struct nm_tar_extent){ 0, st->st_size });
-    nm_tar_put_header(&snapshot->out, snapshot->path, "", '0', st->st_size, st);
+    if (snapshot_admit_file(snapshot))
+        nm_tar_put_header(&snapshot->out, snapshot->path, "", '0', st->st_size, st);
 }
 
 /* Finds some extents of a file with holes, and writes its header after the last one. */
@@ -164,7 +202,7 @@ static void snapshot_scan_piece(struct client_snapshot *snapshot)
 
     for (int i = 0; i < EXTENTS_PER_PIECE && file->scanned < file->st.st_size; i++)
         file_scan_extent(file);
-    if (file->scanned == file->st.st_size)
+    if (file->scanned == file->st.st_size && snapshot_admit_file(snapshot))
         nm_tar_put_sparse_header(&snapshot->out, snapshot->path, file->extents,
                                  file->extent_count, &file->st);
 }
@@ -300,6 +338,7 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
 {
     struct alloc_runner *alloc = client_alloc(client, alloc_id);
     struct client_snapshot *snapshot;
+    int64_t size_mb;
 
     /* After a restart of the machine, the folder is empty until the mount exists. */
     if (!alloc || (alloc->has_own_disk && alloc->is_mounting))
@@ -308,6 +347,9 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
     snapshot->file.fd = -1;
+    size_mb = alloc->tg->ephemeral_disk ? alloc->tg->ephemeral_disk->size_mb : 0;
+    size_mb = NM_MIN(NM_MAX(size_mb, 0), INT64_MAX >> 21);
+    snapshot->surplus_left = (size_mb + SURPLUS_BASE_MB) << 20;
     if (alloc->lacks_own_disk)
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
     client_ref(client);
@@ -320,7 +362,9 @@ const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n
     *ret_n = 0;
     if (snapshot->finished)
         return NULL;
-    if (snapshot->file.fd < 0)
+    if (snapshot->file.fd < 0 && snapshot->err.code)
+        snapshot->finished = true;
+    else if (snapshot->file.fd < 0)
         snapshot_next_entry(snapshot);
     else if (snapshot->file.scanned < snapshot->file.st.st_size)
         snapshot_scan_piece(snapshot);

@@ -502,6 +502,64 @@ static void snapshot_joins_too_many_extents(void **state)
     assert_int_equal(system(compare), 0);
 }
 
+/* Returns true if the snapshot reports too many copies and zeros. Fails the test if the
+ * snapshot is longer than `bytes_max`. */
+static bool snapshot_is_refused(struct world *world, size_t bytes_max)
+{
+    struct client_snapshot *snapshot = client_snapshot_new(world->client, ALLOC);
+    bool is_refused = false;
+    size_t size, total = 0;
+    const char *piece;
+
+    while (total <= bytes_max &&
+           (piece = client_snapshot_next(snapshot, &size)) != NULL) {
+        total += size;
+        if (size && nm_has_suffix(piece, "-ERROR.log"))
+            is_refused = memmem(piece, size, "hard links", strlen("hard links")) != NULL;
+    }
+    client_snapshot_free(snapshot);
+    assert_in_range(total, 0, bytes_max);
+    return is_refused;
+}
+
+/* Gives the file "0" of 1 MiB further names, until it has `count` of them. */
+static void file_add_links(struct world *world, int count)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/%s/t/local", world->launcher.root, ALLOC);
+    _cleanup_close_ int folder = open(path, O_PATH | O_CLOEXEC);
+    _cleanup_close_ int fd = openat(folder, "0", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    _cleanup_free_ char *data = memset(nm_alloc(1 << 20), 'x', 1 << 20);
+
+    assert_int_equal(write(fd, data, 1 << 20), 1 << 20);
+    for (int i = 1; i < count; i++) {
+        _cleanup_free_ char *name = nm_asprintf("%d", i);
+
+        assert_true(linkat(folder, "0", folder, name, 0) == 0 || errno == EEXIST);
+    }
+}
+
+static void snapshot_limits_copies_of_hard_links(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+
+    file_add_links(world, 400); /* like an installation of BusyBox */
+    assert_false(snapshot_is_refused(world, 401 << 20));
+    file_add_links(world, 3000);
+    assert_true(snapshot_is_refused(world, 1400 << 20));
+}
+
+static void snapshot_limits_zeros_of_joined_extents(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/%s/t/local/x", world->launcher.root, ALLOC);
+    _cleanup_close_ int fd = open(path, O_WRONLY | O_CLOEXEC);
+
+    for (off_t i = 0; i <= NM_TAR_EXTENTS_MAX; i++)
+        assert_int_equal(pwrite(fd, "x", 1, i << 17), 1);
+    assert_true(snapshot_is_refused(world, 1 << 20));
+}
+
 /* A task replaces a folder by a link after the snapshot has opened the folder. */
 static void snapshot_follows_no_new_link(void **state)
 {
@@ -542,6 +600,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(snapshot_skips_holes, world_new, world_free),
         cmocka_unit_test_setup_teardown(snapshot_joins_too_many_extents, world_new,
                                         world_free),
+        cmocka_unit_test_setup_teardown(snapshot_limits_copies_of_hard_links, world_new,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(snapshot_limits_zeros_of_joined_extents,
+                                        world_new, world_free),
         cmocka_unit_test_setup_teardown(snapshot_follows_no_new_link, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(secrets_cannot_be_read_by_any_path, world_new,
