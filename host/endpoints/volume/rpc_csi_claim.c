@@ -132,8 +132,8 @@ static void csi_claim_attach(struct endpoint_call *call,
         request->mount_options->mount_flags = volume->mount_options->mount_flags;
     }
     csi_ask_controller(call->server, volume->plugin_id,
-                       RPC_client_csi_controller_attach_volume, request, true,
-                       csi_claim_on_attached, call);
+                       RPC_client_csi_controller_attach_volume, request,
+                       request->volume_id, csi_claim_on_attached, call);
 }
 
 static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,

@@ -263,7 +263,7 @@ static void volume_work_validate(struct csi_volume_work *work)
     request->parameters = work->v->parameters;
     request->context = work->v->context;
     csi_ask_controller(work->call->server, plugin->id,
-                       RPC_client_csi_controller_validate_volume, request, false,
+                       RPC_client_csi_controller_validate_volume, request, NULL,
                        volume_work_on_validated, work);
 }
 
@@ -415,8 +415,8 @@ static void volume_work_expand(struct csi_volume_work *work)
     request->secrets = volume->secrets;
     request->volume_capability = csi_volume_make_capability(arena, volume);
     csi_ask_controller(work->call->server, volume->plugin_id,
-                       RPC_client_csi_controller_expand_volume, request, true,
-                       volume_work_on_expanded, work);
+                       RPC_client_csi_controller_expand_volume, request,
+                       nm_s(volume->external_id), volume_work_on_expanded, work);
 }
 
 /* ---- creation ---------------------------------------------------------------------- */
@@ -457,8 +457,8 @@ static void volume_work_create(struct csi_volume_work *work)
     request->clone_id = volume->clone_id;
     request->requested_topologies = volume->requested_topologies;
     csi_ask_controller(work->call->server, volume->plugin_id,
-                       RPC_client_csi_controller_create_volume, request, true,
-                       volume_work_on_created, work);
+                       RPC_client_csi_controller_create_volume, request,
+                       nm_s(volume->name), volume_work_on_created, work);
 }
 
 static void volume_work_on_snapshot_checked(void *arg, const struct nm_error *error)
@@ -771,8 +771,8 @@ static void removal_delete_next(struct csi_volume_removal *removal)
             nm_map_add(arena, &request->secrets, in->secrets.k[i], in->secrets.v[i]);
         nm_map_normalize(&request->secrets, NM_K_MAP);
         csi_ask_controller(removal->call->server, volume->plugin_id,
-                           RPC_client_csi_controller_delete_volume, request, true,
-                           removal_on_deleted, removal);
+                           RPC_client_csi_controller_delete_volume, request,
+                           nm_s(volume->external_id), removal_on_deleted, removal);
     }
 }
 

@@ -22,11 +22,11 @@ typedef void csi_response_cb(void *arg, const struct nm_error *error, const void
 /* Sends a request to a controller of the plugin, and to the next controller if the first
  * cannot be reached. `req` has the type of the method, contains a
  * nm_csi_controller_query, and lives in an arena of its own, to which this function takes
- * a reference. Requests with `alone` are sent to a plugin one at a time, because many
- * plugins do not support parallel changes. `cb` is called once, after this function has
- * returned. */
+ * a reference. `subject` is the provider's name of the volume or snapshot that the
+ * request changes, or NULL if the request only reads. Changes are sent to a plugin one at
+ * a time. `cb` is called once, after this function has returned. */
 void csi_ask_controller(struct server *server, const char *plugin, enum rpc_method_id id,
-                        void *req, bool alone, csi_response_cb *cb, void *arg);
+                        void *req, const char *subject, csi_response_cb *cb, void *arg);
 void csi_ask_node(struct server *server, const char *node_id, enum rpc_method_id id,
                   const void *req, csi_response_cb *cb, void *arg);
 /* Returns true if the operator trusts the node's report of a controller that no

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends requests to the nodes that run a storage plugin.
  *
- * Many plugins do not support parallel changes. So requests that change something are
- * sent to a plugin one at a time, the oldest first. A plugin that does not answer delays
- * the next request by ANSWER_WAIT at most. */
+ * Requests that change something are sent to a plugin one at a time, the oldest first.
+ * The CSI specification ("Concurrency") needs this only for each volume. Nomad does it
+ * for each plugin, because parallel attachments can choose the same device name.
+ *
+ * A plugin that does not answer delays the next request by ANSWER_WAIT at most. After a
+ * failure, the other volumes come first, so the requests of one volume cannot add up. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "rpc/rpc.h"
@@ -19,7 +22,8 @@ struct csi_request {
     const char *node_id;    /* node to which the request was last sent */
     enum rpc_method_id id;
     void *req;
-    bool alone, under_way;
+    const char *subject; /* volume or snapshot that changes; NULL: no queue is needed */
+    bool under_way;
     uint32_t next; /* position of the next controller */
     struct rpc_pending *pending;
     struct nm_timer timer;
@@ -83,10 +87,30 @@ static void csi_plugin_start_next_request(struct server *server, const char *plu
     for (struct nm_list *n = list->next; n != list; n = n->next) {
         struct csi_request *request = NM_CONTAINER(n, struct csi_request, node);
 
-        if (request->alone && nm_streq(request->plugin, plugin)) {
+        if (request->subject && nm_streq(request->plugin, plugin)) {
             if (!request->under_way)
                 csi_request_start(request);
             return;
+        }
+    }
+}
+
+/* Moves the waiting changes of the same subject to the end of the queue, in their order.
+ */
+static void csi_request_defer_subject(const struct csi_request *failed)
+{
+    struct nm_list *list = &failed->server->csi->questions;
+    const struct nm_list *last = list->prev;
+
+    for (struct nm_list *item = NULL, *next = list->next; item != last;) {
+        const struct csi_request *request = NM_CONTAINER(next, struct csi_request, node);
+
+        item = next;
+        next = item->next;
+        if (request->subject && nm_streq(request->subject, failed->subject) &&
+            nm_streq(request->plugin, failed->plugin)) {
+            nm_list_del(item);
+            nm_list_add(list, item);
         }
     }
 }
@@ -103,10 +127,12 @@ static void csi_request_finish(struct csi_request *request, const struct nm_erro
 {
     struct nm_arena *arena = nm_arena_ref(request->arena);
     struct server *server = request->server;
-    const char *plugin = request->alone ? request->plugin : NULL;
+    const char *plugin = request->subject ? request->plugin : NULL;
     csi_response_cb *cb = request->cb;
     void *arg = request->arg;
 
+    if (plugin && error)
+        csi_request_defer_subject(request);
     csi_request_free(request);
     cb(arg, error, resp);
     if (plugin)
@@ -300,13 +326,13 @@ static struct csi_request *csi_request_new(struct server *server, const void *re
 }
 
 void csi_ask_controller(struct server *server, const char *plugin, enum rpc_method_id id,
-                        void *req, bool alone, csi_response_cb *cb, void *arg)
+                        void *req, const char *subject, csi_response_cb *cb, void *arg)
 {
     struct csi_request *request = csi_request_new(server, req, id, cb, arg);
 
     request->plugin = nm_arena_str(request->arena, plugin);
-    request->alone = alone;
-    if (alone)
+    request->subject = subject ? nm_arena_str(request->arena, subject) : NULL;
+    if (subject)
         csi_plugin_start_next_request(server, plugin);
     else
         csi_request_start(request);

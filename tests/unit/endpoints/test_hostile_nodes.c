@@ -4,6 +4,8 @@
  * can do with volumes, and what a filter can read. */
 #include "callers.h"
 
+#include "server/storage/csi.h"
+
 #define PASSWORD "swordfish"
 
 static struct tokens tokens;
@@ -296,6 +298,58 @@ static void controller_without_job_gets_no_mount_flags(void **state)
     assert_int_equal(store_csi_volume(world->server->store, "default", "db")
                          ->mount_options->mount_flags.n,
                      1);
+}
+
+static void controller_cancel(void *call)
+{
+    rpc_reply(call);
+}
+
+/* Does not answer for the volume "stuck". */
+static void controller_hang(struct rpc_call *call, void *arg)
+{
+    const struct nm_client_csi_controller_attach_volume_request *request = call->req;
+
+    nm_buf_printf(arg, "%s ", request->client_csi_node_id);
+    if (nm_streq(request->volume_id, "stuck"))
+        rpc_on_cancel(call, controller_cancel, call);
+    else
+        rpc_reply(call);
+}
+
+static void controller_ignore_answer(void *arg, const struct nm_error *error,
+                                     const void *response)
+{
+    (void)arg, (void)error, (void)response;
+}
+
+static void hanging_volume_delays_others_once(void **state)
+{
+    static const char *const volumes[] = { "stuck", "stuck", "a", "stuck", "b" };
+    struct world *world = *state;
+    struct nm_buf order = { 0 };
+
+    volume_register(world);
+    rpc_handle(world->rpc, RPC_client_csi_controller_attach_volume, NULL, NULL);
+    rpc_handle(world->rpc, RPC_client_csi_controller_attach_volume, controller_hang,
+               &order);
+    for (size_t i = 0; i < NM_COUNT(volumes); i++) {
+        struct nm_client_csi_controller_attach_volume_request *request =
+            REQ(world, nm_client_csi_controller_attach_volume_request);
+
+        request->volume_id = volumes[i];
+        request->client_csi_node_id = nm_arena_printf(nm_arena_of(request), "%zu", i);
+        csi_ask_controller(world->server, "disks",
+                           RPC_client_csi_controller_attach_volume, request, volumes[i],
+                           controller_ignore_answer, NULL);
+    }
+    world_advance(world, 4 * NM_MINUTE);
+    assert_string_equal(nm_buf_cstr(&order), "0 ");
+    world_advance(world, 2 * NM_MINUTE);
+    assert_string_equal(nm_buf_cstr(&order), "0 2 4 1 ");
+    world_advance(world, 10 * NM_MINUTE);
+    assert_string_equal(nm_buf_cstr(&order), "0 2 4 1 3 ");
+    nm_buf_done(&order);
 }
 
 static void job_cannot_weaken_mount_options(void **state)
@@ -1542,6 +1596,7 @@ int main(void)
         HOSTILE_TEST(node_cannot_add_a_controller),
         HOSTILE_TEST(controller_without_job_gets_no_mount_flags),
         HOSTILE_TEST(controller_without_job_needs_a_listed_pool),
+        HOSTILE_TEST(hanging_volume_delays_others_once),
         HOSTILE_TEST(job_cannot_weaken_mount_options),
         HOSTILE_TEST(job_cannot_choose_the_source_of_a_mount),
         HOSTILE_TEST(rights_for_host_volumes_include_the_index),
