@@ -244,8 +244,7 @@ client {
 ## client.server_join
 client {
   server_join {
-    retry_join     = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
-    retry_interval = "15s"
+    retry_join = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
   }
 }
 

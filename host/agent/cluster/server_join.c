@@ -160,8 +160,10 @@ struct server_join *joining_new(struct agent *ag)
 {
     const struct nm_agent_server *server = ag->cfg->server;
     const struct nm_agent_server_join *join = server->server_join;
-    int64_t every =
-        join->retry_interval.ns ? join->retry_interval.ns : server->retry_interval.ns;
+    /* The interval of the block has a default, so it is never missing. */
+    int64_t every = agent_has_flag(ag, "server.server_join.retry_interval")
+                        ? join->retry_interval.ns
+                        : server->retry_interval.ns;
     int64_t times = join->retry_max ? join->retry_max : server->retry_max;
     struct server_join *server_join = nm_alloc(sizeof *server_join);
     nomad_strings all = joining_get_entries(ag);

@@ -2,12 +2,14 @@
 /* Checks the values of a configuration, for `nomad config validate` and at each start.
  *
  * The formats of texts (times, sizes, ports ...) are in a table: value_formats.tbl.h.
- * Keys without an effect cause a warning: ignored_keys.tbl.h. This file reads keys only
- * to check them, so tests/keys does not count it as code that uses them. */
+ * Keys without an effect cause a warning: ignored_keys.tbl.h, conditional_keys.tbl.h.
+ * This file reads keys only to check them, so tests/keys does not count it as code that
+ * uses them. */
 #include "agent/internal.h"
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
+#include "agent/config/claimed_settings.h"
 #include "base/ip.h"
 #include "base/text/strings.h"
 #include "jobspec/jobspec.h"
@@ -393,54 +395,94 @@ static const struct {
 };
 
 /* Returns whether `key` is listed in `words`, or is inside a block that is listed there.
- */
+ * The first matching word decides; a word after "-" is an exception. */
 static bool words_cover_key(const char *words, const char *key)
 {
     while (*words) {
-        size_t n = strcspn(words, " ");
+        bool is_exception = *words == '-';
+        size_t n;
 
+        words += is_exception;
+        n = strcspn(words, " ");
         if (!strncmp(words, key, n) && (!key[n] || key[n] == '.'))
-            return true;
+            return !is_exception;
         words += n + (words[n] == ' ');
     }
     return false;
 }
 
-/* Adds to `to` each key of `given` that words_cover_key() matches, without duplicates.
- * Returns the number of keys in `to`. */
-static int keys_add_covered(const char *words, const nomad_strings *given,
-                            nomad_strings *to, struct nm_arena *arena)
-{
-    for (uint32_t i = 0; i < given->n; i++)
-        if (words_cover_key(words, given->v[i]) && !nm_strings_has(to, given->v[i]))
-            nm_strings_push(arena, to, given->v[i]);
-    return (int)to->n;
-}
-
-/* Prints one warning for all ignored keys with the same reason. */
-static void config_warn_ignored(const struct agent_flags *flags)
+/* Prints one warning for the keys of `words` that a file or an option sets. `separator`
+ * and `reason` follow "KEY has no effect". */
+static void config_warn_keys(const struct agent_flags *flags, const char *words,
+                             const char *separator, const char *reason)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const nomad_strings *const given[] = { &flags->keys_set, &flags->keys };
+    nomad_strings keys = { 0 };
 
-    for (size_t i = 0; i < NM_COUNT(unheeded); i++) {
-        nomad_strings strings = { 0 };
-
-        if (!*unheeded[i].why ||
-            keys_add_covered(unheeded[i].keys, &flags->keys_set, &strings, arena) +
-                    keys_add_covered(unheeded[i].keys, &flags->keys, &strings, arena) ==
-                0)
-            continue;
+    for (size_t i = 0; i < NM_COUNT(given); i++)
+        for (uint32_t k = 0; k < given[i]->n; k++)
+            if (words_cover_key(words, given[i]->v[k]) &&
+                !nm_strings_has(&keys, given[i]->v[k]))
+                nm_strings_push(arena, &keys, given[i]->v[k]);
+    if (keys.n)
         config_warn(flags,
-                    nm_arena_printf(arena, "%s %s no effect: %s.",
-                                    nm_strings_join(arena, &strings, ", "),
-                                    strings.n > 1 ? "have" : "has", unheeded[i].why));
+                    nm_arena_printf(arena, "%s %s no effect%s%s.",
+                                    nm_strings_join(arena, &keys, ", "),
+                                    keys.n > 1 ? "have" : "has", separator, reason));
+}
+
+static void config_warn_ignored(const struct agent_flags *flags)
+{
+    for (size_t i = 0; i < NM_COUNT(unheeded); i++)
+        if (*unheeded[i].why)
+            config_warn_keys(flags, unheeded[i].keys, ": ", unheeded[i].why);
+}
+
+/* Returns true if a file or an option contains the key. Unlike flags_given(), this
+ * function also finds the value false, and `key` includes the labels of blocks. */
+static bool flags_mention(const struct agent_flags *flags, const char *key)
+{
+    return nm_map_value(&flags->places, key) || flags_given(flags, key);
+}
+
+static bool config_has_tls_catalog(const struct nm_agent_config *cfg)
+{
+    for (uint32_t i = 0; i < cfg->consul.n; i++) {
+        const struct nm_agent_consul *consul = cfg->consul.v[i];
+
+        if (consul->ssl || nm_has_prefix(nm_s(consul->address), "https://") ||
+            !nm_empty(consul->grpc_ca_file))
+            return true;
     }
+    return false;
+}
+
+static void config_warn_conditional(const struct nm_agent_config *cfg,
+                                    const struct agent_flags *flags)
+{
+#define FORGOTTEN(block, key) (!cfg->block->key && !flags_mention(flags, #block "." #key))
+#define C(keys, is_ignored, reason) { keys, is_ignored, reason },
+    const struct {
+        const char *keys;
+        bool is_ignored;
+        const char *reason;
+    } rows[] = {
+#include "agent/config/conditional_keys.tbl.h"
+    };
+#undef C
+#undef FORGOTTEN
+
+    for (size_t i = 0; i < NM_COUNT(rows); i++)
+        if (rows[i].is_ignored)
+            config_warn_keys(flags, rows[i].keys, " ", rows[i].reason);
 }
 
 /* Warns about blocks that lack the one key without which they do nothing. */
 static void config_warn_incomplete(const struct nm_agent_config *cfg,
                                    const struct agent_flags *flags)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct nm_agent_snapshot_agent *snapshots = cfg->server->snapshot_agent;
 
     if (cfg->audit->sink.n && !NM_HAS(nm_agent_audit, cfg->audit, enabled))
@@ -449,6 +491,38 @@ static void config_warn_incomplete(const struct nm_agent_config *cfg,
     if (snapshots && !snapshots->storage.n)
         config_warn(flags, "server.snapshot_agent has no effect: no snapshot is saved. "
                            "Add a storage block.");
+    if (cfg->client->drain_on_shutdown && !cfg->leave_on_terminate &&
+        !cfg->leave_on_interrupt)
+        config_warn(flags, "client.drain_on_shutdown has no effect: the node is never "
+                           "drained. Add leave_on_terminate = true.");
+    for (uint32_t i = 0; i < cfg->scaling.n; i++) {
+        const struct nm_agent_scaling *scaling = cfg->scaling.v[i];
+        const char *key = nm_arena_printf(arena, "scaling.%s.enabled", scaling->name);
+
+        if (!scaling->enabled && !flags_mention(flags, key))
+            config_warn(flags, nm_arena_printf(arena,
+                                               "scaling \"%s\" has no effect: the policy "
+                                               "is not applied. Add enabled = true.",
+                                               scaling->name));
+    }
+}
+
+/* Warns about options that a plugin block replaces. The defaults of -dev do not count. */
+static void config_warn_replaced_options(const struct nm_agent_config *cfg,
+                                         const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_map replaced = claimants_list_replaced_options(cfg, arena);
+
+    for (uint32_t i = 0; i < replaced.n; i++)
+        if (flags_mention(flags,
+                          nm_arena_printf(arena, "client.options.%s", replaced.k[i])))
+            config_warn(flags,
+                        nm_arena_printf(arena,
+                                        "client.options \"%s\" has no effect beside "
+                                        "plugin \"%s\". Move the setting into this "
+                                        "block.",
+                                        replaced.k[i], replaced.v[i]));
 }
 
 /* ---- audit log ----------------------------------------------------------------------
@@ -684,8 +758,11 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
         config_warn(flags, "mTLS is not configured - Nomad is not secure without mTLS!");
     config_warn_ignored(flags);
     /* Without a role, config validate can have read only a part of the files. */
-    if (has_role)
+    if (has_role) {
+        config_warn_conditional(cfg, flags);
         config_warn_incomplete(cfg, flags);
+    }
+    config_warn_replaced_options(cfg, flags);
     config_warn_locked_out(cfg, flags);
     config_warn_audit_types(cfg, flags);
     if (cfg->telemetry->require_token && !cfg->acl->enabled)

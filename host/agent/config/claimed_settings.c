@@ -335,6 +335,31 @@ struct nm_value *claimant_make_settings(const struct installed_plugin *plugin,
     return is_used ? settings : NULL;
 }
 
+nomad_map claimants_list_replaced_options(const struct nm_agent_config *config,
+                                          struct nm_arena *arena)
+{
+    nm_list claimants = { 0 };
+    nomad_map replaced = { 0 };
+
+    if (config->plugin.n && config->client->options.n)
+        claimants = claimants_list(config, NULL, arena);
+    for (uint32_t i = 0; i < claimants.n; i++) {
+        const struct installed_plugin *plugin = claimants.v[i];
+        const char *words = claimant_fact(plugin, OPTIONS_FACT);
+        bool has_block = false;
+
+        for (uint32_t k = 0; k < config->plugin.n; k++)
+            has_block |=
+                plugin_settings_are_for(NM_AT(nm_agent_plugin, config->plugin, k)->name,
+                                        plugin->kind, plugin->name);
+        for (struct claimed_settings_mapping mapping;
+             has_block && mapping_next(&words, arena, &mapping);)
+            if (nm_map_value(&config->client->options, mapping.source))
+                nm_map_set(arena, &replaced, mapping.source, plugin->name);
+    }
+    return replaced;
+}
+
 static bool block_has_active_address(const struct nomad_schema *schema, const void *block,
                                      struct nm_arena *arena)
 {

@@ -400,6 +400,7 @@ int agent_validate(int n, char **paths, bool strict)
             nm_strings_push(arena, &errors, s);
     }
     flags.keys_set = diags.given;
+    flags.places = diags.places;
     if (r < 0 || errors.n) {
         fprintf(stderr, "%s\n", nm_multierror(arena, &errors));
         diags_print_lines(&diags);

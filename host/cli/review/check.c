@@ -183,19 +183,19 @@ static const struct job_setting *config_find_culprit(struct nm_arena *arena,
     return block;
 }
 
-static void config_check(struct job_review *review, const struct job_setting *block)
+static void config_check(struct job_review *review, const struct job_setting *block,
+                         const char *driver, const struct nm_value *value)
 {
     const struct job_setting *config = setting_find_child(block, "config");
     _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
-    const struct nm_task *task = block->task;
     struct cli *cli = review->cli;
     struct nm_error error = { 0 };
     const char *message, *remedy;
 
-    if (task->config)
-        nm_value_to_json(task->config, &json);
+    if (value)
+        nm_value_to_json(value, &json);
     if (!cli->hooks->check_task ||
-        cli->hooks->check_task(nm_s(task->driver), json.n ? nm_buf_cstr(&json) : "{}",
+        cli->hooks->check_task(nm_s(driver), json.n ? nm_buf_cstr(&json) : "{}",
                                &error) == 0)
         return;
     message = nm_arena_printf(cli->arena, " %s%s%s", error.where,
@@ -204,9 +204,35 @@ static void config_check(struct job_review *review, const struct job_setting *bl
     review_report(
         review, HCL_ERROR,
         config ? config_find_culprit(cli->arena, config, message) : block,
-        "The driver \"%s\" rejects the config, so the task will fail:%s\n  %s",
-        task->driver, message,
+        "The driver \"%s\" rejects the config, so the task will fail:%s\n  %s", driver,
+        message,
         remedy ? remedy : "docs/reference/PLUGINS.md lists the settings of each driver.");
+}
+
+/* For the standard driver, the servers add the config to their own, which has an image.
+ */
+static void sidecar_check_config(struct job_review *review,
+                                 const struct job_setting *block)
+{
+    const struct nm_consul_connect *connect = block->parent->object;
+    const struct nm_sidecar_task *sidecar = block->object;
+    const struct nm_value *given = sidecar->config;
+    struct nm_arena *arena = review->cli->arena;
+    struct nm_value *merged = nm_value_map(arena);
+
+    /* The servers reject a driver or a config for the proxy of the provider nomad. */
+    if ((!connect->sidecar_service && !connect->gateway) ||
+        nm_streq(setting_get_context(block, "../provider"), "nomad"))
+        return;
+    if (!nm_empty(sidecar->driver) &&
+        !nm_streq(sidecar->driver, jobspec_standard_proxy_driver)) {
+        config_check(review, block, sidecar->driver, given);
+    } else if (given && given->type == NM_MAP) {
+        nm_value_put(arena, merged, "image", nm_value_str(arena, "proxy"));
+        for (size_t i = 0; i < given->n; i++)
+            nm_value_put(arena, merged, given->k[i], given->v[i]);
+        config_check(review, block, jobspec_standard_proxy_driver, merged);
+    }
 }
 
 static void ulimit_check(struct job_review *review, const struct job_setting *setting)
@@ -364,7 +390,9 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         const struct job_setting *setting = review->settings.v[i];
 
         if (setting->task && setting->object == setting->task)
-            config_check(review, setting);
+            config_check(review, setting, setting->task->driver, setting->task->config);
+        if (setting->field && setting->field->sub == &nm_sidecar_task_schema)
+            sidecar_check_config(review, setting);
         review_check_combinations(review, setting);
         if (setting->text && setting->field && setting_is(setting, "template.data") &&
             template_check_variables(review, setting))

@@ -688,6 +688,42 @@ static void hard_limit_check(struct job_review *review, const struct job_setting
                       "Reduce memory, or remove this setting.");
 }
 
+static bool identity_is_default(const struct nm_workload_identity *identity)
+{
+    return identity && (nm_empty(identity->name) || nm_streq(identity->name, "default"));
+}
+
+/* The servers replace task->identity with a default identity in task->identities. */
+static void identity_check_replaced(struct job_review *review,
+                                    const struct job_setting *block)
+{
+    const nm_list *others = &block->task->identities;
+
+    for (uint32_t i = 0; i < others->n; i++)
+        if (identity_is_default(others->v[i])) {
+            review_report(review, HCL_WARNING, block,
+                          "A later identity block without a name replaces this one. "
+                          "Merge the blocks, or give one of them a name.");
+            return;
+        }
+}
+
+/* Each built-in provider knows one setting. The servers reject a config for the others.
+ */
+static void secret_check_option(struct job_review *review,
+                                const struct job_setting *option)
+{
+    const char *provider = setting_get_context(option, "../provider");
+    const char *known = nm_streq(provider, "nomad") ? "namespace" : "engine";
+
+    if (review_pattern_matches("^(nomad|vault)$", provider) &&
+        !nm_streq(option->name, known))
+        review_report(review, HCL_WARNING, option,
+                      "The provider \"%s\" ignores this setting, and knows only \"%s\". "
+                      "Correct the name, or remove the setting.",
+                      provider, known);
+}
+
 void review_check_combinations(struct job_review *review,
                                const struct job_setting *setting)
 {
@@ -742,5 +778,11 @@ void review_check_combinations(struct job_review *review,
     } else if (setting->text &&
                nm_streq(setting->path, "group.task.config.memory_hard_limit")) {
         hard_limit_check(review, setting);
+    } else if (setting->task && setting->object &&
+               setting->object == setting->task->identity) {
+        identity_check_replaced(review, setting);
+    } else if (setting->task &&
+               nm_streq(setting->parent->path, "group.task.secret.config")) {
+        secret_check_option(review, setting);
     }
 }

@@ -30,6 +30,9 @@
       "This setting has no effect. Remove it, or set " sibling " to " wanted ".")
 #define ONLY_CATALOG(names, value) \
     V(WARNING, names, ANY, value, "provider", "^nomad$", "The provider \"nomad\" ignores this setting. Remove it.")
+#define SERVICE_IDENTITY(value, name) \
+    V(WARNING, "=service.identity." name, ANY, value, ALWAYS, \
+      "No task receives the identity of a service. Remove this setting, or add an identity block to the task.")
 #define IGNORED(names, value, sibling_value, sibling) \
     V(WARNING, names, ANY, value, sibling, sibling_value, \
       "This setting has no effect with this " sibling " setting. Remove it, or change " sibling ".")
@@ -202,6 +205,17 @@ ONLY_CATALOG("=service.meta", ANY)
 ONLY_CATALOG("service.canary_meta", ANY)
 ONLY_CATALOG("service.tagged_addresses", ANY)
 ONLY_CATALOG("=service.cluster", ANY)
+ONLY_CATALOG("service.identity", ANY)
+SERVICE_IDENTITY("true", "env")
+SERVICE_IDENTITY("true", "file")
+SERVICE_IDENTITY("^(restart|signal)$", "change_mode")
+V(WARNING, "task.identity.change_mode", ANY, "^(restart|signal)$", "name", "^(default)?$",
+  "The default identity is never renewed. Remove this setting, or give the identity a name and a ttl.")
+V(WARNING, "constraint.attribute", ANY, ".", "operator", "^distinct_hosts$",
+  "The operator distinct_hosts ignores the attribute. Remove it, or use distinct_property.")
+V(WARNING, "port.ignore_collision", ANY, "true", "static", "^$",
+  "Only static ports can be shared. Add static, or remove this setting.")
+IGNORED("check.port", ".", "^(script|command)$", "type")
 IGNORED("connect.sidecar_task", ANY, "true", "native")
 V(WARNING, "sidecar_task.logs.disabled", ANY, "true", ALWAYS,
   "The output of a proxy is always stored. Remove this setting, and reduce max_files and max_file_size.")
@@ -294,6 +308,7 @@ SIZE("memory_reservation")
 #undef POLICY_DURATION
 #undef NEEDS
 #undef ONLY_CATALOG
+#undef SERVICE_IDENTITY
 #undef ONE_OF
 #undef SIZE
 #undef ANY

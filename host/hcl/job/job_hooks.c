@@ -38,6 +38,20 @@ static const char *constraint_read_shorthand(struct hcl_decoder *decoder,
     return type == &hcl_string ? value->s : value->b ? "true" : "false";
 }
 
+/* Stores operator and value of a shorthand, and warns if it replaces another value. */
+static void condition_apply_shorthand(struct hcl_decoder *decoder,
+                                      const struct hcl_block *block, const char *name,
+                                      const char *value, const char **operand,
+                                      const char **target)
+{
+    if (!nm_empty(*target) && !nm_streq(*target, value))
+        hcl_warn(decoder->run, block_header_range(block), "Argument ignored",
+                 "\"%s\" replaces the value \"%s\". Write one block for each condition.",
+                 name, *target);
+    *operand = name;
+    *target = value;
+}
+
 static void constraint_after_read(struct hcl_decoder *decoder, void *obj,
                                   const struct hcl_content *content,
                                   const struct hcl_block *block,
@@ -52,10 +66,9 @@ static void constraint_after_read(struct hcl_decoder *decoder, void *obj,
 
     for (size_t i = 0; i < NM_COUNT(operators); i++)
         if ((value = constraint_read_shorthand(decoder, content, scope, operators[i])) !=
-            NULL) {
-            constraint->operand = operators[i];
-            constraint->r_target = value;
-        }
+            NULL)
+            condition_apply_shorthand(decoder, block, operators[i], value,
+                                      &constraint->operand, &constraint->r_target);
     if ((value = constraint_read_shorthand(decoder, content, scope,
                                            "distinct_property")) != NULL) {
         constraint->operand = "distinct_property";
@@ -86,13 +99,11 @@ static void affinity_after_read(struct hcl_decoder *decoder, void *obj,
     struct nm_affinity *affinity = obj;
     const char *value;
 
-    (void)block;
     for (size_t i = 0; i < NM_COUNT(operators); i++)
         if ((value = constraint_read_shorthand(decoder, content, scope, operators[i])) !=
-            NULL) {
-            affinity->operand = operators[i];
-            affinity->r_target = value;
-        }
+            NULL)
+            condition_apply_shorthand(decoder, block, operators[i], value,
+                                      &affinity->operand, &affinity->r_target);
     if (nm_empty(affinity->operand))
         affinity->operand = "=";
     NM_SET(nm_affinity, affinity, operand);

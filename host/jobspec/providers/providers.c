@@ -96,6 +96,42 @@ void jobspec_set_service_provider(struct nm_job *job, const char *provider,
     }
 }
 
+/* Warns about settings that the provider nomad ignores, in services that will get it as
+ * the default. The command line reports them only if the job file names the provider. */
+static void services_warn_ignored(const nm_list *services,
+                                  struct validation_faults *warnings)
+{
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+        bool has_initial_status = false;
+
+        for (uint32_t k = 0; k < service->checks.n; k++)
+            has_initial_status |=
+                !nm_empty(NM_AT(nm_service_check, service->checks, k)->initial_status);
+        const struct {
+            const char *name;
+            bool is_set;
+        } settings[] = {
+            { "meta", service->meta.n > 0 },
+            { "canary_meta", service->canary_meta.n > 0 },
+            { "weights", service->weights != NULL },
+            { "tagged_addresses", service->tagged_addresses.n > 0 },
+            { "enable_tag_override", service->enable_tag_override },
+            { "cluster", !ONE_OF(nm_s(service->cluster), "", "default") },
+            { "identity", service->identity != NULL },
+            { "initial_status", has_initial_status },
+        };
+
+        for (size_t k = 0; nm_empty(service->provider) && k < NM_COUNT(settings); k++)
+            if (settings[k].is_set)
+                faults_add(
+                    warnings,
+                    "Service %s: the default provider \"nomad\" ignores %s; remove "
+                    "it, or set provider in the service block",
+                    nm_quoted(warnings->arena, service->name), settings[k].name);
+    }
+}
+
 static void task_set_provider(struct nm_task *task, const char *variable,
                               const char *provider,
                               bool (*needs_provider)(const struct template_calls *call),
@@ -152,14 +188,16 @@ void jobspec_set_default_providers(struct nm_job *job,
     struct validation_faults added = { .arena = arena, .v = *warnings };
     bool reads_other_store = false;
 
-    if (catalog)
-        jobspec_set_service_provider(job, catalog, arena);
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *group = job->task_groups.v[i];
 
+        if (nm_streq(catalog, "nomad"))
+            services_warn_ignored(&group->services, &added);
         for (uint32_t k = 0; k < group->tasks.n; k++) {
             struct nm_task *task = group->tasks.v[k];
 
+            if (nm_streq(catalog, "nomad"))
+                services_warn_ignored(&task->services, &added);
             task_set_provider(task, NM_SERVICE_PROVIDER_VARIABLE, catalog,
                               call_reads_catalog, arena);
             task_set_provider(task, NM_SECRET_PROVIDER_VARIABLE, store,
@@ -167,6 +205,8 @@ void jobspec_set_default_providers(struct nm_job *job,
             reads_other_store |= jobspec_task_get_secret_provider(task) != NULL;
         }
     }
+    if (catalog)
+        jobspec_set_service_provider(job, catalog, arena);
     if (reads_other_store && !admission->vault_clusters.n)
         job_remove_vault_blocks(job, &added);
     *warnings = added.v;

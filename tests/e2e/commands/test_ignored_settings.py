@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Settings that would have no effect are refused, or cause a warning."""
+import functools
 import json
+import re
 
-from lib import Agent, check_contains
+from lib import ROOT, Agent, check_contains
 
 
 def test_settings_without_effect():
@@ -38,4 +40,99 @@ def test_blocks_of_the_agent_without_their_main_key():
     for switch in 'enabled = true', 'enabled = false':
         assert 'has no effect' not in validate(blocks % {'switch': switch, 'storage': 'storage "local" { path = "/tmp/b" }'})
     assert 'has no effect' not in validate('')
+    agent.close()
+
+
+SERVER, CLIENT = 'server { enabled = true }\n', 'client { enabled = true }\n'
+# A role, a setting without effect, the beginning of its warning, and additions of which each ends the warning.
+CONDITIONS = [
+    (CLIENT, 'server { bootstrap_expect = 3 }', 'server.bootstrap_expect', SERVER, 'server { enabled = false }'),
+    (SERVER, 'client { node_class = "a" }', 'client.node_class', CLIENT, 'client { enabled = false }'),
+    (CLIENT, 'scaling "a" { enabled = true }', 'scaling.enabled', SERVER),
+    (SERVER, 'scaling "a" { max = 3 }', 'scaling "a"', 'scaling "a" { enabled = true }', 'scaling "a" { enabled = false }'),
+    (SERVER, 'dns { port = 53 }', 'dns.port', 'dns { enabled = true }', 'dns { enabled = false }'),
+    (SERVER, 'acl { token_max_expiration_ttl = "1h" }', 'acl.token_max_expiration_ttl', 'acl { enabled = true }'),
+    (SERVER, 'acl { replication_token = "a" }', 'acl.replication_token', 'server { authoritative_region = "a" }'),
+    (SERVER, 'tls { ca_file = "/a" }', 'tls.ca_file', 'tls { rpc = true }', 'tls { http = false }'),
+    (SERVER + 'tls { rpc = true }', 'tls { verify_https_client = true }', 'tls.verify_https_client', 'tls { http = true }'),
+    (SERVER + 'tls { http = true }', 'tls { verify_server_hostname = true }', 'tls.verify_server_hostname', 'tls { rpc = true }'),
+    (SERVER + 'tls { http = true, cert_file = "/a" }', 'tls { cert_from = "a:b" }', 'tls.cert_file'),
+    (SERVER + 'tls { http = true }', 'tls { issuer_key_file = "/a" }', 'tls.issuer_key_file', 'tls { issuer_file = "/b" }'),
+    (SERVER, 'log_rotate_bytes = 9', 'log_rotate_bytes', 'log_file = "/a"'),
+    (SERVER, 'syslog_facility = "LOCAL1"', 'syslog_facility', 'enable_syslog = true', 'audit { enabled = true }'),
+    (SERVER, 'telemetry { datadog_tags = ["a:b"] }', 'telemetry.datadog_tags', 'telemetry { datadog_address = "a:1" }'),
+    (CLIENT, 'telemetry { include_alloc_metadata_in_metrics = true }', 'telemetry.include_alloc_metadata_in_metrics',
+     'telemetry { publish_allocation_metrics = true }'),
+    (CLIENT + 'telemetry { publish_allocation_metrics = true }', 'telemetry { allowed_metadata_keys_in_metrics = ["a"] }',
+     'telemetry.allowed_metadata_keys_in_metrics', 'telemetry { include_alloc_metadata_in_metrics = true }'),
+    (SERVER + 'telemetry { disable_hostname = true }', 'telemetry { use_node_name = true }', 'telemetry.disable_hostname'),
+    (SERVER, 'vault { address = "https://a" }', 'vault.address', 'vault { enabled = true }', 'vault { enabled = false }'),
+    (SERVER, 'consul { ca_file = "/a" }', 'consul.ca_file', 'consul { ssl = true }', 'consul { address = "https://a" }'),
+    (SERVER, 'consul { service_identity { ttl = "1h" } }', 'consul.service_identity.ttl', 'consul { service_identity { aud = ["a"] } }'),
+    (SERVER, 'consul { task_identity { ttl = "1h" } }', 'consul.task_identity.ttl', 'consul { task_identity { aud = ["a"] } }'),
+    (SERVER, 'consul { service_identity { env = true } }', 'consul.service_identity.env'),
+    (CLIENT, 'client { drain_on_shutdown {} }', 'client.drain_on_shutdown', 'leave_on_terminate = true'),
+    (CLIENT + 'leave_on_interrupt = true', 'client { drain_on_shutdown { deadline = "1h", force = true } }', 'client.drain_on_shutdown.deadline'),
+    (SERVER + 'server { retry_interval = "1s" }', 'server { server_join { retry_interval = "2s" } }', 'server.retry_interval'),
+    (SERVER + 'server { retry_max = 1 }', 'server { server_join { retry_max = 2 } }', 'server.retry_max'),
+    (CLIENT, 'client { server_join { retry_max = 3 } }', 'client.server_join.retry_max'),
+    (SERVER, 'server { default_scheduler_config { node_limit_for_feasibility_checks = 3 } }',
+     'server.default_scheduler_config.node_limit_for_feasibility_checks'),
+    (CLIENT + 'client { options { "docker.volumes.enabled" = "true" } }', 'plugin "docker" {}', 'client.options "docker.volumes.enabled"'),
+]
+
+
+def test_settings_of_the_agent_with_a_condition():
+    agent, printed = Agent(), ''
+    path = agent.dir / 'conditions.hcl'
+
+    @functools.cache
+    def validate(*parts):
+        path.write_text('\n'.join(['data_dir = "/a"', *parts]))
+        return agent.cli('config', 'validate', str(path), code=None)
+
+    for role, setting, subject, *remedies in CONDITIONS:
+        output = validate(role, setting)
+        printed += output
+        check_contains(output, f'WARNING: {subject} has no effect')
+        for output in validate(role), *(validate(role, setting, remedy) for remedy in remedies):
+            assert 'no effect' not in output, setting
+    for reason in re.findall(r'"([^"\n]*)"\)$', (ROOT / 'host/agent/config/conditional_keys.tbl.h').read_text(), re.M):
+        check_contains(printed, f'no effect {reason}.')
+    agent.close()
+
+
+def test_files_of_a_new_cluster_have_an_effect():
+    """A server without jobs also gets settings in the block client."""
+    server = Agent(jobs=False).start(node=False)
+    for agent in Agent(name='client', join=server).start(), server:
+        output = agent.cli('config', 'validate', str(agent.etc / 'nomad.hcl'), str(agent.etc / 'cluster.json'))
+        assert 'no effect' not in output, output
+        agent.close()
+
+
+def test_default_provider_ignores_settings_of_services():
+    agent = Agent(jobs=False, config='server { default_service_provider = "nomad" }').start(node=False)
+
+    def validate(settings):
+        return agent.cli('job', 'validate', '-', stdin='job "j" {\ntask "t" {\ndriver = "exec"\nconfig { command = "a" }\n'
+                         'service {\n%s\n}\n}\n}\n' % settings)
+
+    check_contains(validate('meta { a = "b" }\nweights { passing = 2 }'), 'ignores meta', 'ignores weights')
+    assert 'ignores' not in validate('tags = ["a"]') + validate('provider = "consul"\nmeta { a = "b" }')
+    check_contains(agent.cli('job', 'validate', '-', code=None, stdin='job "j" {\nconstraint {\nversion = "> 1"\nregexp = "a"\n}\n}\n'),
+                   '"regexp" replaces the value "> 1"')
+    agent.close()
+
+
+def test_retry_interval_outside_of_server_join():
+    """With the default interval, the agent makes seven attempts. A slow machine only reduces their number."""
+    agent = Agent()
+    path = agent.dir / 'join.hcl'
+    path.write_text(f'data_dir = "{agent.dir}/join"\nplugin_dir = "{agent.dir}/none"\n'
+                    'advertise { http = "127.0.0.1", rpc = "127.0.0.1", serf = "127.0.0.1" }\n'
+                    'server { enabled = true, retry_join = ["127.0.0.1:1"], retry_max = 1, retry_interval = "500ms" }')
+    output = agent.cli('agent', '-config', str(path), code=1)
+    check_contains(output, 'the configured number of attempts')
+    assert output.count('cannot join a server') <= 3, output
     agent.close()
