@@ -4,6 +4,7 @@
 #define NM_CURL_H
 
 #include <curl/curl.h>
+#include <strings.h>
 
 #include "base/crypto/authorities.h"
 
@@ -15,6 +16,19 @@ static inline void nm_curl_allow_http(CURL *h)
     curl_easy_setopt(h, CURLOPT_PROTOCOLS_STR, "http,https");
 #else
     curl_easy_setopt(h, CURLOPT_PROTOCOLS, (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+#endif
+}
+
+/* Follows redirections. A request that begins with TLS never continues without it. */
+static inline void nm_curl_follow_redirects(CURL *handle, const char *url)
+{
+    curl_easy_setopt(handle, CURLOPT_FOLLOWLOCATION, 1L);
+    if (strncasecmp(url, "https:", strlen("https:")) != 0)
+        return;
+#if LIBCURL_VERSION_NUM >= 0x075500
+    curl_easy_setopt(handle, CURLOPT_REDIR_PROTOCOLS_STR, "https");
+#else
+    curl_easy_setopt(handle, CURLOPT_REDIR_PROTOCOLS, (long)CURLPROTO_HTTPS);
 #endif
 }
 

@@ -34,7 +34,7 @@ int cli_download(struct cli *cli, const char *url, size_t max, struct nm_buf *ou
     curl_easy_setopt(curl, CURLOPT_URL, url);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, detail);
-    curl_easy_setopt(curl, CURLOPT_FOLLOWLOCATION, 1L);
+    nm_curl_follow_redirects(curl, url);
     curl_easy_setopt(curl, CURLOPT_MAXREDIRS, 10L);
     nm_curl_allow_http(curl);
     curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, 1L);

@@ -255,6 +255,8 @@ static void transfer_set_error(struct net_transfer *transfer, CURLcode code)
     } else if (is_unresolved) {
         nm_fail(error, -EHOSTUNREACH, "dial tcp: lookup %.*s: no such host",
                 (int)strcspn(host, ":"), host);
+    } else if (code == CURLE_UNSUPPORTED_PROTOCOL && transfer->status / 100 == 3) {
+        nm_fail(error, -EPROTO, "the server redirects to a URL that does not use https");
     } else if (transfer->is_reset &&
                (code == CURLE_GOT_NOTHING || code == CURLE_SSL_CONNECT_ERROR)) {
         /* The relay of [F4] shows libcurl only the end of the input. */
@@ -977,7 +979,8 @@ void *net_fetch(void *loop, const struct nm_fetch *fetch, nm_fetch_done *done, v
     transfer->fetch.arg = arg;
     transfer->fetch.verb = is_post ? "Post" : "Get";
     transfer_add_line(transfer, "Accept: application/json");
-    curl_easy_setopt(transfer->curl, CURLOPT_FOLLOWLOCATION, (long)!is_post);
+    if (!is_post)
+        nm_curl_follow_redirects(transfer->curl, fetch->url);
     curl_easy_setopt(transfer->curl, CURLOPT_MAXREDIRS, REDIRECTS_MAX);
     if (!fetch->allowed_networks)
         curl_easy_setopt(transfer->curl, CURLOPT_PROXY, NULL);

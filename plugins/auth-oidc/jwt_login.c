@@ -36,6 +36,20 @@ static const char *token_check_algorithm(struct oidc_catalog_login *login,
     return NULL;
 }
 
+/* A time of another type must not count as missing, because it would get a default. */
+static const char *token_check_time_types(const struct jwt *token)
+{
+    static const char *const names[] = { "exp", "nbf", "iat" };
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        const json_t *claim = json_object_get(token->claims, names[i]);
+
+        if (claim && !json_is_null(claim) && !json_is_number(claim))
+            return "the claims exp, nbf and iat must be numbers";
+    }
+    return NULL;
+}
+
 /* Checks the claims exp, nbf and iat (RFC 7519, section 4.1). As in Nomad, a token
  * without exp or nbf gets them from its other times, so that no token is valid forever.
  */
@@ -71,21 +85,25 @@ static bool token_has_allowed_issuer(const struct oidc_catalog_login *login,
                                      const struct jwt *token)
 {
     const json_t *bound = json_object_get(login->config, "BoundIssuer");
+    const char *issuer = json_string_value(json_object_get(token->claims, "iss"));
 
     if (json_array_size(bound))
-        return jwt_claim_contains(json_object_get(token->claims, "iss"), bound);
+        return list_has_text(bound, issuer);
     return !json_object_get(login->memo, "issuer") ||
-           !strcmp(json_text(token->claims, "iss"), json_text(login->memo, "issuer"));
+           (issuer && !strcmp(issuer, json_text(login->memo, "issuer")));
 }
 
-static const char *token_check_parties(const struct oidc_catalog_login *login,
+static const char *token_check_parties(struct oidc_catalog_login *login,
                                        const struct jwt *token)
 {
     const json_t *bound = json_object_get(login->config, "BoundAudiences");
     const json_t *audience = json_object_get(token->claims, "aud");
 
     if (!token_has_allowed_issuer(login, token))
-        return "invalid issuer (iss) claim";
+        return pool_printf(&login->pool,
+                           "invalid issuer (iss) claim: BoundIssuer of the auth method "
+                           "does not list \"%.200s\"",
+                           json_text(token->claims, "iss"));
     if ((audience || json_array_size(bound)) && !jwt_claim_contains(audience, bound))
         return "invalid audience (aud) claim: audience claim does not match any expected "
                "audience";
@@ -97,6 +115,8 @@ static void jwt_login_finish(struct oidc_catalog_login *login, const struct jwt 
 {
     const char *reason = token_check_algorithm(login, token);
 
+    if (!reason)
+        reason = token_check_time_types(token);
     if (!reason)
         reason = token_check_times(login, token);
     if (!reason)

@@ -20,8 +20,12 @@ void login_accept(struct oidc_catalog_login *login, const struct jwt *token,
 {
     login->claims[0] = token->payload;
     login->claims[1] = user_info;
+    /* The user information must not replace the issuer that was verified. */
+    login->claims[2] = pool_format_json(
+        &login->pool,
+        pool_take_json(&login->pool, json_pack("{s:s}", "iss", login->issuer)));
     login->result.outcome = NOMAD_AUTH_ACCEPT;
-    login->result.claims = (nomad_strings){ user_info ? 2 : 1, login->claims };
+    login->result.claims = (nomad_strings){ user_info ? 3 : 1, login->claims };
 }
 
 /* ---- requests to the provider ------------------------------------------------------ */

@@ -29,7 +29,7 @@ struct oidc_catalog_login {
     const char *issuer;     /* OIDCDiscoveryURL */
     json_t *memo;           /* object that the next step receives */
     const json_t *response; /* the last response, or NULL if it is not a JSON object */
-    const char *claims[2];  /* storage of result.claims */
+    const char *claims[3];  /* storage of result.claims */
 };
 
 /* These functions run one step. */

@@ -107,12 +107,13 @@ static void oidc_fetch_tokens(struct oidc_catalog_login *login)
     const char *assertion = json_text(login->memo, "assertion"), *form = "";
     struct oidc_pool *pool = &login->pool;
 
+    /* A request must use only one way of authentication (RFC 6749, section 2.3). */
     if (*assertion) {
         form_add(pool, &form, "client_assertion", assertion);
         form_add(pool, &form, "client_assertion_type",
                  "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
-    }
-    if (member_is_true(login->memo, "secret_in_form")) {
+        form_add(pool, &form, "client_id", client);
+    } else if (member_is_true(login->memo, "secret_in_form")) {
         form_add(pool, &form, "client_id", client);
         form_add(pool, &form, "client_secret", secret);
     } else {
@@ -222,10 +223,12 @@ static void oidc_on_tokens(struct oidc_catalog_login *login)
     int64_t status = login->request->status;
     bool is_client_refused =
         status == 401 || (status != 200 && !strcmp(error, "invalid_client"));
+    bool has_used_header = !*json_text(login->memo, "assertion") &&
+                           !member_is_true(login->memo, "secret_in_form");
 
     if (!status) {
         login_refuse(login, 500, TOKENS "%s", login->request->error);
-    } else if (is_client_refused && !member_is_true(login->memo, "secret_in_form")) {
+    } else if (is_client_refused && has_used_header) {
         /* Some providers accept the credentials only in the form. */
         json_object_set_new(login->memo, "secret_in_form", json_true());
         oidc_fetch_tokens(login);
@@ -279,8 +282,8 @@ static void oidc_on_user_info(struct oidc_catalog_login *login)
     if (login->request->status != 200)
         login_refuse(login, 500, INFO_REQUEST "%s", login_describe_response(login, ": "));
     else if (!login->response || id_token_parse(login, &token) ||
-             strcmp(json_text(login->response, "sub"), json_text(token.claims, "sub")) !=
-                 0)
+             !json_equal(json_object_get(login->response, "sub"),
+                         json_object_get(token.claims, "sub")))
         login_refuse(login, 500, INFO "invalid subject");
     else
         login_accept(login, &token, login->request->body);

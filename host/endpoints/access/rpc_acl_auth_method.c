@@ -14,6 +14,17 @@ static void auth_method_watch(struct endpoint_call *call, struct store_watch *wa
     store_watch_table(watch, STORE_ACL_AUTH_METHODS);
 }
 
+/* Returns the hash for the list, which needs no token. The stored hash covers the client
+ * secret, so it would let any user test guesses. This one also follows each change. */
+static nm_bytes auth_method_get_public_hash(struct nm_arena *arena,
+                                            const struct nm_acl_auth_method *method)
+{
+    const char *version = nm_arena_printf(arena, "%s %llu", method->name,
+                                          (unsigned long long)method->modify_index);
+
+    return endpoint_hash_texts(arena, &(nomad_strings){ 1, &version });
+}
+
 static int auth_method_run_list(struct endpoint_call *call, struct nm_error *error)
 {
     struct store_iter it =
@@ -31,7 +42,9 @@ static int auth_method_run_list(struct endpoint_call *call, struct nm_error *err
         stub->name = method->name;
         stub->type = method->type;
         stub->default_ = method->default_;
-        stub->hash = method->hash;
+        stub->hash = call->caller.acl && acl_is_management(call->caller.acl)
+                         ? method->hash
+                         : auth_method_get_public_hash(call->arena, method);
         stub->create_index = method->create_index;
         stub->modify_index = method->modify_index;
         nm_list_push(call->arena, &response->auth_methods, stub);

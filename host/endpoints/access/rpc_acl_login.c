@@ -93,6 +93,24 @@ static bool claim_append_text(struct nm_arena *arena, const struct nm_value *val
     return true;
 }
 
+/* Fails if a mapped claim is only a reference (OpenID Connect Core, section 5.6.2). Entra
+ * ID sends one instead of the groups of a user who has more than 200. */
+static int claims_check_references(const nomad_map *mappings,
+                                   const struct nm_value *claims, struct nm_error *reterr)
+{
+    const struct nm_value *references = nm_value_get(claims, "_claim_names");
+
+    for (uint32_t i = 0; i < mappings->n; i++)
+        if (claims_get_at_path(references, mappings->k[i]) &&
+            !claims_get_at_path(claims, mappings->k[i]))
+            return nm_fail_http(reterr, 500,
+                                "the provider sent only a reference to the claim \"%s\": "
+                                "an operator must limit its values at the provider, or "
+                                "remove its mapping from the auth method",
+                                mappings->k[i]);
+    return 0;
+}
+
 static int claims_map_values(struct nm_arena *arena, const nomad_map *mappings,
                              const struct nm_value *claims, nomad_map *values,
                              struct nm_error *reterr)
@@ -315,9 +333,11 @@ static int login_make_token(struct endpoint_call *call,
 
     if (config->verbose_logging)
         claims_log("somebody logs in", said);
-    /* A claim of the wrong type must not count as missing: it would satisfy a selector
+    /* An unreadable claim must not count as missing: it would satisfy a selector
      * with "!=" or "not in". */
-    if (claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
+    if (claims_check_references(&config->claim_mappings, said, error) < 0 ||
+        claims_check_references(&config->list_claim_mappings, said, error) < 0 ||
+        claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
                           error) < 0 ||
         claims_map_lists(call->arena, &config->list_claim_mappings, said, &claims->list,
                          error) < 0)

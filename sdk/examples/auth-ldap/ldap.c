@@ -163,8 +163,10 @@ static int session_find_groups(struct directory_session *session, const char *dn
     LDAPMessage *entry =
         code == LDAP_SUCCESS ? ldap_first_entry(session->ldap, found) : NULL;
 
+    /* Without one of its groups, a user could satisfy a selector with "not in". */
     for (; entry; entry = ldap_next_entry(session->ldap, entry))
-        json_array_append_new(groups, entry_get_text(session->ldap, entry, "cn"));
+        if (json_array_append_new(groups, entry_get_text(session->ldap, entry, "cn")) < 0)
+            code = LDAP_INSUFFICIENT_ACCESS;
     json_object_set_new(claims, "groups", groups);
     ldap_msgfree(found);
     return code;

@@ -52,3 +52,6 @@ def test_oidc_client_secret():
     for text in json.dumps(created), json.dumps(agent.get('/v1/acl/auth-method/sso')), event:
         check_contains(text, 'the-client')
         fail_unless(secret not in text, f'the secret is in {text}')
+    # The stored hash would let any user test guesses of the secret.
+    public, = json.loads(agent.cli('operator', 'api', '/v1/acl/auth-methods', NOMAD_TOKEN=''))
+    assert public['Hash'] != created['Hash'] == agent.get('/v1/acl/auth-methods')[0]['Hash']

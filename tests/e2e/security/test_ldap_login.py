@@ -15,13 +15,14 @@ from lib.sdk_examples import example_build
 
 PASSWORD, SEARCH_PASSWORD = 'secret: of a user', 'secret-for-searches'
 WRONG = 'the user name or the password is wrong'
-USERS = {'Alice': 'alice', 'Bob': 'bob', 'Eve (*)': 'eve"(*)', 'First': 'twin', 'Second': 'twin'}
+USERS = {'Alice': 'alice', 'Bob': 'bob', 'Eve (*)': 'eve"(*)', 'First': 'twin', 'Second': 'twin', 'Guest': 'guest'}
 ENTRIES = f'''dn: dc=example\nobjectClass: domain\n
 dn: cn=search,dc=example\nobjectClass: person\nsn: search\nuserPassword: {SEARCH_PASSWORD}\n
 dn: ou=people,dc=example\nobjectClass: organizationalUnit\n
 dn: ou=groups,dc=example\nobjectClass: organizationalUnit\n
 dn: cn=web,ou=groups,dc=example\nobjectClass: groupOfNames
 member: cn=Alice,ou=people,dc=example\nmember: cn=Eve (*),ou=people,dc=example\n
+dn: cn=hidden,ou=groups,dc=example\nobjectClass: groupOfNames\nmember: cn=Guest,ou=people,dc=example\n
 ''' + ''.join(f'dn: cn={name},ou=people,dc=example\nobjectClass: inetOrgPerson\nsn: user\nuid: {uid}\nuserPassword: {PASSWORD}\n\n'
               for name, uid in USERS.items())
 
@@ -42,7 +43,8 @@ class Directory:
         config.write_text('\n'.join([
             *(f'include /etc/ldap/schema/{name}.schema' for name in ('core', 'cosine', 'inetorgperson')),
             f'TLSCertificateFile {folder}/cert.pem', f'TLSCertificateKeyFile {folder}/key.pem', 'security tls=1', 'allow bind_anon_dn',
-            'moduleload back_mdb', 'database mdb', 'suffix dc=example', f'directory {folder}', 'access to * by users read by * auth\n']))
+            'moduleload back_mdb', 'database mdb', 'suffix dc=example', f'directory {folder}',
+            'access to dn.base=cn=hidden,ou=groups,dc=example attrs=cn by * none', 'access to * by users read by * auth\n']))
         subprocess.run(['/usr/sbin/slapadd', '-f', config], input=ENTRIES, text=True, check=True)
         self.process = subprocess.Popen(['/usr/sbin/slapd', '-d0', '-f', config, '-h', self.settings['url']])
         wait_until(lambda: socket.create_connection(('127.0.0.1', self.port)), 'slapd').close()
@@ -80,6 +82,7 @@ def check_credentials(agent):
         assert (token['Name'], token['Policies']) == (user.lower(), ['see'])
     agent.cli('job', 'status', NOMAD_TOKEN=token['SecretID'])
     assert 'no role or policy bindings matched' in login(agent, 'bob', code=1)
+    assert 'Insufficient access' in login(agent, 'guest', code=1)
     for password in '', f'{PASSWORD}?':
         assert WRONG in login(agent, 'alice', password, code=1)
     for user in '', 'nobody', 'twin', '*', 'ali*', r'\61lice', 'alice)(uid=*', 'cn=Alice,ou=people,dc=example', 'alice,ou=people':

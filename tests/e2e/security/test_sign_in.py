@@ -3,10 +3,13 @@
 refused."""
 import base64
 import hmac
+import http.server
 import json
 import os
 import shutil
+import ssl
 import subprocess
+import threading
 import time
 import urllib.request
 import zipfile
@@ -81,6 +84,16 @@ def test_scopes_and_user_information():
     assert [form['scope'] for path, form, _ in provider.requests if path == '/auth'] == ['openid groups email']
     provider.info['sub'] = 'another'
     assert 'invalid subject' in world.login('sso', code=1)
+    provider.claims['sub'], provider.info['sub'] = 1, 2
+    assert 'invalid subject' in world.login('sso', code=1)
+
+
+def test_user_information_keeps_the_issuer():
+    world, provider = World(), Provider()
+    world.auth_method_create('sso', 'OIDC', f'value.issuer == "{provider.url}"', OIDCDiscoveryURL=provider.url, OIDCClientID=provider.client,
+                             OIDCClientSecret=provider.secret, ClaimMappings={'iss': 'issuer'})
+    provider.info['iss'] = 'another'
+    world.login('sso')
 
 
 def test_client_assertions():
@@ -88,7 +101,9 @@ def test_client_assertions():
     def assertion_get(name, **settings):
         world.provider_create(name, provider, OIDCClientAssertion=settings)
         world.login(name)
-        text, _, signature = [form for path, form, _ in provider.requests if path == '/token'][-1]['client_assertion'].rpartition('.')
+        form, headers = [(form, headers) for path, form, headers in provider.requests if path == '/token'][-1]
+        assert (form.get('client_id'), form.get('client_secret'), headers.get('Authorization')) == ('nomad', None, None)
+        text, _, signature = form['client_assertion'].rpartition('.')
         header, claims = (json.loads(base64.urlsafe_b64decode(f'{part}==')) for part in text.split('.'))
         assert (claims['iss'], claims['sub'], claims['aud'], claims['exp'] - claims['iat']) == ('nomad', 'nomad', provider.url, 300)
         return header, text.encode(), signature
@@ -122,6 +137,33 @@ def test_authority_of_fetched_keys():
                                     ('system', '', 'get keys failed'), ('invalid', 'text', 'could not parse CA PEM')):
         world.auth_method_create(name, 'JWT', JWKSURL=f'{world.agent.addr}/.well-known/jwks.json', JWKSCACert=authority)
         assert reason in world.login(name, f'-login-token={token}', code=1)
+
+
+def test_redirected_keys_keep_tls(tmp_path):
+    """A request for keys follows a redirection, but not from https to http."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):  # noqa: N802
+            self.send_response(302)
+            self.send_header('Location', targets[self.path])
+            self.send_header('Content-Length', '0')
+            self.end_headers()
+
+    world, provider = World(), Provider()
+    targets = {'/plain': f'{provider.url}/keys', '/tls': f'{world.agent.addr}/.well-known/jwks.json'}
+    certificate = tmp_path / 'cert.pem'
+    Key.run_openssl('req', '-x509', '-key', provider.key.file, '-subj', '/CN=keys', '-addext', 'subjectAltName=IP:127.0.0.1', '-out', certificate)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, provider.key.file)
+    servers = {scheme: http.server.ThreadingHTTPServer(('127.0.0.1', 0), Handler) for scheme in ('http', 'https')}
+    servers['https'].socket = context.wrap_socket(servers['https'].socket, server_side=True)
+    for server in servers.values():
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+    for scheme, path, answer in (('http', 'plain', 'Successfully'), ('https', 'plain', 'does not use https'),
+                                 ('https', 'tls', 'failed to verify id token signature')):
+        world.auth_method_create(scheme + path, 'JWT', JWKSURL=f'{scheme}://127.0.0.1:{servers[scheme].server_port}/{path}', BoundAudiences=['nomad'],
+                                 JWKSCACert=certificate.read_text() + (world.agent.etc / 'tls/ca.pem').read_text())
+        output = world.login(scheme + path, f'-login-token={provider.create_token()}', code=int(answer != 'Successfully'))
+        assert answer in ' '.join(output.split())
 
 
 def test_wrong_tokens_are_refused():
@@ -188,6 +230,10 @@ def test_selectors_see_each_mapped_claim():
                            ({'role': ['12345678', 'other']}, 'claim "role"'),
                            ({'groups': [{'name': 'guest'}]}, 'claim "groups"'),
                            ({'groups': {'guest': True}}, 'claim "groups"'),
+                           ({'_claim_names': {'groups': 'src1'}}, 'Successfully'),
+                           ({'_claim_names': {'unmapped': 'src1'}}, 'Successfully'),
+                           ({'_claim_names': {'teams': 'src1'}}, 'reference to the claim "teams"'),
+                           ({'_claim_names': {'role': 'src1'}}, 'reference to the claim "role"'),
                            ({'role': 12345678.0}, 'no role or policy'),
                            ({'accounts': [{}, {'role': 12345678}]}, 'no role or policy'),
                            ({'groups': ['guest'], 'teams': ['web']}, 'no role or policy'),
@@ -216,7 +262,8 @@ def test_discovery_binds_the_issuer():
     world.auth_method_create('tenant', 'JWT', **settings)
     world.auth_method_create('listed', 'JWT', BoundIssuer=['other'], **settings)
     world.auth_method_create('keys', 'JWT', JWKSURL=f'{provider.url}/keys', **settings)
-    for method, issuer, code in ('tenant', provider.url, 0), ('tenant', 'other', 1), ('tenant', None, 1), ('listed', 'other', 0), ('keys', 'other', 0):
+    for method, issuer, code in ('tenant', provider.url, 0), ('tenant', 'other', 1), ('tenant', None, 1), ('listed', 'other', 0), ('keys', 'other', 0), \
+            ('listed', ['other', 'third'], 1):
         output = world.login(method, f'-login-token={provider.create_token(iss=issuer)}', code=code)
         assert not code or 'invalid issuer' in ' '.join(output.split())
     with pytest.raises(Failure, match='unsupported auth-method type: JWT'):
@@ -264,6 +311,9 @@ def test_times_of_tokens():
         out = w.login(method, f'-login-token={token}', code=1 if refusal else 0)
         if refusal and refusal not in ' '.join(out.split()):
             raise Failure(f'method {method}, times {offsets}: the refusal lacks "{refusal}": {out}')
+    for claim in 'exp', 'nbf', 'iat':
+        assert 'must be numbers' in ' '.join(w.login('long', f'-login-token={p.create_token(**{claim: "1"})}', code=1).split())
+    w.login('long', f'-login-token={p.create_token(nbf=None, exp=time.time() + hour)}')
     p.close()
     w.agent.stop()
 
