@@ -343,13 +343,39 @@ static void progress_read_order(struct sched_context *context,
     }
 }
 
+/* Returns the failover of a job, or NULL. Another job can fail over later than the
+ * evaluated one, so the result includes the regions that it is about to take over. */
+static const struct nm_job_failover *job_expect_failover(struct sched_context *context,
+                                                         const struct nm_job *job)
+{
+    const struct nm_job_failover *stored =
+        store_job_failover(context->st, job->namespace, job->id);
+    const struct nm_job_failover *own =
+        store_job_failover(context->st, job->namespace, context->job->id);
+    struct nm_job_failover *expected;
+
+    if (!own || own == stored || job->stop)
+        return stored;
+    expected = NM_GET(context->scratch, struct nm_job_failover);
+    expected->modify_index = own->modify_index;
+    for (uint32_t i = 0; stored && i < stored->regions.n; i++)
+        nm_strings_push(context->scratch, &expected->regions, stored->regions.v[i]);
+    for (uint32_t i = 0; i < own->regions.n; i++) {
+        const struct nm_region_outage *outage =
+            store_region_outage(context->st, own->regions.v[i]);
+
+        if (outage && !outage->back)
+            nm_strings_push(context->scratch, &expected->regions, own->regions.v[i]);
+    }
+    return expected;
+}
+
 /* Marks the groups that have allocations only because of a failover. */
 static void progress_read_failover(struct sched_context *context,
                                    struct job_progress *progress)
 {
     const struct nm_job *job = progress->job;
-    const struct nm_job_failover *failover =
-        store_job_failover(context->st, job->namespace, job->id);
+    const struct nm_job_failover *failover = job_expect_failover(context, job);
     int64_t *shares;
 
     if (!failover)

@@ -135,8 +135,8 @@ bool sched_schedule_starts_new_release(const struct store *store,
     for (uint32_t i = 0; stable && i < job->task_groups.n; i++) {
         const struct nm_task_group *group = job->task_groups.v[i];
 
-        if (group->count &&
-            (schedule_repeats(job->schedule) || schedule_repeats(group->schedule)))
+        if ((schedule_repeats(job->schedule) || schedule_repeats(group->schedule)) &&
+            (group->count || sched_get_group_count(store, job, group)))
             return !jobspec_is_same_release(stable, job);
     }
     return false;

@@ -389,6 +389,76 @@ static void a_failover_ignores_a_dependency_that_a_held_update_adds(void **state
     world_done(&world);
 }
 
+static void set_outage(struct world *world, bool is_back)
+{
+    _cleanup_unref_ struct nm_region_outage *outage = NM_MAKE(nm_region_outage);
+
+    outage->region = "east";
+    outage->since = world->now;
+    outage->back = is_back ? world->now : 0;
+    store_begin(world->st, ++world->index);
+    store_put(world->st, STORE_REGION_OUTAGES, outage);
+    store_end(world->st);
+}
+
+/* The other job has a longer `after`. The wait ends if its failover will not start. */
+static void a_failover_waits_for_the_later_failover_of_another_job(void **state)
+{
+    enum { LATER, STOPPED, WITHOUT_FAILOVER, BACK };
+
+    (void)state;
+    for (int kind = LATER; kind <= BACK; kind++) {
+        struct nm_dependency *dependency;
+        struct nm_job *job, *other;
+        struct world world;
+
+        world_init(&world);
+        world_add_nodes(&world, 3);
+        register_job(&world, 0);
+        other = world_copy_job(&world);
+        other->id = "other";
+        world_put_job(&world, other);
+        job = world_copy_job(&world);
+        dependency = NM_NEW(nm_arena_of(job), nm_dependency);
+        dependency->job = "other";
+        nm_list_push(nm_arena_of(job), &job->depends_on, dependency);
+        world_put_job(&world, job);
+        evaluate_and_store_order(&world, "job-register");
+
+        other = NM_COPY(NULL, nm_job, store_job(world.st, "default", "other"));
+        other->stop = kind == STOPPED;
+        if (kind == WITHOUT_FAILOVER)
+            other->multiregion->failover = NULL;
+        world_put_job(&world, other);
+        set_outage(&world, kind == BACK);
+        set_lost_region(&world, "east");
+        evaluate_and_store_order(&world, "region-failover");
+        assert_int_equal(world.out.placed.n, kind == LATER ? 0 : 3);
+        world_done(&world);
+    }
+}
+
+static void a_schedule_starts_the_new_release_for_a_failover(void **state)
+{
+    const struct nm_job *stored;
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_init(&world);
+    register_job(&world, 0);
+    hold_update(&world, world_copy_job(&world));
+    job = world_copy_job(&world);
+    job->schedule = NM_NEW(nm_arena_of(job), nm_schedule);
+    job->schedule->cron = NM_NEW(nm_arena_of(job), nm_task_schedule_cron);
+    world_put_job(&world, job);
+    stored = store_job(world.st, "default", "j");
+    assert_false(sched_schedule_starts_new_release(world.st, stored));
+    set_lost_region(&world, "east");
+    assert_true(sched_schedule_starts_new_release(world.st, stored));
+    world_done(&world);
+}
+
 static void a_deployment_ends_after_the_region_is_back(void **state)
 {
     struct world world;
@@ -421,6 +491,8 @@ int main(void)
         cmocka_unit_test(a_failover_does_not_wait_again_for_a_degraded_group),
         cmocka_unit_test(a_failover_does_not_wait_for_the_update_of_a_dependency),
         cmocka_unit_test(a_failover_ignores_a_dependency_that_a_held_update_adds),
+        cmocka_unit_test(a_failover_waits_for_the_later_failover_of_another_job),
+        cmocka_unit_test(a_schedule_starts_the_new_release_for_a_failover),
         cmocka_unit_test(a_deployment_ends_after_the_region_is_back),
     };
 
