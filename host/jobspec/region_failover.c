@@ -137,7 +137,7 @@ void failover_validate(const struct nm_job *job, struct validation_faults *fault
         faults_add(faults, "multiregion.failover.back_after cannot be negative");
 }
 
-int64_t failover_count_elsewhere(const struct nm_job *job)
+int64_t failover_count_elsewhere(const struct nm_job *job, uint32_t from, uint32_t to)
 {
     uint32_t own =
         jobspec_has_failover(job) ? jobspec_region_at(job, nm_s(job->region)) : 0;
@@ -145,7 +145,7 @@ int64_t failover_count_elsewhere(const struct nm_job *job)
 
     for (uint32_t r = 0; jobspec_has_failover(job) && r < job->multiregion->regions.n;
          r++)
-        for (uint32_t g = 0; r != own && g < job->task_groups.n; g++)
+        for (uint32_t g = from; r != own && g < to; g++)
             if (__builtin_add_overflow(total, NM_MAX(jobspec_region_count(job, r, g), 0),
                                        &total))
                 total = INT64_MAX;

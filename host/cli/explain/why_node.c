@@ -455,9 +455,13 @@ static void hint_distinct_hosts(struct cli *cli, const json_t *job, const json_t
         return; /* Other groups or requirements exclude nodes, so the numbers mislead. */
     fprintf(cli_hint_stream(cli),
             "\n==> Each allocation of " CLI_GROUPS
-            " requires a separate node (distinct_hosts): %lld nodes are required, and "
+            " requires a separate node (distinct_hosts): %lld nodes are required%s, and "
             "the job can run on %d. Add nodes, or reduce the count.\n",
-            (long long)json_int(group, "Count"), n);
+            (long long)json_int(group, "Count"),
+            json_is_object(json_member(json_member(job, "Multiregion"), "Failover"))
+                ? " (more during a failover)"
+                : "",
+            n);
 }
 
 static void hint_namespace(struct cli *cli, const json_t *job)

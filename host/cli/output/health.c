@@ -166,6 +166,8 @@ static bool block_has_ignored_check(const json_t *block, bool ignores_all)
 /* Returns true if the job has allocations, and checks for which no deployment waits. */
 static bool job_runs_ignored_check(const json_t *job)
 {
+    bool has_failover =
+        json_is_object(json_member(json_member(job, "Multiregion"), "Failover"));
     json_t *group;
     size_t i;
 
@@ -176,7 +178,8 @@ static bool job_runs_ignored_check(const json_t *job)
         bool ignores_all = !json_int(update, "MaxParallel") ||
                            !nm_streq(json_text(update, "HealthCheck"), "checks");
 
-        if (json_int(group, "Count") && block_has_ignored_check(group, ignores_all))
+        if ((json_int(group, "Count") || has_failover) &&
+            block_has_ignored_check(group, ignores_all))
             return true;
     }
     return false;

@@ -162,7 +162,7 @@ static void job_ui_validate(const struct nm_job *job, struct validation_faults *
 static int job_total_count_validate(const struct nm_job *job, int64_t max,
                                     struct nm_error *reterr)
 {
-    int64_t total = failover_count_elsewhere(job);
+    int64_t total = failover_count_elsewhere(job, 0, job->task_groups.n);
 
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *tg = NM_AT(nm_task_group, job->task_groups, i);
@@ -383,6 +383,7 @@ int jobspec_validate_by(const struct nm_job *job,
     job_add_warnings(job, &w);
     job_add_launch_warnings(job, &w);
     job_add_ingress_warnings(job, &w);
+    job_add_volume_warnings(job, &w);
     /* errors are only added */
     assert(faults.v.n >= ret->errors.n && w.v.n >= ret->warnings.n);
     ret->errors = faults.v;

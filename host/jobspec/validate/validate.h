@@ -124,10 +124,12 @@ void job_consul_validate(const struct nm_job *job, struct validation_faults *fau
 void job_schedules_validate(const struct nm_job *job, struct validation_faults *faults);
 void multiregion_validate(const struct nm_job *job,
                           struct validation_faults *faults); /* regions.c */
-/* region_failover.c. failover_count_elsewhere() returns the number of allocations in all
- * other regions, which this region may need to take over; 0 without failover. */
+/* region_failover.c. failover_count_elsewhere() returns the number of allocations that
+ * the groups from..to-1 have in all other regions, which this region may need to take
+ * over; 0 without failover. */
 void failover_validate(const struct nm_job *job, struct validation_faults *faults);
-int64_t failover_count_elsewhere(const struct nm_job *job);
+int64_t failover_count_elsewhere(const struct nm_job *job, uint32_t from, uint32_t to);
+void job_add_volume_warnings(const struct nm_job *job, struct validation_faults *faults);
 void job_add_warnings(const struct nm_job *job, struct validation_faults *faults);
 /* validate_order.c: dependencies, schedules of groups and jobs, queues, rebalancing */
 void job_order_validate(const struct nm_job *job, struct validation_faults *faults);

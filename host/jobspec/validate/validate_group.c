@@ -140,22 +140,43 @@ void networks_validate(const struct nm_task_group *tg, struct validation_faults 
 }
 
 /* ---- volumes ----------------------------------------------------------------------- */
-/* Reports an error if the volume's access mode does not let several allocations of the
- * group use the volume. */
-static void volume_sharing_validate(const struct nm_volume_request *request,
-                                    struct validation_faults *faults)
+/* Returns the kind of user of which a CSI volume allows only one, or NULL if several
+ * allocations of the group can make this request. */
+static const char *volume_get_single_user(const struct nm_volume_request *request)
 {
-    const char *only =
-        nm_streq(request->access_mode, "single-node-writer")        ? "reader or writer"
-        : nm_streq(request->access_mode, "single-node-reader-only") ? "reader"
-        : nm_streq(request->access_mode, "multi-node-single-writer") &&
-                !request->read_only
-            ? "writer"
-            : NULL;
+    if (!nm_streq(request->type, "csi") || request->per_alloc)
+        return NULL;
+    if (nm_streq(request->access_mode, "single-node-writer"))
+        return "reader or writer";
+    if (nm_streq(request->access_mode, "single-node-reader-only"))
+        return "reader";
+    if (nm_streq(request->access_mode, "multi-node-single-writer") && !request->read_only)
+        return "writer";
+    return NULL;
+}
 
-    if (only)
-        faults_add(faults, "volume with %s access mode allows only one %s",
-                   request->access_mode, only);
+void job_add_volume_warnings(const struct nm_job *job, struct validation_faults *faults)
+{
+    if (!jobspec_has_failover(job) ||
+        job->multiregion->regions.n > NM_FAILOVER_REGIONS_MAX)
+        return;
+    for (uint32_t i = 0; i < job->task_groups.n && !faults_are_full(faults); i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (failover_count_elsewhere(job, i, i + 1) <= (group->count ? 0 : 1))
+            continue;
+        for (uint32_t k = 0; k < group->volumes.n; k++) {
+            const char *user = volume_get_single_user(group->volumes.v[k]);
+
+            if (user)
+                faults_add(faults,
+                           "Volume %s of group %s allows only one %s, so the further "
+                           "allocations that a failover adds cannot start. Set "
+                           "per_alloc = true, or run the group in only one region",
+                           nm_quoted(faults->arena, group->volumes.k[k]),
+                           nm_quoted(faults->arena, group->name), user);
+        }
+    }
 }
 
 static void csi_volume_validate(const struct nm_volume_request *request, int64_t count,
@@ -169,8 +190,9 @@ static void csi_volume_validate(const struct nm_volume_request *request, int64_t
                "multi-node-reader-only") &&
         !request->read_only)
         faults_add(faults, "%s volumes must be read-only", request->access_mode);
-    if (count > 1 && !request->per_alloc)
-        volume_sharing_validate(request, faults);
+    if (count > 1 && volume_get_single_user(request))
+        faults_add(faults, "volume with %s access mode allows only one %s",
+                   request->access_mode, volume_get_single_user(request));
 }
 
 static void volume_validate(const struct nm_volume_request *request,

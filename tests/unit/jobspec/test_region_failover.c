@@ -180,6 +180,42 @@ static void expect_error(struct nm_job *job, struct nm_arena *arena, const char 
     fail_msg("no error contains: %s", text);
 }
 
+static void a_volume_for_one_allocation_gets_a_warning(void **state)
+{
+    static const struct {
+        int64_t counts[2];
+        const char *mode;
+        bool per_alloc, warns;
+    } cases[] = {
+        { { 1, 1 }, "single-node-writer", false, true },
+        { { 1, 0 }, "single-node-writer", false, false },
+        { { 0, 1 }, "single-node-writer", false, false },
+        { { 1, 1 }, "single-node-writer", true, false },
+        { { 1, 1 }, "multi-node-multi-writer", false, false },
+    };
+    static const int64_t in_file[] = { 0 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        struct nm_job *job = regional_job_new(arena, "a", 2, cases[i].counts, 1, in_file);
+        struct nm_volume_request *volume = NM_NEW(arena, nm_volume_request);
+        struct nm_task_group *group = job->task_groups.v[0];
+        struct jobspec_warnings found = { 0 };
+        bool warns = false;
+
+        volume->type = "csi";
+        volume->access_mode = cases[i].mode;
+        volume->per_alloc = cases[i].per_alloc;
+        nm_dict_put(arena, &group->volumes, "data", volume);
+        jobspec_canonicalize(job, arena);
+        jobspec_validate(job, arena, &found);
+        for (uint32_t k = 0; k < found.warnings.n; k++)
+            warns |= strstr(found.warnings.v[k], "a failover adds") != NULL;
+        assert_int_equal(warns, cases[i].warns);
+    }
+}
+
 static void wrong_blocks_are_rejected(void **state)
 {
     static const int64_t counts[] = { 3, 40000 }, in_file[] = { 0 };
@@ -233,6 +269,7 @@ int main(void)
         cmocka_unit_test(jobs_without_failover_have_no_share),
         cmocka_unit_test(every_allocation_runs_once),
         cmocka_unit_test(large_counts_take_no_time),
+        cmocka_unit_test(a_volume_for_one_allocation_gets_a_warning),
         cmocka_unit_test(wrong_blocks_are_rejected),
         cmocka_unit_test(plans_list_changes),
     };
