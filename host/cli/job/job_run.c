@@ -724,7 +724,7 @@ static int job_stop_by_argument(struct cli *cli, const char *arg)
     const char *id, *ns, *eval, *prio = cli_value(cli, "eval-priority");
     json_t *answer = NULL, *job = NULL;
     int r = cli_find_job(cli, arg, &id, &ns);
-    bool before, has_queue;
+    bool before, has_queue, has_other_regions;
 
     if (r)
         return r;
@@ -733,6 +733,7 @@ static int job_stop_by_argument(struct cli *cli, const char *arg)
         0) /* can fail, because a full job ID is accepted without a lookup */
         return cli_fail("Error querying job \"%s\": %s", id, cli->err.what);
     before = json_bool(job, "Stop");
+    has_other_regions = json_array_size(job_regions(job)) > 1;
     has_queue = json_int(json_member(job, "Periodic"), "MaxRunning") ||
                 json_int(json_member(job, "ParameterizedJob"), "MaxRunning");
     json_decref(job);
@@ -754,6 +755,10 @@ static int job_stop_by_argument(struct cli *cli, const char *arg)
         return cli_fail("Error deregistering job with id %s err: %s", arg, cli->err.what);
     eval = nm_arena_str(cli->arena, json_text(answer, "EvalID"));
     json_decref(answer);
+    if (has_other_regions && !cli_flag(cli, "global") && cli_hints_enabled(cli))
+        fputs("==> The job stops only in this region. To stop it in all regions, add "
+              "-global.\n",
+              stderr);
     if ((before || !*eval) && cli_hints_enabled(cli))
         fprintf(stderr, "==> Job \"%s\" %s%s\n", id,
                 before ? "was already stopped" : "is stopped",

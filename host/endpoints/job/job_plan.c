@@ -386,6 +386,9 @@ void job_plan(struct endpoint_call *call)
         return;
     }
     admission = NM_GET(call->arena, struct job_admission);
+    admission->is_regional_copy = job_is_regional_copy(call, in->job);
+    if (admission->is_regional_copy && !job_check_regional_copy(call, in->job))
+        return;
     admission->prepare = plan_prepare_job;
     admission->done = plan_on_admitted;
     admission->request.dry_run = true;

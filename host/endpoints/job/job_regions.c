@@ -56,7 +56,7 @@ bool job_check_regional_copy(struct endpoint_call *call, const struct nm_job *jo
         store_job(endpoint_store(call), endpoint_ns(call), nm_s(job->id));
     const struct nm_deployment *deployment =
         store_latest_deployment(endpoint_store(call), stored->namespace, stored->id);
-    const char *reason;
+    const char *reason = NULL;
 
     /* No other region checks the copy, but a failover would run these counts. */
     if (!multiregion_has_same_counts(job->multiregion, stored->multiregion))
@@ -67,8 +67,15 @@ bool job_check_regional_copy(struct endpoint_call *call, const struct nm_job *jo
              deployment->job_create_index == stored->create_index &&
              (uint64_t)deployment->job_version == stored->version)
         reason = "must wait for the active deployment of all regions";
-    else
+    if (!reason) {
+        nm_strings_push(
+            call->arena, &call->warnings,
+            nm_arena_printf(call->arena,
+                            "Only region \"%s\" changes, because the job was "
+                            "read from it. To change all regions, run the job file.",
+                            server_region(call->server)));
         return true;
+    }
     endpoint_fail_http(call, 400,
                        "the job was read from region \"%s\", so it %s. To change all "
                        "regions, run the job file",

@@ -14,7 +14,8 @@ bool job_forward_to_its_region(struct endpoint_call *call, const struct nm_job *
  * It then has this region's counts, datacenters, node pool and metadata, which must not
  * replace those of the other regions. */
 bool job_is_regional_copy(struct endpoint_call *call, const struct nm_job *job);
-/* Fails the call and returns false if such a copy needs the other regions. */
+/* Fails the call and returns false if such a copy needs the other regions. Otherwise
+ * adds the warning that only this region changes. */
 bool job_check_regional_copy(struct endpoint_call *call, const struct nm_job *job);
 /* Registers a job in all of its regions. The call is answered when all regions have
  * registered it. */

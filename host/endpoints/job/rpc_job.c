@@ -531,15 +531,8 @@ static void job_register_from_request(struct endpoint_call *call)
         job_register(call, in);
         return;
     }
-    if (!job_check_regional_copy(call, in->job))
-        return;
-    nm_strings_push(
-        call->arena, &call->warnings,
-        nm_arena_printf(call->arena,
-                        "Only region \"%s\" changes, because the job was "
-                        "read from it. To change all regions, run the job file.",
-                        server_region(call->server)));
-    registration_start(call, in, NULL, SOURCE_REGIONAL_COPY);
+    if (job_check_regional_copy(call, in->job))
+        registration_start(call, in, NULL, SOURCE_REGIONAL_COPY);
 }
 
 /* ---- Deregister -------------------------------------------------------------------- */

@@ -71,7 +71,7 @@ const tokenHeaders = () => (session.token ? { 'X-Nomad-Token': session.token } :
 
 function buildUrl(path, query) {
   const q = new URLSearchParams();
-  const all = { region: session.region, ...query };
+  const all = { region: /[?&]region=/.test(path) ? '' : session.region, ...query };
   for (const [k, v] of Object.entries(all)) if (v !== undefined && v !== '' && v !== null) q.append(k, v);
   const text = q.toString();
   return path + (text ? (path.includes('?') ? '&' : '?') + text : '');

@@ -208,7 +208,7 @@ def test_copy_of_a_job_changes_one_region():
     west, east = [server for (server,), _ in regions_start(['west', 'east'], clients=0)]
     fragile = JOB.replace('task "main"', 'restart {\nattempts = 0\n}\nreschedule {\ndelay = "1h"\n}\ntask "main"')
     east.cli('job', 'run', east.job_file(re.sub(r'region "north" {.*?}', '', fragile % {'seconds': 1000}, flags=re.S)))
-    east.cli('job', 'stop', '-detach', 'web')
+    assert 'stops only in this region' in east.cli('job', 'stop', '-detach', 'web', NOMAD_CLI_SHOW_HINTS='1')
     assert 'Only region "east" changes' in east.cli('job', 'start', '-detach', 'web', NOMAD_CLI_SHOW_HINTS='1')
     started = east.get('/v1/job/web')['Version']
     advice = east.put('/v1/recommendation', {'JobID': 'web', 'Group': 'server', 'Task': 'main', 'Resource': 'CPU', 'Value': 20})
@@ -217,6 +217,12 @@ def test_copy_of_a_job_changes_one_region():
     assert 'Only region "east" changes' in east.cli('job', 'run', '-detach', '-json', '-', stdin=east.cli('job', 'inspect', 'web'))
     plan = west.cli('job', 'plan', '-json', '-', stdin=east.cli('job', 'inspect', 'web'), code=None)
     assert plan.count('Job Modify Index') == 1 and 'Region: "west"' not in plan
+    # The plan of a copy keeps the count 0, as its registration does.
+    copy = east.get('/v1/job/web')
+    copy['TaskGroups'][0]['Count'] = 0
+    plan = east.put('/v1/job/web/plan', {'Job': copy, 'Diff': True})
+    assert [field['New'] for field in plan['Diff']['TaskGroups'][0]['Fields'] or [] if field['Name'] == 'Count'] == ['0']
+    assert 'Only region "east" changes' in plan['Warnings']
     # A failover would run the count of an invented region, which no policy has admitted.
     for region, failover in ({'Name': 'nowhere'}, True), ({'Count': 50}, True), ({}, False):
         copy = east.get('/v1/job/web')
@@ -224,6 +230,7 @@ def test_copy_of_a_job_changes_one_region():
         if not failover:
             del copy['Multiregion']['Failover']
         assert 'cannot change the regions' in east.cli('job', 'run', '-detach', '-json', '-', stdin=json.dumps({'Job': copy}), code=1)
+        assert 'cannot change the regions' in east.cli('job', 'plan', '-json', '-', stdin=json.dumps({'Job': copy}), code=255)
     # The other region would wait for a deployment that the copy cancels.
     slow = (JOB % {'seconds': 1000}).replace('"web"', '"slow"').replace('"100ms"', '"4m"')
     east.cli('job', 'run', '-detach', east.job_file(re.sub(r'region "north" {.*?}', '', slow, flags=re.S)))

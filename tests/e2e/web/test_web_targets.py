@@ -48,6 +48,28 @@ def test_address_has_region():
     region_select(browser, 'west')
     browser.until(f'{EDITOR}?.getValue() === ""', 'the draft of the other region')
 
+    # A job file changes all its regions. A stored job changes only its own.
+    west.wait_for_alloc('clock')
+    east.until(lambda: east.get('/v1/job/clock')['Status'] == 'dead', 'the job has stopped')
+    regions = 'multiregion {\nregion "west" {}\nregion "east" {}\n}\ngroup "g"'
+    page_navigate(browser, 'jobs/run?region=east')
+    browser.until(f'{EDITOR}?.getValue().includes("west")', 'the draft of this region')
+    editor_set(browser, JOB.replace('group "g"', regions))
+    browser.click('Plan')
+    browser.see('Region west')
+    plans = 'return [...document.querySelectorAll("[aria-label=Plan] li")].map((item) => item.innerText).filter((text) => text.startsWith("g:"))'
+    expect_equal([text == 'g: 1 placed' for text in browser.js(plans)], [False, True], 'the job is stopped only in east')
+    browser.click('Run clock')
+    browser.click('Stop')
+    browser.see('This changes only the region east.')
+    browser.click('Stop', inside=DIALOG)
+    east.until(lambda: east.get('/v1/job/clock')['Status'] == 'dead', 'the stop has ended the deployment')
+    page_navigate(browser, 'jobs/run?region=east')
+    editor_set(browser, json.dumps(east.get('/v1/job/clock')))
+    browser.click('Plan')
+    browser.see('Only region "east" changes')
+    expect_equal(len(browser.js(plans)), 1, 'the plans of a stored job')
+
 
 def test_advice_suits_the_job():
     """A command names the namespace of its job, and the page promises no replacement for a system job."""

@@ -22,8 +22,12 @@ const jobUrl = (id, ns, rest = '') => `/v1/job/${encodeURIComponent(id)}${rest}$
 
 // ---- commands -----------------------------------------------------------------------------------
 
+// Returns a sentence for the dialog of a command that changes one of several regions of a job, or ''.
+const describeRegion = (job) => (job.Multiregion?.Regions?.length > 1 ? `This changes only the region ${job.Region}.` : '');
+
 async function stopJob(job) {
-  const v = await openDialog({ title: `Stop ${job.ID}?`, text: 'Its tasks receive their stop signal.', verb: 'Stop', tone: 'bad',
+  const others = describeRegion(job) && [` ${describeRegion(job)} To stop all regions, run `, command('job stop -global', job.ID, job.Namespace)];
+  const v = await openDialog({ title: `Stop ${job.ID}?`, text: ['Its tasks receive their stop signal.', ...others], verb: 'Stop', tone: 'bad',
     fields: { purge: { type: 'checkbox', label: 'Purge the job with all its versions' } } });
   if (v) perform(`${job.ID} is stopped`, () => call('DELETE', jobUrl(job.ID, job.Namespace, v.purge ? '?purge=true' : '')));
 }
@@ -38,7 +42,7 @@ async function startJob(job) {
 }
 
 async function scaleGroup(job, g) {
-  const v = await openDialog({ title: `Scale ${g.Name}`, verb: 'Scale', fields: { count: { label: 'Allocations', type: 'number', value: g.Count, min: 0, required: true } } });
+  const v = await openDialog({ title: `Scale ${g.Name}`, text: describeRegion(job), verb: 'Scale', fields: { count: { label: 'Allocations', type: 'number', value: g.Count, min: 0, required: true } } });
   if (v) perform(`${g.Name} is scaled to ${v.count}`, () => call('POST', jobUrl(job.ID, job.Namespace, '/scale'),
     { Count: v.count, Target: { Group: g.Name }, Message: 'scaled on the web page' }));
 }

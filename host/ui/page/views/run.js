@@ -56,10 +56,22 @@ const outdatedNotice = (state) => [
   h('div', { class: 'actions' }, button('Load the current version', () => ((state.subject = null), redraw()), 'main')),
 ];
 
+const planUrl = (job) => `/v1/job/${encodeURIComponent(job.ID)}/plan?namespace=${encodeURIComponent(job.Namespace)}`;
+
 async function requestPlan(job) {
   const region = shownRegion();
   if (region && job.Region && ![region, 'global'].includes(job.Region)) throw new Error(`The file names the region ${job.Region}, but this page shows ${region}.`);
-  return get(`/v1/job/${encodeURIComponent(job.ID)}/plan?namespace=${encodeURIComponent(job.Namespace)}`, { Job: job, Diff: true });
+  return get(planUrl(job), { Job: job, Diff: true });
+}
+
+// Returns the plan or the error of each region that a multiregion job changes. The list is empty if only the region
+// of the page changes, as for a job that was read from it.
+async function requestRegionalPlans(job) {
+  const regions = new Set(job.Multiregion?.Regions?.map(({ Name }) => Name));
+  const stored = regions.size && job.CreateIndex && await getOptional(`/v1/job/${encodeURIComponent(job.ID)}?namespace=${encodeURIComponent(job.Namespace)}`);
+  if (stored?.Multiregion?.Regions?.length && stored.CreateIndex === job.CreateIndex) return [];
+  return Promise.all([...regions].map((region) => get(`${planUrl(job)}&region=${encodeURIComponent(region)}`, { Job: job, Diff: true })
+    .then((plan) => ({ region, plan }), (error) => (error instanceof VisitEnded ? Promise.reject(error) : { region, error }))));
 }
 
 async function planJob(state) {
@@ -69,7 +81,7 @@ async function planJob(state) {
   const input = readInput();
   try {
     state.job = await parseJob(state);
-    state.plan = await requestPlan(state.job);
+    state.plan = { ...await requestPlan(state.job), regions: await requestRegionalPlans(state.job) };
   } catch (e) {
     state.error = e;
   }
@@ -91,30 +103,36 @@ async function registerJob(state, route) {
 }
 
 // Describes the later steps of a rolling or canary update, whose allocations the plan counts as ignored.
-function describeLaterSteps(state, group, u) {
-  const g = (state.job.TaskGroups || []).find((x) => x.Name === group);
-  const size = (g?.Update || state.job.Update)?.MaxParallel;
-  if (!u.Ignore || !['Edited', 'Added'].includes(state.plan.Diff?.Type)) return '';
+function describeLaterSteps(job, plan, group, u) {
+  const g = (job.TaskGroups || []).find((x) => x.Name === group);
+  const size = (g?.Update || job.Update)?.MaxParallel;
+  if (!u.Ignore || !['Edited', 'Added'].includes(plan.Diff?.Type)) return '';
   if (u.Canary) return `; the other ${u.Ignore} are replaced when you promote the canaries`;
   return u.DestructiveUpdate && size ? `; then the other ${u.Ignore}, ${size} at a time` : '';
 }
 
-function planSection(state) {
-  const p = state.plan;
+function planDetails(job, p) {
   const sums = Object.entries(p.Annotations?.DesiredTGUpdates || {}).map(([group, u]) => {
     const words = { Place: 'placed', Canary: 'placed as canary', InPlaceUpdate: 'changed in place', DestructiveUpdate: 'replaced', Migrate: 'moved', Stop: 'stopped', Preemptions: 'preempted', Ignore: 'left as is' };
-    const rest = describeLaterSteps(state, group, u);
+    const rest = describeLaterSteps(job, p, group, u);
     const parts = Object.entries(words).filter(([k]) => u[k] && !(rest && k === 'Ignore')).map(([k, text]) => `${u[k]} ${text}`);
     return h('li', { key: group }, h('b', {}, group), ': ', parts.join(', ') || 'nothing to do', rest);
   });
-  return h('section', { 'aria-label': 'Plan' },
-    h('h2', {}, `Planned changes in the namespace ${state.job.Namespace}`),
-    state.job.Stop ? h('div', { class: 'notice wait' }, 'The job will be stopped, because its JSON has "Stop": true.') : null,
+  return [
     p.Warnings ? h('div', { class: 'notice wait' }, p.Warnings) : null,
     Object.entries(p.FailedTGAllocs || {}).map(([group, m]) =>
       h('div', { key: group, class: 'notice wait' }, h('strong', {}, `${group} will wait. `), format.placementFailures(m).join('; '), '.')),
     h('ul', { class: 'plain' }, sums),
-    p.Diff?.Type === 'Added' ? h('details', {}, h('summary', {}, 'All fields of the new job'), diffView(p.Diff)) : diffView(p.Diff));
+    p.Diff?.Type === 'Added' ? h('details', {}, h('summary', {}, 'All fields of the new job'), diffView(p.Diff)) : diffView(p.Diff),
+  ];
+}
+
+function planSection(state) {
+  return h('section', { 'aria-label': 'Plan' },
+    h('h2', {}, `Planned changes in the namespace ${state.job.Namespace}`),
+    state.job.Stop ? h('div', { class: 'notice wait' }, 'The job will be stopped, because its JSON has "Stop": true.') : null,
+    state.plan.regions.length ? state.plan.regions.map(({ region, plan, error }) => h('div', { key: region },
+      h('h3', {}, `Region ${region}`), error ? errorNotice(error) : planDetails(state.job, plan))) : planDetails(state.job, state.plan));
 }
 
 const needsFiles = (error) => /filesystem function disabled/.test(error?.message);
