@@ -13,7 +13,10 @@
  *      for as long as filler arrives, such as HTTP/2 frames without content. When such a
  *      transfer is connected, a limited relay replaces its socket.
  * [F5] The input of these transfers waits in a queue, and each tenant gets a limited
- *      time in each loop iteration. Thousands of them can be ready at once. */
+ *      time in each loop iteration. Thousands of them can be ready at once.
+ * [F6] Few transfers of a tenant resolve a name at a time. The others wait, and their
+ *      timeouts do not run. The C library needs about 50 ms of CPU time for an answer
+ * with thousands of addresses, and hundreds of such threads starve the loop. */
 #include "net/internal.h"
 
 #include <ctype.h>
@@ -46,6 +49,7 @@
  * Above the limit, only tenants with fewer than the assured number start further ones. */
 #define ABANDONED_LOOKUPS_MAX 128
 #define ABANDONED_LOOKUPS_ASSURED 8
+#define TENANT_LOOKUPS_MAX 16 /* [F6]; without the abandoned lookups */
 /* Input of [F4] in addition to the body: the TLS handshake, headers and frames. */
 #define OVERHEAD_BYTES_MAX (64u << 10)
 #define TENANT_ITERATION_NS (10 * NM_MILLISECOND) /* [F5] */
@@ -60,6 +64,8 @@ struct net_fetcher {
     struct nm_list watches; /* struct socket_watch */
     struct nm_list queue;   /* struct net_transfer, for [F5] */
     struct nm_timer queue_timer;
+    struct nm_list running_lookups, waiting_lookups; /* struct net_transfer, for [F6] */
+    struct nm_timer lookup_timer;
     size_t fetch_count; /* transfers of net_fetch() that were given to libcurl */
 };
 
@@ -105,6 +111,7 @@ struct net_transfer {
     struct limited_relay *relay;          /* [F4] */
     int relay_fd;                         /* the end of the relay that libcurl owns */
     struct nm_list queued;
+    struct nm_list lookup; /* in one of the lists of [F6], or in none */
 
     long status;
     size_t header_bytes;
@@ -124,6 +131,24 @@ static bool transfer_is_streamed(struct net_transfer *transfer)
 
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
     return transfer->on_body && status == 200;
+}
+
+static void fetcher_start_lookups(void *arg);
+
+/* Uses a timer, because a callback of libcurl cannot start a transfer. */
+static void fetcher_schedule_lookups(struct net_fetcher *fetcher)
+{
+    if (!fetcher->lookup_timer.armed && !nm_list_empty(&fetcher->waiting_lookups))
+        env_timer(&fetcher->loop->env, &fetcher->lookup_timer, 0, fetcher_start_lookups,
+                  fetcher);
+}
+
+static void transfer_release_lookup(struct net_transfer *transfer)
+{
+    if (!transfer->lookup.next)
+        return;
+    nm_list_del(&transfer->lookup);
+    fetcher_schedule_lookups(transfer->fetcher);
 }
 
 /* ---- the end of a transfer --------------------------------------------------------- */
@@ -155,6 +180,7 @@ void net_fetch_cancel(void *pending)
 
     transfer->done = NULL;
     env_timer_cancel(&transfer->fetcher->loop->env, &transfer->timer);
+    transfer_release_lookup(transfer);
     if (!transfer->is_resolving) /* [F1] */
         transfer_free(transfer);
 }
@@ -463,6 +489,8 @@ static struct net_fetcher *fetcher_get(struct net_loop *loop)
     fetcher->loop = loop;
     nm_list_init(&fetcher->watches);
     nm_list_init(&fetcher->queue);
+    nm_list_init(&fetcher->running_lookups);
+    nm_list_init(&fetcher->waiting_lookups);
     fetcher->multi = curl_multi_init();
     curl_multi_setopt(fetcher->multi, CURLMOPT_PIPELINING, CURLPIPE_NOTHING); /* [F2] */
     curl_multi_setopt(fetcher->multi, CURLMOPT_SOCKETFUNCTION, fetcher_watch_socket);
@@ -487,6 +515,7 @@ void fetcher_free(struct net_fetcher *fetcher)
     curl_multi_cleanup(fetcher->multi);
     env_timer_cancel(&fetcher->loop->env, &fetcher->timer);
     env_timer_cancel(&fetcher->loop->env, &fetcher->queue_timer);
+    env_timer_cancel(&fetcher->loop->env, &fetcher->lookup_timer);
     net_tls_free(fetcher->system_tls);
     free(fetcher);
 }
@@ -519,6 +548,7 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
 
     (void)purpose;
     transfer->is_resolving = false;
+    transfer_release_lookup(transfer);
     if (!transfer->done)
         return CURL_SOCKET_BAD;
     if (allowed && nm_destination_check(&address->addr, allowed, &transfer->refusal) < 0)
@@ -923,15 +953,19 @@ static void transfer_start(struct net_transfer *transfer, net_response_cb *done,
         transfer_start_timeout(transfer);
 }
 
-/* Returns true if a job requests a host name while too many old lookups still run. */
-static bool transfer_exceeds_lookups(struct net_transfer *transfer)
+static bool transfer_has_name_of_job(struct net_transfer *transfer)
 {
     const char *host = transfer_get_host(transfer);
     const char *literal = *host == '[' ? "[]0123456789abcdefABCDEF.:" : "0123456789.:";
+
+    return transfer->allowed_networks && host[strspn(host, literal)];
+}
+
+/* Returns true if too many old lookups still run. */
+static bool transfer_exceeds_lookups(const struct net_transfer *transfer)
+{
     size_t count = 0, own_count = 0;
 
-    if (!transfer->allowed_networks || !host[strspn(host, literal)])
-        return false;
     for (struct net_transfer *other = transfer->fetcher->transfers; other;
          other = other->next) {
         if (!other->is_resolving || other->done)
@@ -944,15 +978,52 @@ static bool transfer_exceeds_lookups(struct net_transfer *transfer)
     return false;
 }
 
+static size_t fetcher_count_lookups(struct net_fetcher *fetcher, const char *tenant)
+{
+    size_t count = 0;
+
+    NM_LIST_EACH (item, &fetcher->running_lookups)
+        count +=
+            nm_streq(NM_CONTAINER(item, struct net_transfer, lookup)->tenant, tenant);
+    return count;
+}
+
+/* Starts the waiting transfers that [F6] allows, the oldest first. */
+static void fetcher_start_lookups(void *arg)
+{
+    struct net_fetcher *fetcher = arg;
+    const char *full_tenant = NULL;
+
+    NM_LIST_EACH_SAFE (item, &fetcher->waiting_lookups) {
+        struct net_transfer *transfer = NM_CONTAINER(item, struct net_transfer, lookup);
+
+        if ((full_tenant && nm_streq(full_tenant, transfer->tenant)) ||
+            fetcher_count_lookups(fetcher, transfer->tenant) >= TENANT_LOOKUPS_MAX) {
+            full_tenant = transfer->tenant;
+            continue;
+        }
+        nm_list_del(item);
+        nm_list_add(&fetcher->running_lookups, item);
+        if (transfer_exceeds_lookups(transfer))
+            nm_fail(&transfer->error, -EAGAIN, "too many name lookups have not ended");
+        transfer_start(transfer, transfer->done, transfer->arg);
+    }
+}
+
 struct net_transfer *net_request_send(struct net_loop *loop,
                                       const struct net_request *request,
                                       net_response_cb *done, void *arg)
 {
     struct net_transfer *transfer = transfer_new(loop, request);
 
-    if (transfer_exceeds_lookups(transfer))
-        nm_fail(&transfer->error, -EAGAIN, "too many name lookups have not ended");
-    transfer_start(transfer, done, arg);
+    if (!transfer_has_name_of_job(transfer)) {
+        transfer_start(transfer, done, arg);
+        return transfer;
+    }
+    transfer->done = done;
+    transfer->arg = arg;
+    nm_list_add(&transfer->fetcher->waiting_lookups, &transfer->lookup);
+    fetcher_schedule_lookups(transfer->fetcher);
     return transfer;
 }
 

@@ -477,6 +477,43 @@ static void hanging_lookups_are_limited(void **state)
     assert_int_equal(exchange->error_code, -EHOSTUNREACH);
 }
 
+/* Each lookup is a thread, whose CPU time depends on the answer of the job's server. */
+static void further_lookups_of_a_tenant_wait(void **state)
+{
+    enum { RUNNING = 16, COUNT = 40 };
+    struct exchange *exchange = *state, results[COUNT] = { 0 }, canceled = { 0 };
+    _cleanup_free_ char *url =
+        nm_asprintf("http://localhost:%d/", net_listener_port(exchange->listener));
+    struct net_request request = { .fetch.url = "http://hanging.test:1/",
+                                   .fetch.allowed_networks = "127.0.0.1/32",
+                                   .fetch.timeout_ns = NM_MINUTE };
+    struct net_request neighbor = request;
+    struct net_transfer *waiting;
+
+    neighbor.fetch.url = url;
+    neighbor.tenant = "neighbor";
+    sem_init(&hanging_started, 0, 0);
+    sem_init(&hanging_released, 0, 0);
+    for (int i = 0; i < COUNT; i++)
+        net_request_send(exchange->loop, &request, exchange_on_response, &results[i]);
+    request.fetch.timeout_ns = 1; /* The timeout does not run while a request waits. */
+    waiting = net_request_send(exchange->loop, &request, exchange_on_response, &canceled);
+    for (int i = 0; i < RUNNING; i++)
+        while (sem_trywait(&hanging_started) < 0)
+            assert_int_equal(exchange_run(exchange, neighbor), 0);
+    assert_int_equal(exchange_run(exchange, neighbor), 0);
+    assert_int_equal(sem_trywait(&hanging_started), -1);
+    assert_false(canceled.result.done);
+    net_fetch_cancel(waiting);
+    for (int i = 0; i < COUNT; i++)
+        sem_post(&hanging_released);
+    for (int i = 0; i < COUNT; i++) {
+        while (!results[i].result.done)
+            assert_int_equal(exchange_run(exchange, neighbor), 0);
+        assert_int_equal(results[i].error_code, -EHOSTUNREACH);
+    }
+}
+
 #define EXCHANGE_TEST(f) cmocka_unit_test_setup_teardown(f, exchange_new, exchange_free)
 
 int main(void)
@@ -487,6 +524,7 @@ int main(void)
         cmocka_unit_test(canceled_requests_do_not_call_back),
         EXCHANGE_TEST(slow_lookup_does_not_block_the_loop),
         EXCHANGE_TEST(hanging_lookups_are_limited),
+        EXCHANGE_TEST(further_lookups_of_a_tenant_wait),
         EXCHANGE_TEST(responses_are_limited),
         EXCHANGE_TEST(frames_without_content_are_limited),
         EXCHANGE_TEST(extensions_of_chunks_are_limited),
