@@ -45,9 +45,6 @@ struct artifact_state {
 /* Returns the slot of an artifact, which lasts until hook_artifacts_stop(). */
 struct artifact_slot *artifact_slot_get(struct task_runner *task, uint32_t index);
 bool artifact_is_staged(const struct task_runner *task, uint32_t index);
-/* Computes the digest of the names, links and contents of a folder, without .git. Blocks.
- * Returns 0 or a negative errno value. */
-int artifact_digest_tree(const char *path, uint8_t ret[64]);
 
 /* ---- hook_artifacts.c -------------------------------------------------------------- */
 typedef void artifacts_cb(const struct nm_error *error, void *arg);

@@ -6,70 +6,9 @@
  *
  * A running task never depends on its source: if a check fails, the task keeps its files.
  * If a change restarts the task, the restart uses the files that the check downloaded. */
-#include <fcntl.h>
-#include <fts.h>
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include "client/hooks/artifact_stage.h"
 
 #define REFRESH_INTERVAL_DEFAULT_NS (5 * NM_MINUTE)
-
-/* ---- digest of a repository -------------------------------------------------------- */
-
-static int entry_compare_names(const FTSENT **left, const FTSENT **right)
-{
-    return strcmp((*left)->fts_name, (*right)->fts_name);
-}
-
-static int entry_add_content(struct nm_digest_ctx *digest, const FTSENT *entry)
-{
-    _cleanup_close_ int fd = -1;
-    char buf[65536];
-    ssize_t n = 0;
-
-    if (entry->fts_info == FTS_SL) {
-        n = readlink(entry->fts_path, buf, sizeof buf);
-        if (n > 0)
-            nm_digest_add(digest, buf, (size_t)n);
-    } else if (entry->fts_info == FTS_F) {
-        fd = open(entry->fts_path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-        if (fd < 0)
-            return -errno;
-        while ((n = read(fd, buf, sizeof buf)) > 0)
-            nm_digest_add(digest, buf, (size_t)n);
-    }
-    return n < 0 ? -errno : 0;
-}
-
-int artifact_digest_tree(const char *path, uint8_t ret[64])
-{
-    char *roots[] = { (char *)(uintptr_t)path, NULL };
-    FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, entry_compare_names);
-    struct nm_digest_ctx *digest;
-    FTSENT *entry;
-    int r = 0;
-
-    if (!tree)
-        return -errno;
-    digest = nm_digest_new(NM_SHA256);
-    while (r == 0 && (entry = fts_read(tree)) != NULL) {
-        const char *name = entry->fts_path + strlen(path);
-
-        if (entry->fts_info == FTS_NS || entry->fts_info == FTS_DNR ||
-            entry->fts_info == FTS_ERR) {
-            r = -entry->fts_errno;
-        } else if (nm_streq(entry->fts_name, ".git")) { /* differs in each clone */
-            fts_set(tree, entry, FTS_SKIP);
-        } else {
-            nm_digest_add(digest, name, strlen(name) + 1);
-            r = entry_add_content(digest, entry);
-        }
-    }
-    fts_close(tree);
-    (void)nm_digest_end(digest, ret);
-    return r;
-}
 
 /* ---- slots ------------------------------------------------------------------------- */
 

@@ -20,6 +20,7 @@
 
 #include "base/text/url.h"
 #include "client/hooks/artifact.h"
+#include "client/hooks/artifact_digest.h"
 #include "client/hooks/artifact_stage.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/share.h"
@@ -68,11 +69,13 @@ struct client_artifact {
     const char *file, *sums; /* the fetched file and the list of checksums; absolute */
     const char *dest;        /* file or folder; relative to alloc_dir */
     bool tree, as_file;
-    bool dest_removed;          /* the folder of the previous download was removed */
-    struct share_ticket ticket; /* for all steps */
+    bool is_unpacked_for_digest; /* the archive is not unpacked for its destination yet */
+    bool dest_removed;           /* the folder of the previous download was removed */
+    struct share_ticket ticket;  /* for all steps */
     struct plugin_fetch *fetch;
     struct nm_work work;
-    struct nm_error err; /* set by the worker thread */
+    struct artifact_digest reading;
+    int step_result; /* of artifact_digest_step(); set by the worker thread */
 };
 
 static void artifacts_start_next(struct artifacts_hook *all);
@@ -295,6 +298,9 @@ static void artifact_merge(struct client_artifact *artifact, const char *from,
                        artifact);
 }
 
+static void artifact_start_digest(struct client_artifact *artifact, const char *path,
+                                  bool is_tree);
+
 static void artifact_on_unpacked(const struct launcher_answer *answer, void *arg)
 {
     struct client_artifact *artifact = arg;
@@ -311,8 +317,15 @@ static void artifact_on_unpacked(const struct launcher_answer *answer, void *arg
         artifact_fail(artifact, &error);
         return;
     }
-    artifact_merge(artifact, artifact_unpack_folder(artifact),
-                   artifact_dest_folder(artifact));
+    if (artifact->is_unpacked_for_digest)
+        artifact_start_digest(artifact,
+                              nm_arena_printf(artifact->arena, "%s/%s",
+                                              artifact->task->alloc->client->o.alloc_dir,
+                                              artifact_unpack_folder(artifact)),
+                              true);
+    else
+        artifact_merge(artifact, artifact_unpack_folder(artifact),
+                       artifact_dest_folder(artifact));
 }
 
 static void artifact_unpack(const struct launcher_answer *answer, void *arg)
@@ -491,60 +504,114 @@ static bool artifact_is_watched(const struct client_artifact *artifact)
     return nm_streq(artifact->spec->refresh, "change");
 }
 
-static void artifact_verify_checksum(void *arg)
+static void artifact_on_verified(struct client_artifact *artifact)
 {
-    struct client_artifact *artifact = arg;
-    struct nm_digest_ctx *digest =
-        artifact->src.digest >= 0 ? nm_digest_new((enum nm_digest)artifact->src.digest)
-        : artifact_is_watched(artifact) ? nm_digest_new(NM_SHA256)
-                                        : NULL;
-    int fd = open(artifact->file, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    uint8_t buf[65536], sum[64];
-    char hex[129];
-    ssize_t n = -1;
-
-    if (fd >= 0 && fchmod(fd, 0644) == 0)
-        while ((n = read(fd, buf, sizeof buf)) > 0 && digest)
-            nm_digest_add(digest, buf, (size_t)n);
-    if (n < 0)
-        nm_fail(&artifact->err, -errno, "cannot read the downloaded file: %s",
-                strerror(errno));
-    if (fd >= 0)
-        close(fd);
-    if (!digest)
-        return;
-    nm_hex(sum, nm_digest_end(digest, sum), hex);
-    if (artifact_is_watched(artifact))
-        nm_hex(sum, TASK_DIGEST_LEN / 2, artifact->digest);
-    if (!artifact->err.code && artifact->src.digest >= 0 &&
-        !nm_streq(hex, artifact->src.sum))
-        nm_fail(&artifact->err, NM_EINVALID,
-                "checksums did not match: expected %s, got %s", artifact->src.sum, hex);
-}
-
-static void artifact_digest_repository(void *arg)
-{
-    struct client_artifact *artifact = arg;
-    uint8_t sum[64];
-    int r = artifact_digest_tree(artifact->file, sum);
-
-    if (r < 0)
-        nm_fail(&artifact->err, r, "cannot read the downloaded files: %s",
-                nm_code_text(r));
-    else
-        nm_hex(sum, TASK_DIGEST_LEN / 2, artifact->digest);
-}
-
-static void artifact_on_verified(void *arg)
-{
-    struct client_artifact *artifact = arg;
-
-    if (artifact->err.code)
-        artifact_fail(artifact, &artifact->err);
-    else if (artifact->all->purpose == FOR_START)
+    if (artifact->all->purpose == FOR_START)
         artifact_place(artifact);
     else
         artifact_stage(artifact);
+}
+
+static void artifact_on_digested_removed(const struct launcher_answer *answer, void *arg)
+{
+    struct client_artifact *artifact = arg;
+
+    artifact->is_unpacked_for_digest = false;
+    if (answer->code < 0)
+        artifact_fail_with_answer(artifact, answer, "cannot remove temporary files");
+    else
+        artifact_on_verified(artifact);
+}
+
+static void artifact_fail_to_read(struct client_artifact *artifact, int code)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, code, "cannot read the downloaded file: %s", strerror(-code));
+    artifact_fail(artifact, &error);
+}
+
+static void artifact_on_digested(struct client_artifact *artifact)
+{
+    struct nm_error error = { 0 };
+    char hex[2 * sizeof artifact->reading.sum + 1];
+
+    nm_hex(artifact->reading.sum, artifact->reading.sum_size, hex);
+    if (artifact_is_watched(artifact))
+        nm_hex(artifact->reading.sum, TASK_DIGEST_LEN / 2, artifact->digest);
+    if (artifact->src.digest >= 0 && !nm_streq(hex, artifact->src.sum)) {
+        nm_fail(&error, NM_EINVALID, "checksums did not match: expected %s, got %s",
+                artifact->src.sum, hex);
+        artifact_fail(artifact, &error);
+    } else if (artifact->is_unpacked_for_digest) {
+        launcher_remove(artifact_launcher(artifact), artifact_unpack_folder(artifact),
+                        artifact_on_digested_removed, artifact);
+    } else {
+        artifact_on_verified(artifact);
+    }
+}
+
+static void artifact_run_step(void *arg)
+{
+    struct client_artifact *artifact = arg;
+
+    artifact->step_result = artifact_digest_step(&artifact->reading);
+}
+
+/* Queues each step of the digest behind the other work of the agent. */
+static void artifact_continue_digest(void *arg)
+{
+    struct client_artifact *artifact = arg;
+    struct nm_env *env = artifact->task->alloc->client->env;
+
+    if (artifact->step_result < 0) {
+        artifact_fail_to_read(artifact, artifact->step_result);
+    } else if (artifact->step_result == 0) {
+        artifact_on_digested(artifact);
+    } else {
+        artifact->work = (struct nm_work){ .run = artifact_run_step,
+                                           .done = artifact_continue_digest,
+                                           .arg = artifact };
+        env->work(env, &artifact->work);
+    }
+}
+
+static void artifact_start_digest(struct client_artifact *artifact, const char *path,
+                                  bool is_tree)
+{
+    int kind = artifact->src.digest >= 0 ? artifact->src.digest : NM_SHA256;
+
+    artifact->reading = (struct artifact_digest){ .path = path,
+                                                  .is_tree = is_tree,
+                                                  .kind = (enum nm_digest)kind };
+    artifact->step_result = 1;
+    artifact_continue_digest(artifact);
+}
+
+static void artifact_run_chmod(void *arg)
+{
+    struct client_artifact *artifact = arg;
+    _cleanup_close_ int fd = open(artifact->file, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    char byte;
+
+    /* The read fails for a folder. */
+    if (fd < 0 || fchmod(fd, 0644) < 0 || read(fd, &byte, 1) < 0)
+        artifact->step_result = -errno;
+}
+
+static void artifact_on_file_checked(void *arg)
+{
+    struct client_artifact *artifact = arg;
+
+    if (artifact->step_result < 0)
+        artifact_fail_to_read(artifact, artifact->step_result);
+    else if (artifact->is_unpacked_for_digest)
+        artifact_create_folder(artifact, artifact_unpack_folder(artifact),
+                               artifact_unpack);
+    else if (artifact->src.digest >= 0 || artifact_is_watched(artifact))
+        artifact_start_digest(artifact, artifact->file, false);
+    else
+        artifact_on_verified(artifact);
 }
 
 static void artifact_on_fetched(const struct nm_error *error,
@@ -552,6 +619,7 @@ static void artifact_on_fetched(const struct nm_error *error,
 {
     struct client_artifact *artifact = arg;
     struct nm_env *env = artifact->task->alloc->client->env;
+    struct nm_error refusal = { 0 };
 
     artifact->fetch = NULL;
     if (error) {
@@ -559,26 +627,32 @@ static void artifact_on_fetched(const struct nm_error *error,
         return;
     }
     if (result->tree && artifact->src.digest >= 0) {
-        nm_fail(&artifact->err, NM_EINVALID,
+        nm_fail(&refusal, NM_EINVALID,
                 "the source is a folder, which has no checksum: remove the option "
                 "checksum, or use an archive");
-        artifact_fail(artifact, &artifact->err);
+        artifact_fail(artifact, &refusal);
         return;
     }
     artifact->tree = result->tree;
-    if (*result->name &&
-        nm_empty(artifact->src.archive)) /* the fetcher knows the file's name */
+    if (*result->name && nm_empty(artifact->src.archive)) {
+        /* The fetcher knows the file's name. It can have created the archive itself, as
+         * for a repository, so the same files can give different bytes. */
         artifact->src.archive = artifact_archive(artifact->arena, result->name);
+        artifact->is_unpacked_for_digest = *artifact->src.archive && !artifact->tree &&
+                                           artifact_is_watched(artifact) &&
+                                           artifact->src.digest < 0;
+    }
     if ((artifact->tree || artifact_has_no_content(artifact)) &&
         !artifact_is_watched(artifact)) {
         artifact_on_verified(artifact);
-        return;
+    } else if (artifact->tree) {
+        artifact_start_digest(artifact, artifact->file, true);
+    } else {
+        artifact->work = (struct nm_work){ .run = artifact_run_chmod,
+                                           .done = artifact_on_file_checked,
+                                           .arg = artifact };
+        env->work(env, &artifact->work);
     }
-    artifact->work = (struct nm_work){ .run = artifact->tree ? artifact_digest_repository
-                                                             : artifact_verify_checksum,
-                                       .done = artifact_on_verified,
-                                       .arg = artifact };
-    env->work(env, &artifact->work);
 }
 
 /* ---- download ---------------------------------------------------------------------- */

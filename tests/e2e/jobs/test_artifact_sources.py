@@ -115,6 +115,40 @@ def test_git_repositories():
         web.shutdown()
 
 
+@pytest.mark.parametrize('as_root', [False, pytest.param(True, marks=pytest.mark.full)])
+def test_repository_is_compared_by_its_files(as_root):
+    """Each clone has other times and other files in .git, which are no change of the artifact."""
+    clones = []
+
+    class Repository(FileHandler):
+        def do_GET(self):  # noqa: N802
+            if '/info/refs' in self.path:
+                clones.append(self.path)
+            super().do_GET()
+
+    def publish(text):
+        (work / 'version').write_text(text)
+        git_run(work, 'add', '.')
+        git_run(work, 'commit', '-q', '-m', text)
+        git_run(work, 'update-server-info')
+
+    agent = agent_create(as_root, LOOPBACK_DOWNLOADS).start()
+    work = agent.dir / 'work'
+    work.mkdir()
+    git_run(work, 'init', '-q')
+    publish('one')
+    web = server_start(functools.partial(Repository, directory=work))
+    job_submit(agent, 'watched', shell('trap exit INT; echo read=$(cat /local/app/version); sleep 600 & wait'), kind='service', task=f'''artifact {{
+        source = "git::http://127.0.0.1:{web.server_port}/.git"\n destination = "local/app"
+        refresh = "change"\n refresh_interval = "1s"\n}}''')
+    alloc = agent.wait_for_alloc('watched', 'running')['ID']
+    agent.until(lambda: len(clones) >= 3, 'the end of a check')
+    publish('two')
+    agent.wait_for_log(alloc, 'read=two')
+    assert agent.log.read_text().count('Artifact with change_mode restart changed') == 1
+    web.shutdown()
+
+
 @pytest.mark.quick
 def test_files_in_secrets():
     """Artifacts can be stored in secrets/, which is a separate file system, with each form of a destination."""

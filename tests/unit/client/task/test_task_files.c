@@ -2,6 +2,7 @@
 /* Tests the files that a client prepares for a task: templates and artifacts. */
 #include "client/services/services.h"
 #include "client/hooks/artifact.h"
+#include "client/hooks/artifact_digest.h"
 #include "world.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
@@ -351,6 +352,30 @@ static void checksum_is_found_in_lists(void **state)
     }
 }
 
+static void large_download_is_read_in_steps(void **state)
+{
+    enum { SIZE = 2 * ARTIFACT_DIGEST_STEP_BYTES + 1 };
+    struct world *world = *state;
+    _cleanup_free_ char *folder = nm_asprintf("%s/download", world->dir);
+    _cleanup_free_ char *path = nm_asprintf("%s/file", folder), *zeros = nm_alloc(SIZE);
+    struct artifact_digest digests[] = {
+        { .path = path, .kind = NM_SHA256 },
+        { .path = folder, .kind = NM_SHA256, .is_tree = true },
+    };
+    struct nm_digest_ctx *whole = nm_digest_new(NM_SHA256);
+    uint8_t sum[64];
+
+    assert_int_equal(mkdir(folder, 0700), 0);
+    assert_int_equal(mknod(path, S_IFREG | 0600, 0), 0);
+    assert_int_equal(truncate(path, SIZE), 0);
+    for (size_t i = 0; i < NM_COUNT(digests); i++)
+        for (int step = 0; step < 3; step++)
+            assert_int_equal(artifact_digest_step(&digests[i]), step < 2);
+    nm_digest_add(whole, zeros, SIZE);
+    assert_int_equal(nm_digest_end(whole, sum), digests[0].sum_size);
+    assert_memory_equal(sum, digests[0].sum, digests[0].sum_size);
+}
+
 static void unknown_artifact_scheme_fails_the_task(void **state)
 {
     struct world *world = *state;
@@ -697,6 +722,7 @@ int main(void)
         WORLD_TEST(identity_is_renewed_while_its_task_starts),
         cmocka_unit_test(artifact_sources_are_parsed),
         cmocka_unit_test(checksum_is_found_in_lists),
+        WORLD_TEST(large_download_is_read_in_steps),
         WORLD_TEST(equal_templates_send_each_signal_once),
         cmocka_unit_test(long_query_of_an_artifact_needs_linear_memory),
         WORLD_TEST(further_data_does_not_end_the_splay),
