@@ -233,5 +233,8 @@ int nm_filter_parse(const char *text, struct nm_arena *arena, struct nm_filter *
                     struct nm_error *reterr);
 int nm_filter_match(const struct nm_filter *filter, const struct nomad_schema *schema,
                     const void *obj, bool *ret_match, struct nm_error *reterr);
+/* Returns true if the filter names this key of a map, or the whole map. */
+bool nm_filter_names_key(const struct nm_filter *filter, const char *map,
+                         const char *key);
 
 #endif

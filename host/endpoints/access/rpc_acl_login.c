@@ -93,36 +93,75 @@ static bool claim_append_text(struct nm_arena *arena, const struct nm_value *val
     return true;
 }
 
-/* Fails if a mapped claim is only a reference (OpenID Connect Core, section 5.6.2). Entra
- * ID sends one instead of the groups of a user who has more than 200. */
-static int claims_check_references(const nomad_map *mappings,
-                                   const struct nm_value *claims, struct nm_error *reterr)
+/* Returns the claim that contains the value at a path, or NULL if it has no value. */
+static const struct nm_value *claims_get_outermost(const struct nm_value *claims,
+                                                   const char *path)
+{
+    const struct nm_value *claim = nm_value_get(claims, path);
+
+    if (claims && *path == '/')
+        claim = claim_get_child(claims, path + 1, strcspn(path + 1, "/"));
+    return claim && claim->type != NM_NULL ? claim : NULL;
+}
+
+/* A variable that can satisfy "!=" or "not in" although the real claim does not. */
+struct uncertain_variable {
+    const char *map; /* "value" or "list" */
+    const char *key;
+    const char *reason; /* error message for the user */
+};
+
+/* Adds the uncertain variables of one map. A claim can be only a reference (OpenID
+ * Connect Core, section 5.6.2), as for more than 200 groups in Entra ID. */
+static void claims_find_uncertain(struct nm_arena *arena, const char *map,
+                                  const nomad_map *mappings,
+                                  const struct nm_value *claims, nm_list *uncertain)
 {
     const struct nm_value *references = nm_value_get(claims, "_claim_names");
 
-    for (uint32_t i = 0; i < mappings->n; i++)
-        if (claims_get_at_path(references, mappings->k[i]) &&
-            !claims_get_at_path(claims, mappings->k[i]))
-            return nm_fail_http(reterr, 500,
-                                "the provider sent only a reference to the claim \"%s\": "
-                                "an operator must limit its values at the provider, or "
-                                "remove its mapping from the auth method",
-                                mappings->k[i]);
-    return 0;
+    for (uint32_t i = 0; i < mappings->n; i++) {
+        const char *path = mappings->k[i], *reason;
+        const struct nm_value *value = claims_get_at_path(claims, path);
+        struct uncertain_variable *variable;
+
+        if (claims_get_outermost(references, path) && !claims_get_outermost(claims, path))
+            reason = nm_arena_printf(
+                arena,
+                "the provider sent only a reference to the claim \"%s\": an operator "
+                "must limit its values at the provider, or change the binding rules",
+                path);
+        else if (nm_streq(map, "value") && value && value->type == NM_LIST)
+            reason = nm_arena_printf(arena,
+                                     "the claim \"%s\" is a list: an operator must move "
+                                     "it to ListClaimMappings of the auth method",
+                                     path);
+        else
+            continue;
+        variable = NM_GET(arena, struct uncertain_variable);
+        *variable = (struct uncertain_variable){ map, mappings->v[i], reason };
+        nm_list_push(arena, uncertain, variable);
+    }
 }
 
+/* As in Nomad, a list becomes its JSON text, so that the same rules match. */
 static int claims_map_values(struct nm_arena *arena, const nomad_map *mappings,
                              const struct nm_value *claims, nomad_map *values,
                              struct nm_error *reterr)
 {
     for (uint32_t i = 0; i < mappings->n; i++) {
+        const struct nm_value *value = claims_get_at_path(claims, mappings->k[i]);
+        _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
         nomad_strings texts = { 0 };
 
-        if (!claim_append_text(arena, claims_get_at_path(claims, mappings->k[i]), &texts))
+        if (value && value->type == NM_LIST) {
+            nm_value_to_json(value, &json);
+            nm_strings_push(arena, &texts, nm_arena_str(arena, nm_buf_cstr(&json)));
+        } else if (!claim_append_text(arena, value, &texts)) {
             return nm_fail_http(reterr, 500,
                                 "the claim \"%s\" is not a single value: an operator "
                                 "must change ClaimMappings of the auth method",
                                 mappings->k[i]);
+        }
         if (texts.n)
             nm_map_set(arena, values, mappings->v[i], texts.v[0]);
     }
@@ -243,9 +282,31 @@ static int binding_rule_check_variables(const struct nm_acl_binding_rule *rule,
     return 0;
 }
 
+/* Fails if the selector or the bind name of a rule names an uncertain variable. */
+static int binding_rule_check_certain(const struct nm_acl_binding_rule *rule,
+                                      const nm_list *uncertain, struct nm_arena *arena,
+                                      struct nm_error *reterr)
+{
+    struct nm_filter *filter = NULL;
+
+    if (uncertain->n && !nm_empty(rule->selector) &&
+        nm_filter_parse(rule->selector, arena, &filter, reterr) < 0)
+        return reterr->code;
+    for (uint32_t i = 0; i < uncertain->n; i++) {
+        const struct uncertain_variable *variable = uncertain->v[i];
+
+        if ((filter && nm_filter_names_key(filter, variable->map, variable->key)) ||
+            strstr(nm_s(rule->bind_name),
+                   nm_arena_printf(arena, "${%s.%s}", variable->map, variable->key)))
+            return nm_fail_http(reterr, 500, "%s", variable->reason);
+    }
+    return 0;
+}
+
 static int acl_token_apply_binding_rules(struct endpoint_call *call,
                                          const struct nm_acl_auth_method *method,
                                          const struct nm_acl_claims *claims,
+                                         const nm_list *uncertain,
                                          struct nm_acl_token *token,
                                          struct nm_error *reterr)
 {
@@ -262,7 +323,8 @@ static int acl_token_apply_binding_rules(struct endpoint_call *call,
             return reterr->code;
         if (!matches)
             continue;
-        if (binding_rule_check_variables(rule, method, call->arena, reterr) < 0)
+        if (binding_rule_check_variables(rule, method, call->arena, reterr) < 0 ||
+            binding_rule_check_certain(rule, uncertain, call->arena, reterr) < 0)
             return reterr->code;
         name = login_expand_text(call->arena, rule->bind_name, method, claims);
         if (nm_streq(rule->bind_type, "management")) {
@@ -329,15 +391,18 @@ static int login_make_token(struct endpoint_call *call,
 {
     const struct nm_acl_auth_method_config *config = method->config;
     struct nm_acl_claims *claims = NM_NEW(call->arena, nm_acl_claims);
+    nm_list uncertain = { 0 };
     const char *lacks;
 
     if (config->verbose_logging)
         claims_log("somebody logs in", said);
+    claims_find_uncertain(call->arena, "list", &config->list_claim_mappings, said,
+                          &uncertain);
+    claims_find_uncertain(call->arena, "value", &config->claim_mappings, said,
+                          &uncertain);
     /* An unreadable claim must not count as missing: it would satisfy a selector
      * with "!=" or "not in". */
-    if (claims_check_references(&config->claim_mappings, said, error) < 0 ||
-        claims_check_references(&config->list_claim_mappings, said, error) < 0 ||
-        claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
+    if (claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
                           error) < 0 ||
         claims_map_lists(call->arena, &config->list_claim_mappings, said, &claims->list,
                          error) < 0)
@@ -350,12 +415,15 @@ static int login_make_token(struct endpoint_call *call,
         login_expand_text(call->arena, method->token_name_format, method, claims);
     token->global = nm_streq(method->token_locality, "global");
     token->expiration_ttl = method->max_token_ttl;
-    if (acl_token_apply_binding_rules(call, method, claims, token, error) < 0)
+    if (acl_token_apply_binding_rules(call, method, claims, &uncertain, token, error) < 0)
         return error->code;
     if (nm_streq(token->type, "management")) {
         token->policies = (nomad_strings){ 0 };
         token->roles = (nm_list){ 0 };
     } else if (!token->policies.n && !token->roles.n) {
+        if (uncertain.n)
+            return nm_fail_http(error, 400, "no role or policy bindings matched; %s",
+                                NM_AT(uncertain_variable, uncertain, 0)->reason);
         return nm_fail_http(error, 400, "no role or policy bindings matched");
     }
     return endpoint_acl_token_complete(call, token, 0, error);

@@ -856,3 +856,20 @@ int nm_filter_match(const struct nm_filter *filter, const struct nomad_schema *s
     *ret_match = match;
     return 0;
 }
+
+static bool filter_node_names_key(const struct filter_node *node, const char *map,
+                                  const char *key)
+{
+    const nomad_strings *path = &node->sel.path;
+
+    for (uint32_t i = 0; i < node->kids.n; i++)
+        if (filter_node_names_key(node->kids.v[i], map, key))
+            return true;
+    return path->n && nm_streq(path->v[0], map) &&
+           (path->n == 1 || nm_streq(path->v[1], key));
+}
+
+bool nm_filter_names_key(const struct nm_filter *filter, const char *map, const char *key)
+{
+    return filter_node_names_key(filter->root, map, key);
+}

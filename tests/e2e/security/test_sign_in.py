@@ -243,6 +243,29 @@ def test_selectors_see_each_mapped_claim():
         assert answer in ' '.join(output.split()), claims
 
 
+def test_uncertain_claims_fail_only_their_rules():
+    """A reference, or a list in ClaimMappings, fails a login only if a matching rule names its variable, or if no rule matches."""
+    world, provider = World(), Provider()
+    world.auth_method_create('keys', 'JWT', 'value.user == alice', JWKSURL=f'{provider.url}/keys', BoundAudiences=['nomad'],
+                             ClaimMappings={'sub': 'user', '/unit/name': 'unit', 'roles': 'roles'})
+    rule = world.agent.put('/v1/acl/binding-rule', {'AuthMethod': 'keys', 'BindType': 'policy', 'BindName': 'see'})
+    claims = {'groups': None, '_claim_names': {'groups': 'src1', 'unit': 'src1'}, 'roles': ['guest']}
+    admitted, groups, unit = 'Successfully', 'reference to the claim "groups"', 'reference to the claim "/unit/name"'
+    for user, selector, name, answer in (('alice', 'web in list.groups', 'see${value.unit}', admitted),
+                                         ('alice', 'admin in value.roles', 'see', admitted),
+                                         ('alice', 'value.groups != "list.groups" and list.unit is empty', 'see', admitted),
+                                         ('bob', 'web in list.groups', 'see', groups),
+                                         ('alice', 'value.user != bob and not guest in list["groups"]', 'see', groups),
+                                         ('alice', 'all "/list/groups" as group { group != guest }', 'see', groups),
+                                         ('alice', 'all list as name, items { guest not in items }', 'see', groups),
+                                         ('alice', 'value.unit != guests', 'see', unit),
+                                         ('alice', '', 'see${value.unit}', unit),
+                                         ('alice', 'guest in value.roles', 'see', '"roles" is a list')):
+        world.agent.put(f'/v1/acl/binding-rule/{rule["ID"]}', {**rule, 'Selector': selector, 'BindName': name})
+        output = world.login('keys', f'-login-token={provider.create_token(sub=user, **claims)}', code=int(answer != admitted))
+        assert answer in ' '.join(output.split()), selector
+
+
 def test_variables_of_bind_names():
     """An unknown variable fails the login, because the rest of the name can be another policy. A missing claim is empty."""
     world, provider = World(), Provider()
