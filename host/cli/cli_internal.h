@@ -7,6 +7,7 @@
 #include <jansson.h>
 
 #include "base/base.h"
+#include "base/text/lines.h"
 #include "cli/cli.h"
 #include "nomad/schema.h"
 
@@ -137,11 +138,27 @@ FILE *cli_screen(FILE *to);
 /* Returns the unfiltered stream to which `of` writes. Use it for content that must not
  * change: logs, files, JSON. */
 FILE *cli_content(FILE *of);
-/* returns a copy in the arena with escaped control characters */
+/* In this module, printf() and fprintf() escape the line breaks and arrows of their
+ * arguments (lines.h), except for the streams of cli_content(). Print the program's own
+ * lines with fputs(), after cli_printable() has escaped the names in them. */
+int cli_fprintf(FILE *file, const char *fmt, ...) NM_PRINTF(2, 3);
+int cli_vfprintf(FILE *file, const char *fmt, va_list ap) NM_PRINTF(2, 0);
+#undef printf
+#undef fprintf
+#define printf(...) cli_fprintf(stdout, __VA_ARGS__)
+#define fprintf(...) cli_fprintf(__VA_ARGS__)
+/* returns a copy in the arena with escaped control characters, line breaks and arrows */
 const char *cli_printable(const struct cli *cli, const char *text);
-/* prints an error to stderr and returns 1 */
+/* Prints an error to stderr and returns 1. Arguments are quoted with NM_LINES_QUOTE. */
 int cli_fail(const char *fmt, ...) NM_PRINTF(1, 2);
 void cli_warn(const char *fmt, ...) NM_PRINTF(1, 2);
+/* Like cli_fail() and cli_warn(), for lines that the program has composed itself. */
+int cli_fail_lines(const char *text);
+void cli_warn_lines(const char *text);
+/* Prints the warnings of a response below a heading, or nothing if they are empty. */
+void cli_print_job_warnings(FILE *to, enum nm_lines_mode mode, const char *warnings);
+/* Prints `lead` and why the servers have rejected the user's file. Returns 1. */
+int cli_fail_submission(const struct cli *cli, const char *lead);
 /* Returns the errors in a text with nested lists ("2 errors occurred"), each with the
  * beginnings of the items around it. */
 nomad_strings cli_split_errors(struct nm_arena *arena, const char *text);
@@ -327,6 +344,9 @@ const char *cli_format_target(struct cli *cli, const char *ns);
 const char *cli_format_command(struct cli *cli, const char *words, const char *ns);
 /* Formats the same options and the quoted `name` of an object in the namespace `ns`. */
 const char *cli_format_object(struct cli *cli, const char *ns, const char *name);
+/* Formats the same options, the ID of an allocation and the name of one of its tasks. */
+const char *cli_format_task(struct cli *cli, const char *ns, const char *alloc_id,
+                            const char *task);
 /* Prints how to get the next page of a list. */
 void cli_print_next_page(struct cli *cli);
 /* Like cli_put(), with another method. */
@@ -482,8 +502,9 @@ void cli_check_drivers(struct cli *cli, const json_t *job);
 bool cli_get_log_sizes(struct cli *cli, const char *alloc, const char *task,
                        int64_t *ret_out, int64_t *ret_err);
 /* Returns a hint with the command that shows the task's output (stderr, unless that is
- * empty), followed by the last lines of that output. */
-const char *cli_find_task_output(struct cli *cli, const json_t *alloc, const char *task);
+ * empty). *ret_lines has the last lines of that output, which are already escaped. */
+const char *cli_find_task_output(struct cli *cli, const json_t *alloc, const char *task,
+                                 const char **ret_lines);
 /* Prints the allowed value that is most similar to an invalid one. words: allowed values,
  * separated by spaces. */
 void cli_hint_value(struct cli *cli, const char *written, const char *value,

@@ -129,7 +129,7 @@ static void offer_objects(const struct cli_command *cmd, char **argv, int n,
         if (cli_put(&cli, body, &answer, "/v1/search") == 0)
             json_array_foreach (json_member(json_member(answer, "Matches"), context), i,
                                 id)
-                puts(json_string_value(id));
+                printf("%s\n", json_string_value(id));
         json_decref(body);
         json_decref(answer);
         curl_easy_cleanup(cli.curl);

@@ -129,7 +129,7 @@ static void markdown_options(const struct cli_option *list, size_t n)
     }
     for (size_t i = 0; i < n; i++)
         if (option_is_shared(&list[i]))
-            printf("%s `-%s`", shared++ ? "," : "\n[Shared options](#shared-options):",
+            printf(shared++ ? ", `-%s`" : "\n[Shared options](#shared-options): `-%s`",
                    list[i].name);
     if (shared)
         putchar('\n');

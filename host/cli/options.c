@@ -99,7 +99,7 @@ static bool text_is_bool(const char *value)
 
 int cli_usage_error(const struct cli *cli, const char *what)
 {
-    cli_fail("%s", what);
+    cli_fail_lines(what);
     cli_fail("For additional help try 'nomad %s -help'", cli->cmd->path);
     return cli->cmd->misuse;
 }
@@ -186,8 +186,9 @@ static int option_parse(struct cli *cli, int argc, char **argv, int *at)
     const struct cli_option *option = find_option(cli->cmd, word, len);
 
     if (!option) {
-        cli_fail("%sflag provided but not defined: -%.*s",
-                 cli->cmd->run == cli_monitor ? "==> " : "", (int)len, word);
+        cli_fail_lines(
+            nm_arena_printf(cli->arena, "%sflag provided but not defined: -%.*s",
+                            cli->cmd->run == cli_monitor ? "==> " : "", (int)len, word));
         cli_print_help(cli->cmd);
         hint_similar_option(cli, word, len);
         return cli->cmd->misuse;
@@ -450,6 +451,14 @@ const char *cli_format_object(struct cli *cli, const char *ns, const char *name)
 {
     return nm_arena_printf(cli->arena, "%s%s", cli_format_target(cli, ns),
                            cli_format_argument(cli, name));
+}
+
+const char *cli_format_task(struct cli *cli, const char *ns, const char *alloc_id,
+                            const char *task)
+{
+    return nm_arena_printf(cli->arena, "%s%s%s %s", cli_format_target(cli, ns),
+                           *task == '-' ? "-- " : "", cli_id(cli, alloc_id),
+                           cli_shell_quote(cli, task));
 }
 
 void cli_print_next_page(struct cli *cli)

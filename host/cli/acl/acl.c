@@ -358,7 +358,10 @@ int cli_acl_policy_info(struct cli *cli)
         cli_kv_print(&w);
     }
     rules = json_text(p, "Rules");
-    printf("\nRules\n\n%s%s", rules, nm_has_suffix(rules, "\n") ? "" : "\n");
+    puts("\nRules\n");
+    fputs(rules, stdout);
+    if (!nm_has_suffix(rules, "\n"))
+        putchar('\n');
     json_decref(p);
     return 0;
 }

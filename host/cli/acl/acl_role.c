@@ -361,8 +361,10 @@ static void print_config(struct cli *cli, const json_t *conf)
             value = time;
         }
         value = *value ? value : "<none>"; /* PEM text already ends with a line end */
-        printf("%-*s = %s%s", width, rows[i].label, value,
-               nm_has_suffix(value, "\n") ? "" : "\n");
+        printf("%-*s = ", width, rows[i].label);
+        fputs(value, stdout);
+        if (!nm_has_suffix(value, "\n"))
+            putchar('\n');
     }
 }
 

@@ -106,11 +106,12 @@ const char *cli_select_task(struct cli *cli, const json_t *a, const char *arg)
     cli_sorted_keys(tasks, &names, &n, cli->arena);
     if (n == 1)
         return names[0];
+    nm_lines_printf(&buffer, "Allocation \"%s\" is running the following tasks:\n",
+                    cli_id(cli, json_text(a, "ID")));
     for (size_t i = 0; i < n; i++)
-        nm_buf_printf(&buffer, "  * %s\n", names[i]);
-    cli_fail(
-        "Allocation \"%s\" is running the following tasks:\n%s\nPlease specify the task.",
-        cli_id(cli, json_text(a, "ID")), nm_buf_cstr(&buffer));
+        nm_lines_printf(&buffer, "  * %s\n", names[i]);
+    nm_buf_puts(&buffer, "\nPlease specify the task.");
+    cli_fail_lines(nm_buf_cstr(&buffer));
     nm_buf_done(&buffer);
     return NULL;
 }
@@ -346,10 +347,9 @@ static void hint_other_stream(struct cli *cli, const char *id, const char *task,
     if (written[!err])
         fprintf(stderr,
                 "\n==> The task wrote nothing to %s, but %s to the other stream: nomad "
-                "alloc logs %s%s %s\n",
+                "alloc logs %s%s\n",
                 err ? "stderr" : "stdout", cli_bytes(cli, (double)written[!err]),
-                err ? "" : "-stderr ", cli_format_object(cli, cli->ns, cli_id(cli, id)),
-                cli_shell_quote(cli, task));
+                err ? "" : "-stderr ", cli_format_task(cli, cli->ns, id, task));
     else if (!written[err])
         fprintf(stderr, "\n==> Task \"%s\" has written nothing yet\n", task);
 }

@@ -67,7 +67,7 @@ static void reason_print(struct cli *cli, const json_t *alloc, const char *task,
     const char *id = cli_id(cli, json_text(alloc, "ID")),
                *type = json_text(event, "Type"),
                *text = json_text(event, "DisplayMessage");
-    const char *variable, *check, *port;
+    const char *variable, *check, *port, *lines;
 
     cli_print_event(cli, "    ", "Allocation \"%s\", task \"%s\": %s%s%s", id, task, type,
                     *text ? ": " : "", text);
@@ -84,8 +84,12 @@ static void reason_print(struct cli *cli, const json_t *alloc, const char *task,
         cli_print_event(cli, "    ", "%s", variable);
     if (cli_exit_advice(event))
         cli_print_event(cli, "    ", "%s", cli_exit_advice(event));
-    if (!strcmp(type, "Terminated"))
-        cli_print_event(cli, "    ", "%s", cli_find_task_output(cli, alloc, task));
+    if (!strcmp(type, "Terminated")) {
+        cli_print_event(cli, "    ", "%s",
+                        cli_find_task_output(cli, alloc, task, &lines));
+        fputs(lines, stdout);
+        fflush(stdout);
+    }
 }
 
 const json_t *cli_find_reason(const json_t *events)

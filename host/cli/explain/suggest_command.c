@@ -308,7 +308,8 @@ static bool has_plugin(struct cli *cli, const json_t *node, const char *wanted,
         } else if (!strcmp(name, wanted)) {
             *missing =
                 nm_arena_printf(cli->arena, "%s\n    On node %s: %s", *missing,
-                                json_text(node, "Name"), nm_s(json_string_value(value)));
+                                cli_printable(cli, json_text(node, "Name")),
+                                cli_printable(cli, nm_s(json_string_value(value))));
         }
     }
     return false;
@@ -332,10 +333,12 @@ static void hint_plugin(struct cli *cli, const char *plugin)
         json_decref(node);
     }
     json_decref(nodes);
-    if (!has)
-        fprintf(stderr,
-                "\n==> No node has the volume plugin %s. Available plugins: %s.%s\n",
-                wanted, *there ? there : "none", missing);
+    if (has)
+        return;
+    fprintf(stderr, "\n==> No node has the volume plugin %s. Available plugins: %s.",
+            wanted, *there ? there : "none");
+    fputs(missing, stderr);
+    fputc('\n', stderr);
 }
 
 void cli_hint_not_made(struct cli *cli, const json_t *value)

@@ -173,7 +173,8 @@ static void hint_undefined_port(struct cli *cli, const char *what)
 static const char *policy_add_rule(struct cli *cli, const char *rules, const char *rule)
 {
     return strstr(rules, rule) ? rules
-                               : nm_arena_printf(cli->arena, "%s    %s\n", rules, rule);
+                               : nm_arena_printf(cli->arena, "%s    %s\n", rules,
+                                                 cli_printable(cli, rule));
 }
 
 /* Returns the name, or a placeholder if it would widen a suggested policy. */
@@ -208,13 +209,15 @@ static void hint_rights(struct cli *cli, const json_t *job, const char *ns)
     if (cli_flag(cli, "policy-override"))
         capabilities = nm_arena_printf(cli->arena, "%s%s\"sentinel-override\"",
                                        capabilities, *capabilities ? ", " : "");
-    if (*capabilities)
-        capabilities =
-            nm_arena_printf(cli->arena, "\n      capabilities = [%s]", capabilities);
+
     fprintf(stderr,
             "\n==> To run this job, a token needs a policy with:\n    namespace \"%s\" { "
-            "policy = \"write\"%s }\n%s",
-            policy_filter_name(ns), capabilities, rules);
+            "policy = \"write\"",
+            policy_filter_name(ns));
+    if (*capabilities)
+        fprintf(stderr, "\n      capabilities = [%s]", capabilities);
+    fputs(" }\n", stderr);
+    fputs(rules, stderr);
 }
 
 /* Returns true if the request failed because the token lacks a right for this job. Other

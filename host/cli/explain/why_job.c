@@ -47,7 +47,7 @@ static void hint_task(struct cli *cli, const json_t *alloc, const char *task,
                *text = json_text(event, "DisplayMessage"),
                *variable = cli_variable_advice(cli, alloc, text, "\n    "),
                *check = cli_find_failing_check(cli, alloc, event),
-               *port = cli_find_port_conflict(cli, alloc, event);
+               *port = cli_find_port_conflict(cli, alloc, event), *lines = "";
 
     fprintf(stderr, "\n==> Task \"%s\" of allocation \"%s\", %s: %s%s%s\n", task, id,
             cli_time(cli, json_int(event, "Time")), json_text(event, "Type"),
@@ -59,9 +59,10 @@ static void hint_task(struct cli *cli, const json_t *alloc, const char *task,
     if (cli_exit_advice(event))
         fprintf(stderr, "    %s\n", cli_exit_advice(event));
     if (variable)
-        fprintf(stderr, "    %s\n", variable);
+        lines = nm_arena_printf(cli->arena, "    %s\n", variable);
     else if (!strcmp(json_text(event, "Type"), "Terminated"))
-        fprintf(stderr, "    %s\n", cli_find_task_output(cli, alloc, task));
+        fprintf(stderr, "    %s\n", cli_find_task_output(cli, alloc, task, &lines));
+    fputs(lines, stderr);
 }
 
 static void hint_tasks(struct cli *cli, const json_t *allocs, const json_t *health)
@@ -330,15 +331,17 @@ static void hint_reasons(const struct placement_reasons *all)
         const struct placement_reason *reason = &all->v[i];
         const char *at = strstr(reason->text, CLI_GROUPS);
 
-        if (!at)
+        if (!at) {
             fputs(reason->text, stderr);
-        else if (reason->groups == 1)
-            fprintf(stderr, "%.*sgroup \"%s\"%s", (int)(at - reason->text), reason->text,
-                    reason->names, at + 1);
+            continue;
+        }
+        fwrite(reason->text, 1, (size_t)(at - reason->text), stderr);
+        if (reason->groups == 1)
+            fprintf(stderr, "group \"%s\"", reason->names);
         else
-            fprintf(stderr, "%.*s%d groups (%s%s)%s", (int)(at - reason->text),
-                    reason->text, reason->groups, reason->names,
-                    reason->groups > NAMED ? ", ..." : "", at + 1);
+            fprintf(stderr, "%d groups (%s%s)", reason->groups, reason->names,
+                    reason->groups > NAMED ? ", ..." : "");
+        fputs(at + 1, stderr);
     }
     if (all->more)
         fprintf(stderr,

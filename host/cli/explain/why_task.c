@@ -40,8 +40,7 @@ void cli_check_drivers(struct cli *cli, const json_t *job)
 #define LINES 3
 #define WIDE 160
 
-/* Returns the last lines of a log, each preceded by a newline, with escaped control
- * characters. */
+/* Returns the last lines of a log, indented and with escaped control characters. */
 static const char *last_lines(struct cli *cli, const char *alloc, const char *task,
                               const char *type)
 {
@@ -63,13 +62,16 @@ static const char *last_lines(struct cli *cli, const char *alloc, const char *ta
     for (from = n; from > 0 && (text[from - 1] != '\n' || ++lines < LINES); from--)
         ;
     for (char *p = text + from, *end; *p; p = end) {
+        _cleanup_(nm_buf_done) struct nm_buf line = { 0 };
+
         end = p + strcspn(p, "\n");
         if (*end)
             *end++ = '\0';
-        nm_buf_puts(&out, "\n        ");
-        tty_append_text(&out, p, WIDE);
-        while (out.p[out.n - 1] == ' ')
-            out.n--;
+        nm_buf_puts(&line, "        ");
+        tty_append_text(&line, p, WIDE);
+        while (line.n && line.p[line.n - 1] == ' ')
+            line.n--;
+        nm_lines_printf(&out, "%s\n", nm_buf_cstr(&line));
     }
     said = nm_arena_str(cli->arena, nm_buf_cstr(&out));
     nm_buf_done(&out);
@@ -94,19 +96,20 @@ bool cli_get_log_sizes(struct cli *cli, const char *alloc, const char *task,
     return known;
 }
 
-const char *cli_find_task_output(struct cli *cli, const json_t *alloc, const char *task)
+const char *cli_find_task_output(struct cli *cli, const json_t *alloc, const char *task,
+                                 const char **ret_lines)
 {
     int64_t errors, output;
     bool known = cli_get_log_sizes(cli, json_text(alloc, "ID"), task, &output, &errors);
 
+    *ret_lines = "";
     if (known && !errors && !output)
         return "The task wrote nothing";
-    return nm_arena_printf(cli->arena, "To see its output: nomad alloc logs %s%s %s%s",
+    if (known)
+        *ret_lines =
+            last_lines(cli, json_text(alloc, "ID"), task, errors ? "stderr" : "stdout");
+    return nm_arena_printf(cli->arena, "To see its output: nomad alloc logs %s%s",
                            errors || !known ? "-stderr " : "",
-                           cli_format_object(cli, json_text(alloc, "Namespace"),
-                                             cli_id(cli, json_text(alloc, "ID"))),
-                           cli_shell_quote(cli, task),
-                           known ? last_lines(cli, json_text(alloc, "ID"), task,
-                                              errors ? "stderr" : "stdout")
-                                 : "");
+                           cli_format_task(cli, json_text(alloc, "Namespace"),
+                                           json_text(alloc, "ID"), task));
 }

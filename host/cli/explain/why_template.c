@@ -115,7 +115,8 @@ const char *cli_variable_advice(struct cli *cli, const json_t *alloc, const char
     if (!nm_has_prefix(text, "Missing: "))
         return NULL;
     while ((text = missing_variable_parse_next(cli, text, &dependency)))
-        all = nm_arena_printf(cli->arena, "%s%s%s", all, *all ? lead : "",
-                              variable_hint_format(cli, alloc, &dependency));
+        all = nm_arena_printf(
+            cli->arena, "%s%s%s", all, *all ? lead : "",
+            cli_printable(cli, variable_hint_format(cli, alloc, &dependency)));
     return *all ? all : NULL;
 }

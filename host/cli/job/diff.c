@@ -30,12 +30,13 @@ static void diff_put_marker(struct diff_output *output, const json_t *d, size_t 
     const char *code = *m == '+' ? (m[1] == '/' ? "33" : "32") : "31";
     size_t n = strlen(m);
 
-    nm_buf_printf(output->buffer, "%*s", (int)indent, "");
+    nm_lines_printf(output->buffer, "%*s", (int)indent, "");
     if (output->color && n)
-        nm_buf_printf(output->buffer, "%c\033[%sm%s%c\033[0m", CLI_OWN, code, m, CLI_OWN);
+        nm_lines_printf(output->buffer, "%c\033[%sm%s%c\033[0m", CLI_OWN, code, m,
+                        CLI_OWN);
     else
         nm_buf_puts(output->buffer, m);
-    nm_buf_printf(output->buffer, "%*s", (int)(width > n ? width - n : 0), "");
+    nm_lines_printf(output->buffer, "%*s", (int)(width > n ? width - n : 0), "");
 }
 
 static void diff_put_annotations(struct diff_output *output, const json_t *d)
@@ -47,7 +48,8 @@ static void diff_put_annotations(struct diff_output *output, const json_t *d)
         return;
     nm_buf_puts(output->buffer, " (");
     json_array_foreach (json_member(d, "Annotations"), i, a)
-        nm_buf_printf(output->buffer, "%s%s", i ? ", " : "", nm_s(json_string_value(a)));
+        nm_lines_printf(output->buffer, "%s%s", i ? ", " : "",
+                        nm_s(json_string_value(a)));
     nm_buf_putc(output->buffer, ')');
 }
 
@@ -101,8 +103,8 @@ static void diff_put_field(struct diff_output *output, const json_t *d, size_t i
     const char *type = json_text(d, "Type");
 
     diff_put_marker(output, d, indent, mark);
-    nm_buf_printf(output->buffer, "%s: %*s", json_text(d, "Name"),
-                  (int)(name - strlen(json_text(d, "Name"))), "");
+    nm_lines_printf(output->buffer, "%s: %*s", json_text(d, "Name"),
+                    (int)(name - strlen(json_text(d, "Name"))), "");
     if (!strcmp(type, "Deleted") || !strcmp(type, "Edited"))
         diff_put_value(output, d, "Old");
     if (!strcmp(type, "Edited"))
@@ -123,11 +125,11 @@ static void diff_put_object(struct diff_output *output, const json_t *d, size_t 
            inner = 0;
 
     diff_put_marker(output, d, indent, mark);
-    nm_buf_printf(output->buffer, "%s {\n", json_text(d, "Name"));
+    nm_lines_printf(output->buffer, "%s {\n", json_text(d, "Name"));
     diff_get_widths(json_member(d, "Fields"), json_member(d, "Objects"), &name, &inner);
     diff_put_block(output, json_member(d, "Fields"), json_member(d, "Objects"),
                    indent + pad + 2, name, inner, depth + 1);
-    nm_buf_printf(output->buffer, "\n%*s}", (int)(indent + own + pad), "");
+    nm_lines_printf(output->buffer, "\n%*s}", (int)(indent + own + pad), "");
 }
 
 /* Prints fields, then objects, separated by line breaks. */
@@ -168,7 +170,7 @@ static void diff_put_task(struct diff_output *output, const json_t *d, size_t in
     size_t name = 0, inner = 0;
 
     diff_put_marker(output, d, indent, mark);
-    nm_buf_printf(output->buffer, "Task: \"%s\"", json_text(d, "Name"));
+    nm_lines_printf(output->buffer, "Task: \"%s\"", json_text(d, "Name"));
     diff_put_annotations(output, d);
     nm_buf_putc(output->buffer, '\n');
     if (!strcmp(json_text(d, "Type"), "None") || (!diff_is_edited(d) && !output->verbose))
@@ -188,8 +190,8 @@ static void diff_put_updates(struct diff_output *output, const json_t *g)
 
     cli_sorted_keys(map, &names, &n, arena);
     for (size_t i = 0; i < n; i++)
-        nm_buf_printf(output->buffer, "%s%lld %s", i ? ", " : " (",
-                      (long long)json_int(map, names[i]), names[i]);
+        nm_lines_printf(output->buffer, "%s%lld %s", i ? ", " : " (",
+                        (long long)json_int(map, names[i]), names[i]);
     if (n)
         nm_buf_putc(output->buffer, ')');
 }
@@ -201,7 +203,7 @@ static void diff_put_group(struct diff_output *output, const json_t *d, size_t m
     json_t *t;
 
     diff_put_marker(output, d, 0, mark);
-    nm_buf_printf(output->buffer, "Task Group: \"%s\"", json_text(d, "Name"));
+    nm_lines_printf(output->buffer, "Task Group: \"%s\"", json_text(d, "Name"));
     diff_put_updates(output, d);
     nm_buf_putc(output->buffer, '\n');
     diff_get_widths(json_member(d, "Fields"), json_member(d, "Objects"), &name, &inner);
@@ -223,7 +225,7 @@ void cli_diff_text(const json_t *d, bool color, bool verbose, struct nm_buf *out
     json_t *g;
 
     diff_put_marker(&output, d, 0, 0);
-    nm_buf_printf(out, "Job: \"%s\"\n", json_text(d, "ID"));
+    nm_lines_printf(out, "Job: \"%s\"\n", json_text(d, "ID"));
     diff_get_widths(json_member(d, "Fields"), json_member(d, "Objects"), &name, &mark);
     json_array_foreach (json_member(d, "TaskGroups"), i, g)
         mark = NM_MAX(mark, strlen(diff_marker(g)));

@@ -219,11 +219,14 @@ static void job_file_print_errors(struct cli *cli, const char *name,
     text = nm_buf_cstr(&out);
     if (!cli_hints_disabled() && nm_has_prefix(text, nowhere))
         text += strlen(nowhere);
-    cli_fail("Error getting job struct: Error parsing job file from %s:\n%s", name, text);
+    cli_fail_lines(nm_arena_printf(
+        cli->arena, "Error getting job struct: Error parsing job file from %s:\n%s", name,
+        text));
     if (isatty(2) || (diags->first_only && !cli_hints_disabled())) {
         nm_buf_clear(&out);
         hcl_diags_report(diags, &out);
-        fprintf(stderr, "\n%s", nm_buf_cstr(&out));
+        fputc('\n', stderr);
+        fputs(nm_buf_cstr(&out), stderr);
     }
     nm_buf_done(&out);
     for (size_t i = 0; i < diags->n && !cli_hints_disabled(); i++) {

@@ -13,12 +13,6 @@
 #include "cli/output/template.h"
 #include "jobspec/jobspec.h"
 
-static void warnings_print(struct cli *cli, const char *text)
-{
-    if (*text)
-        printf("Job Warnings:\n%s\n\n", cli_flatten_errors(cli->arena, text));
-}
-
 /* Reads the job file of the command. Returns NULL if one of its tasks cannot start. */
 static json_t *job_read_checked(struct cli *cli, int *ret_exit)
 {
@@ -115,7 +109,7 @@ static int submit_error(struct cli *cli, const char *index)
         cli_fail("%.*s", (int)(n && at[n - 1] == ')' ? n - 1 : n), at);
         return cli_fail("Job not updated");
     }
-    return cli_fail("Error submitting job: %s", what);
+    return cli_fail_submission(cli, "Error submitting job");
 }
 
 static json_t *register_body(struct cli *cli, json_t *job, int *ret)
@@ -258,7 +252,7 @@ int cli_job_run(struct cli *cli)
         r = submit_error(cli, cli_value(cli, "check-index"));
         job_explain_rejection(cli, job);
     } else {
-        warnings_print(cli, json_text(answer, "Warnings"));
+        cli_print_job_warnings(stdout, NM_LINES_KEEP, json_text(answer, "Warnings"));
         cli_web_set_link(cli, "View this job",
                          cli_web_job_path(cli, json_text(job, "ID"), cli->ns));
         if (!cli_flag(cli, "detach"))
@@ -393,18 +387,19 @@ static void print_plan(struct cli *cli, const json_t *job, const json_t *plan,
     plan_print_dry_run(job, plan);
     cli_print_order(cli, json_member(plan, "Order"));
     putchar('\n');
-    warnings_print(cli, json_text(plan, "Warnings"));
+    cli_print_job_warnings(stdout, NM_LINES_KEEP, json_text(plan, "Warnings"));
     printf("Job Modify Index: %lld\n", (long long)json_int(plan, "JobModifyIndex"));
     /* A region in the file overrides -region, so no command can check this index. */
     if (*json_text(job, "Region") && !nm_streq(json_text(job, "Region"), cli->region))
         return;
-    printf("To apply this plan%s, run:\n\nnomad job run -check-index %lld %s%s\n\n%s",
+    printf("To apply this plan%s, run:\n\nnomad job run -check-index %lld %s%s\n\n",
            json_array_size(job_get_changed_regions(cli, job))
                ? " and those of the other regions"
                : "",
            (long long)json_int(plan, "JobModifyIndex"),
            options_format_shared(cli, json_array_size(job_regions(job))),
-           cli_shell_quote(cli, path), plan_hint);
+           cli_shell_quote(cli, path));
+    fputs(plan_hint, stdout);
 }
 
 /* Returns the number of allocations that a group replaces at a time; the default is 1. */
@@ -474,7 +469,7 @@ static int job_plan_in_region(struct cli *cli, json_t *job)
     if (cli_put(cli, body, &plan, "/v1/job/%s/plan", cli_esc(cli, json_text(job, "ID"))) <
             0 ||
         (!cli_flag(cli, "allow-invalid-tasks") && plan_predicts_refusal(cli, plan))) {
-        cli_fail("Error during plan: %s", cli->err.what);
+        cli_fail_submission(cli, "Error during plan");
         job_explain_rejection(cli, job);
         r = 255;
     } else {
@@ -533,7 +528,7 @@ int cli_job_plan(struct cli *cli)
     json_array_foreach (job_regions(job), i, region) {
         cli->region = json_text(region, "Name");
         if (!cli_flag(cli, "json-output"))
-            printf("%sRegion: \"%s\"\n", i ? "\n" : "", cli->region);
+            printf(i ? "\nRegion: \"%s\"\n" : "Region: \"%s\"\n", cli->region);
         if (region_is_replaced(cli, job)) {
             fprintf(stderr, "Region \"%s\" is unreachable, and has no plan: %s\n",
                     cli->region, cli->err.what);
@@ -576,7 +571,8 @@ static int job_validate_locally(struct cli *cli, json_t *job)
         review_explain_rejection(cli->review, errors);
         return 1;
     }
-    warnings_print(cli, nm_warnings_text(cli->arena, &found.warnings));
+    cli_print_job_warnings(stdout, NM_LINES_KEEP,
+                           nm_warnings_text(cli->arena, &found.warnings));
     puts("Job validation successful");
     return 0;
 }
@@ -648,7 +644,7 @@ int cli_job_validate(struct cli *cli)
         r = cli_fail("Job validation errors:\n%s", cli->err.what);
         job_explain_rejection(cli, job);
     } else {
-        warnings_print(cli, json_text(answer, "Warnings"));
+        cli_print_job_warnings(stdout, NM_LINES_KEEP, json_text(answer, "Warnings"));
         cli_check_drivers(cli, job);
         puts("Job validation successful");
         r = 0;

@@ -37,7 +37,7 @@ int cli_job_scale(struct cli *cli)
     int r;
 
     if (cli->args_n < 2 || cli->args_n > 3)
-        return cli_fail("%s", cli->cmd->args_text);
+        return cli_fail_lines(cli->cmd->args_text);
     r = cli_find_job_to_change(cli, "", &id);
     if (r)
         return r;
@@ -65,9 +65,7 @@ int cli_job_scale(struct cli *cli)
         cli_hint_not_scaled(cli, id);
         return 1;
     }
-    if (*json_text(answer, "Warnings"))
-        printf("Job Warnings:\n%s\n\n",
-               cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
+    cli_print_job_warnings(stdout, NM_LINES_QUOTE, json_text(answer, "Warnings"));
     return cli_monitor_version(cli, id, answer, "Job scale successful");
 }
 

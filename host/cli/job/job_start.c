@@ -11,7 +11,7 @@ int cli_monitor_answer(struct cli *cli, json_t *answer, const char *said)
         return 0;
     if (cli_flag(cli, "detach")) {
         if (said)
-            puts(said);
+            printf("%s\n", said);
         printf("Evaluation ID: %s\n", eval);
         return 0;
     }
@@ -135,8 +135,7 @@ int cli_job_start(struct cli *cli)
     json_decref(body);
     if (r < 0)
         return cli_fail("Error starting job: %s", cli->err.what);
-    if (*json_text(answer, "Warnings") && !cli_hints_disabled()) /* Nomad omits them. */
-        fprintf(stderr, "Job Warnings:\n%s\n\n",
-                cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
+    if (!cli_hints_disabled()) /* Nomad omits them. */
+        cli_print_job_warnings(stderr, NM_LINES_QUOTE, json_text(answer, "Warnings"));
     return cli_monitor_version(cli, id, answer, NULL);
 }

@@ -460,7 +460,7 @@ int cli_job_status(struct cli *cli)
     int r = 0;
 
     if (cli->args_n > 1) {
-        cli_fail("%s", cli->cmd->args_text);
+        cli_fail_lines(cli->cmd->args_text);
         return cli_fail("For additional help try 'nomad status -help'");
     }
     if (!cli->args_n)

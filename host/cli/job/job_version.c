@@ -150,9 +150,8 @@ int cli_job_revert(struct cli *cli)
         cli_fail("Error retrieving job versions: %s", cli->err.what);
         return cli_fail_no_version(cli, id);
     }
-    if (*json_text(answer, "Warnings") && !cli_hints_disabled()) /* Nomad omits them. */
-        fprintf(stderr, "Job Warnings:\n%s\n\n",
-                cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
+    if (!cli_hints_disabled()) /* Nomad omits them. */
+        cli_print_job_warnings(stderr, NM_LINES_QUOTE, json_text(answer, "Warnings"));
     return cli_monitor_version(cli, id, answer, NULL);
 }
 

@@ -10,17 +10,18 @@ static void note_print_disk(struct nm_buf *out, const json_t *disk)
 
     if (json_int(disk, "Retain")) {
         nm_duration_text(json_int(disk, "Retain"), retain);
-        nm_buf_printf(out,
-                      "  - The disk of a stopped allocation is kept for %s. If the job "
-                      "starts again in this time, it gets the data back.\n",
-                      retain);
+        nm_lines_printf(out,
+                        "  - The disk of a stopped allocation is kept for %s. If the job "
+                        "starts again in this time, it gets the data back.\n",
+                        retain);
         if (!json_bool(disk, "Migrate"))
             nm_buf_puts(out, "    If the node with the data cannot run the allocation "
                              "then, it starts on another node with an empty disk.\n");
     }
     if (json_bool(disk, "Enforce"))
-        nm_buf_printf(out, "  - Writes beyond the size of the disk fail. A node that "
-                           "cannot limit the disk reports the excess in a task event.\n");
+        nm_lines_printf(out,
+                        "  - Writes beyond the size of the disk fail. A node that "
+                        "cannot limit the disk reports the excess in a task event.\n");
 }
 
 static void note_print_task(struct nm_buf *out, const json_t *task)
@@ -30,7 +31,7 @@ static void note_print_task(struct nm_buf *out, const json_t *task)
 
     json_array_foreach (json_member(task, "Templates"), i, item) {
         if (!strcmp(json_text(item, "ChangeMode"), "rollout"))
-            nm_buf_printf(
+            nm_lines_printf(
                 out,
                 "  - If the data of \"%s\" in task \"%s\" changes, a deployment "
                 "replaces the allocations as the update block says.\n",
@@ -38,24 +39,26 @@ static void note_print_task(struct nm_buf *out, const json_t *task)
     }
     json_array_foreach (json_member(task, "Secrets"), i, item) {
         if (!strcmp(json_text(item, "ChangeMode"), "rollout"))
-            nm_buf_printf(out,
-                          "  - If secret \"%s\" of task \"%s\" changes, a deployment "
-                          "replaces the allocations as the update block says.\n",
-                          json_text(item, "Name"), json_text(task, "Name"));
+            nm_lines_printf(out,
+                            "  - If secret \"%s\" of task \"%s\" changes, a deployment "
+                            "replaces the allocations as the update block says.\n",
+                            json_text(item, "Name"), json_text(task, "Name"));
     }
     json_array_foreach (json_member(task, "Artifacts"), i, item) {
         const char *mode = json_text(item, "ChangeMode");
 
         if (!strcmp(json_text(item, "Refresh"), "change"))
-            nm_buf_printf(out,
-                          "  - The source of artifact %zu of task \"%s\" is checked for "
-                          "changes. The change_mode is %s.\n",
-                          i + 1, json_text(task, "Name"), *mode ? mode : "restart");
+            nm_lines_printf(
+                out,
+                "  - The source of artifact %zu of task \"%s\" is checked for "
+                "changes. The change_mode is %s.\n",
+                i + 1, json_text(task, "Name"), *mode ? mode : "restart");
         else if (*json_text(item, "Refresh"))
-            nm_buf_printf(out,
-                          "  - Artifact %zu of task \"%s\" is downloaded again whenever "
-                          "the task restarts.\n",
-                          i + 1, json_text(task, "Name"));
+            nm_lines_printf(
+                out,
+                "  - Artifact %zu of task \"%s\" is downloaded again whenever "
+                "the task restarts.\n",
+                i + 1, json_text(task, "Name"));
     }
 }
 
@@ -69,15 +72,16 @@ void plan_print_node_notes(const json_t *job)
         const json_t *own = json_member(json_member(group, "Update"), "Prefetch");
 
         if (own ? json_is_true(own) : json_bool(json_member(job, "Update"), "Prefetch"))
-            nm_buf_printf(&notes, "  - During an update, each allocation runs until its "
-                                  "node has pulled the images of its replacement, and "
-                                  "downloaded its artifacts.\n");
+            nm_lines_printf(&notes,
+                            "  - During an update, each allocation runs until its "
+                            "node has pulled the images of its replacement, and "
+                            "downloaded its artifacts.\n");
         note_print_disk(&notes, json_member(group, "EphemeralDisk"));
         json_array_foreach (json_member(group, "Tasks"), k, task)
             note_print_task(&notes, task);
         if (notes.n)
-            printf("\nTask Group \"%s\":\n%s", json_text(group, "Name"),
-                   nm_buf_cstr(&notes));
+            printf("\nTask Group \"%s\":\n", json_text(group, "Name"));
+        fputs(nm_buf_cstr(&notes), stdout);
     }
 }
 

@@ -38,7 +38,7 @@ static void lock_print(const struct var_lock *lock, const char *fmt, ...)
     if (!cli_flag(lock->cli, "verbose"))
         return;
     va_start(ap, fmt);
-    vfprintf(stderr, fmt, ap);
+    cli_vfprintf(stderr, fmt, ap);
     va_end(ap);
     fputc('\n', stderr);
 }

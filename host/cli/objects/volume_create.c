@@ -320,8 +320,8 @@ static int host_volume_create(struct cli *cli, const json_t *spec, bool create)
                      cli_flag(cli, "policy-override"));
     if (r == 0 && cli_put(cli, body, &answer, "/v1/volume/host/%s",
                           create ? "create" : "register") < 0) {
-        r = cli_fail("Error %s volume: %s", create ? "creating" : "registering",
-                     cli->err.what);
+        r = cli_fail_submission(cli, create ? "Error creating volume"
+                                            : "Error registering volume");
         cli_hint_values(cli, json_member(value, "RequestedCapabilities"), "host");
         cli_hint_values(cli, json_member(value, "Constraints"), "Constraints");
         cli_hint_not_made(cli, value);
@@ -332,9 +332,10 @@ static int host_volume_create(struct cli *cli, const json_t *spec, bool create)
     volume_print_warnings(cli, answer);
     value = json_member(answer, "Volume");
     id = nm_arena_str(cli->arena, json_text(value, "ID"));
-    printf("%s%s host volume %s with ID %s\n",
-           create && !cli_flag(cli, "detach") ? "==> " : "",
-           create ? "Created" : "Registered", json_text(value, "Name"), id);
+    if (create && !cli_flag(cli, "detach"))
+        fputs("==> ", stdout);
+    printf("%s host volume %s with ID %s\n", create ? "Created" : "Registered",
+           json_text(value, "Name"), id);
     if (create && !cli_flag(cli, "detach"))
         r = host_volume_wait_ready(cli, id);
     json_decref(answer);
@@ -358,8 +359,8 @@ static int csi_volume_create(struct cli *cli, const json_t *spec, bool create)
     r = cli_put(cli, body, &answer, "/v1/volume/csi/%s%s", cli_esc(cli, id),
                 create ? "/create" : "");
     if (r < 0) {
-        r = cli_fail("Error %s volume: %s", create ? "creating" : "registering",
-                     cli->err.what);
+        r = cli_fail_submission(cli, create ? "Error creating volume"
+                                            : "Error registering volume");
         cli_hint_values(cli, value, "");
         cli_hint_storage(cli, json_text(spec, "plugin_id"));
         json_decref(body);

@@ -26,7 +26,7 @@ int cli_license_get(struct cli *cli)
     cli_kv_print(&table);
     cli_heading("Features");
     json_array_foreach (json_member(license, "Features"), i, feature)
-        puts(nm_s(json_string_value(feature)));
+        printf("%s\n", nm_s(json_string_value(feature)));
     json_decref(answer);
     return 0;
 }

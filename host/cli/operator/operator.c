@@ -220,10 +220,11 @@ static void print_health(struct cli *cli, const json_t *h)
     json_t *s;
     size_t i;
 
-    printf(
-        "Healthy: %s\nFailureTolerance: %lld\nLeader: %s\nVoters:  \n\t%s\nServers: \n",
-        bool_to_text(json_bool(h, "Healthy")), (long long)json_int(h, "FailureTolerance"),
-        json_text(h, "Leader"), cli_join(cli, json_member(h, "Voters"), "\n"));
+    printf("Healthy: %s\nFailureTolerance: %lld\nLeader: %s\nVoters:  \n\t",
+           bool_to_text(json_bool(h, "Healthy")),
+           (long long)json_int(h, "FailureTolerance"), json_text(h, "Leader"));
+    fputs(cli_join(cli, json_member(h, "Voters"), "\n"), stdout);
+    puts("\nServers: ");
     cli_row(
         &table,
         "ID|Name|Address|SerfStatus|Version|Leader|Voter|Healthy|LastContact|LastTerm|"

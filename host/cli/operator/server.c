@@ -30,7 +30,7 @@ int cli_agent_info(struct cli *cli)
     cli_sorted_keys(stats, &parts, &n, cli->arena);
     for (size_t i = 0; i < n; i++) {
         const json_t *part = json_member(stats, parts[i]);
-        puts(parts[i]);
+        printf("%s\n", parts[i]);
         cli_sorted_keys(part, &keys, &k, cli->arena);
         for (size_t j = 0; j < k; j++)
             printf("  %s = %s\n", keys[j], json_text(part, keys[j]));
@@ -47,7 +47,7 @@ static int check_fail_critical(const char *fmt, ...)
     va_list ap;
 
     va_start(ap, fmt);
-    vprintf(fmt, ap);
+    cli_vfprintf(stdout, fmt, ap);
     va_end(ap);
     putchar('\n');
     return CRITICAL;
@@ -222,7 +222,7 @@ int cli_node_config(struct cli *cli)
     if (cli_get(cli, &list, "/v1/agent/servers") < 0)
         return cli_fail("Error querying server list: %s", cli->err.what);
     json_array_foreach (list, i, s)
-        puts(nm_s(json_string_value(s)));
+        printf("%s\n", nm_s(json_string_value(s)));
     json_decref(list);
     return 0;
 }

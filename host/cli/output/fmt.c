@@ -125,7 +125,7 @@ int cli_fmt(struct cli *cli)
     if (!cli->args_n)
         fmt_walk_folder(&format, ".", 0, write_back);
     if (format.failed) {
-        cli_fail("%s", nm_multierror(cli->arena, &format.errors));
+        cli_fail_lines(nm_multierror(cli->arena, &format.errors));
         return cli_fail("For additional help try 'nomad fmt -help'");
     }
     return check && format.changed;

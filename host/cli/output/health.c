@@ -114,7 +114,8 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
             return;
         }
         json_array_foreach (list, k, health) {
-            fprintf(stderr, "%s==> %s\n", gap, health_format(cli, health));
+            fputs(gap, stderr);
+            fprintf(stderr, "==> %s\n", health_format(cli, health));
             gap = "";
         }
         if (has_more)

@@ -15,18 +15,17 @@
 #include "cli/output/template.h"
 
 #define CELLS_MAX 24
+#define RED "31"
+#define YELLOW "33"
 
 static struct {
     bool out, err;
 } painted;
 
-static void message_print(const char *color, const char *fmt, va_list ap)
+static void message_print_lines(const char *color, const char *text)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    _cleanup_free_ char *text = NULL;
 
-    if (vasprintf(&text, fmt, ap) < 0)
-        abort();
     fflush(stdout);
     if (painted.err)
         fprintf(stderr, "%c\033[%sm", CLI_OWN, color);
@@ -36,12 +35,61 @@ static void message_print(const char *color, const char *fmt, va_list ap)
     fputc('\n', stderr);
 }
 
+static void message_print(const char *color, const char *fmt, va_list ap)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    nm_lines_vprintf(&text, NM_LINES_QUOTE, fmt, ap);
+    message_print_lines(color, nm_buf_cstr(&text));
+}
+
+int cli_fail_lines(const char *text)
+{
+    message_print_lines(RED, text);
+    return 1;
+}
+
+void cli_warn_lines(const char *text)
+{
+    message_print_lines(YELLOW, text);
+}
+
+NM_PRINTF(3, 4)
+static void message_put(struct nm_buf *out, enum nm_lines_mode mode, const char *fmt, ...)
+{
+    va_list ap;
+
+    va_start(ap, fmt);
+    nm_lines_vprintf(out, mode, fmt, ap);
+    va_end(ap);
+}
+
+int cli_fail_submission(const struct cli *cli, const char *lead)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    message_put(&text, NM_LINES_KEEP, "%s: %s", lead, cli->err.what);
+    return cli_fail_lines(nm_buf_cstr(&text));
+}
+
+void cli_print_job_warnings(FILE *to, enum nm_lines_mode mode, const char *warnings)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    if (!*warnings)
+        return;
+    message_put(&text, mode, "Job Warnings:\n%s\n\n",
+                cli_flatten_errors(arena, warnings));
+    fputs(nm_buf_cstr(&text), to);
+}
+
 int cli_fail(const char *fmt, ...)
 {
     va_list ap;
 
     va_start(ap, fmt);
-    message_print("31", fmt, ap);
+    message_print(RED, fmt, ap);
     va_end(ap);
     return 1;
 }
@@ -51,7 +99,7 @@ void cli_warn(const char *fmt, ...)
     va_list ap;
 
     va_start(ap, fmt);
-    message_print("33", fmt, ap);
+    message_print(YELLOW, fmt, ap);
     va_end(ap);
 }
 
@@ -88,9 +136,10 @@ void cli_print_event(struct cli *cli, const char *lead, const char *fmt, ...)
 {
     va_list ap;
 
-    printf("%s%s: ", lead, cli_timestamp(cli, nm_now_ns()));
+    fputs(lead, stdout);
+    printf("%s: ", cli_timestamp(cli, nm_now_ns()));
     va_start(ap, fmt);
-    vprintf(fmt, ap);
+    cli_vfprintf(stdout, fmt, ap);
     va_end(ap);
     putchar('\n');
     fflush(stdout);
@@ -114,8 +163,7 @@ void cli_row(struct cli_table *table, const char *fmt, ...)
     for (char *q = p; *q; q++) /* a line end in a cell would break the row */
         if (*q == '\n')
             *q = ' ';
-    nm_buf_puts(&table->rows, p);
-    nm_buf_putc(&table->rows, '\n');
+    nm_lines_printf(&table->rows, "%s\n", p);
     if (p != small)
         free(p);
 }

@@ -134,6 +134,27 @@ FILE *cli_content(FILE *of)
     return !real_stdout ? of : of == stderr ? real_stderr : real_stdout;
 }
 
+int cli_vfprintf(FILE *file, const char *fmt, va_list ap)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    if (file == real_stdout || file == real_stderr)
+        return vfprintf(file, fmt, ap);
+    nm_lines_vprintf(&text, NM_LINES_ESCAPE, fmt, ap);
+    return fwrite(nm_buf_cstr(&text), 1, text.n, file) == text.n ? (int)text.n : -1;
+}
+
+int cli_fprintf(FILE *file, const char *fmt, ...)
+{
+    va_list ap;
+    int length;
+
+    va_start(ap, fmt);
+    length = cli_vfprintf(file, fmt, ap);
+    va_end(ap);
+    return length;
+}
+
 const char *cli_printable(const struct cli *cli, const char *text)
 {
     char *out = NULL;
@@ -141,7 +162,7 @@ const char *cli_printable(const struct cli *cli, const char *text)
     FILE *file = cli_screen(open_memstream(&out, &n));
     const char *r;
 
-    fputs(text, file);
+    fprintf(file, "%s", text);
     fclose(file);
     r = nm_arena_str(cli->arena, out);
     free(out);

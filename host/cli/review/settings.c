@@ -296,18 +296,20 @@ void review_report(struct job_review *review, enum hcl_severity severity,
     const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
     bool is_idle = group && NM_HAS(nm_task_group, group, count) && !group->count &&
                    !job->multiregion;
-    _cleanup_free_ char *text = NULL;
+    bool is_error = severity == HCL_ERROR && !is_idle &&
+                    !cli_flag(review->cli, "allow-invalid-tasks");
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     va_list ap;
 
+    nm_lines_printf(&text, "%s: %s:\n  ", is_error ? "Error" : "Warning",
+                    setting_locate(review, setting));
     va_start(ap, fmt);
-    if (vasprintf(&text, fmt, ap) < 0)
-        abort();
+    nm_lines_vprintf(&text, NM_LINES_QUOTE, fmt, ap);
     va_end(ap);
-    if (severity == HCL_ERROR && !is_idle &&
-        !cli_flag(review->cli, "allow-invalid-tasks")) {
+    if (is_error) {
         review->errors++;
-        cli_fail("Error: %s:\n  %s", setting_locate(review, setting), text);
+        cli_fail_lines(nm_buf_cstr(&text));
     } else if (!cli_hints_disabled()) {
-        cli_warn("Warning: %s:\n  %s", setting_locate(review, setting), text);
+        cli_warn_lines(nm_buf_cstr(&text));
     }
 }

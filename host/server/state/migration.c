@@ -4,6 +4,7 @@
 #include "server/state/migration.h"
 
 #include "acl/acl.h"
+#include "base/text/lines.h"
 #include "jobspec/jobspec.h"
 #include "server/state/restore.h"
 
@@ -27,7 +28,7 @@ static void job_check_outage(const struct nm_job *job, struct nm_buf *out)
         const struct nm_task_group *group = job->task_groups.v[i];
 
         if (group->disconnect && group->disconnect->stop_on_client_after.ns)
-            nm_buf_printf(
+            nm_lines_printf(
                 out,
                 "Job %s/%s: the group \"%s\" stops if no server answers for %lld "
                 "seconds. Remove stop_on_client_after until the migration is complete.\n",
@@ -45,25 +46,26 @@ static void store_check_deadlines(const struct store *store, struct nm_buf *out)
 
     while ((deployment = store_next(&rows)) != NULL)
         if (nm_state_is(deployment->status, NM_DEPLOYMENT_RUNNING))
-            nm_buf_printf(out,
-                          "Job %s/%s: a deployment is running, and fails if its deadline "
-                          "passes during the migration. Wait for its end.\n",
-                          deployment->namespace, deployment->job_id);
+            nm_lines_printf(
+                out,
+                "Job %s/%s: a deployment is running, and fails if its deadline "
+                "passes during the migration. Wait for its end.\n",
+                deployment->namespace, deployment->job_id);
     rows = store_nodes(store, NULL);
     for (const struct nm_node *node; (node = store_next(&rows)) != NULL;)
         if (node->drain_strategy)
-            nm_buf_printf(out,
-                          "Node %s: a drain is in progress, and stops all tasks if its "
-                          "deadline passes during the migration. Wait for its end.\n",
-                          node->name);
+            nm_lines_printf(out,
+                            "Node %s: a drain is in progress, and stops all tasks if its "
+                            "deadline passes during the migration. Wait for its end.\n",
+                            node->name);
     rows = store_scan(store, STORE_BY_VARIABLES, 0, NULL, NULL, NULL);
     while ((variable = store_next(&rows)) != NULL)
         if (variable->lock && !nm_empty(variable->lock->id))
-            nm_buf_printf(out,
-                          "Variable %s/%s: the holder cannot renew its lock during the "
-                          "migration, and can stop its work. Use a TTL that is much "
-                          "longer than the migration.\n",
-                          variable->namespace, variable->path);
+            nm_lines_printf(out,
+                            "Variable %s/%s: the holder cannot renew its lock during the "
+                            "migration, and can stop its work. Use a TTL that is much "
+                            "longer than the migration.\n",
+                            variable->namespace, variable->path);
 }
 
 /* ---- from Nomad -------------------------------------------------------------------- */
@@ -75,7 +77,7 @@ static void job_check_valid(const struct nm_job *stored, struct nm_buf *out)
     jobspec_canonicalize(job, nm_arena_of(job));
     (void)jobspec_validate(job, nm_arena_of(job), &found);
     for (uint32_t i = 0; i < found.errors.n; i++)
-        nm_buf_printf(
+        nm_lines_printf(
             out, "Job %s/%s: servers with default settings reject its next update: %s\n",
             job->namespace, job->id, found.errors.v[i]);
 }
@@ -91,8 +93,8 @@ static void policies_check_valid(const struct store *store, struct nm_buf *out)
         struct acl_policy *parsed;
 
         if (acl_policy_parse(nm_s(policy->rules), false, arena, &parsed, &error) < 0)
-            nm_buf_printf(out, "Policy %s: the servers cannot read its rules: %s\n",
-                          policy->name, error.what);
+            nm_lines_printf(out, "Policy %s: the servers cannot read its rules: %s\n",
+                            policy->name, error.what);
     }
 }
 
@@ -108,12 +110,12 @@ static void scheduler_check_changes(struct store *take, int64_t now_ns,
 
     if (simulation_run(take, &nothing, &json, &error) < 0 ||
         nm_value_from_json(arena, (const char *)json.p, json.n, &result, &error) < 0) {
-        nm_buf_printf(out, "The jobs cannot be evaluated: %s\n", error.what);
+        nm_lines_printf(out, "The jobs cannot be evaluated: %s\n", error.what);
         return;
     }
     changes = nm_value_get(result, "Changes");
     for (size_t i = 0; i < changes->n; i++)
-        nm_buf_printf(
+        nm_lines_printf(
             out,
             "Job %s/%s: the scheduler will %s the allocation %s. If a deployment "
             "or a drain is in progress, wait for its end.\n",
@@ -129,7 +131,7 @@ void migration_check_import(struct store *take, int64_t now_ns, struct nm_buf *o
     struct nm_error error = { 0 };
 
     if (backup_check_keys(take, &error) < 0)
-        nm_buf_printf(out, "The restore will fail: %s.\n", error.what);
+        nm_lines_printf(out, "The restore will fail: %s.\n", error.what);
     for (const struct nm_job *job; (job = store_next(&jobs)) != NULL;) {
         if (nm_state_is(job->status, NM_JOB_DEAD) || !nm_empty(job->parent_id))
             continue;
@@ -151,7 +153,7 @@ static void node_check_client(const struct store *store, const struct nm_node *n
     while (alloc && alloc->is_client_terminal)
         alloc = store_next_alloc(&allocs);
     if (alloc && sched_node_client(node) == SCHED_CLIENT_OWN)
-        nm_buf_printf(
+        nm_lines_printf(
             out,
             "Node %s: Nomad cannot verify the identities of this client and its "
             "tasks. Drain the node, and install Nomad on it.\n",
@@ -177,11 +179,11 @@ static void group_check_client_features(const struct nm_job *job,
 
         for (size_t k = 0; k < NM_COUNT(features); k++)
             if (nm_streq(constraint->l_target, features[k].target))
-                nm_buf_printf(out,
-                              "Job %s/%s: the group \"%s\" needs %s, which the clients "
-                              "of Nomad lack. Submit the job without %s.\n",
-                              job->namespace, job->id, group->name, features[k].target,
-                              features[k].feature);
+                nm_lines_printf(out,
+                                "Job %s/%s: the group \"%s\" needs %s, which the clients "
+                                "of Nomad lack. Submit the job without %s.\n",
+                                job->namespace, job->id, group->name, features[k].target,
+                                features[k].feature);
     }
 }
 
@@ -196,10 +198,10 @@ static void allocs_check_fetched(const struct store *store, struct nm_buf *out)
         if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING) &&
             nm_state_is(alloc->desired_status, NM_DESIRED_RUN) && !alloc->task_states.n &&
             !export_can_sign(store, alloc))
-            nm_buf_printf(out,
-                          "Allocation %s: its client has not reported it, and Nomad "
-                          "would start it without identities. Wait until it runs.\n",
-                          alloc->id);
+            nm_lines_printf(out,
+                            "Allocation %s: its client has not reported it, and Nomad "
+                            "would start it without identities. Wait until it runs.\n",
+                            alloc->id);
 }
 
 /* The objects that Nomad's format cannot contain. A table without a record in this format
@@ -266,12 +268,12 @@ static void tables_list_omitted(const struct store *store, bool is_minor,
 
         if (!count || losses[table].is_minor != is_minor)
             continue;
-        nm_buf_printf(
+        nm_lines_printf(
             out, "The export omits all %s (%zu), because Nomad cannot restore them.",
             losses[table].objects ? losses[table].objects : store_table_name(table),
             count);
         if (!is_minor)
-            nm_buf_printf(out, " This needs -accept-loss=%s.", loss_get_name(table));
+            nm_lines_printf(out, " This needs -accept-loss=%s.", loss_get_name(table));
         nm_buf_putc(out, '\n');
     }
 }
@@ -310,7 +312,7 @@ void migration_list_minor_omissions(const struct store *store, struct nm_buf *ou
         unsigned_count +=
             !fsm_alloc_is_client_terminal(alloc) && !export_can_sign(store, alloc);
     if (unsigned_count)
-        nm_buf_printf(
+        nm_lines_printf(
             out,
             "The export omits the default identities of allocations whose root key is "
             "external or missing (%zu). Running tasks keep their identities. If Nomad "
@@ -325,7 +327,7 @@ void migration_check_export(const struct store *store, struct nm_buf *out)
     struct nm_error error = { 0 };
 
     if (export_check_keys(store, &error) < 0)
-        nm_buf_printf(out, "The export will fail: %s.\n", error.what);
+        nm_lines_printf(out, "The export will fail: %s.\n", error.what);
     tables_list_omitted(store, false, out);
     for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;)
         node_check_client(store, node, out);
@@ -341,7 +343,7 @@ void migration_check_export(const struct store *store, struct nm_buf *out)
         for (uint32_t i = 0; i < job->task_groups.n; i++)
             group_check_client_features(job, job->task_groups.v[i], out);
         if (extension)
-            nm_buf_printf(
+            nm_lines_printf(
                 out,
                 "Job %s/%s: Nomad ignores the field %s. Remove it, or purge the job.\n",
                 job->namespace, job->id, extension);
@@ -427,8 +429,8 @@ static void rows_compare(enum store_table table, const char *key, const void *be
             nm_buf_printf(&members, " %s", nm_s(field->api));
     }
     if (members.n)
-        nm_buf_printf(out, "changed  %s %s:%s\n", store_table_name(table), key,
-                      nm_buf_cstr(&members));
+        nm_lines_printf(out, "changed  %s %s:%s\n", store_table_name(table), key,
+                        nm_buf_cstr(&members));
 }
 
 /* Returns the next row as tables.tbl.h describes it: an allocation is a record. */
@@ -454,14 +456,14 @@ static void tables_compare(enum store_table table, const struct store *before,
         const void *other = nm_map_del(unmatched, key);
 
         if (!other)
-            nm_buf_printf(out, "missing  %s %s\n", store_table_name(table), key);
+            nm_lines_printf(out, "missing  %s %s\n", store_table_name(table), key);
         else if (table == STORE_ALLOCS)
             rows_compare(table, key, store_alloc_open(row), store_alloc_open(other), out);
         else
             rows_compare(table, key, row, other, out);
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(unmatched, &iter);)
-        nm_buf_printf(out, "new      %s %s\n", store_table_name(table), iter.key);
+        nm_lines_printf(out, "new      %s %s\n", store_table_name(table), iter.key);
 }
 
 void migration_compare(const struct store *before, const struct store *after,

@@ -1,20 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
 """Commands never print control characters of the cluster, which could control the terminal of the operator.
+A text of the cluster also cannot begin a line or a hint.
 
 A proxy between the commands and an agent adds control characters to each text of each answer.  The test runs each command
 that reads, and fails if a new command is in none of its lists."""
 import http.server
 import json
 import re
+import shlex
 import subprocess
 import threading
 import urllib.error
 import urllib.parse
 import urllib.request
 
-from lib import ROOT, Agent
+from lib import ROOT, Agent, wait_until
 
-EVIL = '\x1b]0;owned\x07\x9b31m\u202e'
+FORGED = '\n==> forged\n    forged'
+FORGED_LINE = re.compile(r'^ {0,7}forged|==> forged', re.M)  # The last lines of a task's log have eight spaces.
+EVIL = '\x1b]0;owned\x07\x9b31m\u202e' + FORGED
 JOB = '''
 job "web" {
   group "g" {
@@ -141,6 +145,8 @@ def test_every_command_that_reads():
                                      stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
                 text = re.sub('\x1b\\[[0-9;]*m', '', out.stdout.decode()) if colour else out.stdout.decode()
                 found = re.search('[^\n\t\x20-\x7e\xa0-\u2029\u202f-\U0010ffff]', text)
+                # The warnings about the user's own file keep their lines.
+                found = found or re.search('==> forged' if command == 'job plan' else FORGED_LINE, text)
                 if found:
                     bad.append(f'{command}: {text[max(0, found.start() - 40):found.start() + 20]!r}')
                 shown += '\\x1b]0;owned' in text
@@ -150,4 +156,38 @@ def test_every_command_that_reads():
     assert shown > len(READS), f'only {shown} commands have printed a text of the cluster'
     raw = a.cli('job', 'inspect', 'web')  # JSON is content
     assert json.loads(raw)['Job']['ID'] == 'web'
+    a.close()
+
+
+def test_job_cannot_imitate_lines():
+    """Names, meta values and the output of a task begin no line. A task's name in a suggested command is no option."""
+    a = Agent().start()
+    task = {'Name': '-help', 'Driver': 'raw_exec', 'Env': {'A' + FORGED: 'a'},
+            'Config': {'command': '/bin/sh', 'args': ['-c', 'echo "==> forged" >&2; exit 3']}}
+    missing = {'Name': 't' + FORGED, 'Driver': 'raw_exec', 'Config': {'command': '/missing' + FORGED}}
+    once = {'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'}, 'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False}}
+    job = {'ID': 'evil', 'Name': 'evil' + FORGED, 'Type': 'batch', 'Meta': {'==> forged': FORGED}, 'TaskGroups': [
+        {'Name': 'exits', 'Tasks': [task], **once}, {'Name': '==> forged', 'Tasks': [missing], **once},
+        {'Name': 'unplaced' + FORGED, 'Tasks': [missing], 'Constraints': [{'LTarget': '${node.class}', 'Operand': '=', 'RTarget': FORGED}]}]}
+    path = a.job_file(json.dumps({'Job': job}))
+
+    def run(*args):
+        return a.cli(*args, code=None, NOMAD_CLI_SHOW_HINTS='1')
+
+    plan = run('job', 'plan', '-verbose', '-json', '-allow-invalid-tasks', path)
+    outputs = [re.sub(': +".*"$', '', plan, flags=re.M)]  # A quoted value of a diff keeps its arrows.
+    a.put('/v1/jobs', {'Job': job})
+    wait_until(lambda: [x['ClientStatus'] for x in a.get('/v1/job/evil/allocations')] == ['failed'] * 2, 'two failed allocations')
+    allocs = {x['TaskGroup']: x['ID'] for x in a.get('/v1/job/evil/allocations')}
+    exits, never_starts = allocs['exits'], allocs['==> forged']
+    wait_until(lambda: a.cli('alloc', 'logs', '-stderr', exits) == '==> forged\n', 'the unchanged log')
+    outputs += [run('job', 'status', 'evil'), run('job', 'explain', 'evil'), run('alloc', 'status', exits),
+                run('alloc', 'status', never_starts), run('alloc', 'logs', never_starts),
+                run('alloc', 'restart', never_starts, 'other')]
+    for text in outputs:
+        assert 'forged' in text and not FORGED_LINE.search(text), text
+    for text in run('alloc', 'status', exits), run('alloc', 'logs', exits):
+        assert a.cli(*shlex.split(re.search('nomad (alloc logs .*)', text)[1])) == '==> forged\n', text
+    assert json.loads(run('job', 'inspect', 'evil'))['Job']['Meta'] == job['Meta']
+    assert not re.search('^ *(==> )?forged', a.log.read_text(errors='replace'), re.M)
     a.close()

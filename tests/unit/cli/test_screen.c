@@ -52,11 +52,37 @@ static void own_escape_sequences_are_kept(void **state)
     CHECK_OUTPUT("\0\033[12A\0\033[J.", "\033[12A\033[J.");
 }
 
+NM_PRINTF(3, 4)
+static void check_lines(const char *want, enum nm_lines_mode mode, const char *fmt, ...)
+{
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    va_list ap;
+
+    va_start(ap, fmt);
+    nm_lines_vprintf(&out, mode, fmt, ap);
+    va_end(ap);
+    assert_string_equal(nm_buf_cstr(&out), want);
+}
+
+static void only_the_format_begins_lines_and_hints(void **state)
+{
+    const char *list = "2 errors occurred:\n\t* a > b\n\t* c => d\n\n";
+
+    (void)state;
+    check_lines("\n==> a\\n==\\x3e b\n", NM_LINES_ESCAPE, "\n==> %s\n", "a\n==> b");
+    check_lines("==\\x3e", NM_LINES_ESCAPE, "%s=%s", "=", ">");
+    check_lines("a\\n* b", NM_LINES_ESCAPE, "%s", "a\n* b");
+    check_lines("a\n\n  | ==\\x3e b\nc", NM_LINES_QUOTE, "%s\nc", "a\n\n==> b");
+    check_lines("a\n==\\x3e b", NM_LINES_KEEP, "%s", "a\n==> b");
+    check_lines(list, NM_LINES_QUOTE, "%s", list);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(control_characters_are_escaped),
         cmocka_unit_test(own_escape_sequences_are_kept),
+        cmocka_unit_test(only_the_format_begins_lines_and_hints),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
