@@ -150,9 +150,31 @@ static int worker_receive_description(int fd, struct nm_arena *arena,
     return r;
 }
 
-/* Sends the settings to the worker, as an agent does. Only a permanent rejection is an
- * error, because a service that the plugin needs may run on another machine. */
+static void plugin_print_warning(const struct pw_plugin *plugin, const char *text)
+{
+    fprintf(stderr, "WARNING: plugin \"%s\": %s\n", plugin->name, text);
+}
+
+static void plugin_print_ignored_settings(const struct pw_plugin *plugin,
+                                          const struct nm_value *settings,
+                                          struct nm_arena *arena)
+{
+    for (uint32_t i = 0; plugin->config && i < plugin->config->fields.n; i++) {
+        const struct pw_field *field = plugin->config->fields.v[i];
+
+        if (nm_has_prefix(nm_s(field->doc), PLUGIN_IGNORED_DOC) &&
+            nm_value_get(settings, field->name))
+            plugin_print_warning(
+                plugin, nm_arena_printf(arena, "the setting %s has no effect; remove it",
+                                        field->name));
+    }
+}
+
+/* Sends the settings to the worker, as an agent does, and prints its warnings. Only a
+ * permanent rejection is an error, because a service that the plugin needs may run on
+ * another machine. */
 static int worker_check_settings(int fd, struct nm_arena *arena,
+                                 const struct pw_plugin *plugin,
                                  const struct nm_value *settings, struct nm_error *error)
 {
     struct pw_init init = {
@@ -162,8 +184,10 @@ static int worker_check_settings(int fd, struct nm_arena *arena,
     struct pw_header header;
     const uint8_t *body;
     struct pw_error *why;
+    struct pw_line *line;
     int r;
 
+    plugin_print_ignored_settings(plugin, settings, arena);
     nm_msgpack_put_value(&config, settings);
     init.config = (nm_bytes){ (uint32_t)config.n, config.p };
     pw_frame(&buffer, PW_INIT, 1, &pw_init_schema, &init);
@@ -172,8 +196,13 @@ static int worker_check_settings(int fd, struct nm_arena *arena,
         buffer.n = 0; /* the worker has ended: there will be no response */
     nm_buf_clear(&buffer);
     while ((r = worker_receive_frame(fd, &buffer, &header, &body)) == 0 &&
-           header.id != 1) /* log messages can come first */
+           header.id != 1) {
+        if (header.type == PW_LOG &&
+            PW_DECODE(pw_line, body, header.length, arena, &line, NM_UNREAD) == 0 &&
+            line->severity == NOMAD_WARN)
+            plugin_print_warning(plugin, line->text);
         nm_buf_drop(&buffer, sizeof header + header.length);
+    }
     if (r == 0 && header.type == PW_FAILED &&
         PW_DECODE(pw_error, body, header.length, arena, &why, NM_UNREAD) == 0 &&
         why->code == -EINVAL) {
@@ -205,7 +234,7 @@ int plugin_read_description(const char *path, struct plugin_image *im,
     } else {
         r = worker_receive_description(pair[0], arena, ret, error);
         if (r == 0 && settings)
-            r = worker_check_settings(pair[0], arena, settings, error);
+            r = worker_check_settings(pair[0], arena, *ret, settings, error);
         kill(pid, SIGKILL);
         waitpid(pid, NULL, 0);
     }

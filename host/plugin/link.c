@@ -542,10 +542,10 @@ static void plugin_warn_ignored_settings(const struct plugin *plugin,
     for (uint32_t i = 0; schema && i < schema->n; i++) {
         const struct nomad_field *field = &schema->fields[i];
 
-        if (nm_has_prefix(nm_s(field->doc), "Accepted and ignored") &&
+        if (nm_has_prefix(nm_s(field->doc), PLUGIN_IGNORED_DOC) &&
             plugin_setting(plugin, field->name, NULL, arena))
-            log_warn("plugin", "a setting has no effect; remove it", "name",
-                     plugin->name, "setting", field->name, NULL);
+            log_warn("plugin", "a setting has no effect; remove it", "name", plugin->name,
+                     "setting", field->name, NULL);
     }
 }
 

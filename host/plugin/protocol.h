@@ -107,6 +107,8 @@ struct pw_stats {
 };
 
 /* The description of a plugin: enough to use and to document it without its code. */
+/* The description of a setting without any effect begins with this text. */
+#define PLUGIN_IGNORED_DOC "Accepted and ignored"
 struct pw_field {
     int64_t kind, flags;
     const char *name, *api, *dflt, *doc;

@@ -17,6 +17,7 @@
 #include "common/net/retry.h"
 #include "common/text/text.h"
 #include "common/text/xml.h"
+#include "common/text/ignored.h"
 #include "nomad/blob.h"
 #include "nomad/http.h"
 
@@ -63,6 +64,8 @@ static int azure_blob_init(struct nomad_instance *in)
     struct azure_blob_state *st = in->state;
 
     azure_tokens_init(&st->tokens);
+    setting_warn_if(in, *settings->account_key && *settings->azure.client_id, "client_id",
+                    "beside account_key");
     if (*settings->account_key) {
         st->key = (unsigned char *)text_unbase64(settings->account_key, &st->key_n);
         if (!st->key)

@@ -14,6 +14,7 @@
 #include "common/cloud/blob_fill.h"
 #include "common/text/text.h"
 #include "common/text/xml.h"
+#include "common/text/ignored.h"
 #include "nomad/blob.h"
 
 #define PART_MIN (8LL << 20)
@@ -56,6 +57,8 @@ static int blob_s3_init(struct nomad_instance *in)
     struct s3_client *st = in->state;
 
     aws_keys_init(&st->keys);
+    setting_warn_if(in, *settings->kms_key && !*settings->encryption, "kms_key",
+                    "without encryption = \"aws:kms\"");
     if (strchr(settings->bucket, '/') || !*settings->bucket)
         return nomad_fail(in, -EINVAL,
                           "bucket must be the name of a bucket, not "

@@ -41,6 +41,12 @@ static void request_set_address(struct nomad_instance *in, struct nomad_http_req
              settings->tls || !strncmp(e, "https", 5) ? "https" : "http", host);
 }
 
+nomad_duration engine_get_timeout(const struct nomad_instance *in)
+{
+    (void)in;
+    return (nomad_duration){ ENGINE_TIMEOUT_NS };
+}
+
 static _Thread_local bool lost;
 
 void engine_lost_clear(void)

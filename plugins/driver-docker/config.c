@@ -134,7 +134,8 @@ static const struct nomad_field settings_rows[] = {
     F(settings, disable_log_collection,
       .doc =
           "Do not collect the output of tasks. Only the Docker Engine then stores it."),
-    F(settings, windows_allow_insecure_container_admin, .doc = "Windows only."),
+    F(settings, windows_allow_insecure_container_admin,
+      .doc = "Accepted and ignored: the setting is for Windows."),
 };
 const struct nomad_schema settings_schema = NOMAD_SCHEMA(struct settings, settings_rows);
 

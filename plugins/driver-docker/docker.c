@@ -4,6 +4,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/text/ignored.h"
 #include "docker.h"
 
 #define COLLECT_MIN_NS 1000000000
@@ -251,6 +252,11 @@ static int docker_init(struct nomad_instance *in)
     if (settings->pull_activity_timeout.ns < 60000000000LL)
         return nomad_fail(in, -EINVAL,
                           "pull_activity_timeout is less than minimum, 1m0s");
+    setting_warn_if(in, settings->tls && !strncmp(settings->endpoint, "unix://", 7),
+                    "tls", "with an endpoint that begins with unix://");
+    setting_warn_if(
+        in, settings->logging && *settings->logging->type && *settings->logging->driver,
+        "logging.driver", "beside logging.type");
     pthread_mutex_init(&state->lock, NULL);
     shims_init(&state->shims);
     state->images = images_new();

@@ -21,14 +21,8 @@
 /* ---- the plugin -------------------------------------------------------------------- */
 static int kubernetes_init(struct nomad_instance *in)
 {
-    const struct kube_settings *settings = in->config;
     struct plugin_state *state = in->state;
 
-    if (strcmp(settings->pod_security, "baseline") && !restricted_is_enabled(in))
-        return nomad_fail(
-            in, -EINVAL,
-            "pod_security must be \"baseline\" or \"restricted\", not \"%s\"",
-            settings->pod_security);
     pthread_mutex_init(&state->lock, NULL);
     pthread_cond_init(&state->wake, NULL);
     return kube_init(in);

@@ -44,6 +44,14 @@ static const char *podman_socket_path(const struct nomad_instance *in, char *buf
     return buf;
 }
 
+nomad_duration engine_get_timeout(const struct nomad_instance *in)
+{
+    const struct settings *settings = in->config;
+
+    return settings->client_http_timeout.ns > 0 ? settings->client_http_timeout
+                                                : (nomad_duration){ ENGINE_TIMEOUT_NS };
+}
+
 /* True if Podman did not respond to a request of this thread. */
 static _Thread_local bool lost;
 

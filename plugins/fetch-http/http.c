@@ -10,6 +10,7 @@
 #include "common/cloud/node_identity.h"
 #include "common/net/download.h"
 #include "common/text/text.h"
+#include "common/text/ignored.h"
 #include "nomad/fetch.h"
 #include "nomad/http.h"
 
@@ -85,6 +86,8 @@ static int fetch_http_init(struct nomad_instance *in)
 {
     const struct http_settings *settings = in->config;
 
+    setting_warn_if(in, *settings->key_file && !*settings->cert_file, "key_file",
+                    "without cert_file");
     if (*settings->cert_file && !settings->namespaces.n)
         return nomad_fail(in, -EINVAL,
                           "no job can use cert_file: set namespaces, for example to "

@@ -14,6 +14,7 @@
 #include "common/text/log_words.h"
 #include "common/text/text.h"
 #include "common/net/web.h"
+#include "common/text/ignored.h"
 
 struct elasticsearch_settings {
     const char *url, *index, *api_key;
@@ -46,6 +47,10 @@ static int elasticsearch_init(struct nomad_instance *in)
     const struct elasticsearch_settings *settings = in->config;
     struct elasticsearch_sink *sink = in->state;
 
+    setting_warn_if(in, *settings->api_key && *settings->web.token, "token",
+                    "beside api_key");
+    setting_warn_if(in, *settings->api_key && *settings->web.username, "username",
+                    "beside api_key");
     web_url(sink->url, sizeof sink->url, settings->url, "/_bulk");
     return web_check(in, &settings->web, "url", settings->url, 50000000000);
 }

@@ -21,6 +21,7 @@
 #include "common/net/channel.h"
 #include "common/text/log_words.h"
 #include "common/text/text.h"
+#include "common/text/ignored.h"
 
 #define TIMEOUT_S 25 /* timeout of each step in seconds; the host's is 60 */
 #define ANSWER_MAX 65536
@@ -66,6 +67,10 @@ static int fluentd_init(struct nomad_instance *in)
     int r = channel_check(in, settings->address, &settings->tls);
 
     sink->to.fd = -1;
+    setting_warn_if(in, *settings->username && !*settings->shared_key, "username",
+                    "without shared_key");
+    setting_warn_if(in, *settings->password && !*settings->shared_key, "password",
+                    "without shared_key");
     if (r == 0 && !strncmp(settings->address, "udp:", 4))
         r = nomad_fail(in, -EINVAL, "address: the Fluentd plugin does not support UDP");
     /* The server chooses the salt of the password, whose digest could then be a PONG. */

@@ -15,6 +15,7 @@
 
 #include "common/cloud/azure_token.h"
 #include "common/text/text.h"
+#include "common/text/ignored.h"
 #include "nomad/http.h"
 #include "nomad/metrics.h"
 #include "protobuf.h"
@@ -168,6 +169,10 @@ static int otlp_init(struct nomad_instance *in)
     int r;
 
     azure_tokens_init(&exporter->tokens);
+    setting_warn_if(in, *settings->key_file && !*settings->cert_file, "key_file",
+                    "without cert_file");
+    setting_warn_if(in, *settings->azure.client_id && !*settings->azure_resource,
+                    "client_id", "without azure_resource");
     if (settings->timeout.ns <= 0 || settings->timeout.ns > 50000000000)
         return nomad_fail(in, -EINVAL, "timeout must be between 1ns and 50s");
     if (settings->headers.n > HEADERS_MAX - 2)

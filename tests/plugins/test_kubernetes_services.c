@@ -60,6 +60,7 @@ static void templates_stay_in_their_namespaces(void **state)
     clearenv();
     object_set_empty_texts(&kube_settings_schema, &settings);
     settings.server = "https://kube";
+    settings.pod_security = "baseline";
     settings.namespace = "jobs";
     settings.token = "token";
     mock = nomad_mock_new(&nomad_plugin, &settings);
@@ -95,6 +96,7 @@ static void null_character_hides_no_response(void **state)
     (void)state;
     object_set_empty_texts(&kube_settings_schema, &settings);
     settings.server = "https://kube";
+    settings.pod_security = "baseline";
     settings.token = "token";
     mock = nomad_mock_new(&nomad_plugin, &settings);
     instance = nomad_mock_instance(mock);
@@ -136,6 +138,7 @@ static void ports_do_not_multiply_the_answer(void **state)
     (void)state;
     object_set_empty_texts(&kube_settings_schema, &settings);
     settings.server = "https://kube";
+    settings.pod_security = "baseline";
     settings.token = "token";
     mock = nomad_mock_new(&nomad_plugin, &settings);
     nomad_mock_http(mock, cluster_send_endpoints, NULL);

@@ -2,9 +2,9 @@
 /* Checks the values of a configuration, for `nomad config validate` and at each start.
  *
  * The formats of texts (times, sizes, ports ...) are in a table: value_formats.tbl.h.
- * Keys without an effect cause a warning: ignored_keys.tbl.h, conditional_keys.tbl.h.
- * This file reads keys only to check them, so tests/keys does not count it as code that
- * uses them. */
+ * Keys without an effect cause a warning: ignored_keys.tbl.h, conditional_keys.tbl.h,
+ * client_options.tbl.h. This file reads keys only to check them, so tests/keys does not
+ * count it as code that uses them. */
 #include "agent/internal.h"
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
@@ -16,6 +16,7 @@
 #include "sched/sched.h"
 #include "base/text/join.h"
 
+#include <fnmatch.h>
 #include <sys/sysinfo.h>
 
 static void config_warn(const struct agent_flags *flags, const char *text)
@@ -525,6 +526,88 @@ static void config_warn_replaced_options(const struct nm_agent_config *cfg,
                                         replaced.k[i], replaced.v[i]));
 }
 
+/* Returns the end of the sentence "OPTION has no effect ...", or NULL if it has one. */
+static const char *option_explain_ignored(const struct nm_agent_config *cfg,
+                                          const char *option, struct nm_arena *arena)
+{
+    enum when { ALWAYS, HARDENED };
+    static const struct {
+        const char *pattern, *older;
+        enum when when;
+    } rows[] = {
+#define O(pattern, older, when) { pattern, older, when },
+#include "agent/config/client_options.tbl.h"
+#undef O
+    };
+    const nomad_map *options = &cfg->client->options;
+    nm_list claimants;
+
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        if (*option && nm_streq(rows[i].older, option))
+            return nm_map_value(options, rows[i].pattern)
+                       ? nm_arena_printf(arena, "beside \"%s\"", rows[i].pattern)
+                       : NULL;
+        if (fnmatch(rows[i].pattern, option, 0) != 0)
+            continue;
+        if (rows[i].when == HARDENED && cfg->client->enabled &&
+            !nm_map_value(options, "driver.hardened"))
+            return "without \"driver.hardened\" = \"true\": jobs are not restricted";
+        return NULL;
+    }
+    claimants = claimants_list(cfg, NULL, arena);
+    if (claimants_read_option(&claimants, option, arena))
+        return NULL;
+    return "because neither the agent nor an installed plugin knows it. Correct the "
+           "name, or move the setting into the block of its plugin";
+}
+
+/* Warns about options that nothing reads. The defaults of -dev do not count. */
+static void config_warn_ignored_options(const struct nm_agent_config *cfg,
+                                        const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    for (uint32_t i = 0; i < cfg->client->options.n; i++) {
+        const char *option = cfg->client->options.k[i], *reason;
+
+        if (flags_mention(flags, nm_arena_printf(arena, "client.options.%s", option)) &&
+            (reason = option_explain_ignored(cfg, option, arena)))
+            config_warn(flags,
+                        nm_arena_printf(arena, "client.options \"%s\" has no effect %s.",
+                                        option, reason));
+    }
+}
+
+/* Warns about keys that the agent reads only from the first cluster, which is "default".
+ */
+static void catalog_warn_announcement(const struct nm_agent_consul *consul,
+                                      const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct nomad_schema *schema = &nm_agent_consul_schema;
+    nomad_strings keys = { 0 };
+
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = &schema->fields[i];
+        const char *key = nm_s(field->name);
+        bool is_off = field->kind == NOMAD_BOOL &&
+                      !*(const bool *)((const char *)consul + field->offset);
+
+        if (nm_has_bit(consul, i) && !is_off &&
+            (nm_has_prefix(key, "server_") || nm_has_prefix(key, "client_") ||
+             words_cover_key("auto_advertise checks_use_advertise tags", key)))
+            nm_strings_push(arena, &keys, key);
+    }
+    if (keys.n)
+        config_warn(flags,
+                    nm_arena_printf(arena,
+                                    "%s %s no effect in the cluster \"%s\": agents "
+                                    "register and find each other only in the cluster "
+                                    "\"default\".",
+                                    nm_strings_join(arena, &keys, ", "),
+                                    keys.n > 1 ? "have" : "has", consul->name));
+}
+
 /* ---- audit log ----------------------------------------------------------------------
  */
 static int audit_check_sink(const struct nm_agent_audit_sink *sink,
@@ -763,6 +846,9 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
         config_warn_incomplete(cfg, flags);
     }
     config_warn_replaced_options(cfg, flags);
+    config_warn_ignored_options(cfg, flags);
+    for (uint32_t i = 1; i < cfg->consul.n; i++)
+        catalog_warn_announcement(cfg->consul.v[i], flags);
     config_warn_locked_out(cfg, flags);
     config_warn_audit_types(cfg, flags);
     if (cfg->telemetry->require_token && !cfg->acl->enabled)

@@ -360,6 +360,20 @@ nomad_map claimants_list_replaced_options(const struct nm_agent_config *config,
     return replaced;
 }
 
+bool claimants_read_option(const nm_list *claimants, const char *option,
+                           struct nm_arena *arena)
+{
+    for (uint32_t i = 0; i < claimants->n; i++) {
+        const char *words = claimant_fact(claimants->v[i], OPTIONS_FACT);
+
+        for (struct claimed_settings_mapping mapping;
+             mapping_next(&words, arena, &mapping);)
+            if (nm_streq(mapping.source, option))
+                return true;
+    }
+    return false;
+}
+
 static bool block_has_active_address(const struct nomad_schema *schema, const void *block,
                                      struct nm_arena *arena)
 {

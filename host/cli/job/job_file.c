@@ -177,6 +177,13 @@ static void job_escape_driver_configs(struct nm_arena *arena, const struct nm_jo
         for (uint32_t k = 0; k < tg->tasks.n; k++)
             if (NM_AT(nm_task, tg->tasks, k)->config)
                 value_escape_directives(arena, NM_AT(nm_task, tg->tasks, k)->config);
+        for (uint32_t k = 0; k < tg->services.n; k++) {
+            const struct nm_consul_connect *connect =
+                NM_AT(nm_service, tg->services, k)->connect;
+
+            if (connect && connect->sidecar_task && connect->sidecar_task->config)
+                value_escape_directives(arena, connect->sidecar_task->config);
+        }
     }
 }
 

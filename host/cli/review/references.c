@@ -365,17 +365,24 @@ static const char *config_find_syntax_error(const char *text)
     return NULL;
 }
 
+/* Reports a text of a config block that a node cannot parse, and then returns false. */
+static bool config_check_syntax(struct job_review *review,
+                                const struct job_setting *setting)
+{
+    const char *error = config_find_syntax_error(setting->text);
+
+    if (error)
+        review_report(review, HCL_ERROR, setting, "%s", error);
+    return !error;
+}
+
 static void text_check(const struct reference_scope *scope,
                        const struct job_setting *setting)
 {
     static const char *const unbraced[] = { "$node.", "$attr.", "$meta." };
-    const char *error =
-        setting_is_in_config(setting) ? config_find_syntax_error(setting->text) : NULL;
 
-    if (error) {
-        review_report(scope->review, HCL_ERROR, setting, "%s", error);
+    if (setting_is_in_config(setting) && !config_check_syntax(scope->review, setting))
         return;
-    }
     if (name_skip_prefix(setting->text, unbraced, NM_COUNT(unbraced)))
         review_report(scope->review, HCL_WARNING, setting,
                       "A variable without braces is not replaced. Write ${NAME}.");
@@ -435,6 +442,8 @@ void review_check_references(struct job_review *review)
             script_check_ports(&scope, setting, "${");
         if (setting_is_in_config(setting))
             script_check_ports(&scope, setting, "$");
+        if (nm_has_prefix(setting->path, "group.service.connect.sidecar_task.config."))
+            config_check_syntax(review, setting);
         if (setting_is(setting, "task.template.data"))
             script_check_ports(&scope, setting, "env \"");
     }

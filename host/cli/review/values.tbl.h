@@ -55,6 +55,12 @@
 #define NOT_IN_MACHINE(value, names) \
     V(WARNING, names, "^qemu$", value, ALWAYS, \
       "This driver cannot send a signal to the guest, or run a command in it. Remove this setting.")
+#define NEEDS_LOGIN(name) \
+    V(WARNING, "task.config.auth." name, CONTAINER, ".", "username", "^$", \
+      "Without a user name, the driver does not send this login. Add username.")
+#define CDI_DEVICE(name) \
+    V(WARNING, "task.config.devices." name, "^docker$", ".", "host_path", "^[^/$][^$]*=", \
+      "The CDI specification of the device chooses paths and permissions. Remove this setting.")
 #define POLICY_DURATION(name) \
     V(WARNING, name, ANY, "^[1-9]\\d{0,8}$", ALWAYS, "A number without a unit means nanoseconds. Write a text such as \"30s\".")
 #define ONE_OF(name, driver, values) \
@@ -268,6 +274,23 @@ V(WARNING, "task.config.cpuset_cpus", "^docker$", ".", "../resources/cores", "^[
   "The task runs on these cores, not on those that it reserves. Remove cpuset_cpus or cores.")
 V(WARNING, "task.config.memory_hard_limit", "^docker$", "^[1-9]", "../resources/memory_max", "^-?[1-9]",
   "This limit replaces memory_max. Remove one of them.")
+NEEDS_LOGIN("password")
+NEEDS_LOGIN("email")
+NEEDS_LOGIN("server_address")
+V(WARNING, "task.config.auth_soft_fail", "^podman$", "true", "auth/username", "^$",
+  "The task has no credentials that could fail. Add an auth block with a username, or remove this setting.")
+V(WARNING, "task.config.auth.username", "^docker$", ".", "../load", "^[^$]",
+  "The image comes from an archive, so no registry receives this login. Remove the auth block.")
+V(WARNING, "task.config.auth.username", "^podman$", ".", "../image", "^(docker|oci)-archive:",
+  "The image comes from an archive, so no registry receives this login. Remove the auth block.")
+V(WARNING, "task.config.cap_drop", CONTAINER, ".", "privileged", "^true$",
+  "A privileged container keeps all capabilities. Remove this setting, or replace privileged with cap_add.")
+V(WARNING, "task.config.logging.driver", "^docker$", ".", "type", "^[^$]",
+  "The setting type replaces this older name. Remove one of them.")
+CDI_DEVICE("container_path")
+CDI_DEVICE("cgroup_permissions")
+V(WARNING, "task.config.isolation", "^docker$", "!^(default|)$|\\$", ALWAYS,
+  "This setting exists only for Windows. Remove it.")
 V(WARNING, "task.config.init_path", "^podman$", ".", "init", "^(false)?$",
   "No init process runs. Add init = true, or remove this setting.")
 V(WARNING, "task.config.class", "^java$", ".", "jar_path", ".",
@@ -305,6 +328,8 @@ SIZE("memory_reservation")
 #undef NAMED_NETWORK
 #undef ADDRESS
 #undef NOT_IN_MACHINE
+#undef NEEDS_LOGIN
+#undef CDI_DEVICE
 #undef POLICY_DURATION
 #undef NEEDS
 #undef ONLY_CATALOG

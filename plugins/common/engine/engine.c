@@ -104,7 +104,7 @@ static int engine_exchange(const void *ref, struct nomad_instance *in,
     int r;
 
     if (!rq.timeout.ns)
-        rq.timeout.ns = ENGINE_TIMEOUT_NS;
+        rq.timeout = engine_get_timeout(in);
     *ret = (struct http_answer){ 0 };
     if (text) {
         rq.body = text;
@@ -131,8 +131,8 @@ int engine_request(const void *ref, struct nomad_instance *in, const char *metho
     int r;
 
     va_start(ap, fmt);
-    r = engine_exchange(ref, in, ENGINE_WITHIN(method, ENGINE_TIMEOUT_NS), body, ret, fmt,
-                        ap);
+    r = engine_exchange(ref, in, ENGINE_WITHIN(method, engine_get_timeout(in).ns), body,
+                        ret, fmt, ap);
     va_end(ap);
     return r;
 }
@@ -418,7 +418,7 @@ bool engine_result_is_loss(int code, const char *path)
 int engine_check_description(struct nomad_task *task, const char *container)
 {
     struct nomad_http_request request = { .method = "GET",
-                                          .timeout = { ENGINE_TIMEOUT_NS },
+                                          .timeout = engine_get_timeout(task->instance),
                                           .max = DESCRIPTION_MAX };
     struct nomad_http_response response = { 0 };
     char message[1024];

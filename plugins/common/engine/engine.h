@@ -55,6 +55,8 @@ int engine_request_limited(const void *ref, struct nomad_instance *in,
                            struct http_answer *ret, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));
 #define ENGINE_TIMEOUT_NS 60000000000
+/* Returns the time limit of requests without their own. Each driver defines this. */
+nomad_duration engine_get_timeout(const struct nomad_instance *in);
 #define ENGINE_BRIEF_NS 10000000000
 /* Values for `rq`: a request with a time limit, and one that the task's stop cancels. */
 #define ENGINE_WITHIN(verb, ns)                                                          \

@@ -16,6 +16,7 @@
 #include "common/kubernetes/kubernetes.h"
 #include "common/text/text.h"
 #include "common/text/yaml_json.h"
+#include "common/text/ignored.h"
 
 #define POD_ACCOUNT "/var/run/secrets/kubernetes.io/serviceaccount"
 
@@ -443,6 +444,15 @@ int kube_init(struct nomad_instance *in)
     struct kube *kube = in->state;
     struct kubernetes_access *access;
 
+    /* Three plugins share the settings, and `config validate` starts only one of them. */
+    if (strcmp(settings->pod_security, "baseline") &&
+        strcmp(settings->pod_security, "restricted"))
+        return nomad_fail(
+            in, -EINVAL,
+            "pod_security must be \"baseline\" or \"restricted\", not \"%s\"",
+            settings->pod_security);
+    setting_warn_if(in, *settings->context && *settings->server && !*settings->kubeconfig,
+                    "context", "beside server, without kubeconfig");
     pthread_mutex_init(&kube->lock, NULL);
     access = access_get(in);
     if (!access && (*settings->kubeconfig || *settings->server))

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "common/net/web.h"
+#include "common/text/ignored.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -15,6 +16,11 @@ int web_check(struct nomad_instance *in, const struct web_client *client,
     if (client->timeout.ns <= 0 || client->timeout.ns > most_ns)
         return nomad_fail(in, -EINVAL, "timeout must not exceed %ds",
                           (int)(most_ns / 1000000000));
+    setting_warn_if(in, *client->password && !*client->username, "password",
+                    "without username");
+    setting_warn_if(in, *client->username && *client->token, "username", "beside token");
+    setting_warn_if(in, *client->ca_file && !strncmp(url, "http://", 7), "ca_file",
+                    "with http://, which is not encrypted");
     return 0;
 }
 

@@ -79,6 +79,12 @@ CONDITIONS = [
     (SERVER, 'server { default_scheduler_config { node_limit_for_feasibility_checks = 3 } }',
      'server.default_scheduler_config.node_limit_for_feasibility_checks'),
     (CLIENT + 'client { options { "docker.volumes.enabled" = "true" } }', 'plugin "docker" {}', 'client.options "docker.volumes.enabled"'),
+    (CLIENT, 'client { options { "driver.raw_exec.enabled" = "1" } }', 'client.options "driver.raw_exec.enabled"'),
+    (CLIENT + 'client { options { "user.blacklist" = "a" } }', 'client { options { "user.denylist" = "a" } }', 'client.options "user.blacklist"'),
+    (CLIENT, 'client { options { "metadata.namespaces" = "a" } }', 'client.options "metadata.namespaces"',
+     'client { options { "driver.hardened" = "true" } }', 'client { options { "driver.hardened" = "false" } }'),
+    (CLIENT + 'consul { tags = ["a"] }\nconsul { name = "b", address = "b:1", auto_advertise = false }',
+     'consul { name = "b", client_service_name = "a" }', 'client_service_name'),
 ]
 
 
@@ -99,6 +105,55 @@ def test_settings_of_the_agent_with_a_condition():
             assert 'no effect' not in output, setting
     for reason in re.findall(r'"([^"\n]*)"\)$', (ROOT / 'host/agent/config/conditional_keys.tbl.h').read_text(), re.M):
         check_contains(printed, f'no effect {reason}.')
+    agent.close()
+
+
+def test_options_with_a_reader_cause_no_warning():
+    source = ''.join(path.read_text() for path in (ROOT / 'host/client').rglob('*.c'))
+    calls = re.findall(r'(?:client_option|option_allows_namespace)\([^,()]+,\s*"([\w.]+)"', source)
+    assert len(calls) > 12
+    names = {*calls, 'protected.ports', 'consul.token.namespaces', 'secrets.a.env', 'secrets.a.user', 'driver.raw_exec.enable'}
+    agent = Agent()
+    path = agent.dir / 'options.json'
+    for options in names, re.findall(r'client_option\([^,()]+,\s*"[\w.]+",\s*"([\w.]+)"', source):
+        path.write_text(json.dumps({'data_dir': '/a', 'client': {'enabled': True, 'options': dict.fromkeys(options, '1')}}))
+        output = agent.cli('config', 'validate', str(path))
+        assert 'no effect' not in output, output
+    agent.close()
+
+
+# A plugin, its correct settings, a further setting without effect, and the name in the warning.
+PLUGIN_CONDITIONS = [
+    ('docker', '', 'tls { ca = "/a" }', 'tls'),
+    ('docker', '', 'logging {\ntype = "local"\ndriver = "journald"\n}', 'logging.driver'),
+    ('docker', '', 'windows_allow_insecure_container_admin = true', 'windows_allow_insecure_container_admin'),
+    ('kubernetes', 'server = "http://127.0.0.1:1"', 'context = "a"', 'context'),
+    ('loki', 'url = "http://127.0.0.1:1"', 'password = "a"', 'password'),
+    ('loki', 'url = "http://127.0.0.1:1"', 'ca_file = "/a"', 'ca_file'),
+    ('loki', 'url = "http://127.0.0.1:1"\nusername = "u"\npassword = "a"', 'token = "a"', 'username'),
+    ('elasticsearch', 'url = "http://127.0.0.1:1"\napi_key = "a"', 'token = "a"', 'token'),
+    ('fluentd', 'address = "tcp://127.0.0.1:1"', 'username = "u"', 'username'),
+    ('blob-s3', 'bucket = "a"', 'kms_key = "a"', 'kms_key'),
+    ('blob-azure_blob', 'account_name = "a"\ncontainer = "a"\naccount_key = "YQ=="', 'client_id = "a"', 'client_id'),
+    ('otlp', 'endpoint = "http://127.0.0.1:1"', 'client_id = "a"', 'client_id'),
+    ('fetch-http', '', 'key_file = "/a"', 'key_file'),
+]
+
+
+def test_settings_of_plugins_with_a_condition():
+    agent = Agent()
+    path = agent.dir / 'plugin.hcl'
+
+    @functools.cache
+    def validate(name, settings):
+        path.write_text(f'data_dir = "/a"\n{CLIENT}plugin "{name}" {{\nconfig {{\n{settings}\n}}\n}}\n')
+        return agent.cli('config', 'validate', str(path), code=None)
+
+    for name, correct, setting, subject in PLUGIN_CONDITIONS:
+        check_contains(validate(name, correct), 'Configuration is valid')
+        assert 'no effect' not in validate(name, correct), name
+        check_contains(validate(name, f'{correct}\n{setting}'), f'the setting {subject} has no effect')
+    check_contains(validate('kubernetes', 'pod_security = "strict"'), 'pod_security must be', 'Configuration is invalid')
     agent.close()
 
 

@@ -91,6 +91,14 @@ def test_directive_is_an_error_only_in_json(agent):
     check_contains(job_command(agent, 'validate', '-json', text=as_json.replace('%%', '%'), code=1), 'config.entrypoint', 'Write %%{')
 
 
+def test_directive_in_the_config_of_a_sidecar(agent):
+    text = job_format('@group network { mode = "bridge" }; service {; name = "s"; port = "80"; connect {; sidecar_service {}; '
+                      'sidecar_task {; config { args = ["%%{a}"] }; }; }; }')
+    as_json = job_command(agent, 'run', '-output', text=text, code=0)
+    check_contains(as_json, '"%%{a}"')
+    check_contains(job_command(agent, 'validate', '-json', text=as_json.replace('%%', '%'), code=1), 'sidecar_task.config.args', 'Write %%{')
+
+
 def test_each_duration_needs_a_unit(agent):
     """The examples of the reference contain the durations of all blocks."""
     names = '|'.join(re.findall(r'DURATION, \w+, "\w+", "(\w+)"', ''.join(p.read_text() for p in (ROOT / 'host/model/objects').glob('*.tbl.h'))))

@@ -267,6 +267,33 @@ static void hanging_container_does_not_disable_the_driver(void **state)
     nomad_mock_free(mock);
 }
 
+static int podman_record_timeout(void *timeout, const struct nomad_http_request *request,
+                                 struct nomad_http_response *response)
+{
+    *(nomad_duration *)timeout = request->timeout;
+    response->status = 204;
+    return 0;
+}
+
+static void requests_use_client_http_timeout(void **state)
+{
+    struct settings settings = { .client_http_timeout = { 300 * SECOND } };
+    nomad_duration timeout = { 0 };
+    struct nomad_instance *instance;
+    struct http_answer answer;
+    struct nomad_mock *mock;
+
+    (void)state;
+    object_set_empty_texts(&settings_schema, &settings);
+    mock = nomad_mock_new(&nomad_plugin, &settings);
+    instance = nomad_mock_instance(mock);
+    nomad_mock_http(mock, podman_record_timeout, &timeout);
+    assert_int_equal(engine_request(instance, instance, "GET", NULL, &answer, "/_ping"),
+                     0);
+    assert_int_equal(timeout.ns, 300 * SECOND);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -274,6 +301,7 @@ int main(void)
         cmocka_unit_test(hanging_container_does_not_disable_the_driver),
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(volumes_keep_their_options),
+        cmocka_unit_test(requests_use_client_http_timeout),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
