@@ -540,6 +540,27 @@ static void placement_record_failure(struct sched_context *context,
         placement->job && placement->job->version != context->job->version;
 }
 
+/* Chooses a node. The last resort is the node of a replaced allocation that has not
+ * started: its predecessors there keep their resources until it is replaced. */
+static bool placement_choose_node(struct sched_context *context,
+                                  const struct reconcile_placement *placement,
+                                  const struct nm_task_group *group,
+                                  struct choice_options *options, struct node_choice *ret)
+{
+    const struct nm_job *job = placement->job ? placement->job : context->job;
+    const struct nm_alloc *replaced = placement->stop;
+    bool has_last_resort = replaced &&
+                           !nm_streq(nm_s(options->preferred), replaced->node_id) &&
+                           alloc_can_hold_predecessor(context, replaced);
+
+    if (selector_choose(selector_get(context, job, group), options, ret))
+        return true;
+    if (!has_last_resort)
+        return false;
+    options->preferred = replaced->node_id;
+    return selector_choose(selector_get(context, job, group), options, ret);
+}
+
 /* Returns true if the allocation was added to the plan. */
 static bool placement_try(struct sched_context *context,
                           const struct reconcile_placement *placement)
@@ -588,8 +609,7 @@ static bool placement_try(struct sched_context *context,
     options.preferred = placement_preferred_node(context, placement, tg);
     if (placement->stop)
         plan_stop_alloc(context, placement->stop, WHY_UPDATING, "", "");
-    if (selector_choose(selector_get(context, other ? other : context->job, tg), &options,
-                        &ch)) {
+    if (placement_choose_node(context, placement, tg, &options, &ch)) {
         placement_commit(context, placement, &ch, tg, other, deployment);
         context->placed_new = context->placed_new || is_new;
         return true;
