@@ -18,6 +18,7 @@ struct offer_state {
     struct view_node *vn;
     struct node_ports ports;
     struct node_ports foreign_ports; /* the result of node_list_foreign_ports() */
+    struct node_ports lasting_ports; /* see node_ports.lasting */
     struct node_devices devices;
     struct resources_cores free_cores;
     struct nm_allocated_resources *out;
@@ -64,6 +65,11 @@ static const char *offer_load_used(struct offer_state *state)
             node_list_foreign_ports(vn, request->job->namespace, state->scratch);
         state->ports.avoided = &state->foreign_ports;
     }
+    if (request->has_network && vn->n_stopping &&
+        NM_AT(nm_network_resource, request->tg->networks, 0)->reserved_ports.n) {
+        ports_init_from(&state->lasting_ports, &vn->ports, state->scratch);
+        state->ports.lasting = &state->lasting_ports;
+    }
     if (request->has_devices)
         devices_init(&state->devices, state->selector->context, state->node,
                      state->arena);
@@ -82,6 +88,8 @@ static const char *offer_load_used(struct offer_state *state)
         resources = store_alloc_open(held)->allocated_resources;
         if (request_needs_ports(request))
             ports_mark_used(&state->ports, resources);
+        if (state->ports.lasting && !held->is_terminal)
+            ports_mark_used(&state->lasting_ports, resources);
         if (request->has_devices)
             devices_add(&state->devices, resources);
         if (!request->cores)

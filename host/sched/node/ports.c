@@ -501,10 +501,11 @@ static void offer_add_port(struct ports_offer *offer, const struct nm_port *want
 }
 
 /* Returns 1 if the port was assigned on this address, 0 if it is not free there (reason
- * in `error`), or a negative number if the port cannot be assigned on any address. */
+ * in `error`), or a negative number if no further address must be tried. */
 static int offer_try_address(struct ports_offer *offer, const struct nm_port *want,
                              const char *ip, bool dynamic, struct nm_error *error)
 {
+    const struct node_ports *lasting = offer->node_ports->lasting;
     int64_t port = want->value, to = want->to;
 
     if (!dynamic) {
@@ -514,7 +515,8 @@ static int offer_try_address(struct ports_offer *offer, const struct nm_port *wa
         if (ports_is_used(offer->node_ports, ip, port) && !want->ignore_collision) {
             nm_fail(error, -ENOSPC, "reserved port collision %s=%" PRId64, want->label,
                     port);
-            return 0;
+            /* Callers know this address. A short overlap must not change it for good. */
+            return lasting && !ports_is_used(lasting, ip, port) ? -ENOSPC : 0;
         }
     } else {
         port = offer_choose_dynamic_port(offer, ip);

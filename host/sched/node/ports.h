@@ -35,6 +35,8 @@ struct node_ports {
     int64_t min, max; /* dynamic range, both ends included */
     /* Numbers that must not become dynamic ports at any address, or NULL. */
     const struct node_ports *avoided;
+    /* The used ports without those of stopping allocations, or NULL if they are equal. */
+    const struct node_ports *lasting;
 };
 
 /* Adds the reserved ports of the node. Returns -EINVAL with Nomad's text if they cannot

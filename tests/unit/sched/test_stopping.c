@@ -218,6 +218,49 @@ static void second_address_is_free_on_other_nodes(void **state)
     assert_int_equal(world_run_in_network(*state, "other", "b", 80, "", false), 1);
 }
 
+/* Runs a job with the port 80. Returns the address of its new allocation, or "". */
+static const char *world_run_on_port(struct world *world, const char *id, bool stops)
+{
+    struct nm_job *job = job_new_in_network("default", id, 80, "", false);
+    const struct nm_alloc *alloc;
+
+    job->stop = stops;
+    if (!world_run_job(world, job))
+        return "";
+    alloc = world->out.placed.v[0];
+    return NM_AT(nm_allocated_port_mapping, alloc->allocated_resources->shared->ports, 0)
+        ->host_ip;
+}
+
+static void stopping_alloc_moves_no_static_port(void **state)
+{
+    struct world *world = *state;
+    _cleanup_unref_ const struct nm_alloc *old = NULL;
+    _cleanup_free_ char *address = NULL;
+
+    world_add_address(world, "default", false);
+    address = nm_strdup(world_run_on_port(world, "a", false));
+    old = nm_ref(store_alloc(world->st, NM_AT(nm_alloc, world->out.placed, 0)->id));
+    world_run_on_port(world, "a", true);
+    assert_string_equal(world_run_on_port(world, "a", false), "");
+    assert_string_equal(world_run_on_port(world, "b", false), "");
+
+    world_report_alloc(world, store_alloc(world->st, old->id), "complete");
+    assert_string_equal(world_run_on_port(world, "a", false), address);
+}
+
+static void port_with_a_successor_is_not_awaited(void **state)
+{
+    struct world *world = *state;
+    struct nm_job *job = job_new_in_network("default", "a", 80, "", false);
+
+    world_add_address(world, "default", false);
+    assert_string_not_equal(world_run_on_port(world, "a", false), "");
+    job_task(job)->resources->memory_mb++;
+    assert_int_equal(world_run_job(world, job), 1);
+    assert_string_equal(world_run_on_port(world, "b", false), "fd00::1");
+}
+
 static void port_is_held_at_the_second_address(void **state)
 {
     world_add_address(*state, "default", true);
@@ -368,6 +411,8 @@ int main(void)
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
         WORLD_TEST(paused_evaluation_shares_no_port_of_another_namespace),
         WORLD_TEST(second_address_is_free_on_other_nodes),
+        WORLD_TEST(stopping_alloc_moves_no_static_port),
+        WORLD_TEST(port_with_a_successor_is_not_awaited),
         WORLD_TEST(port_is_held_at_the_second_address),
         WORLD_TEST(port_is_held_in_other_host_networks),
         WORLD_TEST(offers_keep_no_lists_of_ports),
