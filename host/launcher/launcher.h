@@ -274,9 +274,10 @@ void launcher_check_netns(struct launcher *launcher,
                           void *arg);
 /* Connects a namespace of launcher_create_netns() to a CNI network, by running its
  * programs. An earlier connection of this name is undone first. The answer's data is
- * "<IPv4 address> <IPv6 address>", with "-" for a missing address. If both names are
- * "", the request restores deleted firewall rules of all connections instead. The answer
- * then has data if rules were missing. */
+ * "<IPv4 address> <IPv6 address> forwarded", with "-" for a missing address, and with
+ * "unforwarded" if the programs have received no port. DNS settings can follow as the
+ * JSON of the API. If both names are "", the request restores deleted firewall rules of
+ * all connections instead. The answer then has data if rules were missing. */
 struct launcher_delegation {
     const char *netns, *network; /* names */
     const char *config_dir;      /* folder with the configurations of networks */

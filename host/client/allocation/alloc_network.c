@@ -351,6 +351,7 @@ static void alloc_network_on_delegated(const struct launcher_answer *answer, voi
 
     alloc_network_parse_addresses(alloc, answer);
     alloc_network_set_dns(alloc, strchr(text, '{'));
+    alloc->lacks_forwarding = answer->code < 0 || strstr(text, " unforwarded");
     alloc_network_publish(alloc);
     alloc_request_end(alloc, answer->code, answer->error);
 }

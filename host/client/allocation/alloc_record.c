@@ -18,6 +18,7 @@
     X(health_since_ns)                                                                   \
     X(ending)                                                                            \
     X(holds_ports)                                                                       \
+    X(lacks_forwarding)                                                                  \
     X(dead_ns)                                                                           \
     X(run_ns)                                                                            \
     X(delay_until_ns)                                                                    \

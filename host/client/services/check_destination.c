@@ -65,6 +65,17 @@ static const char *alloc_find_port_label(const struct alloc_runner *alloc,
     return NULL;
 }
 
+/* Returns true if the network of the group forwards its ports at this address. Forwarding
+ * keeps the address family, so the group needs an address of the same family. */
+static bool alloc_forwards_address(const struct alloc_runner *alloc,
+                                   const struct nm_ip *ip)
+{
+    const struct nm_alloc_network_status *network = alloc->network;
+
+    return network && !alloc->lacks_forwarding &&
+           !nm_empty(ip->width == 128 ? network->address_ipv6 : network->address);
+}
+
 /* Returns true if the connection leads to a task. A reserved port is not enough: if
  * nothing forwards it, a service of the node can listen there. */
 static bool alloc_receives_connection(const struct alloc_runner *alloc,
@@ -72,8 +83,7 @@ static bool alloc_receives_connection(const struct alloc_runner *alloc,
 {
     const char *label = alloc_find_port_label(alloc, ip, port);
 
-    if (label && alloc_has_own_network(alloc) &&
-        !nm_streq(alloc_network_config(alloc)->mode, "none"))
+    if (label && alloc_forwards_address(alloc, ip))
         return true;
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
@@ -146,7 +156,7 @@ int alloc_check_destination(const struct alloc_runner *alloc,
     nm_ip_text(&ip, text);
     return nm_fail(reterr, -EPERM,
                    "checks of this group cannot request the node's port %d at %s: use a "
-                   "port of the group. The operator can allow it with the client's "
-                   "option \"metadata.namespaces\"",
+                   "port that is forwarded to the group. The operator can allow it with "
+                   "the client's option \"metadata.namespaces\"",
                    port, text);
 }

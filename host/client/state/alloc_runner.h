@@ -53,6 +53,7 @@ struct alloc_runner {
     bool awaits_disk_share;           /* its namespace retains too many disks (gc.c) */
     bool timed_out;                   /* has exceeded max_run_duration */
     bool holds_ports;                 /* from PRERUN until its network is removed */
+    bool lacks_forwarding;            /* its CNI network forwards no port of the node */
     size_t prerun_step;               /* current row of prerun_steps in alloc.c */
     struct nm_error failure;          /* the first error of PRERUN */
     const char *status, *description; /* client status; static texts */

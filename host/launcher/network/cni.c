@@ -586,7 +586,7 @@ static const char *cni_get_address(const struct network_attachment *attachment, 
     return "-";
 }
 
-/* Answers with both addresses, and with the DNS settings as the JSON of the API. */
+/* Sends the answer of launcher_delegate_netns(). */
 static void cni_send_result(struct launcher_state *launcher,
                             const struct network_attachment *attachment)
 {
@@ -604,8 +604,9 @@ static void cni_send_result(struct launcher_state *launcher,
         if (list)
             nm_value_put(attachment->arena, settings, names[i][1], list);
     }
-    nm_buf_printf(&text, "%s %s", cni_get_address(attachment, 32),
-                  cni_get_address(attachment, 128));
+    nm_buf_printf(&text, "%s %s %s", cni_get_address(attachment, 32),
+                  cni_get_address(attachment, 128),
+                  attachment->ports->n ? "forwarded" : "unforwarded");
     if (settings->n) {
         nm_buf_putc(&text, ' ');
         nm_value_to_json(settings, &text);

@@ -9,8 +9,9 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 
-from lib import Agent, check_contains, check_equal, conda_install, fail_unless, wait_until
+from lib import Agent, Unavailable, check_contains, check_equal, conda_install, fail_unless, launcher_allow, wait_until
 from lib.azure import Azure
 from lib.consul import Consul
 from lib.engine import Engine
@@ -235,6 +236,45 @@ def test_checks_reach_no_service_of_the_node():
     check_equal({request.split()[0] for requests in private for request in requests}, {'/404-consul', '/404-plain', '/404-trusted'})
     types = {check['ServiceName']: check['Type'] for check in consul.call('GET', 'agent/checks').values()}
     check_equal((types['404-consul'], types['200-consul']), ('http', 'ttl'))
+
+
+def test_checks_reach_only_ports_that_cni_forwards():
+    """A port that the network does not forward leads to a service of the node. A restarted agent still knows this."""
+    if not pathlib.Path('/usr/lib/cni/portmap').exists():
+        raise Unavailable('/usr/lib/cni contains no CNI programs: install containernetworking-plugins')
+    folder = pathlib.Path('/etc/cni/nomad')
+    folder.mkdir(parents=True)
+    launcher_allow(cni_configs=folder)
+    for number, (name, plugins) in enumerate({'plain': [], 'mapped': [{'type': 'portmap', 'capabilities': {'portMappings': True}}]}.items()):
+        (folder / f'{name}.conflist').write_text(json.dumps({'cniVersion': '0.4.0', 'name': name, 'plugins': [
+            {'type': 'bridge', 'bridge': name, 'isDefaultGateway': True,
+             'ipam': {'type': 'host-local', 'dataDir': str(folder / 'leases'), 'subnet': f'10.90.{number}.0/24'}}, *plugins]}))
+    agent = agent_create(f'client {{\n cni_config_dir = "{folder}"\n cni_path = "/usr/lib/cni"\n host_network "six" {{\n cidr = "fd00:5::/64"\n}}\n}}\n')
+    subprocess.run(['ip', 'address', 'add', 'fd00:5::1/64', 'dev', 'eth0', 'nodad'], check=True)
+    private = site_start(f'{NODE_IP}:2376')
+    agent.start()
+    # Each case has a network, the settings of its port, the address mode of its check, and a part of the check's output.
+    passes, denied = 'http ok', "cannot request the node's port"
+    cases = {'forwarded': ('mapped', '', 'host', passes), 'direct': ('plain', '', 'alloc', passes),
+             'unforwarded': ('plain', 'static = 2376', 'host', denied), 'family': ('mapped', 'host_network = "six"', 'host', denied)}
+    for name, (network, port, mode, _) in cases.items():
+        job_submit(agent, name, shell('exec busybox httpd -f -p 8000 -h /etc'), kind='service', group=f'''
+            network {{\n mode = "cni/{network}"\n port "p" {{\n to = 8000\n{port}\n}}\n}}
+            service {{\n provider = "nomad"\n port = "p"
+              check {{\n type = "http"\n path = "/passwd"\n interval = "1s"\n timeout = "30s"\n address_mode = "{mode}"\n}}\n}}''')
+
+    def results_wait():
+        since = time.time()
+        for name, (*_, output) in cases.items():
+            path = f'/v1/client/allocation/{agent.wait_for_alloc(name)["ID"]}/checks'
+            agent.until(lambda p=path, o=output: private or any(o in check['Output'] and check['Timestamp'] > since for check in agent.get(p).values()),
+                        f'a new result of the check of {name}')
+        check_equal(private, [])
+
+    results_wait()
+    agent.kill()
+    agent.start()
+    results_wait()
 
 
 def test_depth_of_submodules_is_limited():
