@@ -139,10 +139,23 @@ def check_single_files(program):
     return bad
 
 
+def check_missing_subfolder(program):
+    """A subfolder can be empty, but it must exist."""
+    bad = []
+    for sub, code in ('empty', 0), ('a', 0), ('.', 0), ('none', 1), ('a/f', 1), ('link', 1):
+        with tempfile.TemporaryDirectory() as top:
+            create_archive(pathlib.Path(top) / 'archive', [('empty', None), ('a/f', 'text'), ('link', (S, 'a'))])
+            _, run = archive_unpack(program, pathlib.Path(top), sub=sub)
+            if run.returncode != code or ('no such subfolder' in run.stdout) != code:
+                bad.append(f'the subfolder {sub}: exit code {run.returncode}: {run.stdout}')
+    return bad
+
+
 def main():
     program = os.path.abspath(sys.argv[1])
     bad = [b for name, case in CASES.items() for b in check_case(program, name, *case)]
     bad += check_names(program) + check_foreign_formats(program) + check_zip(program) + check_single_files(program)
+    bad += check_missing_subfolder(program)
     print('\n'.join(bad))
     sys.exit(bool(bad))
 

@@ -376,6 +376,19 @@ static int disk_unpack(int fd, const char *path, struct archive *out)
 
 /* ---- archives ---------------------------------------------------------------------- */
 
+/* Returns true if the entry is the folder `sub`, or lies below it. */
+static bool entry_is_in_folder(struct archive_entry *entry, const char *sub)
+{
+    const char *given = archive_entry_pathname(entry);
+    size_t ups;
+    char *path = path_clean(given ? given : "", &ups);
+    bool is_inside = path_strip_folder(path, sub) ||
+                     (!strcmp(path, sub) && archive_entry_filetype(entry) == AE_IFDIR);
+
+    free(path);
+    return is_inside;
+}
+
 /* Extracts the entries of an archive. If `one` is not NULL, the archive must contain a
  * single file, which gets this name. */
 static int archive_extract(struct archive *in, struct archive *out, const char *sub,
@@ -383,10 +396,12 @@ static int archive_extract(struct archive *in, struct archive *out, const char *
 {
     struct archive_entry *entry;
     int64_t remaining = max->bytes, files = 0;
+    bool has_folder = !*sub;
     int r;
 
     while ((r = archive_read_next_header(in, &entry)) == ARCHIVE_OK ||
            r == ARCHIVE_WARN) {
+        has_folder = has_folder || entry_is_in_folder(entry, sub);
         if (!entry_rename(entry, sub, one))
             continue;
         if (++files > (one ? 1 : max->files)) {
@@ -403,6 +418,8 @@ static int archive_extract(struct archive *in, struct archive *out, const char *
     }
     if (r != ARCHIVE_EOF)
         return unpack_print_error("cannot read the archive", archive_error_string(in));
+    if (!has_folder)
+        return unpack_print_error("the source has no such subfolder", sub);
     return one && !files ? unpack_print_error("the archive contains no file", NULL) : 0;
 }
 
@@ -482,7 +499,7 @@ int main(int argc, char **argv)
     int n = argc - one, fd, r;
     struct unpack_limits max;
 
-    nm_oom_score_raise(); /* a launcher without root cannot do this */
+    nm_oom_score_raise();            /* a launcher without root cannot do this */
     (void)prctl(PR_SET_DUMPABLE, 0); /* the launcher has set the limit of core dumps */
     if ((n != 5 && n != 7) || !out)
         return unpack_print_error(

@@ -107,6 +107,7 @@ def test_git_repositories():
             fail_unless(text == expected, f'{name}: expected {expected!r}, got {text!r}')
         for name, source, options, expected in (
                 ('missing', url, 'ref = "none"', 'reference: none'),
+                ('nofolder', f'{url}//none', '', 'no such subfolder: none'),
                 ('option', url, 'ref = "--upload-pack=x"', 'not a valid git reference'),
                 ('ext', 'git::ext::sh -c id', '', 'failed'),
                 ('files', f'git::file://{top}/app.git', '', "'file' not allowed")):
