@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Opens outgoing connections: resolves the host name on a worker thread, then tries one
- * address after the other.
+ * address after the other. libuv resolves only two names at a time, and their servers can
+ * be slow, so an IP address does not use these threads.
  *
  * [I1] `done` is called once, in an iteration of its own, unless the dial was canceled.
  * [I2] The struct lives until libuv has called back for all pending operations. */
@@ -14,7 +15,7 @@ struct net_dial {
     char *addr;
     net_dial_cb *done;
     void *arg;
-    struct nm_timer timer;
+    struct nm_timer timer, start_timer;
     uv_getaddrinfo_t lookup;
     uv_connect_t connect;
     struct addrinfo *list, *next;
@@ -33,12 +34,22 @@ static void dial_free_if_unused(struct net_dial *dial)
     free(dial);
 }
 
+static void dial_stop(struct net_dial *dial)
+{
+    env_timer_cancel(net_loop_env(dial->loop), &dial->timer);
+    env_timer_cancel(net_loop_env(dial->loop), &dial->start_timer);
+    dial->is_done = true;
+    if (dial->conn)
+        net_close(nm_take(&dial->conn));
+    if (dial->resolving)
+        uv_cancel((uv_req_t *)&dial->lookup);
+}
+
 static void dial_finish(struct net_dial *dial, struct net_conn *conn, const char *reason)
 {
     struct nm_error error = { 0 };
 
-    env_timer_cancel(net_loop_env(dial->loop), &dial->timer);
-    dial->is_done = true;
+    dial_stop(dial);
     if (!conn)
         nm_fail(&error, dial->last_error ? dial->last_error : -ETIMEDOUT, "dial %s: %s",
                 dial->addr, reason);
@@ -115,8 +126,6 @@ static void dial_on_timeout(void *arg)
     struct net_dial *dial = arg;
 
     dial->last_error = -ETIMEDOUT;
-    if (dial->conn)
-        net_close(nm_take(&dial->conn));
     dial_finish(dial, NULL, "i/o timeout");
 }
 
@@ -129,12 +138,19 @@ static void dial_on_bad_address(void *arg)
                                  : "the address is not host:port");
 }
 
+static void dial_on_numeric_address(void *arg)
+{
+    dial_try_next_address(arg);
+}
+
 static int dial_resolve(struct net_dial *dial, const char *addr)
 {
     struct addrinfo hints = { .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM };
     const char *colon = strrchr(addr, ':');
     char host[256];
     size_t n, skip = addr[0] == '[';
+    struct addrinfo numeric = hints;
+    int code;
 
     if (!colon || colon == addr || (size_t)(colon - addr) >= sizeof host)
         return -EINVAL;
@@ -142,9 +158,18 @@ static int dial_resolve(struct net_dial *dial, const char *addr)
     if (skip && addr[n - 1] != ']')
         return -EINVAL;
     snprintf(host, sizeof host, "%.*s", (int)(n - 2 * skip), addr + skip);
+    numeric.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV;
+    if (getaddrinfo(host, colon + 1, &numeric, &dial->next) == 0) {
+        dial->list = dial->next;
+        env_timer(net_loop_env(dial->loop), &dial->start_timer, 0,
+                  dial_on_numeric_address, dial);
+        return 0;
+    }
     dial->lookup.data = dial;
-    return uv_getaddrinfo(&dial->loop->uv, &dial->lookup, dial_on_lookup, host, colon + 1,
+    code = uv_getaddrinfo(&dial->loop->uv, &dial->lookup, dial_on_lookup, host, colon + 1,
                           &hints);
+    dial->resolving = code == 0;
+    return code;
 }
 
 struct net_dial *net_dial(struct net_loop *loop, const char *addr, int64_t timeout_ns,
@@ -172,7 +197,6 @@ struct net_dial *net_dial(struct net_loop *loop, const char *addr, int64_t timeo
         }
     } else {
         r = dial_resolve(dial, nm_has_prefix(addr, "tcp://") ? addr + 6 : addr);
-        dial->resolving = r == 0;
     }
     if (r < 0) {
         dial->last_error = r;
@@ -183,11 +207,6 @@ struct net_dial *net_dial(struct net_loop *loop, const char *addr, int64_t timeo
 
 void net_dial_cancel(struct net_dial *dial)
 {
-    env_timer_cancel(net_loop_env(dial->loop), &dial->timer);
-    dial->is_done = true;
-    if (dial->conn)
-        net_close(nm_take(&dial->conn));
-    if (dial->resolving)
-        uv_cancel((uv_req_t *)&dial->lookup);
+    dial_stop(dial);
     dial_free_if_unused(dial);
 }

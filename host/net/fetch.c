@@ -16,7 +16,11 @@
  *      time in each loop iteration. Thousands of them can be ready at once.
  * [F6] Few transfers of a tenant resolve a name at a time. The others wait, and their
  *      timeouts do not run. The C library needs about 50 ms of CPU time for an answer
- * with thousands of addresses, and hundreds of such threads starve the loop. */
+ *      with thousands of addresses, and hundreds of such threads starve the loop. A slow
+ *      lookup counts only toward a higher limit, so that a silent name server does not
+ *      delay the results of checks for long.
+ * [F7] Before version 8.4, libcurl sets no timer when an address has failed, and so does
+ *      not try the next one for minutes. The loop wakes such a transfer. */
 #include "net/internal.h"
 
 #include <ctype.h>
@@ -49,7 +53,14 @@
  * Above the limit, only tenants with fewer than the assured number start further ones. */
 #define ABANDONED_LOOKUPS_MAX 128
 #define ABANDONED_LOOKUPS_ASSURED 8
-#define TENANT_LOOKUPS_MAX 16 /* [F6]; without the abandoned lookups */
+/* [F6], without the abandoned lookups. A job can abandon a lookup after one second, so
+ * the higher limit does not let it start more of them in each second. */
+#define SLOW_LOOKUP_NS NM_SECOND
+#define TENANT_NEW_LOOKUPS_MAX 16
+#define TENANT_LOOKUPS_MAX 64
+#define WAKING_CURL_VERSION 0x080400 /* [F7] */
+/* An address needs up to two wakes. A name of a job can have thousands of addresses. */
+#define WAKES_MAX 16
 /* Input of [F4] in addition to the body: the TLS handshake, headers and frames. */
 #define OVERHEAD_BYTES_MAX (64u << 10)
 #define TENANT_ITERATION_NS (10 * NM_MILLISECOND) /* [F5] */
@@ -67,6 +78,7 @@ struct net_fetcher {
     struct nm_list running_lookups, waiting_lookups; /* struct net_transfer, for [F6] */
     struct nm_timer lookup_timer;
     size_t fetch_count; /* transfers of net_fetch() that were given to libcurl */
+    bool needs_wakes;   /* [F7] */
 };
 
 struct socket_watch {
@@ -111,7 +123,10 @@ struct net_transfer {
     struct limited_relay *relay;          /* [F4] */
     int relay_fd;                         /* the end of the relay that libcurl owns */
     struct nm_list queued;
-    struct nm_list lookup; /* in one of the lists of [F6], or in none */
+    struct nm_list lookup;            /* in one of the lists of [F6], or in none */
+    struct nm_timer new_lookup_timer; /* armed until the lookup is slow */
+    struct nm_timer wake_timer;       /* [F7] */
+    size_t wake_count;
 
     long status;
     size_t header_bytes;
@@ -136,8 +151,10 @@ static bool transfer_is_streamed(struct net_transfer *transfer)
 static void fetcher_start_lookups(void *arg);
 
 /* Uses a timer, because a callback of libcurl cannot start a transfer. */
-static void fetcher_schedule_lookups(struct net_fetcher *fetcher)
+static void fetcher_schedule_lookups(void *arg)
 {
+    struct net_fetcher *fetcher = arg;
+
     if (!fetcher->lookup_timer.armed && !nm_list_empty(&fetcher->waiting_lookups))
         env_timer(&fetcher->loop->env, &fetcher->lookup_timer, 0, fetcher_start_lookups,
                   fetcher);
@@ -148,7 +165,31 @@ static void transfer_release_lookup(struct net_transfer *transfer)
     if (!transfer->lookup.next)
         return;
     nm_list_del(&transfer->lookup);
+    env_timer_cancel(&transfer->fetcher->loop->env, &transfer->new_lookup_timer);
     fetcher_schedule_lookups(transfer->fetcher);
+}
+
+/* Lets libcurl run a transfer that still connects. libcurl has no function for this, but
+ * does it at the end of a pause. */
+static void transfer_wake(void *arg)
+{
+    struct net_transfer *transfer = arg;
+    curl_off_t connect_time = 0;
+
+    curl_easy_getinfo(transfer->curl, CURLINFO_CONNECT_TIME_T, &connect_time);
+    if (connect_time || transfer->is_paused)
+        return;
+    transfer->wake_count++;
+    curl_easy_pause(transfer->curl, CURLPAUSE_SEND);
+    curl_easy_pause(transfer->curl, CURLPAUSE_CONT);
+}
+
+/* Is called when an address can have failed ([F7]). */
+static void transfer_schedule_wake(struct net_transfer *transfer)
+{
+    if (transfer->fetcher->needs_wakes && transfer->wake_count < WAKES_MAX)
+        env_timer(&transfer->fetcher->loop->env, &transfer->wake_timer, 0, transfer_wake,
+                  transfer);
 }
 
 /* ---- the end of a transfer --------------------------------------------------------- */
@@ -163,6 +204,8 @@ static void transfer_free(struct net_transfer *transfer)
     env_timer_cancel(&fetcher->loop->env, &transfer->timer);
     curl_multi_remove_handle(fetcher->multi, transfer->curl);
     curl_easy_cleanup(transfer->curl);
+    env_timer_cancel(&fetcher->loop->env, &transfer->wake_timer); /* libcurl can arm it */
+    transfer_release_lookup(transfer);
     limited_relay_close(transfer->relay);
     nm_list_del(&transfer->queued);
     for (struct curl_slist *header = transfer->headers; header; header = header->next)
@@ -438,8 +481,13 @@ static int fetcher_watch_socket(CURL *curl, curl_socket_t fd, int what, void *ar
     struct net_fetcher *fetcher = arg;
     struct socket_watch *watch = socket_arg;
 
-    (void)curl;
     if (what == CURL_POLL_REMOVE) {
+        char *transfer = NULL;
+
+        if (fetcher->needs_wakes)
+            curl_easy_getinfo(curl, CURLINFO_PRIVATE, &transfer);
+        if (transfer)
+            transfer_schedule_wake((void *)transfer);
         if (watch) {
             nm_list_del(&watch->item);
             uv_close((uv_handle_t *)&watch->poll, socket_watch_on_closed);
@@ -487,6 +535,8 @@ static struct net_fetcher *fetcher_get(struct net_loop *loop)
     curl_global_init(CURL_GLOBAL_DEFAULT);
     fetcher = loop->fetcher = nm_alloc(sizeof *fetcher);
     fetcher->loop = loop;
+    fetcher->needs_wakes =
+        curl_version_info(CURLVERSION_NOW)->version_num < WAKING_CURL_VERSION;
     nm_list_init(&fetcher->watches);
     nm_list_init(&fetcher->queue);
     nm_list_init(&fetcher->running_lookups);
@@ -549,6 +599,7 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
     (void)purpose;
     transfer->is_resolving = false;
     transfer_release_lookup(transfer);
+    transfer_schedule_wake(transfer);
     if (!transfer->done)
         return CURL_SOCKET_BAD;
     if (allowed && nm_destination_check(&address->addr, allowed, &transfer->refusal) < 0)
@@ -978,14 +1029,19 @@ static bool transfer_exceeds_lookups(const struct net_transfer *transfer)
     return false;
 }
 
-static size_t fetcher_count_lookups(struct net_fetcher *fetcher, const char *tenant)
+static bool fetcher_admits_lookup(struct net_fetcher *fetcher, const char *tenant)
 {
-    size_t count = 0;
+    size_t count = 0, new_count = 0;
 
-    NM_LIST_EACH (item, &fetcher->running_lookups)
-        count +=
-            nm_streq(NM_CONTAINER(item, struct net_transfer, lookup)->tenant, tenant);
-    return count;
+    NM_LIST_EACH (item, &fetcher->running_lookups) {
+        struct net_transfer *other = NM_CONTAINER(item, struct net_transfer, lookup);
+
+        if (!nm_streq(other->tenant, tenant))
+            continue;
+        count++;
+        new_count += other->new_lookup_timer.armed;
+    }
+    return count < TENANT_LOOKUPS_MAX && new_count < TENANT_NEW_LOOKUPS_MAX;
 }
 
 /* Starts the waiting transfers that [F6] allows, the oldest first. */
@@ -998,12 +1054,14 @@ static void fetcher_start_lookups(void *arg)
         struct net_transfer *transfer = NM_CONTAINER(item, struct net_transfer, lookup);
 
         if ((full_tenant && nm_streq(full_tenant, transfer->tenant)) ||
-            fetcher_count_lookups(fetcher, transfer->tenant) >= TENANT_LOOKUPS_MAX) {
+            !fetcher_admits_lookup(fetcher, transfer->tenant)) {
             full_tenant = transfer->tenant;
             continue;
         }
         nm_list_del(item);
         nm_list_add(&fetcher->running_lookups, item);
+        env_timer(&fetcher->loop->env, &transfer->new_lookup_timer, SLOW_LOOKUP_NS,
+                  fetcher_schedule_lookups, fetcher);
         if (transfer_exceeds_lookups(transfer))
             nm_fail(&transfer->error, -EAGAIN, "too many name lookups have not ended");
         transfer_start(transfer, transfer->done, transfer->arg);

@@ -33,7 +33,10 @@ struct secrets_probe {
     unsigned hops;
     bool omits_host; /* an absolute redirect has ended the job's Host header */
     bool is_postponed;
-    int64_t until_ns; /* monotonic deadline */
+    int64_t remaining_ns; /* of the timeout, for the current request */
+    /* Monotonic time at which this request has tried its first address, or 0. The time
+     * before it can be a wait for other lookups, which must not fail the check. */
+    int64_t connect_ns;
 };
 
 static void probe_send(struct secrets_probe *probe);
@@ -149,6 +152,7 @@ static void probe_follow_redirect(struct secrets_probe *probe, int code,
         /* As in Consul and Nomad, a location without a scheme keeps the Host header. */
         probe->omits_host |= location[strcspn(location, ":/?#")] == ':';
         probe->url = nm_arena_str(arena, url);
+        probe->remaining_ns -= env_mono(probe->client->env) - probe->connect_ns;
         probe_send(probe);
     }
 }
@@ -223,10 +227,12 @@ static int probe_check_address(const struct sockaddr *address, void *arg,
                                struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct secrets_probe *probe = arg;
+    struct secrets_probe *probe = arg;
     int port = nm_destination_get_port(address);
     nm_ints apis = { 0 };
 
+    if (!probe->connect_ns)
+        probe->connect_ns = env_mono(probe->client->env);
     /* The job chooses the method and the body, and so could call these APIs. */
     if (nm_streq(probe->spec->type, "http"))
         apis = protected_ports_list_apis(probe->client, probe->namespace, arena);
@@ -244,18 +250,18 @@ static void probe_send(struct secrets_probe *probe)
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     _cleanup_(nm_buf_done) struct nm_buf message = { 0 };
     struct client *client = probe->client;
-    int64_t remaining_ns = probe->until_ns - env_mono(client->env);
     struct net_request request = {
         .fetch.url = probe->url,
         .fetch.method = probe->method,
         .fetch.any_certificate = probe->spec->tls_skip_verify,
-        .fetch.timeout_ns = NM_MAX(remaining_ns, 1),
+        .fetch.timeout_ns = NM_MAX(probe->remaining_ns, 1),
         .server_name = probe->spec->tls_server_name,
         .tenant = probe->namespace,
         .body_bytes_max = BODY_MAX,
         .check_address = probe_check_address,
     };
 
+    probe->connect_ns = 0;
     /* Services can listen on the loopback interface. */
     request.fetch.allowed_networks = nm_arena_printf(
         arena, NM_LOOPBACK_NETWORKS ",%s", nm_s(client->o.plugins.allowed_networks));
@@ -275,8 +281,7 @@ static void probe_begin(void *arg)
     struct secrets_probe *probe = arg;
     int64_t timeout_ns = probe->spec->timeout.ns;
 
-    probe->until_ns =
-        env_mono(probe->client->env) + (timeout_ns > 0 ? timeout_ns : DEFAULT_TIMEOUT_NS);
+    probe->remaining_ns = timeout_ns > 0 ? timeout_ns : DEFAULT_TIMEOUT_NS;
     probe_send(probe);
 }
 

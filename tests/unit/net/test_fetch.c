@@ -402,6 +402,8 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name,
     __typeof__(getaddrinfo) *original;
 
     memcpy(&original, &symbol, sizeof original);
+    if (hints && (hints->ai_flags & AI_NUMERICHOST))
+        return original(name, service, hints, ret);
     if (nm_streq(nm_s(name), "slow.test")) {
         sem_post(&lookup_started);
         sem_wait(&lookup_released);
@@ -412,7 +414,33 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name,
         sem_wait(&hanging_released);
         return EAI_NONAME;
     }
+    if (nm_streq(nm_s(name), "many.test")) {
+        for (int i = 8; i > 0; i--, ret = &(*ret)->ai_next) {
+            _cleanup_free_ char *address = nm_asprintf("127.0.0.%d", i);
+
+            if (original(address, service, hints, ret) != 0)
+                abort();
+        }
+        return 0;
+    }
     return original(name, service, hints, ret);
+}
+
+/* The listener has only the last of the eight addresses of "many.test". */
+static void next_address_is_tried_after_a_refusal(void **state)
+{
+    struct exchange *exchange = *state;
+    _cleanup_free_ char *url =
+        nm_asprintf("http://many.test:%d/", net_listener_port(exchange->listener));
+    struct net_request request = { .fetch.url = url,
+                                   .fetch.allowed_networks = "127.0.0.0/8",
+                                   .fetch.timeout_ns = NM_MINUTE };
+
+    assert_int_equal(exchange_run(exchange, request), 0);
+    request.only_connects = true;
+    assert_int_equal(exchange_run(exchange, request), 0);
+    request.fetch.url = "http://many.test:1/";
+    assert_int_equal(exchange_run(exchange, request), -ECONNREFUSED);
 }
 
 /* This test hangs if the loop waits for a lookup. */
@@ -477,11 +505,30 @@ static void hanging_lookups_are_limited(void **state)
     assert_int_equal(exchange->error_code, -EHOSTUNREACH);
 }
 
-/* Each lookup is a thread, whose CPU time depends on the answer of the job's server. */
-static void further_lookups_of_a_tenant_wait(void **state)
+static void (*original_timer_set)(struct nm_env *env, struct nm_timer *timer,
+                                  int64_t after_ns);
+static int64_t slow_lookup_ns;
+
+static void lookup_timer_set(struct nm_env *env, struct nm_timer *timer, int64_t after_ns)
 {
-    enum { RUNNING = 16, COUNT = 40 };
-    struct exchange *exchange = *state, results[COUNT] = { 0 }, canceled = { 0 };
+    original_timer_set(env, timer, after_ns == NM_SECOND ? slow_lookup_ns : after_ns);
+}
+
+/* Replaces the second after which a lookup counts as slow. */
+static void exchange_set_slow_lookup(struct exchange *exchange, int64_t after_ns)
+{
+    struct nm_env *env = net_loop_env(exchange->loop);
+
+    original_timer_set = env->timer_set;
+    env->timer_set = lookup_timer_set;
+    slow_lookup_ns = after_ns;
+}
+
+/* Each lookup is a thread, whose CPU time depends on the answer of the job's server. */
+static void exchange_check_lookups(struct exchange *exchange, int running_count)
+{
+    enum { COUNT = 80 };
+    struct exchange results[COUNT] = { 0 }, canceled = { 0 };
     _cleanup_free_ char *url =
         nm_asprintf("http://localhost:%d/", net_listener_port(exchange->listener));
     struct net_request request = { .fetch.url = "http://hanging.test:1/",
@@ -498,7 +545,7 @@ static void further_lookups_of_a_tenant_wait(void **state)
         net_request_send(exchange->loop, &request, exchange_on_response, &results[i]);
     request.fetch.timeout_ns = 1; /* The timeout does not run while a request waits. */
     waiting = net_request_send(exchange->loop, &request, exchange_on_response, &canceled);
-    for (int i = 0; i < RUNNING; i++)
+    for (int i = 0; i < running_count; i++)
         while (sem_trywait(&hanging_started) < 0)
             assert_int_equal(exchange_run(exchange, neighbor), 0);
     assert_int_equal(exchange_run(exchange, neighbor), 0);
@@ -514,6 +561,58 @@ static void further_lookups_of_a_tenant_wait(void **state)
     }
 }
 
+static void further_lookups_of_a_tenant_wait(void **state)
+{
+    exchange_set_slow_lookup(*state, 60 * NM_MINUTE);
+    exchange_check_lookups(*state, 16);
+}
+
+static void slow_lookups_have_a_higher_limit(void **state)
+{
+    exchange_set_slow_lookup(*state, 0);
+    exchange_check_lookups(*state, 64);
+}
+
+static void dial_store_result(struct net_conn *conn, const struct nm_error *error,
+                              void *arg)
+{
+    fetch_on_done(error, 0, "", 0, arg);
+    if (conn)
+        net_close(conn);
+}
+
+/* libuv resolves two names at a time, and a stranger can name hosts in a join. */
+static void dial_does_not_wait_for_other_lookups(void **state)
+{
+    enum { RUNNING = 2 };
+    struct exchange *exchange = *state;
+    _cleanup_free_ char *address =
+        nm_asprintf("127.0.0.1:%d", net_listener_port(exchange->listener));
+    struct result hanging = { 0 }, expired = { 0 }, numeric = { 0 };
+
+    sem_init(&hanging_started, 0, 0);
+    sem_init(&hanging_released, 0, 0);
+    for (int i = 0; i < RUNNING; i++) {
+        net_dial(exchange->loop, "hanging.test:1", NM_MINUTE, dial_store_result,
+                 &hanging);
+        sem_wait(&hanging_started);
+    }
+    net_dial(exchange->loop, "hanging.test:1", 1, dial_store_result, &expired);
+    net_dial_cancel(
+        net_dial(exchange->loop, address, NM_MINUTE, dial_store_result, &numeric));
+    net_dial(exchange->loop, address, 30 * NM_SECOND, dial_store_result, &numeric);
+    while (!numeric.done || !expired.done || (!numeric.errors && !exchange->closed_count))
+        net_loop_run_once(exchange->loop);
+    for (int i = 0; i <= RUNNING; i++)
+        sem_post(&hanging_released);
+    net_dial(exchange->loop, "localhost:1", NM_MINUTE, dial_store_result, &hanging);
+    while (hanging.done <= RUNNING)
+        net_loop_run_once(exchange->loop);
+    assert_int_equal(numeric.done, 1);
+    assert_int_equal(numeric.errors, 0);
+    assert_int_equal(sem_trywait(&hanging_started), -1); /* The third has never run. */
+}
+
 #define EXCHANGE_TEST(f) cmocka_unit_test_setup_teardown(f, exchange_new, exchange_free)
 
 int main(void)
@@ -523,8 +622,11 @@ int main(void)
         cmocka_unit_test(requests_of_jobs_reach_only_allowed_addresses),
         cmocka_unit_test(canceled_requests_do_not_call_back),
         EXCHANGE_TEST(slow_lookup_does_not_block_the_loop),
+        EXCHANGE_TEST(next_address_is_tried_after_a_refusal),
         EXCHANGE_TEST(hanging_lookups_are_limited),
         EXCHANGE_TEST(further_lookups_of_a_tenant_wait),
+        EXCHANGE_TEST(slow_lookups_have_a_higher_limit),
+        EXCHANGE_TEST(dial_does_not_wait_for_other_lookups),
         EXCHANGE_TEST(responses_are_limited),
         EXCHANGE_TEST(frames_without_content_are_limited),
         EXCHANGE_TEST(extensions_of_chunks_are_limited),

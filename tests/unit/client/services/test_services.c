@@ -962,6 +962,36 @@ static void interim_response_is_not_the_result(void **state)
     world_stop_client(world, true);
 }
 
+static int64_t (*original_mono)(struct nm_env *env);
+
+static int64_t clock_read_later(struct nm_env *env)
+{
+    return original_mono(env) + 2 * NM_MINUTE;
+}
+
+/* The check waits longer than its timeout before it can resolve the name. */
+static void wait_for_a_lookup_does_not_fail_a_redirect(void **state)
+{
+    const struct nm_service_check spec = {
+        .type = "http", .protocol = "", .path = "/a/health", .timeout.ns = NM_MINUTE
+    };
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct probe_result result = { 0 };
+
+    redirect_target = "/other";
+    world_start_client(world);
+    probe_start(world->client, NULL, &spec, "localhost", net_listener_port(listener),
+                probe_store_result, &result);
+    original_mono = world->env->mono;
+    world->env->mono = clock_read_later;
+    UNTIL(world, result.output);
+    redirect_target = NULL;
+    net_listener_free(listener);
+    world_stop_client(world, true);
+    assert_int_equal(result.code, 200);
+}
+
 static void hanging_checks_do_not_fail_others(void **state)
 {
     const struct nm_service_check spec = { .type = "grpc",
@@ -1088,6 +1118,7 @@ int main(void)
         WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
         WORLD_TEST(command_waits_for_the_recovery_of_its_task),
         WORLD_TEST(http_check_follows_redirects),
+        WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
         WORLD_TEST(grpc_check_fails_if_the_service_does_not_serve),
