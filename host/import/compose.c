@@ -215,6 +215,8 @@ static void service_add_dependency(struct compose_service *service, struct input
         dependency.condition = "healthy";
         if (!input_get(dependency.target->node, "healthcheck.test"))
             input_report(origin, DIFFERENCE_HEALTH_OF_IMAGE);
+        if (!dependency.is_required)
+            input_report(origin, DIFFERENCE_OPTIONAL_HEALTH);
     } else if (dependency.target->owner == dependency.target &&
                input_accept(origin, "condition", "service_completed_successfully")) {
         dependency.condition = "complete";

@@ -131,6 +131,7 @@ FOUND(WORK_BESIDE_SERVICE, DATA, "This work would change files that the old vers
 FOUND(HEALTH_OF_IMAGE, DATA, "The dependency has no healthcheck with a test in this file, so it counts as healthy when it runs. Add the test.")
 FOUND(GUEST_ORDER, CHANGED, "Services in the network of the same other service start at the same time.")
 FOUND(GUEST_EXIT, CHANGED, "When one of these services ends, all services that share its network stop. Write restart: always.")
+FOUND(OPTIONAL_HEALTH, CHANGED, "Compose starts a service if such an optional dependency is unhealthy. The job waits as long as the check of the dependency fails. To limit the wait, add a timeout to depends_on in the job, or use service_started.")
 FOUND(GUEST_DEPENDENCY, CHANGED, "These dependencies apply to all services that share the network of the waiting or the awaited service.")
 FOUND(LINKS, SETUP, "The names of these links do not resolve. Remove network_mode from both services.")
 FOUND(LINK_RESTART, CHANGED, KEEPS_RUNNING)

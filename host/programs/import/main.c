@@ -121,8 +121,9 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             is_setup = false;
         }
         if (file->is_secret && !file->fetch_command)
-            puts("  # The next command deletes the items of the variable that the file "
-                 "lacks.");
+            puts(
+                "  # The next command replaces the whole variable. Items that were added "
+                "or\n  # changed only in the cluster are lost.");
         printf("  %s", file->command);
         file_print_argument(import, file, paths.v[i]);
     }

@@ -377,7 +377,8 @@ def test_import_in_a_new_folder_replaces_nothing():
         states.append((agent.get('/v1/var/nomad/jobs/same-port')['Items'],
                        agent.get('/v1/job/same-port')['Version']))
     check_equal(*states)
-    check_contains(first.run(command), 'nomad job run same-port.nomad.hcl')
+    check_contains(first.run(command), 'nomad job run same-port.nomad.hcl',
+                   'changed only in the cluster are lost')
     second.run(' && '.join(re.findall(r'^  # (nomad .*)', output, re.M)))
     check_contains(second.run(f'! {command}'), '-accept-risks: earlier-writer\n')
     second.file.write_text(text % 'db')

@@ -822,7 +822,15 @@ static const struct {
       { "exit code 0", "stop at the same time", "do not swap" } },
     { SERVICE("links: [b], depends_on: {b: {required: false}}}, b: {image: b"),
       IMPORT_CHANGED,
-      { "!on_failure" } },
+      { "!on_failure", "!optional dependency" } },
+    { SERVICE("depends_on: {b: {condition: service_healthy, required: false}}},"
+              " b: {image: b, healthcheck: {test: x}"),
+      IMPORT_CHANGED,
+      { "on_failure", "optional dependency is unhealthy" } },
+    { SERVICE("depends_on: {b: {condition: service_healthy}}},"
+              " b: {image: b, healthcheck: {test: x}"),
+      IMPORT_CHANGED,
+      { "!optional dependency" } },
     { POD("", "ports: [{containerPort: 1, hostPort: 0}]"),
       IMPORT_CHANGED,
       { "!to = 1" } },
