@@ -159,6 +159,8 @@ void cli_warn_lines(const char *text);
 void cli_print_job_warnings(FILE *to, enum nm_lines_mode mode, const char *warnings);
 /* Prints `lead` and why the servers have rejected the user's file. Returns 1. */
 int cli_fail_submission(const struct cli *cli, const char *lead);
+/* Prints `heading` and the warnings of the servers about the user's file. */
+void cli_warn_submission(const char *heading, const char *warnings);
 /* Returns the errors in a text with nested lists ("2 errors occurred"), each with the
  * beginnings of the items around it. */
 nomad_strings cli_split_errors(struct nm_arena *arena, const char *text);

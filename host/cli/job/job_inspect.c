@@ -3,6 +3,24 @@
 #include "cli/cli_internal.h"
 
 /* Prints the submitted source, and with -with-vars its variables. */
+/* Prints the values of -var without a table, which would change their text. */
+static void print_variable_flags(struct cli *cli, const json_t *flags)
+{
+    const char **names;
+    size_t count;
+    int width = 0;
+
+    cli_sorted_keys(flags, &names, &count, cli->arena);
+    for (size_t i = 0; i < count; i++)
+        width = NM_MAX(width, (int)strlen(names[i]));
+    for (size_t i = 0; i < count; i++) {
+        printf("%-*s = ", width, names[i]);
+        puts(json_text(flags, names[i]));
+    }
+    if (!count)
+        putchar('\n');
+}
+
 static void print_source(struct cli *cli, const json_t *sub)
 {
     puts(json_text(sub, "Source"));
@@ -11,7 +29,7 @@ static void print_source(struct cli *cli, const json_t *sub)
     puts("Variables:");
     if (*json_text(sub, "Variables"))
         puts(json_text(sub, "Variables"));
-    cli_print_map(cli, json_member(sub, "VariableFlags"));
+    print_variable_flags(cli, json_member(sub, "VariableFlags"));
 }
 
 int cli_job_inspect(struct cli *cli)

@@ -241,11 +241,10 @@ static void volume_set_namespace(struct cli *cli, const json_t *value)
 }
 
 /* Prints the warnings of the servers, such as the results of advisory policies. */
-static void volume_print_warnings(struct cli *cli, const json_t *answer)
+static void volume_print_warnings(const json_t *answer)
 {
     if (*json_text(answer, "Warnings"))
-        cli_warn("Volume Warnings:\n%s\n",
-                 cli_flatten_errors(cli->arena, json_text(answer, "Warnings")));
+        cli_warn_submission("Volume Warnings", json_text(answer, "Warnings"));
 }
 
 /* ---- host volumes ------------------------------------------------------------------ */
@@ -329,7 +328,7 @@ static int host_volume_create(struct cli *cli, const json_t *spec, bool create)
     json_decref(body);
     if (r)
         return r;
-    volume_print_warnings(cli, answer);
+    volume_print_warnings(answer);
     value = json_member(answer, "Volume");
     id = nm_arena_str(cli->arena, json_text(value, "ID"));
     if (create && !cli_flag(cli, "detach"))
@@ -367,7 +366,7 @@ static int csi_volume_create(struct cli *cli, const json_t *spec, bool create)
         return r;
     }
     json_decref(body);
-    volume_print_warnings(cli, answer);
+    volume_print_warnings(answer);
     json_array_foreach (json_member(answer, "Volumes"), i, made) {
         if (create)
             printf("Created external volume %s with ID %s\n",

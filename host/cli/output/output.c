@@ -72,6 +72,14 @@ int cli_fail_submission(const struct cli *cli, const char *lead)
     return cli_fail_lines(nm_buf_cstr(&text));
 }
 
+void cli_warn_submission(const char *heading, const char *warnings)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    message_put(&text, NM_LINES_KEEP, "%s:\n%s\n", heading, warnings);
+    cli_warn_lines(nm_buf_cstr(&text));
+}
+
 void cli_print_job_warnings(FILE *to, enum nm_lines_mode mode, const char *warnings)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();

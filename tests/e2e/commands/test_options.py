@@ -274,9 +274,10 @@ def test_policies_for_volumes(agent):
     volume = 'type = "csi"\nid = "db"\nname = "db"\nplugin_id = "disks"\nexternal_id = "disk"\n' \
              'capability {\naccess_mode = "single-node-writer"\nattachment_mode = "file-system"\n}\n'
     Node(agent).register_plugin('disks', node={'ID': 'n', 'MaxVolumes': 9})
-    agent.cli('sentinel', 'apply', '-scope=submit-csi-volume', '-level=soft-mandatory', 'never', '-', stdin='main = false')
+    agent.cli('sentinel', 'apply', '-scope=submit-csi-volume', '-level=soft-mandatory', 'never', '-', stdin='main = rule { false }')
     check_contains(agent.cli('volume', 'register', '-', stdin=volume, code=1), 'never')
-    check_contains(agent.cli('volume', 'register', '-policy-override', '-', stdin=volume), 'Volume Warnings', 'never')
+    check_contains(agent.cli('volume', 'register', '-policy-override', '-', stdin=volume), 'Volume Warnings', 'never',
+                   '\nFALSE - never:1:1')
     assert agent.get('/v1/volume/csi/db')['ExternalID'] == 'disk'
 
     check_contains(agent.cli('job', 'run', '-', stdin=volume, code=1, NOMAD_CLI_SHOW_HINTS='1'), 'nomad volume create')

@@ -191,3 +191,20 @@ def test_job_cannot_imitate_lines():
     assert json.loads(run('job', 'inspect', 'evil'))['Job']['Meta'] == job['Meta']
     assert not re.search('^ *(==> )?forged', a.log.read_text(errors='replace'), re.M)
     a.close()
+
+
+def test_content_keeps_lines_and_arrows():
+    """Commands print stored files and values unchanged, because scripts read them."""
+    a = Agent().start()
+    value = 'a|b ==> c\n==> d'
+    comment = f'/* {value} */\n'
+    a.cli('job', 'run', '-detach', '-var', f'text={value}', a.job_file(comment + 'variable "text" {}\n' + JOB))
+    source = a.cli('job', 'inspect', '-hcl', '-with-vars', 'web')
+    assert source.startswith(comment) and source.endswith(f'\ntext = {value}\n'), source
+    a.put('/v1/var/v', {'Path': 'v', 'Items': {'a': value}})
+    assert a.cli('var', 'get', '-item=a', 'v') == value
+    assert a.cli('var', 'get', '-out=go-template', '-template={{ .Items.a }}', 'v') == value + '\n'
+    assert json.dumps(value) in a.cli('var', 'get', '-out=hcl', 'v')
+    a.cli('acl', 'policy', 'apply', 'p', '-', stdin=comment + 'node { policy = "read" }')
+    assert comment in a.cli('acl', 'policy', 'info', 'p')
+    a.close()
