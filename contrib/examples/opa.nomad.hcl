@@ -10,6 +10,7 @@
 #          }
 #        }
 #
+# With "allow", a user who can stop or overload this job avoids all rules.
 # "nomad job plan" shows the decision, too. plugins/policy-opa/README.md describes the data that the rules receive.
 
 variable "port" {
@@ -53,7 +54,26 @@ job "opa" {
       config {
         image        = "openpolicyagent/opa:1.4.2-static"
         network_mode = "host"
-        args         = ["run", "--server", "--addr=:${NOMAD_PORT_http}", "--watch", "/local/policies"]
+        args         = ["run", "--server", "--addr=:${NOMAD_PORT_http}", "--authorization=basic", "--watch", "/local/policies"]
+      }
+
+      # Without these rules, each task that reaches the port could change the policies.
+      template {
+        destination = "local/policies/authz.rego"
+        change_mode = "noop"
+        data        = <<EOT
+package system.authz
+
+import rego.v1
+
+default allow := false
+
+allow if [input.method, input.path] in {
+	["POST", ["v1", "data", "nomad", "admission"]], # one line for each entry in "paths" of the plugin
+	["GET", ["health"]],
+	["GET", ["metrics"]],
+}
+EOT
       }
 
       # Decide: these rules are examples. OPA reads them again when you change the job.
@@ -65,18 +85,30 @@ package nomad.admission
 
 import rego.v1
 
-deny contains msg if {
+# The node chooses the images of the proxies of the service mesh.
+images contains [task.Name, task.Config.image] if {
 	some group in input.job.TaskGroups
 	some task in group.Tasks
-	not regex.match(`@sha256:|:[^/]+$`, task.Config.image)
-	msg := sprintf("task %s: the image %s needs a version", [task.Name, task.Config.image])
+	not task.Config.image in {"$${meta.connect.sidecar_image}", "$${meta.connect.gateway_image}"}
+}
+
+# Clients replace variables after these rules have decided.
+deny contains msg if {
+	some [name, image] in images
+	contains(image, "$")
+	msg := sprintf("task %s: the image must not contain a variable", [name])
 }
 
 deny contains msg if {
-	some group in input.job.TaskGroups
-	some task in group.Tasks
-	endswith(task.Config.image, ":latest")
-	msg := sprintf("task %s: use a fixed version of the image instead of latest", [task.Name])
+	some [name, image] in images
+	not regex.match(`@sha256:|:[^/]+$`, image)
+	msg := sprintf("task %s: the image %s needs a version", [name, image])
+}
+
+deny contains msg if {
+	some [name, image] in images
+	endswith(image, ":latest")
+	msg := sprintf("task %s: use a fixed version of the image instead of latest", [name])
 }
 
 deny contains msg if {

@@ -233,8 +233,7 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
     }
     if (admit->policies.n)
         question.input = admit_make_input(admit, object);
-    policy_ask(admit->server, admit->arena, &question, admit->token, &admit->call->policy,
-               on_verdict, admit);
+    policy_ask(admit->call, &question, admit->token, on_verdict, admit);
 }
 
 /* ---- the decision ------------------------------------------------------------------ */

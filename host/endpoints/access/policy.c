@@ -26,14 +26,18 @@ static void policy_on_verdict(const struct policy_verdict *verdict, void *arg)
     asked.done(verdict, asked.arg);
 }
 
-void policy_ask(struct server *server, struct nm_arena *arena,
-                struct policy_question *question, const struct nm_acl_token *token,
-                struct policy_asked **asked, policy_verdict_cb *done, void *arg)
+void policy_ask(struct endpoint_call *call, struct policy_question *question,
+                const struct nm_acl_token *token, policy_verdict_cb *done, void *arg)
 {
+    struct server *server = call->server;
+    struct policy_asked **asked = &call->policy;
     const struct endpoints_policy *plugins = &endpoint_methods(server)->policy;
 
     question->region = server_region(server);
     question->token_name = question->token_accessor = question->token_type = "";
+    /* Workloads and anonymous callers must not avoid the rules for client tokens. */
+    if (call->caller.anonymous || call->caller.alloc)
+        question->token_type = "client";
     if (token) {
         question->token_name = token->name;
         question->token_accessor = token->accessor_id;
@@ -45,7 +49,8 @@ void policy_ask(struct server *server, struct nm_arena *arena,
             server_store(server), NM_AT(nm_acl_token_role_link, token->roles, i)->id);
 
         if (role)
-            nm_strings_push(arena, &question->roles, nm_arena_str(arena, role->name));
+            nm_strings_push(call->arena, &question->roles,
+                            nm_arena_str(call->arena, role->name));
     }
     assert(!*asked);
     *asked = nm_alloc(sizeof **asked);

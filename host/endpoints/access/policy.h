@@ -11,10 +11,10 @@
 #define SENTINEL_SCOPE_CSI_VOLUME "submit-csi-volume"
 
 /* Adds the region and the token (NULL: none) to the question, and sends it. Calls `done`
- * once, possibly before it returns. Until then, *asked is set for policy_cancel(). */
-void policy_ask(struct server *server, struct nm_arena *arena,
-                struct policy_question *question, const struct nm_acl_token *token,
-                struct policy_asked **asked, policy_verdict_cb *done, void *arg);
+ * once, possibly before it returns. Until then, call->policy is set for policy_cancel().
+ */
+void policy_ask(struct endpoint_call *call, struct policy_question *question,
+                const struct nm_acl_token *token, policy_verdict_cb *done, void *arg);
 /* Appends the object as policies see it, or "null". This is the JSON of the API, but each
  * block in the config of a task is a flat list of objects, and a volume has no secrets.
  */

@@ -176,8 +176,7 @@ static void sentinel_upsert(struct endpoint_call *call)
     if (sentinel_check_request(call, &error) < 0)
         endpoint_fail(call, &error);
     else if (endpoint_methods(call->server)->policy.decide)
-        policy_ask(call->server, call->arena, &question, call->caller.token,
-                   &call->policy, sentinel_on_texts_checked, call);
+        policy_ask(call, &question, call->caller.token, sentinel_on_texts_checked, call);
     else
         sentinel_propose(call);
 }

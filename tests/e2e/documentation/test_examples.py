@@ -10,6 +10,7 @@ import re
 import shutil
 import subprocess
 import sys
+import urllib.error
 import urllib.parse
 import urllib.request
 
@@ -120,6 +121,17 @@ def test_opa_runs_as_a_job():
     job = f'-var-file={EXAMPLES}/web/dev.vars.hcl', EXAMPLES / 'web.nomad.hcl'
     assert 'use a fixed version' in ' '.join(w.cli('job', 'run', '-detach', '-var=image=web:latest', *job, code=1).split())
     w.cli('job', 'run', '-detach', '-var=image=web:1', *job)
+
+    def submit(config, **group):
+        body = {'Job': {'ID': 'other', 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [{'Name': 't', 'Driver': 'docker', 'Config': config}], **group}]}}
+        return w.agent.cli('operator', 'api', '-X', 'PUT', '/v1/jobs', stdin=json.dumps(body), code=None)
+
+    assert 'must not contain a variable' in submit({'image': 'web:${NOMAD_META_tag}'})
+    assert 'EvalID' in submit({'image': 'web:1'}, Networks=[{'Mode': 'bridge'}],
+                              Services=[{'Name': 'web', 'PortLabel': '80', 'Connect': {'SidecarService': {}}}])
+    for method, target in ('PUT', 'policies/own'), ('DELETE', 'policies/local/policies/admission.rego'), ('PUT', 'data/nomad/admission/patch'):
+        with pytest.raises(urllib.error.HTTPError, match='401'):
+            urllib.request.urlopen(urllib.request.Request(f'http://127.0.0.1:8181/v1/{target}', b'{}', method=method), timeout=10)
 
 
 def check_requests_and_metrics(w):

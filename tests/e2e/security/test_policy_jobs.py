@@ -8,6 +8,7 @@ import re
 import signal
 import subprocess
 import threading
+import urllib.error
 import urllib.request
 from contextlib import closing
 
@@ -111,9 +112,10 @@ class RealOpa:
         self.port, = free_ports(1)
         self.proc = None
 
-    def start(self):
+    def start(self, *arguments):
         self.proc = subprocess.Popen([conda_install('opa=1.17') / 'opa', 'run', '--server', '--addr', f'127.0.0.1:{self.port}',
-                                      '--log-level', 'error', '--skip-version-check'], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+                                      '--log-level', 'error', '--skip-version-check', *arguments],
+                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         return self
 
     def set_policy(self):
@@ -315,6 +317,30 @@ def test_real_peers():
     with closing(opa), closing(agent_start(opa)) as agent:
         agent.until(lambda: opa.set_policy() or True, 'Open Policy Agent is up')
         check_decisions(agent)
+
+
+def test_real_peers_accept_rules_only_from_servers(tmp_path):
+    """With the settings of the guide, a task that reaches Open Policy Agent cannot add a rule to a policy."""
+    page = (ROOT / 'docs/guide/security/policies.md').read_text()
+    rules = tmp_path / 'authz.rego'
+    rules.write_text(re.search(r'package system\.authz[^`]*', page)[0])
+    opa = RealOpa().start(*re.findall(r'--auth\w+=\w+', page), rules)
+    with closing(opa), closing(agent_start(opa, 'paths = []\n' + re.search(r'token += ".*"', page)[0])) as agent:
+        agent.until(lambda: stored_apply(agent, 'hard-mandatory'), 'Open Policy Agent is up')
+        with pytest.raises(urllib.error.HTTPError, match='401'):
+            opa.set_policy()
+        check_contains(job_submit(agent, 'one', '', code=1), 'the job has no owner')
+        job_submit(agent, 'one', 'anna')
+
+
+def test_callers_without_a_token_count_as_clients():
+    """A rule that restricts client tokens must also restrict callers that have no token."""
+    opa = Opa().start()
+    agent = agent_start(opa)
+    agent.put('/v1/acl/policy/anonymous', {'Name': 'anonymous', 'Rules': 'namespace "default" { policy = "write" }'})
+    for token, kind in ('', 'client'), (agent.token, 'management'):
+        agent.cli('job', 'run', '-detach', agent.job_file(JOB % (kind, 'anna', 32)), NOMAD_TOKEN=token)
+        check_equal(opa.questions[-1]['token']['type'], kind)
 
 
 def test_policies_see_the_names_of_roles():
