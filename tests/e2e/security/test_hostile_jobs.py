@@ -462,8 +462,8 @@ def test_job_registers_no_check_in_consul(own_filter_group):
         service {{\n name = "check"\n address = "127.0.0.1"\n port = "{consul.port}"
         check {{\n type = "http"\n method = "PUT"\n path = "/v1/agent/check/register"\n body = {json.dumps(check)}
         interval = "1s"\n timeout = "30s"\n}}\n}}''')
-    consul.until(lambda: any(found['Output'] for found in consul.call('GET', 'agent/checks').values()), 'a result of the check')
-    check_contains(' '.join(found['Output'] for found in consul.call('GET', 'agent/checks').values()), SETTING)
+    consul.until(lambda: any(SETTING in found['Output'] for found in consul.call('GET', 'agent/checks').values()),
+                 'the refusal as the result of the check')
     agent.cli('job', 'stop', '-detach', 'check')
 
     targets = [('AF_INET', '127.0.0.1', consul.port), ('AF_INET6', '::ffff:127.0.0.1', consul.port), ('AF_INET6', '::1', 8500),
