@@ -91,18 +91,27 @@ static bool alloc_is_on_node_for_job(const json_t *alloc, const json_t *job,
     return false;
 }
 
+static bool alloc_is_stopping(const json_t *alloc)
+{
+    return !nm_state_is(json_text(alloc, "DesiredStatus"), NM_DESIRED_RUN);
+}
+
+/* Returns a holder of the port, or NULL. Prefers one that is not stopping, because a
+ * stopping allocation can have a successor with the same port. */
 static const json_t *port_find_holder(int64_t port, const json_t *job,
                                       const json_t *nodes, const json_t *allocs)
 {
+    const json_t *holder = NULL;
     json_t *a, *p;
     size_t i, k;
 
     json_array_foreach ((json_t *)(uintptr_t)allocs, i, a)
         json_array_foreach (alloc_ports(a), k, p)
             if (json_int(p, "Value") == port && alloc_is_live(a) &&
-                alloc_is_on_node_for_job(a, job, nodes))
-                return a;
-    return NULL;
+                alloc_is_on_node_for_job(a, job, nodes) &&
+                (!holder || alloc_is_stopping(holder)))
+                holder = a;
+    return holder;
 }
 
 void cli_hint_ports(struct cli *cli, const json_t *job, const json_t *metric,
@@ -119,7 +128,12 @@ void cli_hint_ports(struct cli *cli, const json_t *job, const json_t *metric,
                 ? port_find_holder(strtoll(is + 1, NULL, 10), job, nodes, allocs)
                 : NULL;
 
-        if (a)
+        if (a && alloc_is_stopping(a))
+            fprintf(cli_hint_stream(cli),
+                    "\n==> Port %s becomes free when the stopping allocation \"%s\" of "
+                    "job \"%s\" has ended.\n",
+                    is + 1, cli_id(cli, json_text(a, "ID")), json_text(a, "JobID"));
+        else if (a)
             fprintf(cli_hint_stream(cli),
                     "\n==> Port %s is taken by job \"%s\" (allocation \"%s\", namespace "
                     "\"%s\"). Use another "

@@ -2,7 +2,7 @@
 """An allocation keeps its place until it has ended. The tasks here end only when the test allows it."""
 import pytest
 
-from lib import Agent, cluster_start
+from lib import Agent, check_contains, cluster_start
 from lib.script_jobs import folder_serve
 
 JOB = '''
@@ -78,6 +78,8 @@ def test_resource_is_free_after_the_end(memory, network):
     agent.until(lambda: agent.allocs('first')[0]['DesiredStatus'] == 'stop', 'the stop')
     job_submit(agent, 'second', network)
     agent.until(lambda: any(e['Status'] == 'blocked' for e in agent.get('/v1/job/second/evaluations')), 'a blocked evaluation')
+    if network:
+        check_contains(agent.cli('job', 'status', 'second', NOMAD_CLI_SHOW_HINTS=''), 'Port 8080 becomes free when the stopping allocation')
     alloc_end(agent, first)
     log_wait(agent, 'start', 'end', 'start')
 
