@@ -831,6 +831,9 @@ registration_find_conflict(const struct services_registration *registration,
             continue;
         if (!catalog_runs_check(check) && catalog_check_status(check) != NOMAD_CRITICAL)
             return "has not accepted the result of a check";
+        /* After its restart, Consul omits the instance until the check has run again. */
+        if (catalog_runs_check(check) && check->catalog_status == CHECK_SUCCESS)
+            return "waits for a new result of a check, as after a restart of its agent";
         is_explained = true;
     }
     if (!listed || listed->status != NOMAD_CRITICAL || is_explained)

@@ -6,6 +6,7 @@ import json
 import pathlib
 import shutil
 import subprocess
+import tempfile
 import threading
 import time
 import types
@@ -397,6 +398,23 @@ def test_success_in_consul_ends_with_a_restart():
     agent.until(lambda: '404' in agent.cli('alloc', 'logs', '-stderr', alloc), 'a request to the new process')
     health_wait(agent, 'j', "'progressing'")
     agent.cli('alloc', 'exec', '-i=false', alloc, '/bin/sh', '-c', 'touch $NOMAD_TASK_DIR/page')
+    health_wait(agent, 'j', "'healthy'")
+    agent.close()
+
+
+def test_success_ends_with_a_restart_of_consul():
+    """Consul restores the service, but not the result of its check, which it does not repeat during the test."""
+    with tempfile.TemporaryDirectory() as folder:
+        consul = Consul(f'data_dir = "{folder}"').start()
+        agent = agent_start(consul)
+        job_submit(agent, 'j', WEB.replace('"1s"', '"1000h"\ninitial_status = "passing"'))
+        health_wait(agent, 'j', "'healthy'")
+        consul.restart()
+        consul.until(lambda: consul.service_health('web')[0][1] == {'page': 'critical'}, 'the outage')
+        health_wait(agent, 'j', """'down', 'Reason': 'The catalog "consul" of service "web" waits for a new result""")
+        consul.stop()
+    consul.config = ''  # The agent registers the service again, with its initial status.
+    consul.start()
     health_wait(agent, 'j', "'healthy'")
     agent.close()
 
