@@ -229,6 +229,68 @@ static void config_check_shell(struct job_review *review,
                       "command line in this item.");
 }
 
+/* Returns a path in the task's folder in the form of path_simplify(). */
+static const char *task_path_simplify(struct nm_arena *arena, const char *path)
+{
+    static const char variable[] = "${NOMAD_TASK_DIR}/";
+
+    if (nm_has_prefix(path, variable))
+        path = nm_arena_printf(arena, "local/%s", path + strlen(variable));
+    return path_simplify(arena, path);
+}
+
+/* exec and raw_exec set the execute bits of a program, but container engines do not. */
+static void script_check(struct job_review *review, const struct job_setting *block)
+{
+    const struct nm_template *template = block->object;
+    const struct job_setting *data = setting_find_child(block, "data");
+    const char *text = nm_s(template->embedded_tmpl), *driver = block->task->driver;
+    const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
+
+    if (review_pattern_matches("^(docker|podman)$", driver)) {
+        if (!review_pattern_matches("[1357][0-7]{0,2}$|\\$", nm_s(template->perms)))
+            review_report(review, HCL_WARNING, block,
+                          "This file is the command of the container, but it is not "
+                          "executable. Add perms = \"755\", unless the entrypoint of "
+                          "the image reads the file.");
+        return;
+    }
+    /* An action can write the first line. Windows runs scripts by their extension. */
+    if (!review_pattern_matches("^(exec|raw_exec)$", driver) || !*text ||
+        nm_has_prefix(text + strspn(text, " \t\r\n#"), left) ||
+        review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
+        return;
+    if (!nm_has_prefix(text, "#!"))
+        review_report(review, HCL_ERROR, data,
+                      "The script does not begin with #!, so the task will fail. Write "
+                      "#!/bin/sh as its first line. For an indented text, write <<- "
+                      "instead of <<.");
+    else if (review_pattern_matches("^#! ?(/usr/bin/env )?[\\w/.]+\\r\\n", text))
+        review_report(review, HCL_ERROR, data,
+                      "The script has the line ends of Windows, so the task will fail. "
+                      "Save the file with LF instead of CRLF.");
+}
+
+/* Checks the template that writes the program of a task, if there is one. */
+static void config_check_script(struct job_review *review,
+                                const struct job_setting *config)
+{
+    struct nm_arena *arena = review->cli->arena;
+    const struct job_setting *task = config->parent;
+    const char *program = block_get_text(config, "entrypoint");
+
+    program =
+        task_path_simplify(arena, *program ? program : block_get_text(config, "command"));
+    for (uint32_t i = 0; nm_has_prefix(program, "/local/") && i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+
+        if (nm_streq(block->name, "template") &&
+            nm_streq(task_path_simplify(arena, block_get_text(block, "destination")),
+                     program))
+            script_check(review, block);
+    }
+}
+
 static bool port_is_translated(const struct nm_port *port)
 {
     return port->to > 0 && port->to != port->value;
@@ -733,6 +795,7 @@ void review_check_combinations(struct job_review *review,
         config_check_mounts(review, setting);
         config_check_hosts(review, setting);
         config_check_shell(review, setting);
+        config_check_script(review, setting);
         config_check_class(review, setting);
     } else if (nm_streq(setting->path, "group.network") &&
                setting != setting_find_child(setting->parent, "network")) {
