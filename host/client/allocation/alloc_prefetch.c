@@ -308,7 +308,7 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
     return 0;
 }
 
-/* Returns the paths in the task's folder at or below which a program can appear before
+/* Returns the paths in the task's folder at or below which a file can appear before
  * the start. Returns NULL if they are unknown. */
 static const nomad_strings *task_list_provided_paths(struct task_runner *task,
                                                      struct nm_arena *arena)
@@ -348,6 +348,62 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
             nm_strings_push(arena, paths, path + strlen(folder));
     }
     return paths;
+}
+
+/* Returns false if `path` is in the task's folder, and nothing writes it before the
+ * templates are read. Hooks write to secrets/, and other tasks to the shared folder. */
+static bool task_can_have_file(struct task_runner *task, const struct task_env *env,
+                               const nomad_strings *provided, const char *path,
+                               struct nm_arena *arena)
+{
+    const char *folder =
+        nm_arena_printf(arena, "%s/%s/", task->alloc->id, task->task->name);
+    const char *inside = hook_path(task, env, arena, path, true, NM_UNREAD);
+
+    if (!inside || !nm_has_prefix(inside, folder) ||
+        !value_is_known(task, env, arena, nm_value_str(arena, path)))
+        return true;
+    inside += strlen(folder);
+    for (uint32_t i = 0; i < provided->n; i++) {
+        const char *written = provided->v[i] + strspn(provided->v[i], "/");
+        size_t length = strlen(written);
+
+        if (!length || (nm_has_prefix(inside, written) &&
+                        (!inside[length] || inside[length] == '/')))
+            return true;
+    }
+    return nm_has_prefix(inside, "secrets/");
+}
+
+/* Fails if the source of a template will be missing at the start of the task. */
+static int task_check_template_sources(struct task_runner *task, struct nm_arena *arena,
+                                       struct nm_error *reterr)
+{
+    const nm_list *templates = &task->task->templates;
+    const nomad_strings *provided = NULL;
+    const struct task_env *env = NULL;
+
+    if (task->alloc->client->o.template_any_file)
+        return 0;
+    for (uint32_t i = 0; i < templates->n; i++) {
+        const struct nm_template *template = templates->v[i];
+        const char *source = nm_s(template->source_path);
+
+        if (!nm_empty(template->embedded_tmpl))
+            continue;
+        if (!env) {
+            env = task_runner_env(task, arena);
+            provided = task_list_provided_paths(task, arena);
+        }
+        if (provided && !task_can_have_file(task, env, provided, source, arena))
+            return nm_fail(reterr, -ENOENT,
+                           "the source \"%.200s\" of a template is read from the folder "
+                           "of the task, but no artifact provides it; write data = "
+                           "file(\"PATH\") for a file beside the job file; if a task of "
+                           "the group creates it, set update.prefetch = false",
+                           source);
+    }
+    return 0;
 }
 
 /* Checks the host name if the launcher sets it. Other drivers check it themselves. */
@@ -1077,6 +1133,8 @@ static void download_start_image(struct alloc_prefetch_download *download)
         prefetch_reject(task, &error);
         return;
     }
+    if (task_check_template_sources(task, arena, &error) < 0)
+        download_fail(download, &error, true);
     user = task_predict_text(task, task->task->user, arena);
     if (!nm_streq(user, UNKNOWN_VALUE))
         download->user_check = hook_user_check(task, user, download_on_user, download);

@@ -16,7 +16,7 @@ from lib.installed import launcher_allow
 from lib.kube import Kube
 from lib.podman import Podman
 from lib.sandbox import mount
-from lib.script_jobs import NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
+from lib.script_jobs import NO_RESTART, QUICK_UPDATE, folder_serve, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SLEEP = {'command': '/bin/sh', 'args': ['-c', 'echo $$ > local/pid; exec sleep 600']}
 TEMPLATE = {'EmbeddedTmpl': 'folder=/tmp', 'DestPath': 'local/env', 'Envvars': True}
@@ -478,6 +478,13 @@ def test_template_that_cannot_render_keeps_the_old_task():
     for path in 'local/', '.', '${NOMAD_SECRETS_DIR}', '../alloc/data':
         check_contains(wait_for_event(agent, submit('a', path), 'Failed Validation'), 'is a folder')
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for source in 'app.tpl', '/etc/hosts', '${NOMAD_TASK_DIR}/app.tpl':
+        new = update_submit(agent, {'Templates': [{'SourcePath': source, 'DestPath': 'local/a'}]})
+        check_contains(wait_for_event(agent, new, 'Prefetch Failed'), 'no artifact provides it')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    artifact = {'GetterSource': folder_serve('/tmp/secrets') + '/db'}
+    new = update_submit(agent, {'Artifacts': [artifact], 'Templates': [{'SourcePath': 'local/db', 'DestPath': 'local/a'}]})
+    wait_for_event(agent, new, 'Started')
     wait_for_event(agent, submit('a', 'local/tmp/'), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
                                  '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
