@@ -7,6 +7,19 @@
 
 #define READ_BYTES 65536
 
+int artifact_open_download(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    struct stat status = { 0 };
+
+    if (fd < 0)
+        return -errno;
+    if (fstat(fd, &status) == 0 && S_ISREG(status.st_mode))
+        return fd;
+    close(fd);
+    return S_ISDIR(status.st_mode) ? -EISDIR : -EINVAL;
+}
+
 static int entry_compare_names(const FTSENT **left, const FTSENT **right)
 {
     return strcmp((*left)->fts_name, (*right)->fts_name);
@@ -15,8 +28,8 @@ static int entry_compare_names(const FTSENT **left, const FTSENT **right)
 /* The following functions return the same values as artifact_digest_step(). */
 static int digest_open_file(struct artifact_digest *digest, const char *path)
 {
-    digest->fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    return digest->fd < 0 ? -errno : 1;
+    digest->fd = artifact_open_download(path);
+    return digest->fd < 0 ? digest->fd : 1;
 }
 
 static int digest_start(struct artifact_digest *digest)

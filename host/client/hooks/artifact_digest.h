@@ -22,6 +22,10 @@ struct artifact_digest {
     int fd;
 };
 
+/* Opens a file that a fetcher has created. Returns a descriptor, or a negative errno
+ * value if it is not a regular file. A FIFO would block the caller. */
+int artifact_open_download(const char *path);
+
 /* Reads the next part, and blocks meanwhile. Returns 1 if the caller must call it again,
  * 0 at the end, or a negative errno value. The last call frees all resources. */
 int artifact_digest_step(struct artifact_digest *digest);

@@ -14,7 +14,6 @@
  *
  * [I1] The agent never opens a file that a task could have created: the separate folder
  * is outside the tasks' folders, and only the launcher moves files out of it. */
-#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -591,11 +590,11 @@ static void artifact_start_digest(struct client_artifact *artifact, const char *
 static void artifact_run_chmod(void *arg)
 {
     struct client_artifact *artifact = arg;
-    _cleanup_close_ int fd = open(artifact->file, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-    char byte;
+    _cleanup_close_ int fd = artifact_open_download(artifact->file);
 
-    /* The read fails for a folder. */
-    if (fd < 0 || fchmod(fd, 0644) < 0 || read(fd, &byte, 1) < 0)
+    if (fd < 0)
+        artifact->step_result = fd;
+    else if (fchmod(fd, 0644) < 0)
         artifact->step_result = -errno;
 }
 
@@ -705,8 +704,7 @@ static void artifact_on_checksums_fetched(const struct nm_error *error,
     struct client_artifact *artifact = arg;
     struct nm_error err = { 0 };
     _cleanup_free_ char *text = nm_alloc(SUMS_BYTES_MAX + 1);
-    _cleanup_close_ int fd =
-        error ? -1 : open(artifact->sums, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    _cleanup_close_ int fd = error ? -1 : artifact_open_download(artifact->sums);
     ssize_t n = fd < 0 ? -1 : read(fd, text, SUMS_BYTES_MAX);
 
     (void)result;

@@ -376,6 +376,18 @@ static void large_download_is_read_in_steps(void **state)
     assert_memory_equal(sum, digests[0].sum, digests[0].sum_size);
 }
 
+/* Without Landlock, a compromised fetcher can create a FIFO. */
+static void download_must_be_a_regular_file(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *path = nm_asprintf("%s/fifo", world->dir);
+    struct artifact_digest digest = { .path = path, .kind = NM_SHA256 };
+
+    assert_int_equal(mkfifo(path, 0600), 0);
+    assert_int_equal(artifact_digest_step(&digest), -EINVAL);
+    assert_int_equal(artifact_open_download(world->dir), -EISDIR);
+}
+
 static void unknown_artifact_scheme_fails_the_task(void **state)
 {
     struct world *world = *state;
@@ -723,6 +735,7 @@ int main(void)
         cmocka_unit_test(artifact_sources_are_parsed),
         cmocka_unit_test(checksum_is_found_in_lists),
         WORLD_TEST(large_download_is_read_in_steps),
+        WORLD_TEST(download_must_be_a_regular_file),
         WORLD_TEST(equal_templates_send_each_signal_once),
         cmocka_unit_test(long_query_of_an_artifact_needs_linear_memory),
         WORLD_TEST(further_data_does_not_end_the_splay),
