@@ -108,6 +108,7 @@ static void dial_on_lookup(uv_getaddrinfo_t *req, int status, struct addrinfo *l
     struct net_dial *dial = req->data;
 
     dial->resolving = false;
+    dial->loop->dial_lookup_count--;
     dial->list = dial->next = list;
     if (dial->is_done) {
         dial_free_if_unused(dial);
@@ -169,6 +170,7 @@ static int dial_resolve(struct net_dial *dial, const char *addr)
     code = uv_getaddrinfo(&dial->loop->uv, &dial->lookup, dial_on_lookup, host, colon + 1,
                           &hints);
     dial->resolving = code == 0;
+    dial->loop->dial_lookup_count += dial->resolving;
     return code;
 }
 
@@ -209,4 +211,9 @@ void net_dial_cancel(struct net_dial *dial)
 {
     dial_stop(dial);
     dial_free_if_unused(dial);
+}
+
+bool net_dial_is_resolving(const struct net_loop *loop)
+{
+    return loop->dial_lookup_count > 0;
 }

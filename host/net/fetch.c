@@ -58,6 +58,10 @@
 #define SLOW_LOOKUP_NS NM_SECOND
 #define TENANT_NEW_LOOKUPS_MAX 16
 #define TENANT_LOOKUPS_MAX 64
+/* Recent versions of libcurl have 20 threads for all lookups, which one job could occupy.
+ * Older ones lack the name CURLMOPT_RESOLVE_THREADS_MAX, and ignore its number. */
+#define LOOKUP_THREADS_OPTION ((CURLMoption)(CURLOPTTYPE_LONG + 20))
+#define LOOKUP_THREADS_MAX 1024L
 #define WAKING_CURL_VERSION 0x080400 /* [F7] */
 /* An address needs up to two wakes. A name of a job can have thousands of addresses. */
 #define WAKES_MAX 16
@@ -543,6 +547,7 @@ static struct net_fetcher *fetcher_get(struct net_loop *loop)
     nm_list_init(&fetcher->waiting_lookups);
     fetcher->multi = curl_multi_init();
     curl_multi_setopt(fetcher->multi, CURLMOPT_PIPELINING, CURLPIPE_NOTHING); /* [F2] */
+    curl_multi_setopt(fetcher->multi, LOOKUP_THREADS_OPTION, LOOKUP_THREADS_MAX);
     curl_multi_setopt(fetcher->multi, CURLMOPT_SOCKETFUNCTION, fetcher_watch_socket);
     curl_multi_setopt(fetcher->multi, CURLMOPT_SOCKETDATA, fetcher);
     curl_multi_setopt(fetcher->multi, CURLMOPT_TIMERFUNCTION, fetcher_set_timer);
@@ -1004,12 +1009,14 @@ static void transfer_start(struct net_transfer *transfer, net_response_cb *done,
         transfer_start_timeout(transfer);
 }
 
+/* libcurl also resolves texts that only look like addresses, such as "[bad.cafe]". */
 static bool transfer_has_name_of_job(struct net_transfer *transfer)
 {
     const char *host = transfer_get_host(transfer);
-    const char *literal = *host == '[' ? "[]0123456789abcdefABCDEF.:" : "0123456789.:";
+    struct nm_addr address;
 
-    return transfer->allowed_networks && host[strspn(host, literal)];
+    return transfer->allowed_networks && nm_addr_parse(host, &address) < 0 &&
+           nm_addr_parse(nm_arena_printf(transfer->arena, "%s:0", host), &address) < 0;
 }
 
 /* Returns true if too many old lookups still run. */

@@ -32,6 +32,7 @@ struct net_loop {
     uv_loop_t uv;
     struct nm_env env;
     struct net_files *files;
+    size_t dial_lookup_count;       /* calls of uv_getaddrinfo() that have not ended */
     size_t task_connection_count;   /* of all listeners of net_listen_fd() */
     struct nm_list tls_connections; /* of struct conn_tls */
     struct nm_list limited_outputs; /* of struct net_conn: [I7] of conn.c */

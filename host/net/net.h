@@ -151,6 +151,9 @@ typedef void net_dial_cb(struct net_conn *conn, const struct nm_error *error, vo
 struct net_dial *net_dial(struct net_loop *loop, const char *addr, int64_t timeout_ns,
                           net_dial_cb *done, void *arg);
 void net_dial_cancel(struct net_dial *dial);
+/* Returns true while any name lookup of a dial runs or waits. Only two can run at a time,
+ * and a lookup continues after its dial has timed out or was canceled. */
+bool net_dial_is_resolving(const struct net_loop *loop);
 
 /* ---- TLS -----------------------------------------------------------------------------
  * Settings are read once and shared by connections, which keep them alive. File names may

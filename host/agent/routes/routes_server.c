@@ -104,6 +104,16 @@ static const char *address_add_gossip_port(struct join_request *request,
                                       (long long)request->ag->cfg->ports->serf);
 }
 
+/* An anonymous caller can name hosts whose lookups hang. Such a lookup starts only if no
+ * other one runs, so that a thread stays free for the names of the operator. */
+static bool join_lacks_lookup_thread(const struct join_request *request)
+{
+    struct nm_addr address;
+
+    return request->warning && nm_addr_parse(request->address, &address) < 0 &&
+           net_dial_is_resolving(request->ag->loop);
+}
+
 static void join_next(struct join_request *request)
 {
     const struct agent_settings *set = &request->ag->set;
@@ -120,6 +130,12 @@ static void join_next(struct join_request *request)
         if (!strcmp(request->address, set->serf_advertise) ||
             !strcmp(request->address, set->serf_addr)) {
             request->joined++; /* the address belongs to this server itself */
+        } else if (strchr(value, '/')) {
+            /* net_dial() would accept "unix:///path". */
+            join_add_error(request, "the address is not host:port");
+        } else if (join_lacks_lookup_thread(request)) {
+            join_add_error(request, "a name lookup is in progress; try again later, or "
+                                    "use an IP address or a token");
         } else if (agent_gossip_count_joins(request->ag->gossip, why) >= joins_max) {
             join_add_error(request, "too many joins are in progress; try again later");
         } else {

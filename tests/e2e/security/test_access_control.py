@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import json
 import os
+import pathlib
 import socket
 import subprocess
 
@@ -255,6 +256,26 @@ def test_client_does_not_lend_its_identity():
         raise Failure('a request without a valid token has changed the jobs')
     server.call('DELETE', '/v1/job/web?purge=true')
     server.until(lambda: not server.allocs('web', 'running'), 'the end of the task')
+
+
+def test_anonymous_join_with_hostile_addresses():
+    """A caller without a token neither takes all threads for name lookups, nor reaches Unix sockets."""
+    def join(address, token=''):
+        return request_send(server, 'PUT', f'/v1/agent/join?address={address}', None, token)[1]
+
+    pathlib.Path('/etc/resolv.conf').write_text('nameserver 127.0.0.1\noptions timeout:30 attempts:5\n')
+    (server,), _ = cluster_start(clients=0)
+    check_contains(join(f'localhost:{server.serf}'), '"num_joined":1')
+    with socket.socket(type=socket.SOCK_DGRAM) as names, contextlib.closing(server.connection()) as caller:
+        names.bind(('127.0.0.1', 53))
+        names.settimeout(60)
+        caller.request('PUT', '/v1/agent/join?address=hanging.test')
+        while b'hanging' not in names.recv(512):
+            pass
+        check_contains(join('second.test'), 'a name lookup is in progress')
+        check_contains(join(f'localhost:{server.serf}', server.token), '"num_joined":1')
+        check_contains(join('127.0.0.1:1'), 'connection refused')
+    check_contains(join('unix:///none'), 'the address is not host:port')
 
 
 def test_forgotten_allocations():

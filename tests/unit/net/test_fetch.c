@@ -404,6 +404,8 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name,
     memcpy(&original, &symbol, sizeof original);
     if (hints && (hints->ai_flags & AI_NUMERICHOST))
         return original(name, service, hints, ret);
+    if (hints && hints->ai_family == AF_INET6) /* libcurl 8.23 asks for each family */
+        return EAI_NONAME;
     if (nm_streq(nm_s(name), "slow.test")) {
         sem_post(&lookup_started);
         sem_wait(&lookup_released);
@@ -503,6 +505,9 @@ static void hanging_lookups_are_limited(void **state)
     while (exchange_run(exchange, request) == -EAGAIN)
         continue;
     assert_int_equal(exchange->error_code, -EHOSTUNREACH);
+    /* A remaining thread would take a release of the next test. */
+    while (sem_getvalue(&hanging_released, &count) == 0 && count > 0)
+        assert_int_equal(exchange_run(exchange, literal), 0);
 }
 
 static void (*original_timer_set)(struct nm_env *env, struct nm_timer *timer,
@@ -535,7 +540,9 @@ static void exchange_check_lookups(struct exchange *exchange, int running_count)
                                    .fetch.allowed_networks = "127.0.0.1/32",
                                    .fetch.timeout_ns = NM_MINUTE };
     struct net_request neighbor = request;
-    struct net_transfer *waiting;
+    const char *odd_urls[] = { "https://[bad.cafe]:1/", "https://1.2.3.4.5:1/",
+                               "https:///" };
+    struct net_transfer *waiting[1 + NM_COUNT(odd_urls)];
 
     neighbor.fetch.url = url;
     neighbor.tenant = "neighbor";
@@ -544,14 +551,22 @@ static void exchange_check_lookups(struct exchange *exchange, int running_count)
     for (int i = 0; i < COUNT; i++)
         net_request_send(exchange->loop, &request, exchange_on_response, &results[i]);
     request.fetch.timeout_ns = 1; /* The timeout does not run while a request waits. */
-    waiting = net_request_send(exchange->loop, &request, exchange_on_response, &canceled);
+    for (size_t i = 0; i < NM_COUNT(waiting); i++) {
+        if (i > 0) {
+            request.fetch.url = odd_urls[i - 1];
+            request.server_name = "localhost";
+        }
+        waiting[i] =
+            net_request_send(exchange->loop, &request, exchange_on_response, &canceled);
+    }
     for (int i = 0; i < running_count; i++)
         while (sem_trywait(&hanging_started) < 0)
             assert_int_equal(exchange_run(exchange, neighbor), 0);
     assert_int_equal(exchange_run(exchange, neighbor), 0);
     assert_int_equal(sem_trywait(&hanging_started), -1);
     assert_false(canceled.result.done);
-    net_fetch_cancel(waiting);
+    for (size_t i = 0; i < NM_COUNT(waiting); i++)
+        net_fetch_cancel(waiting[i]);
     for (int i = 0; i < COUNT; i++)
         sem_post(&hanging_released);
     for (int i = 0; i < COUNT; i++) {
@@ -606,11 +621,28 @@ static void dial_does_not_wait_for_other_lookups(void **state)
     for (int i = 0; i <= RUNNING; i++)
         sem_post(&hanging_released);
     net_dial(exchange->loop, "localhost:1", NM_MINUTE, dial_store_result, &hanging);
-    while (hanging.done <= RUNNING)
+    while (hanging.done <= RUNNING || net_dial_is_resolving(exchange->loop))
         net_loop_run_once(exchange->loop);
     assert_int_equal(numeric.done, 1);
     assert_int_equal(numeric.errors, 0);
     assert_int_equal(sem_trywait(&hanging_started), -1); /* The third has never run. */
+}
+
+static void lookup_counts_after_its_dial(void **state)
+{
+    struct exchange *exchange = *state;
+    struct result result = { 0 };
+
+    sem_init(&hanging_started, 0, 0);
+    sem_init(&hanging_released, 0, 0);
+    net_dial(exchange->loop, "hanging.test:1", 1, dial_store_result, &result);
+    sem_wait(&hanging_started);
+    while (!result.done)
+        net_loop_run_once(exchange->loop);
+    assert_true(net_dial_is_resolving(exchange->loop));
+    sem_post(&hanging_released);
+    while (net_dial_is_resolving(exchange->loop))
+        net_loop_run_once(exchange->loop);
 }
 
 #define EXCHANGE_TEST(f) cmocka_unit_test_setup_teardown(f, exchange_new, exchange_free)
@@ -627,6 +659,7 @@ int main(void)
         EXCHANGE_TEST(further_lookups_of_a_tenant_wait),
         EXCHANGE_TEST(slow_lookups_have_a_higher_limit),
         EXCHANGE_TEST(dial_does_not_wait_for_other_lookups),
+        EXCHANGE_TEST(lookup_counts_after_its_dial),
         EXCHANGE_TEST(responses_are_limited),
         EXCHANGE_TEST(frames_without_content_are_limited),
         EXCHANGE_TEST(extensions_of_chunks_are_limited),
