@@ -23,6 +23,7 @@
 #include "client/hooks/artifact_stage.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/share.h"
+#include "client/template/template_hook.h"
 
 #define UNPACK_TIMEOUT (30 * NM_MINUTE)
 #define IDLE_TIMEOUT (2 * NM_MINUTE)
@@ -70,6 +71,7 @@ struct client_artifact {
     bool tree, as_file;
     bool is_unpacked_for_digest; /* the archive is not unpacked for its destination yet */
     bool dest_removed;           /* the folder of the previous download was removed */
+    bool crosses_mounts;         /* the destination is in another file system */
     struct share_ticket ticket;  /* for all steps */
     struct plugin_fetch *fetch;
     struct nm_work work;
@@ -228,6 +230,7 @@ static void artifact_on_owner_changed(const struct launcher_answer *answer, void
 
 static void artifact_on_placed(struct client_artifact *artifact)
 {
+    hook_template_expire(artifact->task); /* templates can read the new files */
     if (artifact->spec->chown && !nm_empty(artifact->task->task->user) &&
         !hook_remote_owner(artifact->task, artifact->arena))
         launcher_chown(artifact_launcher(artifact), artifact->dest,
@@ -369,11 +372,16 @@ static size_t artifact_dest_depth(const struct client_artifact *artifact)
 
 /* Returns true if a downloaded folder can be added to the files of its destination. Its
  * entries and the selected subfolder can be symbolic links with any target, which must
- * not replace a folder that the client has created. */
+ * not replace a folder that the client has created. A refreshed artifact is merged only
+ * if it cannot be renamed, or if its destination holds other data, too. */
 static bool artifact_can_merge_tree(const struct client_artifact *artifact)
 {
-    return nm_empty(artifact->spec->refresh) && !*artifact->src.subdir &&
-           artifact_dest_depth(artifact) >= 2;
+    size_t depth = artifact_dest_depth(artifact);
+
+    if (artifact->crosses_mounts && depth > 2)
+        return true;
+    return !*artifact->src.subdir &&
+           (depth == 2 || (depth > 2 && nm_empty(artifact->spec->refresh)));
 }
 
 /* Removes the previous download's folder, so that the new one can replace it. Fails if
@@ -390,8 +398,8 @@ static void artifact_replace_tree(struct client_artifact *artifact)
         return;
     }
     nm_fail(&error, NM_EINVALID,
-            "refresh replaces the whole destination of a repository; use a folder of its "
-            "own, such as \"local/repo\"");
+            "refresh replaces the whole destination of a folder; use a folder of its "
+            "own, such as \"local/files\"");
     artifact_fail(artifact, &error);
 }
 
@@ -399,8 +407,9 @@ static void artifact_on_moved(const struct launcher_answer *answer, void *arg)
 {
     struct client_artifact *artifact = arg;
 
-    if (answer->code == -ENOTEMPTY && artifact->tree &&
+    if ((answer->code == -ENOTEMPTY || answer->code == -EXDEV) && artifact->tree &&
         !nm_empty(artifact->spec->refresh) && !artifact->dest_removed) {
+        artifact->crosses_mounts = answer->code == -EXDEV;
         artifact_replace_tree(artifact);
     } else if (answer->code < 0) {
         artifact_fail_with_answer(artifact, answer,

@@ -3,6 +3,7 @@
  * secrets/nomad_token for the default identity, and secrets/nomad_<name>.jwt for the
  * others. */
 #include "client/hooks/hooks.h"
+#include "client/template/template_hook.h"
 
 struct identity_files {
     size_t waiting;
@@ -16,6 +17,7 @@ static void identity_write_all(struct task_runner *task, bool hook, bool notifie
 
 static void identity_notify_task(struct task_runner *task)
 {
+    hook_template_expire(task); /* templates can read the tokens */
     for (uint32_t i = 0; i < task->task->identities.n; i++) {
         const struct nm_workload_identity *id = task->task->identities.v[i];
 

@@ -146,6 +146,8 @@ static void secrets_finish(struct secrets_hook *hook, const char *reason)
                 secrets_current(hook)->name, reason);
         nm_arena_free(hook->arena);
     } else {
+        if (task->secrets_arena && !nm_maps_equal(&task->secrets, &hook->found))
+            hook_template_expire(task);
         nm_arena_free(task->secrets_arena);
         task->secrets_arena = hook->arena;
         task->secrets = hook->found;

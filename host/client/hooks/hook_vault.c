@@ -78,6 +78,7 @@ static void login_on_token_written(struct task_runner *task, const struct nm_err
         return;
     }
     template_repeat_secrets(task);
+    hook_template_expire(task); /* templates can read VAULT_TOKEN */
     task_notify(task, task->task->vault->change_mode, task->task->vault->change_signal,
                 "Vault: new Vault token acquired");
 }

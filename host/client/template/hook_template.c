@@ -171,6 +171,53 @@ static int template_load(struct task_templates *templates, struct template_file 
     return r < 0 ? r : template_budget_charge(templates, NULL, reterr);
 }
 
+/* Reads the source file of a template again. The template keeps its text if the task has
+ * deleted this file, or if the template has replaced the file with its own output. */
+static void template_reload_source(struct task_templates *templates,
+                                   struct template_file *file)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    bool is_read =
+        template_budget_add(templates, TEMPLATE_STEPS, FILE_STEPS, NM_UNREAD) == 0 &&
+        template_budget_add(templates, TEMPLATE_SOURCE, 0, NM_UNREAD) == 0 &&
+        template_read_source(templates, file->spec->source_path, &text, NM_UNREAD) == 0;
+
+    /* A file that is too large was read up to the limit. */
+    (void)template_budget_add(templates, TEMPLATE_SOURCE, text.n, NM_UNREAD);
+    if (is_read && !(file->rendered && nm_streq(nm_buf_cstr(&text), file->rendered))) {
+        file->text = nm_buf_cstr(&text);
+        file->source_n = text.n;
+    }
+    file->text = nm_arena_str(templates->reload_arena, file->text);
+}
+
+/* Reads the environment and the source files again. The caller checks the budget. */
+static void templates_reload(struct task_templates *templates)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *previous = templates->reload_arena;
+    struct task_runner *task = templates->task;
+    nomad_map template_env = task->template_env;
+
+    templates->is_outdated = false;
+    templates->reload_arena = nm_arena_new();
+    /* As at the first start, templates do not see the variables that they set. */
+    task->template_env = (nomad_map){ 0 };
+    templates->env = task_runner_env(task, templates->reload_arena);
+    task->template_env = template_env;
+    memset(task->template_cost, 0, sizeof task->template_cost);
+    for (uint32_t i = 0; i < templates->n; i++)
+        if (nm_empty(templates->files[i].spec->embedded_tmpl))
+            template_reload_source(templates, &templates->files[i]);
+}
+
+void hook_template_expire(struct task_runner *task)
+{
+    struct task_templates *templates = task->hook_data[HOOK_template];
+
+    if (templates)
+        templates->is_outdated = true;
+}
+
 /* ---- data for the template language ------------------------------------------------ */
 
 static const char *template_io_env(void *arg, const char *name)
@@ -558,6 +605,13 @@ static void templates_await_memory(struct task_templates *templates)
         hook_template_cancel(templates->task);
 }
 
+/* Returns true if a restarting task has all its files, and need not wait for data. */
+static bool templates_can_reuse_files(const struct task_templates *templates)
+{
+    return templates->first && templates->check_files &&
+           templates_are_rendered(templates);
+}
+
 static void templates_finish_round(struct task_templates *templates)
 {
     struct task_runner *task = templates->task;
@@ -578,11 +632,14 @@ static void templates_finish_round(struct task_templates *templates)
         templates_fail(templates, &templates->err);
         return;
     }
+    if (templates->first && templates->is_outdated && !task->killing) {
+        templates->is_partial = false;
+        templates_render(templates);
+        return;
+    }
     if (templates->is_partial) {
         templates->is_partial = false;
-        /* A task that restarts can use the files that it had. */
-        if (templates->first &&
-            !(templates->check_files && templates_are_rendered(templates))) {
+        if (templates->first && !templates_can_reuse_files(templates)) {
             templates_resume_wait(templates);
             return;
         }
@@ -759,12 +816,14 @@ static void templates_restart_hook(struct task_templates *templates)
 {
     templates->first = templates->check_files = true;
     if (templates_render_on_restart(templates->task)) {
-        templates->from_scratch = true;
+        templates->from_scratch = templates->is_outdated = true;
         if (!templates->busy)
             templates_render_from_scratch(templates);
         return; /* if busy, this is done at the end of the current round */
     }
-    if (!templates->busy && templates_are_rendered(templates))
+    if (!templates->busy && templates->is_outdated)
+        templates_render(templates);
+    else if (!templates->busy && templates_are_rendered(templates))
         templates_write_missing(templates);
     /* Otherwise the current round of rendering writes the missing files, or the next
      * round does when the missing data arrives. */
@@ -807,6 +866,8 @@ static void templates_render(struct task_templates *templates)
                   templates);
         return;
     }
+    if (templates->first && templates->is_outdated)
+        templates_reload(templates);
     out = nm_alloc((templates->n + 1) * sizeof *out);
     template_budget_reset(templates);
     memset(&templates->err, 0,
@@ -851,10 +912,11 @@ static void templates_render(struct task_templates *templates)
     free(out);
     template_budget_end_round(templates);
     templates->writing--;
-    templates->is_partial = missing && templates->writing;
+    templates->is_partial =
+        missing && (templates->writing || templates_can_reuse_files(templates));
     if (is_postponed) {
         templates_await_memory(templates);
-    } else if (missing && !templates->writing && !templates->err.code) {
+    } else if (missing && !templates->is_partial && !templates->err.code) {
         templates->busy = false; /* template_changed() follows when data arrives */
         template_schedule_missing_report(templates);
     } else if (templates->writing == 0) {

@@ -138,6 +138,8 @@ int template_budget_charge(struct task_templates *templates, const struct nm_buf
     size_t bytes = task->template_cost[TEMPLATE_WATCHED_BYTES] +
                    task->template_cost[TEMPLATE_WATCHES] * WATCH_BYTES;
 
+    if (templates->reload_arena)
+        bytes += nm_arena_size(templates->reload_arena);
     for (uint32_t i = 0; i < templates->n; i++)
         bytes += NM_MAX(templates->files[i].rendered_n, out ? out[i].n : 0);
     if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, 0, reterr) == 0) {

@@ -28,6 +28,8 @@ struct task_templates {
     int64_t round_start_cpu_ns; /* CPU time of the thread when the last round began */
     struct task_runner *task;
     struct nm_arena *arena;
+    /* owns `env` and the texts of source files after they were read again, or NULL */
+    struct nm_arena *reload_arena;
     const struct task_env *env;
     struct template_file *files;
     uint32_t n;
@@ -35,6 +37,7 @@ struct task_templates {
     bool first;          /* the hook waits for the files */
     bool check_files;    /* before the hook ends, check whether files are missing */
     bool from_scratch;   /* the next round discards all values and files */
+    bool is_outdated;    /* the next start reads `env` and the source files again */
     bool ran_first;      /* scripts with run_on_first_render were started */
     bool busy, pending, stopping;
     bool is_partial;  /* the round writes some files, while others lack data */
@@ -156,6 +159,9 @@ const char *hook_template_destination(struct task_runner *task,
                                       const struct task_env *env, struct nm_arena *arena,
                                       const char *path, struct nm_error *reterr);
 void hook_template_cancel(struct task_runner *task);
+/* Makes the next start of the task render its templates from the files and the
+ * environment that the task has then. */
+void hook_template_expire(struct task_runner *task);
 void hook_template_recovered(struct task_runner *task);
 /* Returns true if a template can read an environment variable whose secret is unknown. */
 bool hook_template_lacks_secrets(const struct task_runner *task);

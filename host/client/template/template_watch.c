@@ -116,6 +116,7 @@ void template_free(struct task_templates *templates)
     nm_map_free(templates->deps);
     for (uint32_t i = 0; i < templates->n; i++)
         free(templates->files[i].rendered);
+    nm_arena_free(templates->reload_arena);
     nm_arena_free(templates->arena);
     task_runner_request_end(task);
 }

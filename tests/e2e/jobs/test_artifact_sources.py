@@ -150,6 +150,58 @@ def test_repository_is_compared_by_its_files(as_root):
     web.shutdown()
 
 
+def test_restart_uses_refreshed_files():
+    """Folders of a bucket are refreshed in each kind of destination, and templates follow the artifacts, secrets and tokens that they read."""
+    files = {}
+
+    class Bucket(FileHandler):
+        def do_GET(self):  # noqa: N802
+            listing = ''.join(f'<Contents><Key>conf/{name}</Key></Contents>' for name in files)
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(files.get(self.path.split('/')[-1], f'<ListBucketResult>{listing}</ListBucketResult>').encode())
+
+    def publish(text):
+        files.clear()
+        files.update({'file': text, f'only{text}': '', 'in_place': '{{ env "KEY" }}'})
+        agent.cli('var', 'put', '-force', 'nomad/jobs', f'key={text}')
+
+    def wait_for_version(text):
+        agent.wait_for_log(allocs['files'], f'read={text * 4} file in_place only{text} end')
+        agent.wait_for_log(allocs['secret'], f'read={text} {text}+ 0 end')
+
+    def template(destination, settings):
+        return f'template {{\ndestination = "local/{destination}"\n{settings}\n}}\n'
+
+    web, agent = server_start(Bucket), Agent().start()
+    publish('1')
+    agent.cli('var', 'put', 'nomad/jobs/secret', 'key=0')
+    source = f's3::http://127.0.0.1:{web.server_port}/bucket/conf/?aws_access_key_id=tester&aws_access_key_secret=0123456789'
+    wait = 'trap exit INT; sleep 600 & wait'
+    job_submit(agent, 'files', shell(f'cd /local; echo read=$(cat file /secrets/own/file sourced included) $(ls /secrets/own) end; {wait}'),
+               kind='service', task=''.join(f'artifact {{\nsource = "{source}"\ndestination = "{folder}"\nrefresh = "restart"\n}}\n'
+                                            for folder in ('local/', 'secrets/own')) +
+               template('sourced', 'source = "local/file"') + template('included', 'data = "{{ file `local/file` }}"'))
+    job_submit(agent, 'secret', shell(f'echo read=$(cat /local/in_place) $OWN $(cat /local/variable) end; {wait}'), kind='service',
+               task=f'artifact {{\nsource = "{source}"\n}}\n' + 'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs"\n}\n'
+               'env {\nKEY = "${secret.s.key}"\n}\n' + template('in_place', 'source = "local/in_place"') +
+               template('env', 'data = "OWN={{ env `OWN` }}{{ env `KEY` }}+"\nenv = true') +
+               template('variable', 'data = "{{ with nomadVar `nomad/jobs/secret` }}{{ .key }}{{ end }}"'))
+    job_submit(agent, 'token', shell(f'cd /local; test -e started && grep -qF $NOMAD_TOKEN_x token && echo renewed; touch started; {wait}'),
+               kind='service', task='identity {\nname = "x"\naud = ["x"]\nttl = "6s"\nenv = true\nchange_mode = "restart"\n}\n' +
+               template('token', 'data = "{{ env `NOMAD_TOKEN_x` }}"'))
+    allocs = {job: agent.wait_for_alloc(job)['ID'] for job in ('files', 'secret')}
+    wait_for_version('1')
+    agent.cli('var', 'purge', 'nomad/jobs/secret')  # A restart does not wait for missing data.
+    for text in '2', '3':
+        publish(text)
+        for alloc in allocs.values():
+            agent.cli('alloc', 'restart', alloc)
+        wait_for_version(text)
+    agent.wait_for_log(agent.allocs('token')[0]['ID'], 'renewed')
+    web.shutdown()
+
+
 @pytest.mark.quick
 def test_files_in_secrets():
     """Artifacts can be stored in secrets/, which is a separate file system, with each form of a destination."""
