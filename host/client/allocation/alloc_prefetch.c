@@ -261,12 +261,28 @@ static int task_list_host_mounts(struct task_runner *task, struct nm_arena *aren
     return 0;
 }
 
+/* Returns the paths that the job chooses for the files of a task's identities. */
+static nomad_strings task_list_identity_paths(const struct nm_task *spec,
+                                              struct nm_arena *arena)
+{
+    nomad_strings paths = { 0 };
+
+    for (uint32_t i = 0; i <= spec->identities.n; i++) {
+        const struct nm_workload_identity *identity =
+            i < spec->identities.n ? spec->identities.v[i] : spec->identity;
+
+        if (identity && identity->file && !nm_empty(identity->filepath))
+            nm_strings_push(arena, &paths, identity->filepath);
+    }
+    return paths;
+}
+
 /* Returns the template sources and identity files in the allocation's folder. */
 static nomad_strings task_list_paths(const struct task_runner *task,
                                      struct nm_arena *arena)
 {
     const struct nm_task *spec = task->task;
-    nomad_strings paths = { 0 };
+    nomad_strings paths = task_list_identity_paths(spec, arena);
 
     for (uint32_t i = 0; i < spec->templates.n; i++) {
         const struct nm_template *template = spec->templates.v[i];
@@ -274,13 +290,6 @@ static nomad_strings task_list_paths(const struct task_runner *task,
         if (nm_empty(template->embedded_tmpl) &&
             !task->alloc->client->o.template_any_file)
             nm_strings_push(arena, &paths, nm_s(template->source_path));
-    }
-    for (uint32_t i = 0; i <= spec->identities.n; i++) {
-        const struct nm_workload_identity *identity =
-            i < spec->identities.n ? spec->identities.v[i] : spec->identity;
-
-        if (identity && identity->file && !nm_empty(identity->filepath))
-            nm_strings_push(arena, &paths, identity->filepath);
     }
     return paths;
 }
@@ -309,14 +318,16 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
 }
 
 /* Returns the paths in the task's folder at or below which a file can appear before
- * the start. Returns NULL if they are unknown. */
+ * the start, or before the templates are rendered. Returns NULL if they are unknown. */
 static const nomad_strings *task_list_provided_paths(struct task_runner *task,
+                                                     bool with_templates,
                                                      struct nm_arena *arena)
 {
     const struct nm_task *spec = task->task;
     const struct nm_ephemeral_disk *disk = task->alloc->tg->ephemeral_disk;
     const char *folder = nm_arena_printf(arena, "%s/%s", task->alloc->id, spec->name);
-    nomad_strings *paths = NM_GET_N(arena, 1, nomad_strings), destinations = { 0 };
+    nomad_strings *paths = NM_GET_N(arena, 1, nomad_strings);
+    nomad_strings destinations = task_list_identity_paths(spec, arena);
     const struct task_env *env = task_runner_env(task, arena);
 
     if (!nm_empty(spec->kind) || spec->ingress_plugin)
@@ -334,7 +345,7 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
     for (uint32_t i = 0; i < spec->artifacts.n; i++)
         nm_strings_push(arena, &destinations,
                         nm_s(NM_AT(nm_task_artifact, spec->artifacts, i)->relative_dest));
-    for (uint32_t i = 0; i < spec->templates.n; i++)
+    for (uint32_t i = 0; with_templates && i < spec->templates.n; i++)
         nm_strings_push(arena, &destinations,
                         nm_s(NM_AT(nm_template, spec->templates, i)->dest_path));
     for (uint32_t i = 0; i < destinations.n; i++) {
@@ -393,7 +404,8 @@ static int task_check_template_sources(struct task_runner *task, struct nm_arena
             continue;
         if (!env) {
             env = task_runner_env(task, arena);
-            provided = task_list_provided_paths(task, arena);
+            /* All sources are read before the first template is rendered. */
+            provided = task_list_provided_paths(task, false, arena);
         }
         if (provided && !task_can_have_file(task, env, provided, source, arena))
             return nm_fail(reterr, -ENOENT,
@@ -1100,7 +1112,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         options.device_env = hook_devices_get_used_env(task, arena);
     options.mounts = task_predict_mounts(task, arena);
     if (plugin_driver_isolation(task->plugin) != NOMAD_FS_IMAGE)
-        options.provided_paths = task_list_provided_paths(task, arena);
+        options.provided_paths = task_list_provided_paths(task, true, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (download_charge_memory(download, &error) < 0) {
         driver_task_free(nm_take(&download->handle));

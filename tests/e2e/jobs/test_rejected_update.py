@@ -478,12 +478,15 @@ def test_template_that_cannot_render_keeps_the_old_task():
     for path in 'local/', '.', '${NOMAD_SECRETS_DIR}', '../alloc/data':
         check_contains(wait_for_event(agent, submit('a', path), 'Failed Validation'), 'is a folder')
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
-    for source in 'app.tpl', '/etc/hosts', '${NOMAD_TASK_DIR}/app.tpl':
+    for source in 'app.tpl', '/etc/hosts', '${NOMAD_TASK_DIR}/app.tpl', 'local/a':
         new = update_submit(agent, {'Templates': [{'SourcePath': source, 'DestPath': 'local/a'}]})
         check_contains(wait_for_event(agent, new, 'Prefetch Failed'), 'no artifact provides it')
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     artifact = {'GetterSource': folder_serve('/tmp/secrets') + '/db'}
     new = update_submit(agent, {'Artifacts': [artifact], 'Templates': [{'SourcePath': 'local/db', 'DestPath': 'local/a'}]})
+    wait_for_event(agent, new, 'Started')
+    identity = {'Name': 'i', 'Audience': ['a'], 'File': True, 'Filepath': 'local/jwt'}
+    new = update_submit(agent, {'Identities': [identity], 'Templates': [{'SourcePath': 'local/jwt', 'DestPath': 'local/a'}]})
     wait_for_event(agent, new, 'Started')
     wait_for_event(agent, submit('a', 'local/tmp/'), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
