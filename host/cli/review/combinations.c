@@ -246,6 +246,7 @@ static void script_check(struct job_review *review, const struct job_setting *bl
     const struct job_setting *data = setting_find_child(block, "data");
     const char *text = nm_s(template->embedded_tmpl), *driver = block->task->driver;
     const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
+    const char *action = strstr(text, left), *line_end = text + strcspn(text, "\r\n");
 
     if (review_pattern_matches("^(docker|podman)$", driver)) {
         if (!review_pattern_matches("[1357][0-7]{0,2}$|\\$", nm_s(template->perms)))
@@ -257,7 +258,7 @@ static void script_check(struct job_review *review, const struct job_setting *bl
     }
     /* An action can write the first line. Windows runs scripts by their extension. */
     if (!review_pattern_matches("^(exec|raw_exec)$", driver) || !*text ||
-        nm_has_prefix(text + strspn(text, " \t\r\n#"), left) ||
+        (action && action <= text + strspn(text, " \t\r\n#")) ||
         review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
         return;
     if (!nm_has_prefix(text, "#!"))
@@ -265,7 +266,9 @@ static void script_check(struct job_review *review, const struct job_setting *bl
                       "The script does not begin with #!, so the task will fail. Write "
                       "#!/bin/sh as its first line. For an indented text, write <<- "
                       "instead of <<.");
-    else if (review_pattern_matches("^#! ?(/usr/bin/env )?[\\w/.]+\\r\\n", text))
+    else if (review_pattern_matches("^#! ?(/usr/bin/env )?[\\w/.]+\\r\\n", text) &&
+             !nm_has_prefix(line_end + strspn(line_end, " \t\r\n"),
+                            nm_arena_printf(review->cli->arena, "%s-", left)))
         review_report(review, HCL_ERROR, data,
                       "The script has the line ends of Windows, so the task will fail. "
                       "Save the file with LF instead of CRLF.");
