@@ -445,6 +445,20 @@ static bool check_judges_proxy(const json_t *check, const char *of, const char *
            (strcmp(type, "tcp") != 0 || *json_text(check, "Output"));
 }
 
+/* Returns true if Consul writes this output for a check that is not critical. */
+static bool check_output_is_success(const char *output)
+{
+    const char *result = strstr(output, ": "); /* follows the destination */
+
+    if (!result)
+        return false;
+    if (!strncmp(output, "HTTP ", 5))
+        return result[2] == '2' || !strncmp(result, ": 429 ", 6);
+    if (!strncmp(output, "TCP connect ", 12))
+        return !strcmp(result, ": Success");
+    return !strncmp(output, "gRPC check ", 11) && !strcmp(result, ": success");
+}
+
 /* Adds a check of the service, its proxy or its node to the status. Lists only those of
  * the service, without the maintenance mode, which the client would end as a change. */
 static void service_add_check(struct found_services *services, const json_t *k)
@@ -464,6 +478,10 @@ static void service_add_check(struct found_services *services, const json_t *k)
     for (int64_t i = NOMAD_PASSING; i <= NOMAD_CRITICAL; i++)
         if (!strcmp(json_text(k, "Status"), words[i]))
             to->status = i;
+    /* Until a check has run, a restarted Consul lists it as critical, with the output
+     * that it had at its last registration. */
+    if (to->status == NOMAD_CRITICAL && check_output_is_success(to->output))
+        to->output = "";
     services->s.status =
         services->s.status > to->status ? services->s.status : to->status;
     if (is_own && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)

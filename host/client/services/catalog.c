@@ -814,6 +814,15 @@ static void registration_update_checks(struct services_registration *registratio
     }
 }
 
+/* Returns true if the last known result of a check that the catalog runs is a success. It
+ * can be a result that the last run of the agent has saved. */
+static bool check_has_passed_last(const struct services_check *check)
+{
+    if (check->catalog_status == CHECK_PENDING)
+        return check->status == CHECK_SUCCESS;
+    return check->catalog_status == CHECK_SUCCESS;
+}
+
 /* Returns a fault of the listed service that none of its checks shows, or NULL. */
 static const char *
 registration_find_conflict(const struct services_registration *registration,
@@ -832,7 +841,7 @@ registration_find_conflict(const struct services_registration *registration,
         if (!catalog_runs_check(check) && catalog_check_status(check) != NOMAD_CRITICAL)
             return "has not accepted the result of a check";
         /* After its restart, Consul omits the instance until the check has run again. */
-        if (catalog_runs_check(check) && check->catalog_status == CHECK_SUCCESS)
+        if (catalog_runs_check(check) && check_has_passed_last(check))
             return "waits for a new result of a check, as after a restart of its agent";
         is_explained = true;
     }
@@ -1020,6 +1029,18 @@ static void catalog_compare(struct service_catalog *catalog,
     }
 }
 
+/* Restarts the wait for missing results, because a stopped catalog runs no checks. */
+static void catalog_reset_result_waits(struct service_catalog *catalog)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
+        const struct catalog_desired_state *desired = iter.val;
+        struct services_registration *registration = desired->registration;
+
+        for (size_t i = 0; registration && i < registration->checks_n; i++)
+            registration->checks[i].catalog_silent_ns = 0;
+    }
+}
+
 static void catalog_on_listed(const struct nm_error *error,
                               const struct catalog_found *found, void *arg)
 {
@@ -1029,6 +1050,7 @@ static void catalog_on_listed(const struct nm_error *error,
     if (catalog->stopped)
         return;
     if (error) {
+        catalog_reset_result_waits(catalog);
         catalog_on_failure(catalog, error->code, error->what);
     } else {
         catalog->list_ns = env_mono(catalog->client->env);

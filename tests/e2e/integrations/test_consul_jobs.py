@@ -419,6 +419,60 @@ def test_success_ends_with_a_restart_of_consul():
     agent.close()
 
 
+def test_saved_success_ends_with_a_restart_of_consul():
+    """The agent knows the success only from its own last run."""
+    with tempfile.TemporaryDirectory() as folder:
+        consul = Consul(f'data_dir = "{folder}"').start()
+        agent = agent_start(consul)
+        job_submit(agent, 'j', WEB.replace('"1s"', '"1000h"\ninitial_status = "passing"'))
+        health_wait(agent, 'j', "'healthy'")
+        agent.stop()
+        consul.restart()
+        agent.start()
+        health_wait(agent, 'j', 'waits for a new result')
+        agent.close()
+        consul.stop()
+
+
+@pytest.mark.parametrize('kind', ['http', 'tcp'])
+def test_restart_of_consul_restarts_no_task(kind):
+    """A restarted Consul lists a critical check with the output that it had at its last registration."""
+    with tempfile.TemporaryDirectory() as folder:
+        consul = Consul(f'data_dir = "{folder}"').start()
+        agent = agent_start(consul)
+        service = WEB.replace('type     = "http"', f'type = "{kind}"').replace('path     = "/"', 'path = "/"' * (kind == 'http'))
+        alloc = job_submit(agent, 'j', service)
+        health_wait(agent, 'j', "'healthy'")
+        job_submit(agent, 'j', service.replace('"blue"', '"red"').replace('"1s"', '"1000h"\ncheck_restart {\nlimit = 1\ngrace = "1ms"\n}'))
+        consul.until(lambda: consul.service_health('web')[0][0]['Meta']['team'] == 'red', 'the second registration')
+        agent.until(lambda: [c['Status'] for c in agent.get(f'/v1/client/allocation/{alloc}/checks').values()] == ['success'], 'a result')
+        consul.restart()
+        health_wait(agent, 'j', 'waits for a new result')
+        fail_unless(agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Restarts'] == 0, 'the working task was restarted')
+        agent.close()
+        consul.stop()
+
+
+def test_no_result_is_overdue_while_consul_is_stopped():
+    """The page becomes a pipe, so that the check has no result until its timeout. Each start of Consul loses its state."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    alloc = job_submit(agent, 'j', WEB.replace('"/"', '"/page"').replace('"30s"', '"20s"'))
+    agent.cli('alloc', 'exec', '-i=false', alloc, '/bin/sh', '-c', 'touch $NOMAD_TASK_DIR/page')
+    health_wait(agent, 'j', "'healthy'")
+    consul.stop()
+    agent.cli('alloc', 'exec', '-i=false', alloc, '/bin/sh', '-c', 'cd $NOMAD_TASK_DIR && rm page && mkfifo page')
+    consul.start()
+    health_wait(agent, 'j', 'waits for a new result')
+    consul.stop()
+    overdue_at = time.time() + 21
+    health_wait(agent, 'j', 'is unavailable')
+    agent.until(lambda: time.time() > overdue_at, 'the end of one interval and the timeout')
+    consul.start()
+    health_wait(agent, 'j', 'waits for a new result')
+    agent.close()
+
+
 def test_agent_and_consul_restart():
     """After a restart of the agent, its services are still registered, and outdated ones are removed. After a restart of
     Consul, which has lost its state, the agent registers its services again."""
