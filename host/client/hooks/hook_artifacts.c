@@ -230,7 +230,7 @@ static void artifact_on_owner_changed(const struct launcher_answer *answer, void
 
 static void artifact_on_placed(struct client_artifact *artifact)
 {
-    hook_template_expire(artifact->task); /* templates can read the new files */
+    hook_template_expire_path(artifact->task, artifact->dest);
     if (artifact->spec->chown && !nm_empty(artifact->task->task->user) &&
         !hook_remote_owner(artifact->task, artifact->arena))
         launcher_chown(artifact_launcher(artifact), artifact->dest,

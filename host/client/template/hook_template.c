@@ -6,6 +6,7 @@
  * rendered again, and change_mode decides what happens to the task: a restart takes
  * precedence over signals. */
 #include <fcntl.h>
+#include <limits.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -48,6 +49,26 @@ static int template_read_fd(int fd, const char *name, struct nm_buf *out,
     return n < 0 ? nm_fail(reterr, -errno, "cannot read '%s'", name) : 0;
 }
 
+/* Returns true if an open file is in alloc/, or in the task's folder outside private/.
+ * hook_path() checks only the text of a path, and the task can create links. */
+static bool task_can_read_file(const struct task_runner *task, int fd)
+{
+    _cleanup_free_ char *link = nm_asprintf("/proc/self/fd/%d", fd);
+    _cleanup_free_ char *own = nm_asprintf("/%s/", task->task->name);
+    char path[PATH_MAX] = "";
+    const char *inside;
+
+    if (readlink(link, path, sizeof path - 1) < 0)
+        return false;
+    inside = strstr(path, task->alloc->id);
+    if (!inside)
+        return false;
+    inside += strlen(task->alloc->id);
+    if (nm_has_prefix(inside, own))
+        return !nm_has_prefix(inside + strlen(own), "private/");
+    return nm_has_prefix(inside, "/alloc/");
+}
+
 /* Reads a file in the allocation's folder. */
 static int template_read_alloc_file(struct task_runner *task, const char *rel,
                                     struct nm_buf *out, struct nm_error *reterr)
@@ -57,7 +78,14 @@ static int template_read_alloc_file(struct task_runner *task, const char *rel,
     _cleanup_close_ int fd =
         alloc_open_file(task->alloc, rel + skip, O_RDONLY, "open", reterr);
 
-    return fd < 0 ? fd : template_read_fd(fd, rel, out, reterr);
+    if (fd < 0)
+        return fd;
+    if (!task_can_read_file(task, fd))
+        return nm_fail(reterr, NM_EINVALID,
+                       "'%s' is a link to a file that does not belong to the task: put "
+                       "shared files into alloc/",
+                       rel + skip);
+    return template_read_fd(fd, rel, out, reterr);
 }
 
 /* Reads any file of this machine, which disable_file_sandbox allows. */
@@ -159,6 +187,8 @@ static int template_load(struct task_templates *templates, struct template_file 
                                    reterr);
     file->text = template->embedded_tmpl;
     if (r == 0 && nm_empty(file->text)) {
+        file->source_rel = hook_path(templates->task, templates->env, templates->arena,
+                                     template->source_path, true, NM_UNREAD);
         r = template_read_source(templates, template->source_path, &buffer, reterr);
         file->text = nm_arena_str(templates->arena, nm_buf_cstr(&buffer));
     }
@@ -178,6 +208,7 @@ static void template_reload_source(struct task_templates *templates,
 {
     _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     bool is_read =
+        file->is_source_outdated &&
         template_budget_add(templates, TEMPLATE_STEPS, FILE_STEPS, NM_UNREAD) == 0 &&
         template_budget_add(templates, TEMPLATE_SOURCE, 0, NM_UNREAD) == 0 &&
         template_read_source(templates, file->spec->source_path, &text, NM_UNREAD) == 0;
@@ -185,13 +216,16 @@ static void template_reload_source(struct task_templates *templates,
     /* A file that is too large was read up to the limit. */
     (void)template_budget_add(templates, TEMPLATE_SOURCE, text.n, NM_UNREAD);
     if (is_read && !(file->rendered && nm_streq(nm_buf_cstr(&text), file->rendered))) {
+        if (!nm_streq(file->text, nm_buf_cstr(&text)))
+            memset(file->rendered_from, 0, sizeof file->rendered_from);
         file->text = nm_buf_cstr(&text);
         file->source_n = text.n;
     }
+    file->is_source_outdated = false;
     file->text = nm_arena_str(templates->reload_arena, file->text);
 }
 
-/* Reads the environment and the source files again. The caller checks the budget. */
+/* Reads the environment and outdated sources again. The caller checks the budget. */
 static void templates_reload(struct task_templates *templates)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *previous = templates->reload_arena;
@@ -216,6 +250,20 @@ void hook_template_expire(struct task_runner *task)
 
     if (templates)
         templates->is_outdated = true;
+}
+
+void hook_template_expire_path(struct task_runner *task, const char *rel)
+{
+    struct task_templates *templates = task->hook_data[HOOK_template];
+    size_t length = strlen(rel);
+
+    hook_template_expire(task);
+    for (uint32_t i = 0; templates && i < templates->n; i++) {
+        const char *source = nm_s(templates->files[i].source_rel);
+
+        if (nm_has_prefix(source, rel) && (!source[length] || source[length] == '/'))
+            templates->files[i].is_source_outdated = true;
+    }
 }
 
 /* ---- data for the template language ------------------------------------------------ */
@@ -605,11 +653,17 @@ static void templates_await_memory(struct task_templates *templates)
         hook_template_cancel(templates->task);
 }
 
-/* Returns true if a restarting task has all its files, and need not wait for data. */
-static bool templates_can_reuse_files(const struct task_templates *templates)
+bool template_restart_has_files(const struct task_templates *templates)
 {
     return templates->first && templates->check_files &&
            templates_are_rendered(templates);
+}
+
+/* Returns true if a restarting task starts with its old files, because data is overdue.
+ * The task waits briefly, because a new source can request data for the first time. */
+static bool templates_can_reuse_files(const struct task_templates *templates)
+{
+    return templates->is_overdue && template_restart_has_files(templates);
 }
 
 static void templates_finish_round(struct task_templates *templates)
@@ -735,6 +789,11 @@ static void template_update_file(struct task_templates *templates,
         if (file->rendered)
             return;
     }
+    /* A restart with equal inputs keeps the file, which can contain random values. */
+    if (templates->first && file->rendered &&
+        memcmp(file->rendered_from, file->made_from, sizeof file->made_from) == 0)
+        return;
+    memcpy(file->rendered_from, file->made_from, sizeof file->made_from);
     if (same)
         return;
     known = !file->rendered &&
@@ -795,6 +854,13 @@ static void templates_render_from_scratch(struct task_templates *templates)
     template_watch_stop(templates);
     store_revoke_all_saved(templates->task);
     for (uint32_t i = 0; i < templates->n; i++) {
+        struct template_file *file = &templates->files[i];
+
+        if (!nm_streq(nm_s(file->source_rel), file->rel))
+            file->is_source_outdated = true;
+    }
+    templates_reload(templates); /* It compares the sources with the old outputs. */
+    for (uint32_t i = 0; i < templates->n; i++) {
         free(templates->files[i].rendered);
         templates->files[i].rendered = NULL;
     }
@@ -816,7 +882,7 @@ static void templates_restart_hook(struct task_templates *templates)
 {
     templates->first = templates->check_files = true;
     if (templates_render_on_restart(templates->task)) {
-        templates->from_scratch = templates->is_outdated = true;
+        templates->from_scratch = true;
         if (!templates->busy)
             templates_render_from_scratch(templates);
         return; /* if busy, this is done at the end of the current round */

@@ -16,8 +16,12 @@ struct template_file {
     size_t source_n; /* bytes that were read; `text` ends at the first null byte */
     const char *rel; /* destination; relative to alloc_dir */
     char *rendered;  /* the text that was written last */
+    /* relative to alloc_dir; NULL if there is no source file in the allocation */
+    const char *source_rel;
     size_t rendered_n;
     uint8_t made_from[TEMPLATE_MARK], text_mark[TEMPLATE_MARK];
+    uint8_t rendered_from[TEMPLATE_MARK]; /* `made_from` of `rendered`; 0: unknown */
+    bool is_source_outdated;              /* the next start reads `text` again */
     bool want_script, want_signal, no_value_reported;
     bool lacks_data;    /* the last rendering was incomplete */
     bool is_unreadable; /* an earlier run wrote the file, which must not be replaced */
@@ -37,11 +41,11 @@ struct task_templates {
     bool first;          /* the hook waits for the files */
     bool check_files;    /* before the hook ends, check whether files are missing */
     bool from_scratch;   /* the next round discards all values and files */
-    bool is_outdated;    /* the next start reads `env` and the source files again */
+    bool is_outdated;    /* the next start reads `env` again, and renders */
     bool ran_first;      /* scripts with run_on_first_render were started */
     bool busy, pending, stopping;
     bool is_partial;  /* the round writes some files, while others lack data */
-    bool is_overdue;  /* a running task has lacked data for MISSING_REPORT_DELAY */
+    bool is_overdue;  /* a running or restarting task has lacked data for a while */
     bool is_canceled; /* the hook was canceled during the round */
     /* why the watches were stopped to free memory, or NULL; each further round fails */
     const char *oversize;
@@ -65,6 +69,8 @@ struct task_templates {
 
 struct task_templates *template_new(struct task_runner *task);
 void template_free(struct task_templates *templates);
+/* Returns true if the task is restarting, and each of its templates has a file. */
+bool template_restart_has_files(const struct task_templates *templates);
 /* Requests all secrets again, because the task has a new Vault token. */
 void template_repeat_secrets(struct task_runner *task);
 /* Renders again, because requested data has arrived or changed. */
@@ -162,6 +168,9 @@ void hook_template_cancel(struct task_runner *task);
 /* Makes the next start of the task render its templates from the files and the
  * environment that the task has then. */
 void hook_template_expire(struct task_runner *task);
+/* Like hook_template_expire(), and reads the source files at or below `rel` again. Other
+ * sources keep their text, because only the task can have changed them. */
+void hook_template_expire_path(struct task_runner *task, const char *rel);
 void hook_template_recovered(struct task_runner *task);
 /* Returns true if a template can read an environment variable whose secret is unknown. */
 bool hook_template_lacks_secrets(const struct task_runner *task);

@@ -684,7 +684,7 @@ static void templates_on_data_overdue(void *arg)
 {
     struct task_templates *templates = arg;
 
-    if (templates->first) {
+    if (templates->first && !template_restart_has_files(templates)) {
         templates_report_missing(templates);
         return;
     }

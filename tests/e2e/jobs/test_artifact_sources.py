@@ -202,6 +202,43 @@ def test_restart_uses_refreshed_files():
     web.shutdown()
 
 
+@pytest.mark.parametrize('case', ['in_place', 'edited', 'replaced', 'random', 'new_data'])
+def test_restart_keeps_the_text_of_templates(case):
+    """A restart takes neither the output of a template nor a file of the task as its source, and keeps files whose inputs are equal."""
+    key, number = '{{ env "KEY" }}', '{{ sprig_randInt 0 1000000000 }}'
+    first, second, destination, action, settings, refresh = {
+        'in_place': (key, key, 'source', ':', 'restart {\nrender_templates = true\n}', ''),
+        'edited': (key, key, 'source', 'echo edited >>source', '', ''),
+        'replaced': (key, key, 'output', 'rm source; echo replaced >source', '', ''),
+        'random': (number, number, 'output', ':', '', 'refresh = "restart"'),
+        'new_data': ('1', '{{ with nomadVar "nomad/jobs" }}{{ .key }}{{ end }}', 'output', ':', '', 'refresh = "restart"'),
+    }[case]
+    served = [first]
+
+    class Source(FileHandler):
+        def do_GET(self):  # noqa: N802
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(served[-1].encode())
+
+    web, agent = server_start(Source), Agent().start()
+    agent.cli('var', 'put', 'nomad/jobs', 'key=1')
+    job_submit(agent, 'j', shell(f'cd $NOMAD_TASK_DIR; text=$(cat {destination}); {action}; echo $text end$KEY; exec sleep 600'),
+               kind='service', driver='raw_exec',
+               task=f'artifact {{\nsource = "http://127.0.0.1:{web.server_port}/source"\n{refresh}\n}}\n{settings}\n'
+               'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs"\n}\nenv {\nKEY = "${secret.s.key}"\n}\n'
+               f'template {{\nsource = "local/source"\ndestination = "local/{destination}"\nchange_mode = "noop"\n}}\n')
+    alloc = agent.wait_for_alloc('j')['ID']
+    agent.wait_for_log(alloc, 'end1')
+    served.append(second)
+    agent.cli('var', 'put', '-force', 'nomad/jobs', 'key=2')
+    agent.cli('alloc', 'restart', alloc)
+    agent.wait_for_log(alloc, 'end2')
+    before, after = (line.split()[:-1] for line in agent.cli('alloc', 'logs', alloc).splitlines())
+    fail_unless(after == (before if case == 'random' else ['2']), f'the task has read {before}, and then {after}')
+    web.shutdown()
+
+
 @pytest.mark.quick
 def test_files_in_secrets():
     """Artifacts can be stored in secrets/, which is a separate file system, with each form of a destination."""

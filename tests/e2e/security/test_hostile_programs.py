@@ -529,3 +529,22 @@ def test_agent_reports_no_credentials():
     check_equal(config['Client']['Meta']['proxy'], 'http://<redacted>@127.0.0.1:1/a@b')
     check_equal(agent.get('/v1/agent/host')['Environment']['STORAGE_CONNECTION_STRING'], '<redacted>')
     check_contains(agent.cli('monitor', 'export', '-service-name', '*[enomad]', code=1), 'the name of one unit')
+
+
+def test_links_lead_no_template_to_another_task():
+    """A template follows a link of its task into alloc/, but not into the secrets of another task."""
+    agent = agent_create(False).start()
+    agent.cli('var', 'put', 'nomad/jobs', 'name=none')
+    job_submit(agent, 'j', shell('cd /local; echo shared >/alloc/data/file; ln -s ../../alloc/data/file near; ln -s ../../other/secrets/key far; '
+                                 'echo ready; until grep shared copy; do sleep 0.1; done; until grep STOLEN copy; do sleep 0.1; done'),
+               task='template {\ndata = "{{ with nomadVar `nomad/jobs` }}{{ if ne (print .name) `none` }}{{ file (print `local/` .name) }}{{ end }}{{ end }}"\n'
+               'destination = "local/copy"\nchange_mode = "noop"\n}',
+               group='task "other" {\ndriver = "exec"\nlifecycle {\nhook = "prestart"\nsidecar = true\n}\n'
+               f'config {{\n{shell("exec sleep 600")}\n}}\n' 'template {\ndata = "STOLEN"\ndestination = "secrets/key"\n}\n}')
+    alloc = agent.wait_for_alloc('j')['ID']
+    agent.wait_for_log(alloc, 'ready', '-task', 't')
+    agent.cli('var', 'put', '-force', 'nomad/jobs', 'name=near')
+    agent.wait_for_log(alloc, 'shared', '-task', 't')
+    agent.cli('var', 'put', '-force', 'nomad/jobs', 'name=far')
+    events = job_events(agent, 'j')
+    fail_unless('error calling file' in events, f'{events}: {agent.cli("alloc", "logs", "-task", "t", alloc)}')
