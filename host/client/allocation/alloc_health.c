@@ -141,6 +141,7 @@ static bool alloc_health_services_pass(const struct alloc_health *health,
 
     return !health->checks || alloc_has_paused_task(health->alloc) ||
            (!alloc_service_missing(health->alloc, &reason) &&
+            !alloc_has_unconfirmed_check(health->alloc) &&
             alloc_checks_pass(health->alloc, ret_since));
 }
 

@@ -801,8 +801,9 @@ static void registration_update_checks(struct services_registration *registratio
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
         const struct nomad_check *result = service_find_result(listed, check);
-        bool warns, passes;
+        bool warns, passes, was_confirmed = check->catalog_confirms;
 
+        check->catalog_confirms = false;
         if (!result || !catalog_runs_check(check) ||
             !check_has_catalog_result(check, result))
             continue;
@@ -811,6 +812,9 @@ static void registration_update_checks(struct services_registration *registratio
                  (warns && nm_streq(check->spec->on_update, "ignore_warnings"));
         check_set_catalog_result(check, passes ? CHECK_SUCCESS : CHECK_FAILURE, warns,
                                  result->output);
+        check->catalog_confirms = passes;
+        if (passes && !was_confirmed)
+            alloc_runner_changed(registration->services->alloc);
     }
 }
 
@@ -1029,15 +1033,18 @@ static void catalog_compare(struct service_catalog *catalog,
     }
 }
 
-/* Restarts the wait for missing results, because a stopped catalog runs no checks. */
-static void catalog_reset_result_waits(struct service_catalog *catalog)
+/* Marks the results as old, and restarts the wait for missing ones, because a stopped
+ * catalog runs no checks. */
+static void catalog_expire_results(struct service_catalog *catalog)
 {
     for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
         const struct catalog_desired_state *desired = iter.val;
         struct services_registration *registration = desired->registration;
 
-        for (size_t i = 0; registration && i < registration->checks_n; i++)
+        for (size_t i = 0; registration && i < registration->checks_n; i++) {
+            registration->checks[i].catalog_confirms = false;
             registration->checks[i].catalog_silent_ns = 0;
+        }
     }
 }
 
@@ -1050,7 +1057,7 @@ static void catalog_on_listed(const struct nm_error *error,
     if (catalog->stopped)
         return;
     if (error) {
-        catalog_reset_result_waits(catalog);
+        catalog_expire_results(catalog);
         catalog_on_failure(catalog, error->code, error->what);
     } else {
         catalog->list_ns = env_mono(catalog->client->env);

@@ -855,6 +855,22 @@ bool alloc_has_due_check(struct alloc_runner *alloc)
     return is_due;
 }
 
+static void check_find_unconfirmed(struct services_check *check, void *arg)
+{
+    bool *is_unconfirmed = arg;
+
+    if (check_is_external(check) && !nm_streq(check->spec->on_update, "ignore"))
+        *is_unconfirmed |= !check->catalog_confirms;
+}
+
+bool alloc_has_unconfirmed_check(struct alloc_runner *alloc)
+{
+    bool is_unconfirmed = false;
+
+    checks_for_each(alloc, check_find_unconfirmed, &is_unconfirmed);
+    return is_unconfirmed;
+}
+
 static const char *
 registration_get_state(const struct services_registration *registration)
 {

@@ -34,6 +34,7 @@ struct services_check {
     enum check_status
         catalog_status; /* the result of a catalog that runs the check itself */
     bool catalog_warns;
+    bool catalog_confirms; /* the latest request for a list has returned a success */
     char *catalog_output;
     /* monotonic time since which the catalog reports a failure without output, or 0 */
     int64_t catalog_silent_ns;
@@ -263,6 +264,9 @@ nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *
 /* Returns true if a check that is not ignored does not pass although its task runs. */
 bool alloc_has_due_check(struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
+/* Returns true if a catalog runs a check that is not ignored, and reports no current
+ * success for it. The status of such a check can be an old success. */
+bool alloc_has_unconfirmed_check(struct alloc_runner *alloc);
 
 /* ---- hook_catalog.c -------------------------------------------------------------- */
 void hook_catalog_cancel(struct task_runner *task);

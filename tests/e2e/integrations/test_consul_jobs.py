@@ -457,7 +457,7 @@ def test_no_result_is_overdue_while_consul_is_stopped():
     """The page becomes a pipe, so that the check has no result until its timeout. Each start of Consul loses its state."""
     consul = Consul().start()
     agent = agent_start(consul)
-    alloc = job_submit(agent, 'j', WEB.replace('"/"', '"/page"').replace('"30s"', '"20s"'))
+    alloc = job_submit(agent, 'j', WEB.replace('"/"', '"/page"').replace('"30s"', '"12s"'))
     agent.cli('alloc', 'exec', '-i=false', alloc, '/bin/sh', '-c', 'touch $NOMAD_TASK_DIR/page')
     health_wait(agent, 'j', "'healthy'")
     consul.stop()
@@ -465,11 +465,41 @@ def test_no_result_is_overdue_while_consul_is_stopped():
     consul.start()
     health_wait(agent, 'j', 'waits for a new result')
     consul.stop()
-    overdue_at = time.time() + 21
+    overdue_at = time.time() + 13
     health_wait(agent, 'j', 'is unavailable')
     agent.until(lambda: time.time() > overdue_at, 'the end of one interval and the timeout')
     consul.start()
     health_wait(agent, 'j', 'waits for a new result')
+    agent.close()
+
+
+def test_deployment_awaits_a_current_result_of_consul():
+    """The check passes, but a second task starts only when Consul has stopped."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    late = '''task "late" {
+      driver = "raw_exec"
+      template {
+        destination = "local/go"
+        data        = "{{ with nomadVar \\"nomad/jobs/j\\" }}{{ .go }}{{ end }}"
+      }
+      config {
+        command = "/bin/sleep"
+        args    = ["600"]
+      }
+    }'''
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % {'name': 'j', 'group': late, 'task': WEB})
+    alloc = agent.until(lambda: agent.get('/v1/job/j/allocations'), 'the allocation')[0]['ID']
+    consul.until(lambda: service_passes(consul, 'web'), 'the first result')
+    agent.until(lambda: [c['Status'] for c in agent.get(f'/v1/client/allocation/{alloc}/checks').values()] == ['success'], 'a result')
+    consul.stop()
+    agent.until(lambda: CONSUL_AWAY in agent.log.read_text(), 'the failure of a list')
+    agent.cli('var', 'put', 'nomad/jobs/j', 'go=1')
+    agent.until(lambda: agent.get(f'/v1/allocation/{alloc}')['TaskStates']['late']['State'] == 'running', 'the second task')
+    verdict = agent.get(f'/v1/allocation/{alloc}').get('DeploymentStatus') or {}
+    fail_unless(verdict.get('Healthy') is None, f'an old result has decided: {verdict}')
+    consul.start()
+    agent.until(lambda: agent.get('/v1/job/j/deployment')['Status'] == 'successful', 'the deployment')
     agent.close()
 
 
