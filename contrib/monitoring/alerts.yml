@@ -1,7 +1,8 @@
 # What somebody should look at.  Each names the command that says more.
 #
 # A counter that is not there until something happens begins at 1, which increase() does not
-# see: "or (x unless x offset T)" counts the first time too.
+# see, and the agent removes it after a minute without events:
+# "or (max_over_time(x[T]) unless x offset T)" counts the first time too, for the whole of T.
 # "job" is Prometheus' own label; the one of Nomad comes as exported_job.
 groups:
   - name: nomad-servers
@@ -48,7 +49,9 @@ groups:
           summary: '{{ $labels.instance }} needs {{ $value | printf "%.0f" }} ms to agree on an entry of the log'
           description: The disk below data_dir is slow, or the network between the servers.
       - alert: NomadSnapshotFailed
-        expr: increase(nomad_raft_snapshot_failed[1h]) > 0 or (nomad_raft_snapshot_failed unless nomad_raft_snapshot_failed offset 1h)
+        expr: >
+          increase(nomad_raft_snapshot_failed[1h]) > 0
+          or (max_over_time(nomad_raft_snapshot_failed[1h]) unless nomad_raft_snapshot_failed offset 1h)
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} could not take a snapshot of its state'
@@ -82,7 +85,7 @@ groups:
       - alert: NomadNodeLost
         expr: >
           increase(nomad_nomad_heartbeat_invalidate_count[10m]) > 0
-          or (nomad_nomad_heartbeat_invalidate_count unless nomad_nomad_heartbeat_invalidate_count offset 10m) > 0
+          or (max_over_time(nomad_nomad_heartbeat_invalidate_count[10m]) unless nomad_nomad_heartbeat_invalidate_count offset 10m) > 0
         labels: {severity: warning}
         annotations:
           summary: A node missed its heartbeats, and its allocations are placed elsewhere
@@ -138,17 +141,18 @@ groups:
         annotations:
           summary: '{{ $value }} of {{ $labels.exported_job }} ({{ $labels.task_group }}) found no node'
           description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" says what is missing.'
+      # The earlier count comes from any server, because each one can have a gap.
       - alert: NomadJobFails
         expr: >
-          max by (job, namespace, exported_job, task_group) (
-            nomad_nomad_job_summary_failed
-            - (nomad_nomad_job_summary_failed offset 10m or nomad_nomad_job_summary_failed * 0)) > 0
+          max by (job, namespace, exported_job, task_group) (nomad_nomad_job_summary_failed)
+          - max by (job, namespace, exported_job, task_group) (
+            last_over_time(nomad_nomad_job_summary_failed[10m] offset 10m) or nomad_nomad_job_summary_failed * 0) > 0
         labels: {severity: warning}
         annotations:
           summary: Allocations of {{ $labels.exported_job }} ({{ $labels.task_group }}) failed
           description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" names them, "nomad alloc status" the reason.'
       - alert: NomadTaskRestarts
-        expr: sum by (job, namespace, exported_job, task) (increase(nomad_client_allocs_restart[10m])) > 2
+        expr: max by (job, namespace, exported_job, task) (increase(nomad_client_allocs_restart[10m])) > 2
         labels: {severity: warning}
         annotations:
           summary: The task {{ $labels.task }} of {{ $labels.exported_job }} ends again and again
@@ -156,7 +160,7 @@ groups:
       - alert: NomadTaskOutOfMemory
         expr: >
           increase(nomad_client_allocs_oom_killed[10m]) > 0
-          or (nomad_client_allocs_oom_killed unless nomad_client_allocs_oom_killed offset 10m)
+          or (max_over_time(nomad_client_allocs_oom_killed[10m]) unless nomad_client_allocs_oom_killed offset 10m)
         labels: {severity: warning}
         annotations:
           summary: The task {{ $labels.task }} of {{ $labels.exported_job }} was killed for want of memory

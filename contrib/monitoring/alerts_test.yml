@@ -125,3 +125,33 @@ tests:
             exp_annotations:
               summary: The job shop is degraded or down
               description: '"nomad job status -namespace default shop" prints the reason.'
+
+  - name: an alert lasts longer than the counter, which the agent removes after a minute
+    interval: 30s
+    input_series:
+      - {series: 'nomad_nomad_heartbeat_invalidate_count{job="nomad", instance="a"}', values: '_x4 1 1 stale'}
+      - {series: 'nomad_raft_snapshot_failed{job="nomad", instance="a"}', values: '_x4 1 1 stale'}
+      - {series: 'nomad_client_allocs_oom_killed{job="nomad", instance="a"}', values: '_x4 1 1 stale'}
+    promql_expr_test:
+      - {eval_time: 8m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 3}]}
+      - {eval_time: 14m, expr: 'count(ALERTS{alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 64m, expr: ALERTS}
+
+  - name: old failures do not count again when a server restarts or joins, but new ones count
+    interval: 1m
+    input_series:
+      - {series: 'nomad_nomad_job_summary_failed{job="nomad", instance="a", exported_job="web"}', values: '4x14 stale _ 4x22 5x5'}
+      - {series: 'nomad_nomad_job_summary_failed{job="nomad", instance="b", exported_job="web"}', values: '_x20 4x19 5x5'}
+    promql_expr_test:
+      - {eval_time: 22m, expr: ALERTS}
+      - {eval_time: 26m, expr: ALERTS}
+      - {eval_time: 42m, expr: 'count(ALERTS{alertname="NomadJobFails"})', exp_samples: [{value: 1}]}
+
+  - name: many instances that restart twice do not end again and again
+    interval: 1m
+    input_series:
+      - {series: 'nomad_client_allocs_restart{job="nomad", alloc_id="a", task="www"}', values: '1x4 2x9'}
+      - {series: 'nomad_client_allocs_restart{job="nomad", alloc_id="b", task="www"}', values: '1x4 2x9'}
+      - {series: 'nomad_client_allocs_restart{job="nomad", alloc_id="c", task="www"}', values: '1x4 2x9'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: NomadTaskRestarts}

@@ -26,6 +26,8 @@
 #define LABELS_MAX 32
 /* time after which a counter or sample that was not recorded is removed, as in Nomad */
 #define ENTRY_IDLE_MAX NM_MINUTE
+/* the same for restarts of a task: the window of the alert NomadTaskRestarts */
+#define RESTARTS_IDLE_MAX (10 * NM_MINUTE)
 
 /* The entries of one namespace in one interval ([I2]). */
 struct metrics_share {
@@ -249,6 +251,16 @@ static int64_t metrics_get_gauge_idle_max(const struct agent_metrics *metrics)
     return 2 * NM_MAX(metrics->interval_ns, collection_ns);
 }
 
+static int64_t entry_get_idle_max(const struct metrics_entry *entry,
+                                  int64_t gauge_idle_max)
+{
+    if (entry->type == NM_GAUGE)
+        return gauge_idle_max;
+    if (nm_streq(entry->name, nm_metric_row(NM_M_ALLOCS_RESTART)->name))
+        return RESTARTS_IDLE_MAX;
+    return ENTRY_IDLE_MAX;
+}
+
 /* Starts a new interval if the current one is over. Counters and gauges keep their
  * values. */
 static void metrics_start_interval(struct agent_metrics *metrics, int64_t now)
@@ -263,7 +275,7 @@ static void metrics_start_interval(struct agent_metrics *metrics, int64_t now)
     for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);) {
         struct metrics_entry *old = it.val, *entry;
         const char *l[2 * LABELS_MAX];
-        if (now - old->set_at > (old->type == NM_GAUGE ? gauge_idle_max : ENTRY_IDLE_MAX))
+        if (now - old->set_at > entry_get_idle_max(old, gauge_idle_max))
             continue;
         entry = nm_alloc(sizeof *entry);
         entry->type = old->type;

@@ -192,6 +192,28 @@ static void stale_gauge_is_removed(void **state)
     nm_arena_free(arena);
 }
 
+/* The alert for tasks that restart needs one count for its whole window. */
+static void restarts_add_up_over_minutes(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    struct nomad_metrics_set set;
+
+    (void)state;
+    metrics_record(NM_M_RPC_REQUEST, NULL, NULL, 1, metrics);
+    for (int i = 0; i < 3; i++) {
+        metrics_record(NM_M_ALLOCS_RESTART, NULL, NULL, 1, metrics);
+        clock_ns += 3 * NM_MINUTE;
+    }
+    metrics_set(metrics, true, arena, &set);
+    assert_int_equal(set.n, 1);
+    assert_true(set.v[0].value == 3);
+    clock_ns += 10 * NM_MINUTE;
+    metrics_set(metrics, true, arena, &set);
+    assert_int_equal(set.n, 0);
+    metrics_free(metrics);
+}
+
 static void gauge_lasts_until_the_next_collection(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -427,6 +449,7 @@ int main(void)
         cmocka_unit_test(each_namespace_has_a_share_of_the_entries),
         cmocka_unit_test(each_namespace_has_summaries_and_health),
         cmocka_unit_test(stale_gauge_is_removed),
+        cmocka_unit_test(restarts_add_up_over_minutes),
         cmocka_unit_test(text_of_an_interval_is_shared),
         cmocka_unit_test(number_of_summary_gauges_is_limited),
     };
