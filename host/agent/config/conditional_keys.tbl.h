@@ -3,8 +3,8 @@
  * C(keys, is_ignored, end of the sentence "KEY has no effect ...").
  *
  * Keys are written as in ignored_keys.tbl.h; a key after "-" is an exception to the later
- * keys of its row. `is_ignored` is an expression about `cfg`. FORGOTTEN(member) is true
- * if this switch is off although no file and no option turns it off.
+ * keys of its row. `is_ignored` is an expression about `cfg`. FORGOTTEN(block, key) is
+ * true if this switch is off although no file and no option turns it off.
  *
  * Each row has a case in tests/e2e/commands/test_ignored_settings.py. */
 C("server", FORGOTTEN(server, enabled), "without server { enabled = true }")

@@ -22,8 +22,8 @@ struct artifact_digest {
     int fd;
 };
 
-/* Opens a file that a fetcher has created. Returns a descriptor, or a negative errno
- * value if it is not a regular file. A FIFO would block the caller. */
+/* Opens a file that a fetcher has created. Returns a descriptor that the caller closes,
+ * or a negative errno value. Accepts only regular files, because a FIFO would block. */
 int artifact_open_download(const char *path);
 
 /* Reads the next part, and blocks meanwhile. Returns 1 if the caller must call it again,

@@ -643,8 +643,8 @@ static void artifact_on_fetched(const struct nm_error *error,
     }
     artifact->tree = result->tree;
     if (*result->name && nm_empty(artifact->src.archive)) {
-        /* The fetcher knows the file's name. It can have created the archive itself, as
-         * for a repository, so the same files can give different bytes. */
+        /* The fetcher knows the file's name. If the fetcher has created the archive, as
+         * for a repository, the same files can give different bytes. */
         artifact->src.archive = artifact_archive(artifact->arena, result->name);
         artifact->is_unpacked_for_digest = *artifact->src.archive && !artifact->tree &&
                                            artifact_is_watched(artifact) &&

@@ -859,7 +859,7 @@ static void templates_render_from_scratch(struct task_templates *templates)
         if (!nm_streq(nm_s(file->source_rel), file->rel))
             file->is_source_outdated = true;
     }
-    templates_reload(templates); /* It compares the sources with the old outputs. */
+    templates_reload(templates); /* needs the old outputs, which are freed below */
     for (uint32_t i = 0; i < templates->n; i++) {
         free(templates->files[i].rendered);
         templates->files[i].rendered = NULL;

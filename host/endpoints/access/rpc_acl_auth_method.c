@@ -15,7 +15,7 @@ static void auth_method_watch(struct endpoint_call *call, struct store_watch *wa
 }
 
 /* Returns the hash for the list, which needs no token. The stored hash covers the client
- * secret, so it would let any user test guesses. This one also follows each change. */
+ * secret, so it would let any user test guesses. The result changes with the method. */
 static nm_bytes auth_method_get_public_hash(struct nm_arena *arena,
                                             const struct nm_acl_auth_method *method)
 {
