@@ -443,6 +443,7 @@ int client_start(struct client *client, struct nm_error *reterr)
                  "tasks can use up the processes of this node: raise kernel.pid_max and "
                  "kernel.threads-max, and restart the agent",
                  "needed", LOG_INT(KERNEL_PIDS_MAX), NULL);
+    protected_ports_warn_theft(client);
     network_providers_start(client, node_schedule_register);
     node_plugins_update(client); /* before the first task, which needs client->cloud */
     if (client->node.started)

@@ -224,7 +224,8 @@ static const char *const *forwards_format(nomad_blocks ports, struct nm_arena *a
     return lines;
 }
 
-/* Returns -EADDRINUSE if the allocation has a port of the agent or a protected port. */
+/* Returns -EADDRINUSE if the allocation has a port of the agent, a protected port, or
+ * a port whose requests other jobs can receive. */
 static int alloc_network_check_ports(const struct alloc_runner *alloc,
                                      struct nm_error *reterr)
 {
@@ -250,6 +251,8 @@ static int alloc_network_check_ports(const struct alloc_runner *alloc,
                            "another port, or add \"!%lld\" to the client's option "
                            "\"" PROTECTED_PORTS_OPTION "\"",
                            (long long)port->number, (long long)port->number);
+        if (protected_ports_check_theft(alloc->client, port->number, reterr) < 0)
+            return -EADDRINUSE;
     }
     return 0;
 }

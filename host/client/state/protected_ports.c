@@ -7,6 +7,9 @@
 /* The rest of the launcher's METADATA_PORTS_MAX remains for the agent and its plugins. */
 #define OPTION_PORTS_MAX 128
 
+/* The range SOURCE_PORTS of launcher/network/firewall.h. */
+enum { SOURCE_PORT_MIN = 32768, SOURCE_PORT_MAX = 60999 };
+
 /* Returns 0 if the text is not a port. */
 static int64_t port_parse(const char *text)
 {
@@ -54,6 +57,37 @@ static bool port_is_exempt(const nomad_strings *items, int64_t port)
         if (*items->v[i] == '!' && port_parse(items->v[i] + 1) == port)
             return true;
     return false;
+}
+
+int protected_ports_check_theft(const struct client *client, int64_t port,
+                                struct nm_error *reterr)
+{
+    const struct client_options *options = &client->o;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    nomad_strings items;
+
+    if (!client_is_hardened(client) || port < SOURCE_PORT_MIN || port > SOURCE_PORT_MAX ||
+        (port >= options->min_dynamic_port && port <= options->max_dynamic_port))
+        return 0;
+    arena = nm_arena_new();
+    items = option_split(&options->options, arena);
+    if (port_is_exempt(&items, port))
+        return 0;
+    return nm_fail(reterr, -EADDRINUSE,
+                   "other jobs can receive the requests for port %lld, because they send "
+                   "from the ports %d to %d: choose another port, or add \"!%lld\" to "
+                   "the client's option \"" PROTECTED_PORTS_OPTION "\"",
+                   (long long)port, SOURCE_PORT_MIN, SOURCE_PORT_MAX, (long long)port);
+}
+
+void protected_ports_warn_theft(const struct client *client)
+{
+    if (client_is_hardened(client) && client->o.max_dynamic_port >= SOURCE_PORT_MIN &&
+        client->o.min_dynamic_port <= SOURCE_PORT_MAX)
+        log_warn(CLIENT_LOG,
+                 "jobs can receive the requests for high dynamic ports of other jobs: "
+                 "lower client.max_dynamic_port",
+                 "highest_safe_port", LOG_INT(SOURCE_PORT_MIN - 1), NULL);
 }
 
 /* Appends the ports that the programs behind plugins have reported. */

@@ -22,5 +22,11 @@ nm_ints protected_ports_list(const struct client *client, struct nm_arena *arena
 nm_ints protected_ports_list_apis(const struct client *client, const char *namespace,
                                   struct nm_arena *arena);
 bool protected_ports_contain(const nm_ints *ports, int64_t port);
+/* Returns -EADDRINUSE if jobs can send from this port, and so can receive its requests.
+ * Accepts the ports that the operator has exempted, or has chosen as dynamic ports. */
+int protected_ports_check_theft(const struct client *client, int64_t port,
+                                struct nm_error *reterr);
+/* Logs a warning if jobs can send from some of the dynamic ports. */
+void protected_ports_warn_theft(const struct client *client);
 
 #endif

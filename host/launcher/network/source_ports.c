@@ -31,6 +31,11 @@
 /* Needs a single protocol before it. Otherwise nft 1.0.6 cannot read its own listing. */
 #define WAS_HIGH "ct original proto-src " SOURCE_PORTS
 #define OVER_QUOTA "limit rate over 1/hour burst 16 packets"
+/* The operator can give any name to the bridge of an engine. */
+#define FROM_BRIDGE "meta iifkind \"bridge\""
+/* Kubernetes gives random ports to some connections between pods. "pairs" would then
+ * translate all their connections, which changes the effect of network policies. */
+#define POD_BRIDGES "{ \"cni0\", \"cbr0\", \"kube-bridge\" }"
 
 /* The commands "flush" prevent duplicate rules if two requests run at the same time.
  * "admin" also runs before a translation, so that a new exception overrides the sets. */
@@ -75,12 +80,9 @@ static const char rules[] =
     "  th sport " SOURCE_PORTS " accept\n"
     "  fib saddr type != local accept\n"
     "  jump admin\n"
-    "  iifname \"docker*\" goto restrict\n"
-    "  iifname \"br-*\" goto restrict\n"
-    "  iifname \"podman*\" goto restrict\n"
-    "  iifname \"cni-podman*\" goto restrict\n"
     "  ct original ip saddr @cni4 goto restrict\n"
     "  ct original ip6 saddr @cni6 goto restrict\n"
+    "  iifname != " POD_BRIDGES " " FROM_BRIDGE " goto restrict\n"
     "}\n"
     "chain restrict {\n"
     "  ct status & snat == 0 return\n"
@@ -124,7 +126,7 @@ int op_source_ports(struct launcher_state *launcher, const struct op_request *re
     if (reason)
         return nm_fail(error, -ENOTSUP, "%s", reason);
     /* "nft flush table" keeps the chains, so their existence proves nothing. */
-    is_missing = !firewall_nft_prints("list chain " TABLE " after", "@cni6");
+    is_missing = !firewall_nft_prints("list chain " TABLE " after", "iifkind");
     if (is_missing)
         nm_buf_puts(&commands, rules);
     cni_list_addresses(launcher, request->arena, source_ports_put_address, &commands);

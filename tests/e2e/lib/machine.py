@@ -16,7 +16,7 @@ import sys
 from lib import BUILD, PACKAGE, PROGRAM, ROOT, Failure, PlainAgent, Unavailable, guest, installation_folder
 from lib.installed import tls_context
 
-PACKAGES = ('systemd-sysv', 'dbus', 'docker.io', 'iptables', 'iproute2', 'procps', 'passwd', 'busybox-static')
+PACKAGES = ('systemd-sysv', 'dbus', 'docker.io', 'iptables', 'nftables', 'iproute2', 'procps', 'passwd', 'busybox-static')
 # Packages that no program of the machine needs at run time, and folders that nothing reads.
 OMITTED = {'perl-base', 'debconf', 'openssl', 'ca-certificates', 'adduser'}
 # All other plugins serve programs that the machine does not have.  Each would be a process for the emulated processors.

@@ -525,12 +525,37 @@ def test_containers_cannot_send_from_ports_of_services():
     fail_unless(pairs.count('192.0.2.') <= 16, pairs)
     check_equal(observe('10.0.0.3', udp, 40001), 40001)
     shell('rules=$(nft list table inet nomad_source_ports); echo "$rules" | unshare --net nft -f -')  # Operators save their rules.
+    # The name of the bridge does not matter, except for the bridges of Kubernetes.
+    for number, (bridge, keeps_port) in enumerate((('shop0', False), ('cni0', True))):
+        shell(f'''ip netns add {bridge}; ip link add {bridge} up type bridge; ip address add 10.7.{number}.1/24 dev {bridge}
+            ip link add wire{number} up master {bridge} type veth peer name eth0 netns {bridge}; ip -n {bridge} link set eth0 up
+            ip -n {bridge} address add 10.7.{number}.2/24 dev eth0; ip -n {bridge} route add default via 10.7.{number}.1
+            iptables -w -t nat -A POSTROUTING -s 10.7.{number}.0/24 -j MASQUERADE
+            iptables -w -I FORWARD -i {bridge} -j ACCEPT; iptables -w -I FORWARD -o {bridge} -j ACCEPT''')
+        check_equal(source_port_observe(bridge, '10.0.0.5', tcp, 8060 + number) == 8060 + number, keeps_port)
     shell('nft delete table inet nomad_source_ports')
     a.until(lambda: 'source ports of containers were missing' in a.tail(1000), 'the repair of the rules')
     fail_unless(observe('10.0.0.5', udp, 8055) in high, 'the restored rules keep the source port')
-    pathlib.Path('/usr/sbin/nft').unlink()
-    a.put(f'/v1/client/allocation/{alloc["ID"]}/restart', {})
-    a.until(lambda: 'must install nftables' in a.cli('alloc', 'status', alloc['ID']), 'the warning of a node without nft')
+    # If nft fails or is missing, only containers of trusted namespaces start. Running containers continue.
+    nft = pathlib.Path('/usr/sbin/nft')
+    nft.unlink()
+    nft.write_text('#!/bin/sh\necho no nf_tables; exit 1\n')
+    nft.chmod(0o755)
+    a.stop()
+    a.start()
+    task['Config']['ports'] = []
+    for name, reason in ('broken', 'no nf_tables'), ('missing', "'nft' was not found"):
+        job_submit(a, name, task, network={'Mode': 'host'}, kind='batch', RestartPolicy={'Attempts': 0, 'Mode': 'fail'},
+                   ReschedulePolicy={'Attempts': 0, 'Unlimited': False})
+        events = json.dumps(alloc_wait(a, name, 'failed')['TaskStates']['web']['Events'])
+        fail_unless(reason in events and 'must install nftables' in events and '"Started"' not in events, events)
+        nft.unlink(missing_ok=True)
+    check_equal(engine.run_client('inspect', '-f', '{{.State.Pid}}', f'web-{alloc["ID"]}'), pid)
+    a.stop()
+    (a.etc / 'trusted.hcl').write_text('client {\n  options = { "metadata.namespaces" = "default" }\n}\n')
+    a.start()
+    job_submit(a, 'trusted', task, network={'Mode': 'host'})
+    fail_unless('cannot restrict the source ports' in json.dumps(alloc_wait(a, 'trusted')['TaskStates']), 'the task has no warning')
     jobs_purge(a)
     a.close()
 

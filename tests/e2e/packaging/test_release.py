@@ -33,7 +33,7 @@ INSTALLERS = {'archive': 'tar', 'deb': 'apt-get', 'rpm': 'rpm'}
 SUITES = {'debian-11': 'bullseye', 'debian-12': 'bookworm', 'debian-13': 'trixie'}
 # With these variables, the loader resolves all libraries, symbols and versions of a file, and does not run it.
 TRACE = {'LD_TRACE_LOADED_OBJECTS': '1', 'LD_WARN': '1', 'LD_BIND_NOW': '1'}
-SYSTEM_PACKAGES = 'ca-certificates,passwd,systemd,systemd-sysv,dbus,rpm,busybox,curl,procps,iproute2,docker.io'
+SYSTEM_PACKAGES = 'ca-certificates,passwd,systemd,systemd-sysv,dbus,rpm,busybox,curl,procps,iproute2,nftables,docker.io'
 JOB = 'job "hello" {\n  task "t" {\n    driver = "exec"\n  }\n}\n'
 
 
@@ -111,7 +111,7 @@ def test_artifact_is_complete(kind, arch):
     check_bill_of_materials(root)
     check_self_contained(root, arch)
     if kind == 'deb':
-        check_equal(read_output('dpkg-deb', '-f', package, 'Architecture', 'Depends'), f'Architecture: {arch}\nDepends: ca-certificates, passwd\n')
+        check_equal(read_output('dpkg-deb', '-f', package, 'Architecture', 'Depends'), f'Architecture: {arch}\nDepends: ca-certificates, passwd, nftables\n')
     if kind == 'rpm':
         required = read_output('rpm', '--dbpath', TOP / 'rpmdb', '-qp', '--requires', package)
         fail_unless('.so' not in required, f'the RPM package requires a library:\n{required}')
@@ -128,7 +128,7 @@ def system_find(name):
     """Returns the root folder of a system."""
     if name not in SUITES:
         return ROOT / 'build/systems' / name
-    with installation_folder(f'system-{name}') as root:
+    with installation_folder(f'system-{name}-{hashlib.sha256(SYSTEM_PACKAGES.encode()).hexdigest()[:8]}') as root:
         if not root.exists():
             partial = f'{root}.part'
             run_command('rm', '-rf', '--one-file-system', partial)

@@ -529,7 +529,8 @@ def test_ports_of_other_namespaces_are_not_taken():
     # A request to the agent can have the source port 40000. In the state TIME_WAIT, it would block this port for a minute.
     pathlib.Path('/proc/sys/net/ipv4/tcp_max_tw_buckets').write_text('0')
     ethernet_create()
-    agent = agent_create(False, CLIENT_CONFIG + 'client {\n host_network "loopback" { cidr = "127.0.0.1/32" }\n}\n').start()
+    agent = agent_create(False, CLIENT_CONFIG + 'client {\n host_network "loopback" { cidr = "127.0.0.1/32" }\n'
+                         ' options = { "protected.ports" = "!40000,!40002,!40005" }\n}\n').start()
     config = f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(SOCKET_SOURCE)}]'
     kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
     holder_start(agent, 'thief-1', config, [])

@@ -753,6 +753,40 @@ static void other_namespace_waits_for_a_port_at_another_address(void **state)
     UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
 }
 
+static void hardened_client_refuses_source_ports(void **state)
+{
+    static const char *keys[] = { "driver.hardened", "protected.ports" };
+    static const char *values[] = { "true", "!50051" };
+    static const struct {
+        int64_t port;
+        const char *status;
+    } cases[] = { { 32767, "running" },
+                  { 32768, "failed" },
+                  { 50051, "running" },
+                  { 60999, "failed" },
+                  { 61000, "running" } };
+    struct world *world = *state;
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        char id[] = ALLOC_1;
+        struct nm_alloc *alloc;
+        struct nm_allocated_port_mapping *port;
+
+        id[0] = (char)('a' + i);
+        alloc = alloc_new(id, "service",
+                          "{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\","
+                          "\"Driver\":\"fake\",\"Config\":{}}]}");
+        alloc_add_port(alloc, "127.0.0.1", false);
+        port = alloc->allocated_resources->shared->ports.v[0];
+        port->value = cases[i].port;
+        world_put_alloc(world, alloc);
+        UNTIL(world, alloc_has_status(world, id, cases[i].status));
+    }
+    assert_int_equal(fake_started, 3);
+}
+
 static void purged_alloc_gives_up_its_port(void **state)
 {
     struct world *world = *state;
@@ -1138,6 +1172,7 @@ int main(void)
         WORLD_TEST(allocs_get_a_port_one_after_another),
         WORLD_TEST(address_stays_denied_between_two_holders),
         WORLD_TEST(other_namespace_waits_for_a_port_at_another_address),
+        WORLD_TEST(hardened_client_refuses_source_ports),
         WORLD_TEST(purged_alloc_gives_up_its_port),
         WORLD_TEST(sticky_disk_outlasts_the_wait_for_a_port),
         WORLD_TEST(canary_reports_its_empty_sticky_disk),
