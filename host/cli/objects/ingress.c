@@ -27,10 +27,9 @@ static const struct {
     { "unsupported", "The plugin of a proxy lacks a feature of this route. Upgrade the "
                      "node of the proxy, or use another type of ingress_plugin." },
     { "no certificate", "The ACME authority has issued no certificate, or it has "
-                        "expired. 'nomad alloc logs' "
-                        "of the proxy shows the reason. Check the DNS record and port "
-                        "80, then restart the proxy. Without ACME, increase "
-                        "resources.secrets of the proxy." },
+                        "expired. 'nomad alloc logs' of the proxy shows the reason. "
+                        "Check the DNS record and port 80, then restart the proxy. "
+                        "Without ACME, increase resources.secrets of the proxy." },
     { "certificate missing", "Run 'nomad var put ingress-certificates/NAME chain=@FILE "
                              "key=@FILE' in the namespace of the job." },
     { "certificate invalid",

@@ -149,21 +149,23 @@ static bool proxy_lacks_certificate(const struct nm_ingress_instance *proxy,
            bsearch(&host, rule->hosts.v, rule->hosts.n, sizeof host, nm_text_compare);
 }
 
-/* Returns true if all working proxies report the host. One report is not enough: the DNS
+/* Returns true if a working proxy reports the host. With ACME, all of them must: the DNS
  * record can lead to another proxy, which is then the only one with a certificate. */
 static bool route_lacks_certificate(struct server *server,
                                     const struct nm_ingress_route *route)
 {
     struct store_iter it = ingress_scan_proxies(server, route->namespace, "https");
     const struct nm_service_registration *proxy;
+    bool uses_acme = jobspec_ingress_tls_parse(route->tls) == NM_INGRESS_TLS_ACME;
     bool is_reported = false;
 
     while ((proxy = store_next(&it)) != NULL) {
         if (!proxy->ingress || nm_streq(proxy->ingress->health, "failing"))
             continue;
-        if (!proxy_lacks_certificate(proxy->ingress, route->host))
+        if (proxy_lacks_certificate(proxy->ingress, route->host))
+            is_reported = true;
+        else if (uses_acme)
             return false;
-        is_reported = true;
     }
     return is_reported;
 }

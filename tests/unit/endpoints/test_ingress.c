@@ -697,6 +697,10 @@ static void route_without_acme_can_lack_a_certificate(void **state)
     world_call(world, RPC_service_upsert, req);
     proxy_register_https(world, proxy, "10.0.0.100", "passing", "a.localhost");
     assert_list(world, "https://a.localhost/ j no certificate 1;");
+    proxy_register_https(world, proxy, "10.0.0.101", "passing", NULL);
+    assert_list(world, "https://a.localhost/ j no certificate 1;");
+    proxy_register_https(world, proxy, "10.0.0.100", "failing", "a.localhost");
+    assert_list(world, "https://a.localhost/ j ready 1;");
 }
 
 static void drain_waits_until_proxies_have_loaded_the_removal(void **state)
