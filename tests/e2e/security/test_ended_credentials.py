@@ -228,7 +228,7 @@ def test_identity_ends_with_its_namespace():
     check_equal(count_credentials(old), 3)
     check_equal(list_grants(old), all_grants)
     server.cli('volume', 'deregister', '-namespace=team', 'data')
-    server.until(lambda: server.cli('namespace', 'delete', 'team'), 'the deletion')
+    server.cli('namespace', 'delete', 'team')
     check_equal(count_credentials(old), 0)
     new = start()
     check_equal([count_credentials(old), count_credentials(new)], [0, 3])

@@ -367,7 +367,8 @@ def test_deleted_namespace_starts_no_job():
     dev.run('slow', group='shutdown_delay = "1000h"', count=1, seconds=7100)
     agent.until(lambda: count_sleeps(7100), 'a running task')
     dev.cli('job', 'stop', '-detach', 'slow')
-    agent.until(lambda: agent.cli('namespace', 'delete', 'dev'), 'the deletion')
+    agent.until(lambda: dev.get('/v1/job/slow')['Status'] == 'dead', 'the stop by the scheduler')  # -detach does not wait for it
+    agent.cli('namespace', 'delete', 'dev')
     dev.cli('alloc', 'stop', '-detach', '-no-shutdown-delay', dev.get('/v1/job/slow/allocations')[0]['ID'])
     agent.until(lambda: not count_sleeps(7100), 'the end of the delay')
     for path, body in (('job/left/scale', {'Count': 3, 'Target': {'Group': 'g'}}),
