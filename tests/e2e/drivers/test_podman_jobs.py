@@ -39,11 +39,47 @@ job "%(name)s" {
     }
   }
 }'''
+CHECKED_PORTS = '''
+    network {
+      mode = "none"
+      port "http" {
+        static = 8081
+        to     = 8080
+      }
+      port "unused" {
+        static = 8082
+      }
+    }
+    dynamic "service" {
+      for_each = ["http", "unused"]
+      content {
+        name     = service.value
+        port     = service.value
+        provider = "nomad"
+        check {
+          type     = "http"
+          path     = "/"
+          interval = "1s"
+          timeout  = "30s"
+        }
+      }
+    }'''
+# Replaces slirp4netns, and only adds the address to which Podman forwards ports. Podman waits for descriptor 4, and closes 3 at the end.
+SLIRP = '''#!/bin/sh
+for argument; do netns=$last last=$argument; done
+[ "$last" = tap0 ] || exec echo --enable-ipv6
+nsenter --net="$netns" sh -c 'ip link set lo up; ip address add 10.0.2.100 dev lo'
+printf 1 >&4
+read -r _ <&3
+'''
 
 
 @pytest.fixture
 def podman():
     podman = Podman()
+    (podman.dir / 'slirp4netns').write_text(SLIRP)
+    (podman.dir / 'slirp4netns').chmod(0o755)
+    podman.env['PATH'] += f':{podman.dir}'
     podman.create_image('localhost/web:1', 'EXPOSE 8080')
     return podman.start()
 
@@ -140,9 +176,12 @@ def test_exit_without_conmon(podman, agent):
 
 
 def test_port_without_network_block(agent):
-    """The port that the group gets leads to the one that the image exposes."""
-    job_submit(agent, 'web', 'ports = ["http"]\n' + shell_config(
-        'test $NOMAD_PORT_http = 8080 || exit; mkdir -p /www; echo page >/www/index.html; exec httpd -f -p 8080 -h /www'))
+    """The port that the group gets leads to the one that the image exposes. A confined check can request a static port of
+    a container without an address, because the driver declares publishes_ports."""
+    config = 'ports = ["http"]\n' + shell_config(
+        'test $NOMAD_PORT_http = 8080 || exit; mkdir -p /www; echo page >/www/index.html; exec httpd -f -p 8080 -h /www')
+    job_submit(agent, 'web', config)
+    job_submit(agent, 'static', 'network_mode = "slirp4netns"\n' + config, group=CHECKED_PORTS)
     alloc = agent.wait_for_alloc('web')['ID']
     port = agent.get(f'/v1/allocation/{alloc}')['AllocatedResources']['Shared']['Ports'][0]
 
@@ -150,6 +189,12 @@ def test_port_without_network_block(agent):
         with urllib.request.urlopen(f'http://{port["HostIP"]}:{port["Value"]}', timeout=10) as res:
             return res.read() == b'page\n'
     agent.until(serves_page, 'the page is served')
+    checks = f'/v1/client/allocation/{agent.wait_for_alloc("static")["ID"]}/checks'
+
+    def read_check(service):
+        return next(check for check in agent.get(checks).values() if check['Service'] == service)
+    agent.until(lambda: read_check('http')['Status'] == 'success', 'a passing check of the published port')
+    agent.until(lambda: "cannot request the node's port" in read_check('unused')['Output'], 'the refusal of the other port')
 
 
 def test_it_outlives_agent_and_socket(agent, podman):
