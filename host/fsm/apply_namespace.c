@@ -205,7 +205,8 @@ int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_reques
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
         tx_delete_intentions(tx, req->namespaces.v[i]);
         namespace_delete_rollouts(tx, req->namespaces.v[i]);
-        namespace_delete_services(tx, req->namespaces.v[i]);
+        if (req->deletes_services)
+            namespace_delete_services(tx, req->namespaces.v[i]);
         tx_delete(tx, STORE_NAMESPACES, store_namespace(tx->store, req->namespaces.v[i]),
                   FACT_NAMESPACE_DELETED);
     }

@@ -31,7 +31,8 @@ int apply_services_upsert(struct fsm_tx *tx,
         const struct nm_service_registration *registration = req->services.v[i];
         const struct nm_alloc *alloc = store_alloc(tx->store, registration->alloc_id);
 
-        if (!alloc || !fsm_alloc_outlives_namespace(tx->store, alloc))
+        if (!req->checks_namespace || !alloc ||
+            !fsm_alloc_outlives_namespace(tx->store, alloc))
             service_put(tx, registration);
     }
     return 0;

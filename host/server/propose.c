@@ -325,14 +325,21 @@ static void command_encode_compact(const struct server *server, enum fsm_command
     nm_msgpack_encode_compact(schema, obj, level, out);
 }
 
-/* Returns a copy of a policy change that states how all servers apply it, or NULL for
- * other commands. Policies come from users and from the authoritative region. */
-static void *command_copy_policy_change(const struct server *server, enum fsm_command cmd,
-                                        const void *obj)
+/* Returns a copy of the command that states how all servers apply it, or NULL if it needs
+ * none. These commands come from users and from the authoritative region. */
+static void *command_copy_with_effects(const struct server *server, enum fsm_command cmd,
+                                       const void *obj)
 {
+    struct nm_namespace_delete_request *namespaces;
     struct nm_acl_policy_upsert_request *upsert;
     struct nm_acl_policy_delete_request *deletion;
 
+    if (cmd == FSM_namespaces_delete) {
+        namespaces = NM_COPY(NULL, nm_namespace_delete_request, obj);
+        namespaces->deletes_services =
+            server_cluster_speaks(server, SERVER_SPEAKS_ENDED_SERVICES);
+        return namespaces;
+    }
     if (cmd == FSM_acl_policies_upsert) {
         upsert = NM_COPY(NULL, nm_acl_policy_upsert_request, obj);
         upsert->keeps_rejections =
@@ -351,7 +358,7 @@ static void pending_propose(struct pending_proposal *proposal, enum fsm_command 
                             const struct nomad_schema *schema, const void *obj,
                             bool asked)
 {
-    _cleanup_unref_ void *copy = command_copy_policy_change(proposal->server, cmd, obj);
+    _cleanup_unref_ void *copy = command_copy_with_effects(proposal->server, cmd, obj);
     struct nm_buf buf = { 0 };
 
     nm_assert_loop();

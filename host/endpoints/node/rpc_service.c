@@ -408,6 +408,8 @@ static void service_upsert(struct endpoint_call *call)
         NM_SHALLOW(call->arena, nm_service_registration_upsert_request, in);
     struct nm_error error = { 0 };
 
+    entry->checks_namespace =
+        server_cluster_speaks(call->server, SERVER_SPEAKS_ENDED_SERVICES);
     entry->services = (nm_list){ 0 };
     for (uint32_t i = 0; i < in->services.n; i++) {
         const struct nm_service_registration *registration = in->services.v[i];

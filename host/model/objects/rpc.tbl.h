@@ -278,6 +278,7 @@ END(nm_job_list_response)
 
 OBJECT(nm_service_registration_upsert_request, "ServiceRegistrationUpsertRequest", 0)
 S(nm_service_registration_upsert_request, LIST, services, "Services", NULL, nm_service_registration, 0, "")
+F(nm_service_registration_upsert_request, BOOL, checks_namespace, "ChecksNamespace", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers ignore the services of allocations that outlive their namespace.")
 E(nm_service_registration_upsert_request, opt, nm_write_options)
 END(nm_service_registration_upsert_request)
 
@@ -1033,6 +1034,7 @@ END(nm_namespace_upsert_request)
 
 OBJECT(nm_namespace_delete_request, "NamespaceDeleteRequest", 0)
 F(nm_namespace_delete_request, STRINGS, namespaces, "Namespaces", NULL, 0, "")
+F(nm_namespace_delete_request, BOOL, deletes_services, "DeletesServices", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers delete the services of a namespace with it.")
 E(nm_namespace_delete_request, opt, nm_write_options)
 END(nm_namespace_delete_request)
 

@@ -165,6 +165,66 @@ static void purge_without_tombstones_needs_ended_tasks(void **state)
     assert_null(store_job(world->server->store, "default", "db"));
 }
 
+/* Registers a service of the allocation, and returns the number of stored services. */
+static size_t alloc_register_service(struct world *world, const struct toy *toy,
+                                     const char *alloc_id, const char *id)
+{
+    const struct nm_alloc *alloc = store_alloc(world->server->store, alloc_id);
+    struct nm_service_registration_upsert_request *req =
+        REQ(world, nm_service_registration_upsert_request);
+    struct nm_arena *arena = nm_arena_of(req);
+    struct nm_service_registration *service = NM_NEW(arena, nm_service_registration);
+
+    service->id = service->service_name = id;
+    service->namespace = nm_arena_str(arena, alloc->namespace);
+    service->job_id = nm_arena_str(arena, alloc->job_id);
+    service->alloc_id = alloc_id;
+    service->node_id = toy->id;
+    nm_list_push(arena, &req->services, service);
+    req->opt.auth_token = toy->secret;
+    world_call(world, RPC_service_upsert, req);
+    return store_count(world->server->store, STORE_SERVICES);
+}
+
+/* An older server keeps these services, so the leader must keep them, too. */
+static void services_end_with_their_namespace_after_the_upgrade(void **state)
+{
+    struct world *world = *state;
+    struct nm_namespace_upsert_request *upsert = REQ(world, nm_namespace_upsert_request);
+    struct nm_namespace_delete_request *delete = REQ(world, nm_namespace_delete_request);
+    struct nm_job_deregister_request *stop = REQ(world, nm_job_deregister_request);
+    struct nm_namespace *team = NM_NEW(nm_arena_of(upsert), nm_namespace);
+    struct nm_job_register_request *run = REQ(world, nm_job_register_request);
+    const struct store *store = world->server->store;
+    struct toy *toy = toy_new(world);
+    struct store_iter allocs;
+    const char *alloc_id;
+
+    run->job = job_new_service(world, "web", 1, "a", "null");
+    team->name = run->job->namespace = run->opt.namespace = stop->opt.namespace = "team";
+    stop->job_id = "web";
+    nm_list_push(nm_arena_of(upsert), &upsert->namespaces, team);
+    nm_strings_push(nm_arena_of(delete), &delete->namespaces, "team");
+    member_announce(world->server, "18");
+    world_call(world, RPC_namespace_upsert, upsert);
+    world_call(world, RPC_job_register, run);
+    world_advance(world, 2 * NM_SECOND);
+    allocs = store_allocs_by_job(store, "team", "web");
+    alloc_id = nm_arena_str(nm_arena_of(run), store_next_alloc(&allocs)->id);
+    toy->up = false; /* so that the task never ends */
+    world_call(world, RPC_job_deregister, stop);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(alloc_register_service(world, toy, alloc_id, "first"), 1);
+    world_call(world, RPC_namespace_delete, delete);
+    assert_int_equal(store_count(store, STORE_SERVICES), 1);
+    assert_int_equal(alloc_register_service(world, toy, alloc_id, "second"), 2);
+
+    member_announce(world->server, "19");
+    world_call(world, RPC_namespace_upsert, upsert);
+    world_call(world, RPC_namespace_delete, delete);
+    assert_int_equal(alloc_register_service(world, toy, alloc_id, "third"), 0);
+}
+
 static void sentinel_capabilities_wait_for_all_servers(void **state)
 {
     struct world *world = *state;
@@ -255,7 +315,7 @@ static void leader_refuses_an_older_server(void **state)
     member_announce(world->server, "10");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 1);
-    member_announce(world->server, "18");
+    member_announce(world->server, "19");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 2);
 }
@@ -340,6 +400,7 @@ int main(void)
         WORLD_TEST(older_server_gets_an_entry_for_purged_services),
         WORLD_TEST(purge_without_tombstones_needs_ended_tasks),
         WORLD_TEST(start_order_waits_for_servers_that_store_releases),
+        WORLD_TEST(services_end_with_their_namespace_after_the_upgrade),
         ACL_TEST(sentinel_capabilities_wait_for_all_servers),
         WORLD_TEST(quiet_service_is_recorded_after_the_upgrade),
         WORLD_TEST(heartbeat_shows_the_end_of_an_upgrade),
