@@ -415,8 +415,9 @@ static void artifact_on_moved(const struct launcher_answer *answer, void *arg)
         artifact_replace_tree(artifact);
     } else if (answer->code == -EISDIR) {
         artifact_fail_with_answer(artifact, answer,
-                                  "a downloaded file has the name of a folder, and the "
-                                  "client does not delete folders");
+                                  "a downloaded file has the name of a folder, which can "
+                                  "hold data; give the artifact a new destination, or "
+                                  "rename the file at the source");
     } else if (answer->code < 0) {
         artifact_fail_with_answer(artifact, answer,
                                   "cannot move the artifact to its destination");

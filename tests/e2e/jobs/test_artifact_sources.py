@@ -373,6 +373,7 @@ def test_refresh_of_a_repository():
     publish('3', 'b', 'a')
     agent.cli('alloc', 'restart', '-task', 't', alloc)
     fail_unless('has the name of a folder' in job_events(agent, 'j'), 'the event does not name the cause')
+    fail_unless('a new destination' in job_events(agent, 'j'), 'the event does not name the remedy')
     fail_unless(agent.cli('alloc', 'fs', alloc, 't/local/b/file') == '1', 'the folder is lost')
     web.shutdown()
 
