@@ -149,10 +149,12 @@ static int monitor_fail_lost(struct cli *cli, const char *what, const char *kind
     return r;
 }
 
-static bool group_updates_at_once(const json_t *group)
+static bool group_updates_at_once(const json_t *job, const json_t *group)
 {
     const json_t *update = json_member(group, "Update");
 
+    if (nm_streq(json_text(job, "Type"), "sysbatch"))
+        return true;
     return json_is_object(update) && !json_int(update, "MaxParallel") &&
            !json_is_false(json_member(update, "Prefetch"));
 }
@@ -189,8 +191,9 @@ static const json_t *job_find_waiting_alloc(const json_t *job, const json_t *all
     size_t i;
 
     json_array_foreach (json_member(job, "TaskGroups"), i, group) {
-        const json_t *alloc =
-            group_updates_at_once(group) ? group_find_waiting_alloc(group, allocs) : NULL;
+        const json_t *alloc = group_updates_at_once(job, group)
+                                  ? group_find_waiting_alloc(group, allocs)
+                                  : NULL;
 
         if (alloc && !alloc_is_unhealthy(waiting))
             waiting = alloc;
@@ -245,8 +248,8 @@ static int replacements_follow(struct cli *cli, const json_t *job)
     return code;
 }
 
-/* Returns the exit code for the groups with max_parallel = 0, which have no deployment
- * that could fail. */
+/* Returns the exit code for sysbatch jobs and for groups with max_parallel = 0, which
+ * have no deployment that could fail. */
 static int eval_monitor_replacements(struct cli *cli, const json_t *eval,
                                      const json_t *job)
 {
@@ -255,7 +258,7 @@ static int eval_monitor_replacements(struct cli *cli, const json_t *eval,
     int code = 0;
 
     json_array_foreach (json_member(job, "TaskGroups"), i, group)
-        at_once += group_updates_at_once(group);
+        at_once += group_updates_at_once(job, group);
     if (at_once && json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex"))
         code = replacements_follow(cli, job);
     /* The evaluation of a system job can name the deployment of an earlier version. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Downloads the images and artifacts of a new allocation while its predecessor still
- * runs, unless the group has update { prefetch = false }.
+ * runs, unless the group has update { prefetch = false }. A sysbatch job has no update
+ * block and no deadline: its predecessor can run to its end.
  *
  * The servers stop the predecessor when they place its successor. The client postpones
  * this stop until the downloads have succeeded. Failed downloads are repeated until
@@ -113,12 +114,18 @@ static bool alloc_must_migrate(const struct alloc_runner *alloc)
     return alloc->alloc->desired_transition && alloc->alloc->desired_transition->migrate;
 }
 
+static bool alloc_prefetches(const struct alloc_runner *alloc)
+{
+    return jobspec_group_prefetches(alloc->tg) ||
+           nm_streq(alloc->alloc->job->type, "sysbatch");
+}
+
 /* Returns false if the predecessor must stop even without a working successor. */
 static bool alloc_can_keep_predecessor(const struct alloc_runner *alloc)
 {
     const struct alloc_runner *old = alloc_find_replaced(alloc);
 
-    if (!jobspec_group_prefetches(alloc->tg))
+    if (!alloc_prefetches(alloc))
         return false;
     return alloc->alloc->is_prefetching ||
            (old && !old->ending && !alloc_must_migrate(old) &&
@@ -1435,7 +1442,7 @@ static void prefetch_on_deadline(void *arg)
 static void prefetch_attempt(struct alloc_runner *alloc)
 {
     struct alloc_prefetch *prefetch = alloc->prefetch;
-    int64_t deadline_ns = alloc->tg->update->healthy_deadline.ns;
+    int64_t deadline_ns = alloc->tg->update ? alloc->tg->update->healthy_deadline.ns : 0;
 
     if (prefetch->is_rejected)
         prefetch_set_unhealthy(alloc, "The driver rejects the new configuration");
@@ -1474,7 +1481,7 @@ static bool alloc_delays_local_predecessor(const struct alloc_runner *alloc)
         return false;
     /* Unless the job sets prefetch explicitly, prefetching delays only a job update, not
      * a stop that an operator requests. */
-    return alloc->tg->update->prefetch ||
+    return (alloc->tg->update && alloc->tg->update->prefetch) ||
            alloc->alloc->job->version != predecessor->alloc->job->version;
 }
 
@@ -1488,7 +1495,7 @@ static void prefetch_create(struct alloc_runner *alloc)
 
 void alloc_prefetch_start(struct alloc_runner *alloc)
 {
-    if (!jobspec_group_prefetches(alloc->tg) || alloc->prefetch || alloc->ending ||
+    if (!alloc_prefetches(alloc) || alloc->prefetch || alloc->ending ||
         (!alloc->alloc->is_prefetching && !alloc_delays_local_predecessor(alloc)))
         return;
     prefetch_create(alloc);

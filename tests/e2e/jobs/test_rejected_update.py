@@ -91,6 +91,37 @@ def test_old_processes_survive():
     submit('key', UPDATES['key'][1], group={'Name': 'h', 'Update': {'Prefetch': False}})
 
 
+def test_sysbatch_work_survives_on_a_node_that_rejects():
+    (server,), _ = cluster_start(1, 2)
+    good, bad = (node['ID'] for node in server.get('/v1/nodes'))
+    for node, folder in (good, '/tmp'), (bad, 'tmp'):
+        server.cli('node', 'meta', 'apply', '-node-id', node, f'folder={folder}')
+        server.until(lambda: server.get(f'/v1/node/{node}')['Meta'].get('folder'), 'the metadata')
+
+    def run(folder, code):
+        return server.cli('job', 'run', server.job_file(
+            f'job "j" {{\ntype = "sysbatch"\ntask "t" {{\ndriver = "raw_exec"\nconfig {{\ncommand = "/bin/sleep"\nargs = ["600"]\n'
+            f'work_dir = "{folder}"\n}}\n}}\n}}\n'), code=code)
+
+    def wait_for_versions(versions):
+        server.until(lambda: {a['NodeID']: a['JobVersion'] for a in server.allocs('j', 'running')} == versions, f'the versions {versions}')
+
+    run('/', 0)
+    wait_for_versions({good: 0, bad: 0})
+    old = next(a['ID'] for a in server.allocs('j') if a['NodeID'] == bad)
+    # The servers refuse the update if the consent of the other node comes too late.
+    server.until(lambda: run('${meta.folder}', None) and server.get('/v1/job/j')['Version'] == 1, 'the update')
+    wait_for_versions({good: 1, bad: 0})
+    new = next(a['ID'] for a in server.allocs('j') if (a['NodeID'], a['JobVersion']) == (bad, 1))
+    wait_for_event(server, new, 'Alloc Unhealthy')
+    server.until(lambda: [(h['State'], 'must be absolute' in h['Reason']) for h in server.get('/v1/jobs/health?job=j')] == [('degraded', True)],
+                 'the health')
+    server.cli('alloc', 'exec', '-i=false', old, '/bin/true')
+    check_contains(run('${meta.folder}', 1), 'rejected by its node', 'work_dir must be absolute')
+    run('/usr', 0)
+    wait_for_versions({good: 2, bad: 2})
+
+
 def test_launcher_checks_its_policy_before_the_stop():
     os.makedirs('/srv/data', exist_ok=True)
     launcher_allow(folders='/srv/data')
