@@ -571,6 +571,7 @@ static bool placement_try(struct sched_context *context,
         sched_deployment_active(context->deployment) ? context->deployment->id : "";
     struct nm_alloc_metric *failed = placement_find_failure(context, placement);
     struct choice_options options = { .alloc_name = placement->name,
+                                      .is_canary = placement->canary,
                                       .preempt = context->preempt };
     bool is_new = placement->adds || context->starts_again;
     struct node_choice ch;

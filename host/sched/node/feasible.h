@@ -77,6 +77,7 @@ struct group_request {
     /* name of the allocation that is being placed, for per_alloc volumes */
     const char *alloc_name;
     const char *replaces; /* ID of its predecessor, or NULL; for sticky volumes */
+    bool is_canary;       /* see node_ports.keeps_family */
     /* constraints of the group, then of its tasks */
     const struct nm_constraint **constraint;
     size_t n_constraints;

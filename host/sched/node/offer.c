@@ -64,6 +64,7 @@ static const char *offer_load_used(struct offer_state *state)
         state->foreign_ports =
             node_list_foreign_ports(vn, request->job->namespace, state->scratch);
         state->ports.avoided = &state->foreign_ports;
+        state->ports.keeps_family = request->is_canary;
     }
     if (request->has_network && vn->n_stopping &&
         NM_AT(nm_network_resource, request->tg->networks, 0)->reserved_ports.n) {

@@ -548,6 +548,8 @@ static int offer_assign_port(struct ports_offer *offer, const struct nm_port *wa
 {
     const struct nm_node_resources *res = offer->node_ports->node->node_resources;
     const char *alias = nm_empty(want->host_network) ? "default" : want->host_network;
+    bool keeps_family = offer->node_ports->keeps_family && !dynamic;
+    const char *tried = NULL;
     struct nm_error error = { 0 };
     bool cut = false;
 
@@ -566,6 +568,9 @@ static int offer_assign_port(struct ports_offer *offer, const struct nm_port *wa
                 cut = true;
                 continue;
             }
+            if (keeps_family && tried && !strchr(tried, ':') != !strchr(ad->address, ':'))
+                continue;
+            tried = ad->address;
             r = offer_try_address(offer, want, ad->address, dynamic, &error);
             if (r < 0)
                 return nm_fail(reterr, r, "%s", error.what);

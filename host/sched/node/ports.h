@@ -37,6 +37,9 @@ struct node_ports {
     const struct node_ports *avoided;
     /* The used ports without those of stopping allocations, or NULL if they are equal. */
     const struct node_ports *lasting;
+    /* A static port that is in use does not move between IPv4 and IPv6. Otherwise a
+     * canary would keep an address at which its program may not listen. */
+    bool keeps_family;
 };
 
 /* Adds the reserved ports of the node. Returns -EINVAL with Nomad's text if they cannot

@@ -701,6 +701,7 @@ bool selector_choose(struct node_selector *selector, const struct choice_options
     memset(ret, 0, sizeof *ret);
     selector->request.alloc_name = nm_s(options->alloc_name);
     selector->request.replaces = options->replaces;
+    selector->request.is_canary = options->is_canary;
     selector_update_tree(selector);
     if (selector->context->quota && selector->feasible) {
         ret->metric =
@@ -757,6 +758,7 @@ static bool selector_check_node(struct node_selector *selector, uint32_t slot,
     memset(ret, 0, sizeof *ret);
     selector->request.alloc_name = nm_s(options->alloc_name);
     selector->request.replaces = options->replaces;
+    selector->request.is_canary = options->is_canary;
     ret->metric = metric_new(context, selector->set);
     ret->metric->nodes_evaluated = 1;
     reason = options->in_place ? group_request_check_in_place(&selector->request, slot)

@@ -94,7 +94,7 @@ struct choice_options {
     size_t n_penalty;
     const char *preferred; /* id of the node to try first, or NULL */
     const char *replaces;  /* id of the allocation that this one replaces, or NULL */
-    bool preempt;
+    bool preempt, is_canary;
     /* The allocation or its predecessor is on the node of selector_try_node(). The
      * resources of stopping allocations then count as free. */
     bool keeps_node;

@@ -261,6 +261,34 @@ static void port_with_a_successor_is_not_awaited(void **state)
     assert_string_equal(world_run_on_port(world, "b", false), "fd00::1");
 }
 
+/* Runs a version of a job with canaries. Returns the number of new allocations. */
+static uint32_t world_run_with_canary(struct world *world, int64_t memory_mb)
+{
+    struct nm_job *job = job_new_in_network("default", "j", 80, "", false);
+
+    job_add_update(job, 1, 1);
+    job_task(job)->resources->memory_mb = memory_mb;
+    return world_run_job(world, job);
+}
+
+static void canary_keeps_the_address_family(void **state)
+{
+    struct world *world = *state;
+    const struct nm_node_network_resource *network;
+    struct nm_node *node;
+
+    world_add_address(world, "default", false);
+    assert_int_equal(world_run_with_canary(world, 100), 1);
+    assert_int_equal(world_run_with_canary(world, 101), 0);
+    assert_int_equal(world->out.eval->failed_tg_allocs.n, 1);
+
+    node = world_copy_node(world, "n1");
+    network = node->node_resources->node_networks.v[0];
+    NM_AT(nm_node_network_address, network->addresses, 1)->address = "10.9.9.9";
+    world_put_node(world, node);
+    assert_int_equal(world_run_with_canary(world, 102), 1);
+}
+
 static void port_is_held_at_the_second_address(void **state)
 {
     world_add_address(*state, "default", true);
@@ -413,6 +441,7 @@ int main(void)
         WORLD_TEST(second_address_is_free_on_other_nodes),
         WORLD_TEST(stopping_alloc_moves_no_static_port),
         WORLD_TEST(port_with_a_successor_is_not_awaited),
+        WORLD_TEST(canary_keeps_the_address_family),
         WORLD_TEST(port_is_held_at_the_second_address),
         WORLD_TEST(port_is_held_in_other_host_networks),
         WORLD_TEST(offers_keep_no_lists_of_ports),
