@@ -22,6 +22,9 @@ const char *jwt_parse(struct oidc_pool *pool, const char *text, struct jwt *ret)
     header = pool_parse_object(pool, header_text);
     if (!header)
         return NOT_OBJECT;
+    /* RFC 7515, section 4.1.11. This plugin supports no extension. */
+    if (json_object_get(header, "crit"))
+        return "the header of the token requires an unsupported extension (\"crit\")";
     ret->payload = pool_decode_base64url(pool, dot + 1, (size_t)(end - dot - 1)).data;
     if (!ret->payload)
         return NOT_BASE64;

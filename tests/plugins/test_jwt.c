@@ -138,6 +138,19 @@ static void malformed_token_is_rejected(void **state)
     pool_done(&pool);
 }
 
+static void critical_extension_is_rejected(void **state)
+{
+    /* {"alg":"ES256","crit":["x"],"x":1} */
+    static const char text[] =
+        "eyJhbGciOiJFUzI1NiIsImNyaXQiOlsieCJdLCJ4IjoxfQ." BODY "." SIG;
+    struct jwt jwt;
+    const char *reason = jwt_parse(&pool, text, &jwt);
+
+    (void)state;
+    assert_true(reason && strstr(reason, "\"crit\""));
+    pool_done(&pool);
+}
+
 static void claim_must_equal_a_bound_value(void **state)
 {
     static const struct {
@@ -195,6 +208,7 @@ int main(void)
         cmocka_unit_test(eddsa_signature_is_verified),
         cmocka_unit_test(algorithm_confusion_is_rejected),
         cmocka_unit_test(malformed_token_is_rejected),
+        cmocka_unit_test(critical_extension_is_rejected),
         cmocka_unit_test(claim_must_equal_a_bound_value),
         cmocka_unit_test(leeways_are_read_in_seconds),
     };
