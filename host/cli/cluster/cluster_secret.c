@@ -99,13 +99,46 @@ static const char *policy_name_for_pool(struct cli *cli, const char *node_pool)
     return nm_arena_printf(cli->arena, "join-pool-%s", text);
 }
 
-/* Fails if the policy exists with other rules. Replacing it would change the rights of
- * its tokens, and using it would give its rights to new machines. */
+/* Sets *ret to a description of a token or role that names the policy, or to NULL. */
+static int policy_find_holder(struct cli *cli, const char *policy, const char **ret)
+{
+    json_auto_t *tokens = NULL, *roles = NULL;
+    const json_t *role, *link;
+    size_t i, k;
+    int r = cli_get(cli, &tokens,
+                    "/v1/acl/tokens?per_page=1&filter=%%22%s%%22+in+Policies", policy);
+
+    *ret = NULL;
+    if (r == 0)
+        r = cli_get(cli, &roles, "/v1/acl/roles");
+    json_array_foreach (roles, i, role)
+        json_array_foreach (json_member(role, "Policies"), k, link)
+            if (nm_streq(json_text(link, "Name"), policy))
+                *ret = nm_arena_printf(cli->arena, "role %s", json_text(role, "ID"));
+    if (json_array_size(tokens))
+        *ret = nm_arena_printf(cli->arena, "token %s",
+                               json_text(json_array_get(tokens, 0), "AccessorID"));
+    return r;
+}
+
+/* Fails if writing the policy would change the rights of existing tokens: if it has other
+ * rules, or if it is missing and a token or role still names it. */
 static int policy_check_rules(struct cli *cli, const char *policy, const char *rules)
 {
     json_auto_t *existing = NULL;
-    int r = cli_get(cli, &existing, "/v1/acl/policy/%s", policy);
+    const char *holder;
+    /* In this order, the token of a concurrent command is never seen without its policy.
+     */
+    int r = policy_find_holder(cli, policy, &holder);
 
+    if (r < 0)
+        return r;
+    r = cli_get(cli, &existing, "/v1/acl/policy/%s", policy);
+    if (r < 0 && cli->status == 404 && holder)
+        return nm_fail(&cli->err, -EEXIST,
+                       "the %s names the missing ACL policy \"%s\", and would get the "
+                       "right to join. Delete it, or remove the policy from it",
+                       holder, policy);
     if (r < 0)
         return cli->status == 404 ? 0 : r;
     if (nm_streq(json_text(existing, "Rules"), rules))

@@ -552,6 +552,19 @@ def test_join_secret_keeps_foreign_policy(agent):
         check_contains(agent.cli('cluster', 'secret'), 'nomad-join-')
 
 
+def test_join_secret_gives_old_tokens_no_rights(agent):
+    command = 'cluster', 'secret', '-role=server'
+    agent.cli(*command)
+    token, = (each for each in agent.get('/v1/acl/tokens') if each['Policies'] == ['join-server'])
+    role = agent.put('/v1/acl/role', {'Name': 'old', 'Policies': [{'Name': 'join-server'}]})
+    agent.cli('acl', 'policy', 'delete', 'join-server')
+    for kind, holder in ('token', token['AccessorID']), ('role', role['ID']):
+        check_contains(agent.cli(*command, code=1), f'{kind} {holder} names the missing')
+        assert 'join-server' not in [policy['Name'] for policy in agent.get('/v1/acl/policies')]
+        agent.cli('acl', kind, 'delete', holder)
+    check_contains(agent.cli(*command), 'nomad-join-')
+
+
 def test_join_secret_names_servers(agent):
     tokens = agent.get('/v1/acl/tokens')
     check_contains(agent.cli('cluster', 'secret', '-server=https://lb:4646', code=1), 'host:port')
