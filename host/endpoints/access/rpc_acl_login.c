@@ -104,41 +104,57 @@ static const struct nm_value *claims_get_outermost(const struct nm_value *claims
     return claim && claim->type != NM_NULL ? claim : NULL;
 }
 
+/* Fails if the provider has omitted a mapped claim because of its size: each rule that
+ * restricts one of its values would miss the user. The token then has a reference (OpenID
+ * Connect Core, section 5.6.2), or with Entra ID's implicit flow the claim hasgroups. */
+static int claims_check_complete(const nomad_map *mappings, const struct nm_value *claims,
+                                 struct nm_error *reterr)
+{
+    const struct nm_value *references = nm_value_get(claims, "_claim_names");
+    const struct nm_value *flag = nm_value_get(claims, "hasgroups");
+    bool has_groups = (flag && flag->type == NM_BOOL && flag->b) ||
+                      nm_streq(nm_value_get_str(claims, "hasgroups", ""), "true");
+
+    for (uint32_t i = 0; i < mappings->n; i++) {
+        const char *path = mappings->k[i];
+        bool is_referenced = claims_get_outermost(references, path) ||
+                             (has_groups && nm_streq(path + (*path == '/'), "groups"));
+
+        if (is_referenced && !claims_get_outermost(claims, path))
+            return nm_fail_http(
+                reterr, 500,
+                "the provider sent only a reference to the claim \"%s\": an operator "
+                "must limit its values at the provider (in Entra ID, select \"Groups "
+                "assigned to the application\"), or remove its mapping from the auth "
+                "method",
+                path);
+    }
+    return 0;
+}
+
 /* A variable that can satisfy "!=" or "not in" although the real claim does not. */
 struct uncertain_variable {
-    const char *map; /* "value" or "list" */
-    const char *key;
+    const char *key;    /* in the map "value" */
     const char *reason; /* error message for the user */
 };
 
-/* Adds the uncertain variables of one map. A claim can be only a reference (OpenID
- * Connect Core, section 5.6.2), as for more than 200 groups in Entra ID. */
-static void claims_find_uncertain(struct nm_arena *arena, const char *map,
-                                  const nomad_map *mappings,
+/* Adds the variables of ClaimMappings whose claim is a list. */
+static void claims_find_uncertain(struct nm_arena *arena, const nomad_map *mappings,
                                   const struct nm_value *claims, nm_list *uncertain)
 {
-    const struct nm_value *references = nm_value_get(claims, "_claim_names");
-
     for (uint32_t i = 0; i < mappings->n; i++) {
-        const char *path = mappings->k[i], *reason;
-        const struct nm_value *value = claims_get_at_path(claims, path);
+        const struct nm_value *value = claims_get_at_path(claims, mappings->k[i]);
         struct uncertain_variable *variable;
 
-        if (claims_get_outermost(references, path) && !claims_get_outermost(claims, path))
-            reason = nm_arena_printf(
-                arena,
-                "the provider sent only a reference to the claim \"%s\": an operator "
-                "must limit its values at the provider, or change the binding rules",
-                path);
-        else if (nm_streq(map, "value") && value && value->type == NM_LIST)
-            reason = nm_arena_printf(arena,
-                                     "the claim \"%s\" is a list: an operator must move "
-                                     "it to ListClaimMappings of the auth method",
-                                     path);
-        else
+        if (!value || value->type != NM_LIST)
             continue;
         variable = NM_GET(arena, struct uncertain_variable);
-        *variable = (struct uncertain_variable){ map, mappings->v[i], reason };
+        variable->key = mappings->v[i];
+        variable->reason =
+            nm_arena_printf(arena,
+                            "the claim \"%s\" is a list: an operator must move "
+                            "it to ListClaimMappings of the auth method",
+                            mappings->k[i]);
         nm_list_push(arena, uncertain, variable);
     }
 }
@@ -323,9 +339,9 @@ static int binding_rule_check_certain(const struct nm_acl_binding_rule *rule,
     for (uint32_t i = 0; i < uncertain->n; i++) {
         const struct uncertain_variable *variable = uncertain->v[i];
 
-        if ((filter && nm_filter_names_key(filter, variable->map, variable->key)) ||
+        if ((filter && nm_filter_names_key(filter, "value", variable->key)) ||
             strstr(login_trim_variables(arena, rule->bind_name),
-                   nm_arena_printf(arena, "${%s.%s}", variable->map, variable->key)))
+                   nm_arena_printf(arena, "${value.%s}", variable->key)))
             return nm_fail_http(reterr, 500, "%s", variable->reason);
     }
     return 0;
@@ -425,13 +441,12 @@ static int login_make_token(struct endpoint_call *call,
 
     if (config->verbose_logging)
         claims_log("somebody logs in", said);
-    claims_find_uncertain(call->arena, "list", &config->list_claim_mappings, said,
-                          &uncertain);
-    claims_find_uncertain(call->arena, "value", &config->claim_mappings, said,
-                          &uncertain);
+    claims_find_uncertain(call->arena, &config->claim_mappings, said, &uncertain);
     /* An unreadable claim must not count as missing: it would satisfy a selector
      * with "!=" or "not in". */
-    if (claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
+    if (claims_check_complete(&config->list_claim_mappings, said, error) < 0 ||
+        claims_check_complete(&config->claim_mappings, said, error) < 0 ||
+        claims_map_values(call->arena, &config->claim_mappings, said, &claims->value,
                           error) < 0 ||
         claims_map_lists(call->arena, &config->list_claim_mappings, said, &claims->list,
                          error) < 0)

@@ -243,27 +243,43 @@ def test_selectors_see_each_mapped_claim():
         assert answer in ' '.join(output.split()), claims
 
 
-def test_uncertain_claims_fail_only_their_rules():
-    """A reference, or a list in ClaimMappings, fails a login only if a matching rule names its variable, or if no rule matches."""
+def test_omitted_claims_fail_the_login():
+    """Another rule admits the user, but the rule that restricts a group would not match."""
     world, provider = World(), Provider()
     world.auth_method_create('keys', 'JWT', 'value.user == alice', JWKSURL=f'{provider.url}/keys', BoundAudiences=['nomad'],
-                             ClaimMappings={'sub': 'user', '/unit/name': 'unit', 'roles': 'roles'})
+                             ClaimMappings={'sub': 'user', '/unit/name': 'unit'})
+    world.agent.put('/v1/acl/binding-rule', {'AuthMethod': 'keys', 'BindType': 'policy', 'BindName': 'deny', 'Selector': 'guest in list.groups'})
+    admitted, groups = 'Successfully', 'reference to the claim "groups"'
+    for claims, answer in (({'groups': None}, admitted),
+                           ({'groups': None, 'hasgroups': False}, admitted),
+                           ({'groups': ['web'], 'hasgroups': True}, admitted),
+                           ({'groups': None, '_claim_names': {'groups': 'src1'}}, groups),
+                           ({'groups': None, 'hasgroups': True}, groups),
+                           ({'groups': None, 'hasgroups': 'true'}, 'Groups assigned to the application'),
+                           ({'_claim_names': {'unit': 'src1'}}, 'reference to the claim "/unit/name"')):
+        output = world.login('keys', f'-login-token={provider.create_token(sub="alice", **claims)}', code=int(answer != admitted))
+        assert answer in ' '.join(output.split()), claims
+
+
+def test_uncertain_claims_fail_only_their_rules():
+    """A list in ClaimMappings fails a login only if a matching rule names its variable, or if no rule matches."""
+    world, provider = World(), Provider()
+    world.auth_method_create('keys', 'JWT', 'value.user == alice', JWKSURL=f'{provider.url}/keys', BoundAudiences=['nomad'],
+                             ClaimMappings={'sub': 'user', 'roles': 'roles'})
     rule = world.agent.put('/v1/acl/binding-rule', {'AuthMethod': 'keys', 'BindType': 'policy', 'BindName': 'see'})
-    claims = {'groups': None, '_claim_names': {'groups': 'src1', 'unit': 'src1'}, 'roles': ['guest']}
-    admitted, groups, unit = 'Successfully', 'reference to the claim "groups"', 'reference to the claim "/unit/name"'
-    for user, selector, name, answer in (('alice', 'web in list.groups', 'see${value.unit}', admitted),
+    admitted, refused = 'Successfully', '"roles" is a list'
+    for user, selector, name, answer in (('alice', 'guest in list.groups', 'see${value.roles}', admitted),
                                          ('alice', 'admin in value.roles', 'see', admitted),
-                                         ('alice', 'value.groups != "list.groups" and list.unit is empty', 'see', admitted),
-                                         ('bob', 'web in list.groups', 'see', groups),
-                                         ('alice', 'value.user != bob and not guest in list["groups"]', 'see', groups),
-                                         ('alice', 'all "/list/groups" as group { group != guest }', 'see', groups),
-                                         ('alice', 'all list as name, items { guest not in items }', 'see', groups),
-                                         ('alice', 'value.unit != guests', 'see', unit),
-                                         ('alice', '', 'see${value.unit}', unit),
-                                         ('alice', '', 'see${ value.unit }', unit),
-                                         ('alice', 'guest in value.roles', 'see', '"roles" is a list')):
+                                         ('alice', 'value.user != "value.roles" and list.roles is empty', 'see', admitted),
+                                         ('bob', 'admin in value.roles', 'see', refused),
+                                         ('alice', 'value.user != bob and not admin in value["roles"]', 'see', refused),
+                                         ('alice', '"/value/roles" != guest', 'see', refused),
+                                         ('alice', 'all value as name, item { item != guest }', 'see', refused),
+                                         ('alice', '', 'see${value.roles}', refused),
+                                         ('alice', '', 'see${ value.roles }', refused),
+                                         ('alice', 'guest in value.roles', 'see', refused)):
         world.agent.put(f'/v1/acl/binding-rule/{rule["ID"]}', {**rule, 'Selector': selector, 'BindName': name})
-        output = world.login('keys', f'-login-token={provider.create_token(sub=user, **claims)}', code=int(answer != admitted))
+        output = world.login('keys', f'-login-token={provider.create_token(sub=user, roles=["guest"])}', code=int(answer != admitted))
         assert answer in ' '.join(output.split()), selector
 
 
