@@ -301,6 +301,33 @@ static void host_volume_add(struct client *client, struct rpc_call *call,
     host_volume_reply(call, path, bytes);
 }
 
+/* Returns an allocation whose tasks can still use the volume, or NULL. If
+ * `stopped_in` is not NULL, only stopped allocations of this namespace count. */
+static const struct alloc_runner *host_volume_find_user(const struct client *client,
+                                                        const char *name,
+                                                        const char *stopped_in)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *alloc = iter.val;
+
+        if (alloc->phase >= ALLOC_DEAD || !alloc->tg)
+            continue;
+        if (stopped_in && (!(alloc->forgotten || alloc_is_stopped_by_servers(alloc)) ||
+                           !nm_streq(alloc->alloc->namespace, stopped_in)))
+            continue;
+        for (uint32_t k = 0; k < alloc->tg->volumes.n; k++) {
+            const struct nm_volume_request *request = alloc->tg->volumes.v[k];
+
+            if (!nm_streq(request->type, "csi") &&
+                nm_streq(host_volume_source_name(alloc->alloc, request, arena), name))
+                return alloc;
+        }
+    }
+    return NULL;
+}
+
 /* Returns true if the request is valid and the volume does not exist yet. Otherwise
  * answers the call and returns false. */
 static bool host_volume_check_new(struct client *client, struct rpc_call *call)
@@ -308,6 +335,7 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     const struct nm_client_host_volume_request *rq = call->req;
     struct client_volume *volume;
     const struct nm_client_host_volume_config *other;
+    const struct alloc_runner *user;
 
     host_volumes_load(client);
     if (!nm_is_uuid(rq->id) || nm_empty(rq->name)) {
@@ -325,9 +353,16 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
         return false;
     }
     other = host_volumes_find(client, rq->name);
+    /* Its poststop task can belong to a deleted namespace of the same name. */
+    user = host_volume_find_user(client, rq->name, rq->namespace);
     if (other)
         call_refuse(call, 500, "this node already has a host volume \"%s\"", rq->name);
-    return !other;
+    else if (user)
+        call_refuse(call, 500,
+                    "the stopping allocation %s could mount the new volume \"%s\": try "
+                    "again when its tasks have ended, or choose another name",
+                    user->id, rq->name);
+    return !other && !user;
 }
 
 static void host_volume_on_folder_created(const struct launcher_answer *answer, void *arg)
@@ -575,28 +610,6 @@ const char *host_volume_source_name(const struct nm_alloc *alloc,
                : request->source;
 }
 
-/* Returns an allocation whose tasks can still use the volume, or NULL. */
-static const struct alloc_runner *host_volume_find_user(const struct client *client,
-                                                        const char *name)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        const struct alloc_runner *alloc = iter.val;
-
-        if (alloc->phase >= ALLOC_DEAD || !alloc->tg)
-            continue;
-        for (uint32_t k = 0; k < alloc->tg->volumes.n; k++) {
-            const struct nm_volume_request *request = alloc->tg->volumes.v[k];
-
-            if (!nm_streq(request->type, "csi") &&
-                nm_streq(host_volume_source_name(alloc->alloc, request, arena), name))
-                return alloc;
-        }
-    }
-    return NULL;
-}
-
 /* A request that waits for purged allocations, whose volumes the servers do not know. */
 struct host_volumes_deletion {
     struct client *client;
@@ -611,7 +624,7 @@ static void deletion_continue(void *arg)
     struct host_volumes_deletion *deletion = arg;
     struct client *client = deletion->client;
     const struct nm_client_host_volume_request *request = deletion->call->req;
-    const struct alloc_runner *user = host_volume_find_user(client, request->name);
+    const struct alloc_runner *user = host_volume_find_user(client, request->name, NULL);
 
     if (client->stopping) {
         call_refuse(deletion->call, 500, "the agent of the node is stopping: try again");

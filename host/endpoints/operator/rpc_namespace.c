@@ -434,7 +434,13 @@ static void uses_add(struct endpoint_call *call, enum store_table table, const c
                      const char *name, nomad_strings *uses)
 {
     nomad_strings found = fsm_list_uses(endpoint_store(call), table, name, call->arena);
+    struct store_iter volumes =
+        store_scan(endpoint_store(call), STORE_BY_HOST_VOLUMES, 1, name, NULL, NULL);
 
+    /* A later namespace of this name would share them with tasks that are still stopping.
+     * The state machine lacks this rule, because it replays older entries. */
+    if (table == STORE_NAMESPACES && store_next(&volumes))
+        nm_strings_push(call->arena, &found, "host volumes associated with it");
     for (uint32_t i = 0; i < found.n; i++)
         nm_strings_push(
             call->arena, uses,

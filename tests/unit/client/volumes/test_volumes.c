@@ -343,6 +343,7 @@ static void host_volume_send(struct world *world, enum rpc_method_id method, int
 
     request->id = "31111111-0000-4000-8000-000000000003";
     request->name = "data[0]";
+    request->namespace = "default";
     request->host_path = "/tmp";
     *result = UNANSWERED;
     rpc_local(world->serve, method, request, on_host_volume_answer, result);
@@ -377,6 +378,35 @@ static void host_volume_is_deleted_after_its_purged_user(void **state)
     UNTIL(world, !host_volumes_find(world->client, "data[0]"));
     user = client_alloc(world->client, ALLOC_2);
     assert_true(!user || user->phase >= ALLOC_DEAD);
+    UNTIL(world, result == 0);
+}
+
+/* The namespace of the purged allocation can have a new owner by now. */
+static void new_host_volume_waits_for_a_poststop_task(void **state)
+{
+    struct world *world = *state;
+    const struct alloc_runner *user;
+    int result;
+
+    world_start_client(world);
+    world_put_alloc(
+        world,
+        alloc_new(ALLOC_2, "service",
+                  "{\"Name\":\"g\",\"Count\":1,\"Volumes\":{\"v\":{\"Type\":\"host\","
+                  "\"Source\":\"data\",\"PerAlloc\":true}},"
+                  "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}},"
+                  "{\"Name\":\"last\",\"Driver\":\"fake\",\"Config\":{},"
+                  "\"Lifecycle\":{\"Hook\":\"poststop\"}}]}"));
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
+    world_remove_alloc(world, ALLOC_2);
+    UNTIL(world, fake_task_find("last"));
+    host_volume_send(world, RPC_client_host_volume_register, &result);
+    UNTIL(world, result != UNANSWERED);
+    assert_int_equal(result, -1);
+    fake_task_end(fake_task_find("last"), 0, 0);
+    UNTIL(world,
+          !(user = client_alloc(world->client, ALLOC_2)) || user->phase >= ALLOC_DEAD);
+    host_volume_send(world, RPC_client_host_volume_register, &result);
     UNTIL(world, result == 0);
 }
 
@@ -469,6 +499,7 @@ int main(void)
         WORLD_TEST(servers_learn_that_a_volume_is_in_use),
         WORLD_TEST(volume_of_a_running_task_is_not_detached),
         WORLD_TEST(host_volume_is_deleted_after_its_purged_user),
+        WORLD_TEST(new_host_volume_waits_for_a_poststop_task),
         WORLD_TEST(host_volume_of_a_running_task_is_kept),
         cmocka_unit_test(job_cannot_drop_mount_flags),
         WORLD_TEST(silent_storage_plugin_follows_its_restart_policy),
