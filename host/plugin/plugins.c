@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/logging/log.h"
+#include "base/text/join.h"
 #include "base/text/strings.h"
 #include "base/destination.h"
 #include "base/request_limits.h"
@@ -741,6 +742,18 @@ const char *plugin_fact(const struct plugin *plugin, enum plugin_fact fact)
     return nm_s(nm_map_value(&plugin->facts, keys[fact]));
 }
 
+/* Returns the texts of a list, separated by commas, or `dflt` if it has none. */
+static const char *setting_join_list(const struct nm_value *list, const char *dflt,
+                                     struct nm_arena *arena)
+{
+    nomad_strings texts = { 0 };
+
+    for (size_t i = 0; i < list->n; i++)
+        if (list->v[i]->type == NM_STRING)
+            nm_strings_push(arena, &texts, list->v[i]->s);
+    return texts.n ? nm_strings_join(arena, &texts, ",") : dflt;
+}
+
 const char *plugin_setting(const struct plugin *plugin, const char *name,
                            const char *dflt, struct nm_arena *arena)
 {
@@ -753,6 +766,8 @@ const char *plugin_setting(const struct plugin *plugin, const char *name,
     value = nm_value_get(value, name) && nm_value_get(value, name)->type == NM_BOOL
                 ? nm_value_str(arena, nm_value_get(value, name)->b ? "true" : "false")
                 : nm_value_get(value, name);
+    if (value && value->type == NM_LIST)
+        return setting_join_list(value, dflt, arena);
     return value && value->type == NM_STRING ? value->s : dflt;
 }
 

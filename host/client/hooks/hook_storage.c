@@ -176,6 +176,34 @@ static void storage_add_mount(struct nm_arena *arena, nm_list *mounts, const cha
     nm_list_push(arena, mounts, mount);
 }
 
+/* Returns true if the task can have the node's /dev and the mounted volumes. A hardened
+ * client allows this for the namespaces that a container engine lets control the node. */
+static bool storage_task_is_trusted(const struct task_runner *task)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct client *client = task->alloc->client;
+    const char *job_ns = task->alloc->alloc->namespace;
+    const struct plugin *driver;
+    bool has_list = false;
+
+    if (!client_is_hardened(client))
+        return true;
+    for (size_t i = 0; (driver = plugins_configured(client->plugins, NOMAD_DRIVER, i));
+         i++) {
+        const char *listed = plugin_setting(driver, "privileged_namespaces", "", arena);
+
+        /* The list of a driver without mounts can concern other machines. */
+        if (!plugin_is_described(driver) ||
+            (plugin_driver_flags(driver) & NOMAD_NO_MOUNTS))
+            continue;
+        if (option_list_has(listed, "*", 1) ||
+            option_list_has(listed, job_ns, strlen(job_ns)))
+            return true;
+        has_list |= !nm_empty(listed);
+    }
+    return !has_list && nm_streq(job_ns, "default");
+}
+
 int hook_storage_check(const struct task_runner *task, struct nm_error *reterr)
 {
     const struct nm_task_csi_plugin_config *config = storage_config(task);
@@ -183,6 +211,13 @@ int hook_storage_check(const struct task_runner *task, struct nm_error *reterr)
     if (config && (strchr(config->id, '/') || config->id[0] == '.'))
         return nm_fail(reterr, NM_EINVALID, "'%s' is not a valid ID of a storage plugin",
                        config->id);
+    if (config && !nm_streq(config->type, "controller") &&
+        !storage_task_sees_node(task) && !storage_task_is_trusted(task))
+        return nm_fail(reterr, -EPERM,
+                       "a csi_plugin of the type \"%s\" can write the node's /dev and "
+                       "volumes: add the namespace \"%s\" to privileged_namespaces of "
+                       "the agent's plugin for containers",
+                       config->type, task->alloc->alloc->namespace);
     return 0;
 }
 
@@ -195,7 +230,8 @@ void hook_storage_add_mounts(const struct task_runner *task, struct nm_arena *ar
                       storage_config(task)->mount_dir, "bidirectional");
     storage_add_mount(arena, mounts, storage_mount_root(task, arena),
                       storage_path_in_task(task, arena), "bidirectional");
-    storage_add_mount(arena, mounts, "/dev", "/dev", "private");
+    if (storage_task_is_trusted(task)) /* A controller also works without devices. */
+        storage_add_mount(arena, mounts, "/dev", "/dev", "private");
 }
 
 void hook_storage_env(const struct task_runner *task, struct nm_arena *arena,

@@ -191,3 +191,31 @@ def test_podman_creates_the_user_namespace():
     check_contains(failure_read(agent, 'auto'), 'Exit Code: 7')
     check_equal((agent.data / 'alloc' / agent.allocs('auto')[0]['ID'] / 't/local/file').stat().st_uid, 500000)
     check_contains(failure_read(agent, 'options'), 'not supported')
+
+
+def test_storage_plugin_needs_a_privileged_namespace():
+    """A controller runs in each namespace, but without the node's /dev."""
+    engine_start('docker')
+    agent = agent_create(False, 'plugin "docker" {\n config {\n privileged_namespaces = ["other", "storage"]\n}\n}').start()
+    agent.cli('namespace', 'apply', 'storage')
+    for namespace, kind, result in (('default', 'node', 'privileged_namespaces'), ('default', 'monolith', 'privileged_namespaces'),
+                                    ('default', 'controller', 'Exit Code: 7'), ('storage', 'node', 'Exit Code: 8')):
+        name = f'{namespace}-{kind}'
+        task = task_text('t', 'docker', f'test $(busybox stat -c %d /dev) = {os.stat("/dev").st_dev} && exit 8; exit 7', IMAGE,
+                         f'csi_plugin {{\n id = "{name}"\n type = "{kind}"\n mount_dir = "/csi"\n}}')
+        agent.cli('job', 'run', '-detach', f'-namespace={namespace}', agent.job_file(
+            f'job "{name}" {{\n group "g" {{\n restart {{\n attempts = 0\n mode = "fail"\n}}\n{task}}}\n}}'))
+        path = f'/v1/job/{name}/allocations?namespace={namespace}'
+        failed = agent.until(lambda: [alloc for alloc in agent.get(path) if alloc['ClientStatus'] == 'failed'], f'the end of {name}')
+        check_contains(str(failed[0]['TaskStates']), result)
+
+
+def test_namespace_with_host_volume_is_not_deleted():
+    """Otherwise its poststop tasks could mount the volume after another team has got the name."""
+    agent = agent_create(False).start()
+    agent.cli('namespace', 'apply', 'team')
+    agent.cli('volume', 'create', agent.job_file('type = "host"\n name = "data"\n namespace = "team"\n plugin_id = "mkdir"\n'))
+    check_contains(agent.cli('namespace', 'delete', 'team', code=1), 'has host volumes')
+    (volume,) = agent.get('/v1/volumes?type=host&namespace=team')
+    agent.cli('volume', 'delete', '-type=host', '-namespace=team', volume['ID'])
+    agent.cli('namespace', 'delete', 'team')
