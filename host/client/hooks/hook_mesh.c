@@ -8,7 +8,8 @@
  *                                     '----- or does not respond: retry
  *
  * The other tasks of the group wait until a sidecar accepts connections, because their
- * first connections would fail otherwise. */
+ * first connections would fail otherwise. Afterward the client keeps sending requests to
+ * the readiness socket, because the kernel accepts connections for a proxy that hangs. */
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -30,6 +31,9 @@
 #define READY_INTERVAL (100 * NM_MILLISECOND)
 /* Envoy waits 15 s for its configuration before it starts without one. */
 #define READY_TIMEOUT (20 * NM_SECOND)
+/* Interval for asking a ready proxy whether it still answers. */
+#define ALIVE_INTERVAL (2 * NM_SECOND)
+#define SILENT_SECONDS_MAX 5
 #define SOCKETS_MAX 4
 
 struct mesh_hook {
@@ -38,7 +42,7 @@ struct mesh_hook {
     bool hook;
     struct catalog_call *call;
     struct change_wait wait; /* for the service or its credential */
-    struct nm_timer timer;   /* retries the request, or asks whether the proxy is ready */
+    struct nm_timer timer;   /* retries the request */
     unsigned failures;
     bool failure_reported;
     unsigned writing; /* number of files and sockets that are still being created */
@@ -46,7 +50,11 @@ struct mesh_hook {
     struct nm_arena *arena; /* owns env */
     nomad_map env;
     struct network_relay *relays[SOCKETS_MAX];
-    struct net_conn *probe;       /* asks the proxy whether it is ready */
+    struct net_conn *probe; /* asks the proxy whether it is ready */
+    struct nm_timer probe_timer;
+    /* The wait of `probe`. It counts timer calls, so a stalled agent adds only one. */
+    unsigned silent_seconds;
+    bool has_answered; /* the current process of the proxy has answered a probe */
     struct net_task_share *share; /* limits the blocked relays of earlier probes */
     int64_t ready_until_ns; /* monotonic; 0: the group does not wait for this task */
 };
@@ -80,6 +88,14 @@ static bool task_is_sidecar_proxy(const struct task_runner *task)
            config->sidecar && nm_streq(config->hook, "prestart");
 }
 
+static bool alloc_has_unstarted_main_task(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (!alloc->tasks[i]->task->lifecycle && !alloc->tasks[i]->started_ns)
+            return true;
+    return false;
+}
+
 static bool task_needs_denied_api(const struct task_runner *task, struct nm_arena *arena)
 {
     const struct alloc_runner *alloc = task->alloc;
@@ -108,6 +124,7 @@ static void mesh_free_requests(struct mesh_hook *hook)
     ready_probe_close(hook);
     change_wait_cancel(&hook->wait);
     env_timer_cancel(client->env, &hook->timer);
+    env_timer_cancel(client->env, &hook->probe_timer);
 }
 
 static void mesh_reset(struct mesh_hook *hook)
@@ -120,6 +137,7 @@ static void mesh_reset(struct mesh_hook *hook)
     hook->env = (nomad_map){ 0 };
     hook->err = (struct nm_error){ 0 };
     hook->failures = 0;
+    hook->has_answered = false;
 }
 
 /* ---- files and sockets ------------------------------------------------------------- */
@@ -348,7 +366,7 @@ static void mesh_request(void *arg)
 }
 
 /* ---- readiness --------------------------------------------------------------------- */
-static void ready_probe_start(void *arg);
+static void ready_on_timer(void *arg);
 
 static void ready_finish(struct mesh_hook *hook)
 {
@@ -356,38 +374,32 @@ static void ready_finish(struct mesh_hook *hook)
     alloc_runner_changed(hook->task->alloc);
 }
 
-static void ready_probe_retry(struct mesh_hook *hook)
+static void ready_schedule(struct mesh_hook *hook)
 {
-    struct client *client = hook->task->alloc->client;
+    int64_t pause_ns = hook->ready_until_ns ? READY_INTERVAL : ALIVE_INTERVAL;
 
-    if (env_mono(client->env) < hook->ready_until_ns) {
-        env_timer(client->env, &hook->timer, READY_INTERVAL, ready_probe_start, hook);
-        return;
-    }
-    task_runner_message(
-        hook->task, "Service mesh",
-        "The proxy does not report that it accepts connections. The other "
-        "tasks start nevertheless");
-    ready_finish(hook);
+    env_timer(hook->task->alloc->client->env, &hook->probe_timer,
+              hook->probe ? NM_SECOND : pause_ns, ready_on_timer, hook);
 }
 
 static void ready_probe_end(struct mesh_hook *hook, bool is_ready)
 {
     ready_probe_close(hook);
-    env_timer_cancel(hook->task->alloc->client->env, &hook->timer);
-    if (!hook->ready_until_ns)
-        return;
-    if (is_ready)
+    proxy_set_silent(hook->task, false);
+    if (is_ready && hook->ready_until_ns)
         ready_finish(hook);
-    else
-        ready_probe_retry(hook);
+    ready_schedule(hook);
 }
 
-static void ready_on_data(struct net_conn *conn, struct nm_buf *in, void *hook)
+static void ready_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
+    struct mesh_hook *hook = arg;
+
     (void)conn;
-    if (in->n >= strlen("HTTP/1.1 200"))
-        ready_probe_end(hook, !memcmp(in->p + strlen("HTTP/1.1"), " 200", 4));
+    if (in->n < strlen("HTTP/1.1 200"))
+        return;
+    hook->has_answered = true;
+    ready_probe_end(hook, !memcmp(in->p + strlen("HTTP/1.1"), " 200", 4));
 }
 
 static void ready_on_closed(struct net_conn *conn, int error, void *hook)
@@ -396,11 +408,6 @@ static void ready_on_closed(struct net_conn *conn, int error, void *hook)
     (void)error;
     if (hook)
         ready_probe_end(hook, false);
-}
-
-static void ready_on_timeout(void *hook)
-{
-    ready_probe_end(hook, false);
 }
 
 static const struct net_conn_ops ready_ops = { ready_on_data, NULL, ready_on_closed };
@@ -413,33 +420,58 @@ static void ready_probe_close(struct mesh_hook *hook)
     net_close(nm_take(&hook->probe));
 }
 
-static void ready_probe_start(void *arg)
+/* Sends a request. A failed connection proves nothing, because each task of the group can
+ * delete the socket. After the start, the path is not /ready: a proxy can forward that
+ * path to a thread that carries no traffic. */
+static void ready_probe_start(struct mesh_hook *hook)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct mesh_hook *hook = arg;
     const char *path =
         nm_arena_printf(arena, "alloc/tmp/%s", ready_socket_name(hook->task, arena));
-    static const char request[] = "GET /ready HTTP/1.1\r\nHost: proxy\r\n\r\n";
+    const char *request = hook->ready_until_ns
+                              ? "GET /ready HTTP/1.1\r\nHost: proxy\r\n\r\n"
+                              : "GET / HTTP/1.1\r\nHost: proxy\r\n\r\n";
     struct client *client = hook->task->alloc->client;
     /* Tasks can replace the socket by a link to any socket of the node. */
     _cleanup_close_ int file =
         alloc_open_file(hook->task->alloc, path, O_PATH | O_NOFOLLOW, "open", NM_UNREAD);
     int fd = file < 0 ? file : net_task_connect(hook->share, file);
 
-    if (fd < 0) {
-        ready_probe_retry(hook);
+    if (fd < 0)
         return;
-    }
+    hook->silent_seconds = 0;
     hook->probe = net_open_fd(client->o.loop, fd);
     net_start(hook->probe, &ready_ops, hook);
     net_write(hook->probe, request, strlen(request));
-    env_timer(client->env, &hook->timer, READY_INTERVAL * 10, ready_on_timeout, hook);
+}
+
+/* An unanswered probe stays open, so that probes cannot fill the socket's backlog. */
+static void ready_on_timer(void *arg)
+{
+    struct mesh_hook *hook = arg;
+    struct nm_env *env = hook->task->alloc->client->env;
+
+    if (hook->ready_until_ns && env_mono(env) >= hook->ready_until_ns) {
+        task_runner_message(hook->task, "Service mesh",
+                            "The proxy does not report that it accepts connections. The "
+                            "other tasks start nevertheless");
+        ready_finish(hook);
+    }
+    if (!hook->probe)
+        ready_probe_start(hook);
+    else if (++hook->silent_seconds >= SILENT_SECONDS_MAX &&
+             (hook->has_answered ||
+              env_now(env) - hook->task->started_ns >= READY_TIMEOUT))
+        proxy_set_silent(hook->task, true);
+    ready_schedule(hook);
 }
 
 bool task_proxy_is_starting(const struct task_runner *task)
 {
     const struct mesh_hook *hook = task->hook_data[HOOK_mesh];
 
+    if (task->st == TASK_RECOVERING)
+        return task_is_sidecar_proxy(task) && alloc_has_unstarted_main_task(task->alloc);
     return hook && hook->ready_until_ns;
 }
 
@@ -499,21 +531,31 @@ void hook_mesh_cancel(struct task_runner *task)
     task_runner_hook_end(task, &error);
 }
 
-/* Opens the sockets again after a restart of the agent. */
+/* Opens the sockets again after a restart of the agent, and continues the wait of the
+ * other tasks. */
 void hook_mesh_recovered(struct task_runner *task)
 {
-    if (task_mesh_service(task) && !task->hook_data[HOOK_proxy])
-        mesh_request(mesh_get(task));
+    struct mesh_hook *hook;
+
+    if (!task_mesh_service(task))
+        return;
+    hook = mesh_get(task);
+    if (task_is_sidecar_proxy(task) && alloc_has_unstarted_main_task(task->alloc))
+        hook->ready_until_ns = INT64_MAX;
+    if (!task->hook_data[HOOK_proxy])
+        mesh_request(hook);
 }
 
 void hook_mesh_running(struct task_runner *task)
 {
     struct mesh_hook *hook = task->hook_data[HOOK_mesh];
 
-    if (!hook || hook->ready_until_ns != INT64_MAX)
+    if (!hook || (!hook->ready_until_ns && !task_is_sidecar_proxy(task)))
         return;
-    hook->ready_until_ns = env_mono(task->alloc->client->env) + READY_TIMEOUT;
-    ready_probe_start(hook);
+    proxy_set_silent(task, false);
+    if (hook->ready_until_ns)
+        hook->ready_until_ns = env_mono(task->alloc->client->env) + READY_TIMEOUT;
+    ready_on_timer(hook);
 }
 
 void hook_mesh_stop(struct task_runner *task)

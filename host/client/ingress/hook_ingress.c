@@ -66,6 +66,7 @@ struct ingress_hook {
     uint64_t index;        /* index of the last answer of Ingress.View */
     uint64_t loaded_index; /* index of the last answer that the proxy has loaded */
     struct nm_timer outdated_timer;    /* runs while loaded_index differs from index */
+    struct marker_watch *following;    /* notices if the proxy stops answering */
     struct ingress_input *placeholder; /* at most one certificate, for no host */
     struct ingress_input *own_certificates; /* of the last answer, or NULL */
     struct mesh_certificate **certificates; /* sorted by host */
@@ -190,11 +191,19 @@ static void ingress_continue_release(struct ingress_hook *in)
         ingress_release_ports(in);
 }
 
+static void ingress_stop_following(struct ingress_hook *in)
+{
+    marker_watch_free(nm_take(&in->following));
+    proxy_set_silent(in->task, false);
+}
+
 static void ingress_file_on_loaded(void *arg)
 {
     struct ingress_file *file = arg;
 
-    marker_watch_free(nm_take(&file->loading));
+    ingress_stop_following(file->ingress);
+    file->ingress->following = nm_take(&file->loading);
+    marker_watch_follow(file->ingress->following);
     file->is_loaded = true;
     ingress_update_loaded_index(file->ingress);
     ingress_continue_release(file->ingress);
@@ -633,6 +642,7 @@ void hook_ingress_start(struct task_runner *task)
     struct ingress_hook *in = ingress_get(task);
 
     if (in) { /* the task restarts: its previous process has exited */
+        ingress_stop_following(in);
         ingress_cancel_release(in);
         handover_free(nm_take(&in->handover));
     }
@@ -678,6 +688,7 @@ bool hook_ingress_defers_stop(struct task_runner *task)
 
     if (!in)
         return false;
+    ingress_stop_following(in);
     ingress_cancel_release(in);
     if (!in->handover && !task->stop_tries)
         in->handover = handover_new(task);
@@ -697,6 +708,7 @@ void hook_ingress_stop(struct task_runner *task)
     mesh_call_cancel(task, &in->collect);
     env_timer_cancel(task->alloc->client->env, &in->outdated_timer);
     task->has_outdated_routes = false;
+    marker_watch_free(in->following);
     ingress_cancel_release(in);
     handover_free(in->handover);
     free(in->acme_host);

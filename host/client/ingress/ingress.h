@@ -4,7 +4,7 @@
  *
  *   hook_ingress.c ..... follows routes and certificates for a task with ingress_plugin
  *   plugin_input.c ..... converts them for the proxy plugin, which returns the files
- *   marker.c ........... finds out whether the proxy has loaded them
+ *   marker.c ........... finds out whether the proxy has loaded them, and still answers
  *   acme_watch.c ....... finds the hosts for which it has no valid certificate
  *   drain.c ............ keeps an instance running until no proxy has routes to it
  *   handover.c ......... lets connections wait while a proxy is replaced */
@@ -65,6 +65,9 @@ const char *marker_make_host(struct nm_arena *arena, const char *id);
 struct marker_watch *marker_watch_new(struct task_runner *task,
                                       const struct marker_query *query,
                                       void (*seen)(void *arg), void *arg);
+/* Continues a watch that is calling `seen`, instead of freeing it. The watch repeats its
+ * request at the address that has answered, and calls proxy_set_silent(). */
+void marker_watch_follow(struct marker_watch *watch);
 void marker_watch_free(struct marker_watch *watch); /* ignores NULL */
 
 /* ---- acme_watch.c ------------------------------------------------------------------ */

@@ -18,6 +18,8 @@
  */
 #define QUICK_REQUESTS_MAX 300
 #define SLOW_PAUSE_NS (5 * NM_SECOND)
+/* Interval for asking a proxy that has loaded its routes whether it still answers. */
+#define FOLLOW_PAUSE_NS (2 * NM_SECOND)
 #define REQUEST_TIMEOUT_NS (5 * NM_SECOND)
 
 struct marker_target {
@@ -30,10 +32,12 @@ struct marker_target {
 
 struct marker_watch {
     struct client *client;
+    struct task_runner *task;
     struct nm_arena *arena; /* contains this object */
     struct nm_service_check *request;
     int64_t port;
     struct marker_target targets[2];
+    struct marker_target *answering; /* the target that has returned the marker */
     void (*seen)(void *arg);
     void (*missed)(void *arg);
     void *arg;
@@ -49,6 +53,7 @@ static void marker_on_answer(const struct probe_result *result, void *arg)
 
     target->probe = NULL;
     if (is_tls ? result->code != 0 : result->code == NOMAD_PROXY_MARKER_STATUS) {
+        watch->answering = target;
         watch->seen(watch->arg);
         return;
     }
@@ -106,6 +111,7 @@ struct marker_watch *marker_watch_new(struct task_runner *task,
     struct marker_watch *watch = NM_GET(arena, struct marker_watch);
 
     *watch = (struct marker_watch){ .client = task->alloc->client,
+                                    .task = task,
                                     .arena = arena,
                                     .seen = seen,
                                     .missed = query->missed,
@@ -128,14 +134,64 @@ struct marker_watch *marker_watch_new(struct task_runner *task,
     return watch;
 }
 
+static void marker_cancel_requests(struct marker_watch *watch)
+{
+    for (size_t i = 0; i < NM_COUNT(watch->targets); i++) {
+        env_timer_cancel(watch->client->env, &watch->targets[i].pause);
+        if (watch->targets[i].probe)
+            probe_cancel(nm_take(&watch->targets[i].probe));
+    }
+}
+
+/* Returns true if a check of the job already needs an answer from the proxy. */
+static bool group_checks_http_port(const struct nm_task_group *group)
+{
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+
+        for (uint32_t k = 0; k < service->checks.n; k++)
+            if (nm_streq(service->port_label, "http") &&
+                nm_streq(NM_AT(nm_service_check, service->checks, k)->type, "http"))
+                return true;
+    }
+    return false;
+}
+
+static void follow_on_answer(const struct probe_result *result, void *arg)
+{
+    struct marker_watch *watch = arg;
+
+    watch->answering->probe = NULL;
+    marker_watch_follow(watch);
+    proxy_set_silent(watch->task, !result->code);
+}
+
+static void follow_send_request(void *arg)
+{
+    struct marker_watch *watch = arg;
+    struct marker_target *target = watch->answering;
+
+    /* Further requests would only fill the access log of the proxy. */
+    if (group_checks_http_port(watch->task->alloc->tg)) {
+        marker_watch_follow(watch);
+        proxy_set_silent(watch->task, false);
+        return;
+    }
+    target->probe = probe_start(watch->client, NULL, watch->request, target->address,
+                                watch->port, follow_on_answer, watch);
+}
+
+void marker_watch_follow(struct marker_watch *watch)
+{
+    marker_cancel_requests(watch);
+    env_timer(watch->client->env, &watch->answering->pause, FOLLOW_PAUSE_NS,
+              follow_send_request, watch);
+}
+
 void marker_watch_free(struct marker_watch *watch)
 {
     if (!watch)
         return;
-    for (size_t i = 0; i < NM_COUNT(watch->targets); i++) {
-        env_timer_cancel(watch->client->env, &watch->targets[i].pause);
-        if (watch->targets[i].probe)
-            probe_cancel(watch->targets[i].probe);
-    }
+    marker_cancel_requests(watch);
     nm_arena_free(watch->arena);
 }

@@ -26,6 +26,14 @@ struct plugin *alloc_find_ingress_plugin(const struct alloc_runner *alloc)
     return block ? proxy_plugin_find(alloc->client, block->type) : NULL;
 }
 
+static bool alloc_has_silent_proxy(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->task->ingress_plugin && proxy_is_silent(alloc->tasks[i]))
+            return true;
+    return false;
+}
+
 static bool alloc_has_outdated_proxy(const struct alloc_runner *alloc)
 {
     for (size_t i = 0; i < alloc->tasks_n; i++)
@@ -74,6 +82,9 @@ registration_get_ingress_health(const struct services_registration *registration
 
     if (!registration_get_role(registration))
         return NULL;
+    if (!registration->service->ingress.n &&
+        alloc_has_silent_proxy(registration->services->alloc))
+        return "failing";
     if (!registration_has_running_task(registration)) {
         if (!registration_has_draining_task(registration))
             return "failing";

@@ -225,7 +225,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
         const struct task_runner *task = alloc->tasks[i];
 
         if (jobspec_task_find_mesh_service(alloc->tg, task->task) &&
-            !task_runner_accepts_requests(task))
+            (!task_runner_accepts_requests(task) || proxy_is_silent(task)))
             return false;
     }
     return registration_has_running_task(registration);
@@ -387,6 +387,22 @@ void alloc_services_update_proxies(struct alloc_runner *alloc)
     services_update_health(alloc, alloc->services);
     for (size_t i = 0; i < alloc->tasks_n; i++)
         services_update_health(alloc, alloc->tasks[i]->services);
+}
+
+void proxy_set_silent(struct task_runner *task, bool is_silent)
+{
+    if (task->is_silent == is_silent)
+        return;
+    task->is_silent = is_silent;
+    if (proxy_is_silent(task))
+        log_warn(CLIENT_LOG, "a proxy does not answer", "alloc_id", task->alloc->id,
+                 "task", task->task->name, NULL);
+    alloc_runner_changed(task->alloc);
+}
+
+bool proxy_is_silent(const struct task_runner *task)
+{
+    return task->is_silent && task->st == TASK_RUNNING;
 }
 
 /* ---- services of the job ----------------------------------------------------------- */

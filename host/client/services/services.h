@@ -153,6 +153,10 @@ void registration_encode_ingress(struct nm_service_registration *to,
 /* Notifies the servers if an instance in the cluster's own mesh or behind an ingress has
  * become ready for connections, or is no longer ready. (services.c) */
 void alloc_services_update_proxies(struct alloc_runner *alloc);
+/* Records whether the process of a mesh or ingress proxy has stopped answering. This
+ * affects the health of the job, but neither deployments nor restarts. (services.c) */
+void proxy_set_silent(struct task_runner *task, bool is_silent);
+bool proxy_is_silent(const struct task_runner *task);
 /* Removes the service from the servers or its catalog. (services.c) */
 void service_remove(struct services_registration *registration);
 /* Removes the registrations of a group that an earlier run of the agent may have left. */
@@ -261,8 +265,8 @@ void alloc_checks_save(struct alloc_runner *alloc, struct nm_saved_alloc *saved)
 void alloc_checks_load(struct alloc_runner *alloc, const struct nm_saved_alloc *saved);
 /* Adds the results of checks to `ret`, in the form of the API. */
 void alloc_checks_view(struct alloc_runner *alloc, struct nm_arena *to, nm_dict *ret);
-/* Returns a line about a failing check or a refused service, or NULL. The caller frees
- * it. */
+/* Returns a line about a failing check, a silent proxy or a refused service, or NULL. The
+ * caller frees it. */
 char *alloc_find_service_fault(struct alloc_runner *alloc);
 /* Returns the value of nm_alloc.service_states. */
 nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *arena);

@@ -58,7 +58,7 @@ struct task_runner {
     /* saved secrets of its templates (secret_store_saved.c) */
     struct store_memory *store_memory;
     bool has_unsigned_secrets; /* a version that does not sign them has run this task */
-    char *templates_known; /* template versions last applied (template_versions.c) */
+    char *templates_known;     /* template versions last applied (template_versions.c) */
     /* the cost of its templates in their last round, also if that has failed */
     size_t template_cost[TEMPLATE_RESOURCE_COUNT];
     struct task_changes changes;
@@ -96,6 +96,7 @@ struct task_runner {
     bool is_located; /* the program runs elsewhere, at the address in network */
     struct nomad_network network; /* reported by the driver; owned by `run` */
     struct client_services *services;
+    bool is_silent;           /* see proxy_set_silent() */
     bool has_outdated_routes; /* it is a proxy, and has not loaded its routes in time */
     /* The sorted hosts for which this proxy has no valid certificate, and the number of
      * changes of this list. ingress/acme_watch.c owns both. */

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pathlib
+import re
 import shutil
 import signal
 import ssl
@@ -100,6 +101,13 @@ def test_haproxy_serves_routes():
     until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
     until_equal(lambda: signal_and_read(signal.SIGCONT), {'ready'})
     until_equal(lambda: request(8080, 'shop.test'), (200, 'web'))
+
+    # Without such a check in the job, the client sends requests itself.
+    agent.cli('job', 'run', '-detach', agent.job_file(re.sub(r'(?s)\n      check \{.*?\n      \}', '', (source / 'ingress.nomad.hcl').read_text())))
+    until_equal(lambda: [agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks') for alloc in agent.allocs('ingress', 'running')], [None])
+    until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
+    agent.until(lambda: check_contains(agent.cli('job', 'status', 'ingress', NOMAD_CLI_SHOW_HINTS='1'), 'runs, but does not answer') is None, 'the reason', WAIT_S)
+    until_equal(lambda: signal_and_read(signal.SIGCONT), {'ready'})
 
     for port in 8080, 8443:  # Tasks of other jobs have the same user as the proxy.
         script = f'import socket; socket.create_server(("127.0.0.1", {port}), reuse_port=True)'

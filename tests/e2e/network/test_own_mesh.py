@@ -587,6 +587,19 @@ def check_intentions(mesh, held):
         mesh.until(lambda node=node: echo_open(address_of(guest, node)), f'an allowed connection of the guest to {node}').close()
 
 
+def check_frozen_proxies(mesh):
+    """A frozen proxy is a fault of its job and gets no connections, although its port accepts them."""
+    def signal_and_await(name, state, has_proxy):
+        for node in NODES:
+            mesh.server.cli('alloc', 'signal', '-s', name, mesh.api[node]['ID'], f'connect-proxy-api-{node}')
+        for node in NODES:
+            mesh.until(lambda node=node: any(i.get('Proxy') for i in mesh.server.get(f'/v1/service/api-{node}')) == has_proxy, f'the instance on {node}')
+        return mesh.until(lambda: [h for h in mesh.server.get('/v1/jobs/health') if (h['JobID'], h['State']) == ('api', state)], f'the state {state}')[0]
+
+    check_contains(signal_and_await('SIGSTOP', 'down', False)['Reason'], 'runs, but does not answer')
+    signal_and_await('SIGCONT', 'healthy', True)
+
+
 def check_stop(mesh):
     """A task can use the mesh while it stops. Then nomad-proxy serves its open connections, and ends after the last one."""
     last = mesh.open('own', 'envoy')
@@ -614,4 +627,5 @@ def test_mutual_tls():
     check_intentions(mesh, held)
     for s in held.values():
         s.close()
+    check_frozen_proxies(mesh)
     check_stop(mesh)

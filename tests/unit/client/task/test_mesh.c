@@ -5,6 +5,7 @@
 #include <sys/un.h>
 
 #include "client/network/relay.h"
+#include "client/task/task.h"
 #include "world.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
@@ -16,13 +17,24 @@ static int world_new_with_catalog(void **state)
 }
 
 /* ---- a proxy and its service ------------------------------------------------------- */
+static const char group[] =
+    "{\"Name\":\"g\",\"Services\":[{\"Name\":\"web\",\"PortLabel\":\"9\","
+    "\"Provider\":"
+    "\"consul\",\"Address\":\"127.0.0.1\",\"Connect\":{\"SidecarService\":{\"Meta\":{"
+    "\"group\":\"${NOMAD_GROUP_NAME}\"}}}}],"
+    "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}},"
+    "{\"Name\":\"connect-proxy-web\",\"Kind\":\"connect-proxy:web\",\"Driver\":"
+    "\"fake\",\"Config\":{},\"Lifecycle\":{\"Hook\":\"prestart\",\"Sidecar\":true}}]"
+    "}";
+
 static void proxy_on_request(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
     int *requests = arg;
-    const char *status = ++*requests < 3 ? "503 Starting" : "200 OK";
+    bool is_wait = *requests < 3; /* later requests only ask for any answer */
+    const char *status = is_wait && ++*requests < 3 ? "503 Starting" : "200 OK";
     _cleanup_free_ char *text = nm_asprintf("HTTP/1.1 %s\r\n\r\n", status);
 
-    assert_true(nm_has_prefix(nm_buf_cstr(in), "GET /ready "));
+    assert_true(nm_has_prefix(nm_buf_cstr(in), is_wait ? "GET /ready " : "GET / "));
     nm_buf_drop(in, in->n);
     net_write(conn, text, strlen(text));
     net_finish(conn);
@@ -45,15 +57,6 @@ static void proxy_on_accept(struct net_conn *conn, void *arg)
 
 static void tasks_start_when_their_proxy_is_ready(void **state)
 {
-    static const char group[] =
-        "{\"Name\":\"g\",\"Services\":[{\"Name\":\"web\",\"PortLabel\":\"9\","
-        "\"Provider\":"
-        "\"consul\",\"Address\":\"127.0.0.1\",\"Connect\":{\"SidecarService\":{\"Meta\":{"
-        "\"group\":\"${NOMAD_GROUP_NAME}\"}}}}],"
-        "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}},"
-        "{\"Name\":\"connect-proxy-web\",\"Kind\":\"connect-proxy:web\",\"Driver\":"
-        "\"fake\",\"Config\":{},\"Lifecycle\":{\"Hook\":\"prestart\",\"Sidecar\":true}}]"
-        "}";
     struct world *world = *state;
     _cleanup_free_ char *address = nm_asprintf(
         "unix://%s/alloc/%s/alloc/tmp/proxy_ready-1.sock", world->dir, ALLOC_1);
@@ -94,6 +97,111 @@ static void tasks_start_when_their_proxy_is_ready(void **state)
     UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
 }
 
+static int socket_listen(const char *path)
+{
+    struct sockaddr_un to = { .sun_family = AF_UNIX };
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    snprintf(to.sun_path, sizeof to.sun_path, "%s", path);
+    assert_int_equal(bind(fd, (struct sockaddr *)&to, sizeof to), 0);
+    assert_int_equal(listen(fd, 5), 0);
+    return fd;
+}
+
+/* Returns a socket that accepts connections, but never answers. */
+static int proxy_listen_silently(const struct world *world)
+{
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/alloc/%s/alloc/tmp/proxy_ready-1.sock", world->dir, ALLOC_1);
+
+    return socket_listen(path);
+}
+
+/* Accepts the next request of the client, and answers it. */
+static void proxy_answer(struct world *world, int listener, const char *answer)
+{
+    _cleanup_close_ int fd = -1;
+    char request[256];
+
+    assert_int_equal(fcntl(listener, F_SETFL, O_NONBLOCK), 0);
+    UNTIL(world, (fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0);
+    UNTIL(world, recv(fd, request, sizeof request, MSG_DONTWAIT) > 0);
+    assert_int_equal(send(fd, answer, strlen(answer), MSG_NOSIGNAL), strlen(answer));
+}
+
+static void silent_proxy_is_a_fault(void **state)
+{
+    struct world *world = *state;
+    _cleanup_close_ int listener = -1;
+    struct alloc_runner *alloc;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "service", group));
+    UNTIL(world, fake_started == 1);
+    alloc = client_alloc(world->client, ALLOC_1);
+    listener = proxy_listen_silently(world);
+    proxy_answer(world, listener, "HTTP/1.1 200 OK\r\n\r\n");
+    UNTIL(world, fake_started == 2);
+    world_speed_up(world, 3);
+    UNTIL(world, alloc->service_fault);
+    world_speed_up(world, 1);
+    assert_string_equal(alloc->service_fault,
+                        "Proxy \"connect-proxy-web\" runs, but does not answer");
+    assert_false(alloc->is_unready);
+    proxy_answer(world, listener, "HTTP/1.1 404 Not Found\r\n\r\n");
+    UNTIL(world, !alloc->service_fault);
+    assert_int_equal(fake_started, 2);
+}
+
+static const struct nm_task_event *task_find_end_of_wait(const struct task_runner *task)
+{
+    for (size_t i = 0; i < task->events_n; i++)
+        if (strstr(nm_s(task->events[i]->display_message), "start nevertheless"))
+            return task->events[i];
+    return NULL;
+}
+
+/* Without a socket, only the end of the wait can start the main task. */
+static void assert_wait_expires(struct world *world)
+{
+    struct task_runner **tasks = client_alloc(world->client, ALLOC_1)->tasks;
+
+    UNTIL(world, tasks[1]->st == TASK_RUNNING);
+    world_speed_up(world, 40);
+    UNTIL(world, task_find_end_of_wait(tasks[1]));
+    world_speed_up(world, 1);
+    UNTIL(world, tasks[0]->started_ns);
+    assert_true(tasks[0]->started_ns >= task_find_end_of_wait(tasks[1])->time);
+}
+
+static void wait_for_proxy_survives_agent_restart(void **state)
+{
+    struct world *world = *state;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "service", group));
+    UNTIL(world, fake_started == 1);
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, fake_recovered == 1);
+    assert_wait_expires(world);
+}
+
+static void wait_for_proxy_survives_proxy_restart(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *proxy;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "service", group));
+    UNTIL(world, fake_started == 1);
+    proxy = client_alloc(world->client, ALLOC_1)->tasks[1];
+    UNTIL(world, proxy->st == TASK_RUNNING);
+    assert_int_equal(task_runner_restart(proxy, "test", false, NM_UNREAD), 0);
+    UNTIL(world, fake_started == 2);
+    assert_wait_expires(world);
+}
+
 /* ---- sockets ----------------------------------------------------------------------- */
 static void echo_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
@@ -127,17 +235,6 @@ static void reader_on_closed(struct net_conn *conn, int err, void *arg)
     (void)conn;
     (void)err;
     ((struct reader *)arg)->closed = true;
-}
-
-static int socket_listen(const char *path)
-{
-    struct sockaddr_un to = { .sun_family = AF_UNIX };
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-
-    snprintf(to.sun_path, sizeof to.sun_path, "%s", path);
-    assert_int_equal(bind(fd, (struct sockaddr *)&to, sizeof to), 0);
-    assert_int_equal(listen(fd, 5), 0);
-    return fd;
 }
 
 static struct net_conn *connected;
@@ -184,6 +281,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(tasks_start_when_their_proxy_is_ready,
+                                        world_new_with_catalog, world_free),
+        cmocka_unit_test_setup_teardown(silent_proxy_is_a_fault, world_new_with_catalog,
+                                        world_free),
+        cmocka_unit_test_setup_teardown(wait_for_proxy_survives_agent_restart,
+                                        world_new_with_catalog, world_free),
+        cmocka_unit_test_setup_teardown(wait_for_proxy_survives_proxy_restart,
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(socket_leads_to_an_address_of_the_node,
                                         world_new_with_catalog, world_free),
