@@ -337,8 +337,16 @@ static void check_finish(void *arg)
     for (uint32_t i = 0; i < check->job->task_groups.n; i++) {
         const struct group_check *group = &check->groups[i];
 
-        if (!group->rejection || group->is_accepted)
+        if (!group->rejection)
             continue;
+        if (group->is_accepted) {
+            nm_strings_push(
+                call->arena, &call->job_admission->warnings,
+                nm_arena_printf(call->arena,
+                                "group \"%.64s\" cannot start on some nodes: %s",
+                                group->group->name, group->rejection));
+            continue;
+        }
         endpoint_fail_http(
             call, 400,
             "the update would stop running allocations, but group \"%.64s\" cannot "
