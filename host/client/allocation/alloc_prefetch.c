@@ -36,7 +36,9 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact.h"
 #include "client/hooks/artifact_stage.h"
+#include "client/hooks/hook_firewall.h"
 #include "client/hooks/hook_metadata.h"
+#include "client/network/bridge.h"
 #include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/node/node.h"
@@ -64,6 +66,7 @@ struct alloc_prefetch_download {
     struct user_check *user_check;
     struct policy_request *policy_request;
     struct policy_request *metadata_request;
+    struct policy_request *firewall_request;
     struct policy_request *network_request; /* only the first task has one */
     struct plugin_request *connect_request; /* precedes delegation_request */
     struct policy_request *delegation_request;
@@ -896,10 +899,10 @@ static struct policy_request *policy_request_new(struct alloc_prefetch_download 
 /* Cancels the requests to the launcher and to plugins. Returns their number. */
 static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
-    struct policy_request *requests[] = { download->policy_request,
-                                          download->network_request,
-                                          download->delegation_request,
-                                          download->metadata_request };
+    struct policy_request *requests[] = {
+        download->policy_request, download->network_request, download->delegation_request,
+        download->metadata_request, download->firewall_request
+    };
     size_t count = download->device_request ? 1 : 0;
 
     if (download->connect_request) {
@@ -916,6 +919,7 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
     }
     download->policy_request = download->network_request = NULL;
     download->delegation_request = download->metadata_request = NULL;
+    download->firewall_request = NULL;
     return count;
 }
 
@@ -1074,6 +1078,39 @@ static void download_on_connection(const struct nm_error *error,
     download_finish(download);
 }
 
+static void download_on_firewall(const struct launcher_answer *answer, void *arg)
+{
+    _cleanup_free_ struct policy_request *request = arg;
+    struct alloc_prefetch_download *download = request->download;
+    struct nm_error error = { 0 };
+
+    if (!download)
+        return;
+    download->firewall_request = NULL;
+    /* Other codes say nothing about nft: the launcher can have exited, for example. */
+    if ((answer->code == -ENOENT || answer->code == -EIO) &&
+        hook_firewall_refuses(download->task->alloc, answer, &error))
+        prefetch_reject(download->task, &error);
+    download_finish(download);
+}
+
+/* Checks that the node can restrict source ports, if a task of the group needs this. */
+static void prefetch_check_firewall(struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct alloc_prefetch_download *download = &alloc->prefetch->v[i];
+        const struct plugin *driver = task_driver(download->task);
+
+        if (!driver || !plugin_is_described(driver) ||
+            !bridge_task_needs_source_ports(download->task))
+            continue;
+        download->firewall_request = policy_request_new(download);
+        launcher_restrict_source_ports(alloc->client->launcher, download_on_firewall,
+                                       download->firewall_request);
+        return;
+    }
+}
+
 /* Checks the network of the group. The first task reports a refusal. */
 static void prefetch_check_network(struct alloc_runner *alloc)
 {
@@ -1084,7 +1121,10 @@ static void prefetch_check_network(struct alloc_runner *alloc)
         return;
     if (alloc_network_check(alloc, &error) < 0) {
         prefetch_reject(download->task, &error);
-    } else if (alloc_has_own_network(alloc)) {
+        return;
+    }
+    prefetch_check_firewall(alloc);
+    if (alloc_has_own_network(alloc)) {
         download->connect_request =
             alloc_network_predict(alloc, download_on_connection, download);
         if (download->connect_request)

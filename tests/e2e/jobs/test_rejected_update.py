@@ -302,6 +302,45 @@ def test_node_checks_the_denial_of_metadata_before_the_stop():
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
+def test_node_checks_nft_before_the_stop():
+    Engine().start().create_image('web:1')
+    agent = Agent().start()
+    container = {'Driver': 'docker', 'Config': {'image': 'web:1', 'args': ['sleep', '600'], 'network_mode': 'none'}}
+    nft = pathlib.Path('/usr/sbin/nft')
+    nft.unlink()
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    old = update_submit(agent, {'Env': {'NEEDS_NFT': 'no'}})
+    wait_for_event(agent, old, 'Started')
+    for reason in "'nft' was not found", 'no nf_tables':
+        new = update_submit(agent, container | {'Env': {'CASE': reason}})
+        event = agent.until(lambda: next((e for e in agent.get(f'/v1/allocation/{new}')['TaskStates']['t']['Events']
+                                          if reason in e['DisplayMessage']), None), reason)
+        check_equal(event['Type'], 'Failed Validation')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+        nft.write_text('#!/bin/sh\necho no nf_tables; exit 1\n')
+        nft.chmod(0o755)
+    agent.stop()
+    (agent.etc / 'trusted.hcl').write_text('client {\n  options = { "metadata.namespaces" = "default" }\n}\n')
+    wait_for_event(agent, update_submit(agent.start(), container), 'Started')
+
+
+def test_update_warns_if_only_some_nodes_reject_it():
+    server = Agent(config='client {\n options = { "protected.ports" = "9400" }\n}').start()
+    Agent(name='other', join=server).spawn()
+
+    def submit(name, port):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'KillTimeout': 10**8}
+        group = {'Name': name, 'Tasks': [task], 'Networks': [{'ReservedPorts': [{'Label': 'p', 'Value': port}]}]}
+        job = {'ID': 'j', 'Type': 'system', 'TaskGroups': [group]}
+        return server.put('/v1/jobs' if name == 'g' else '/v1/job/j/plan', {'Job': job})['Warnings']
+
+    submit('g', 9300)
+    server.until(lambda: len(server.allocs('j', 'running')) == 2, 'the tasks')
+    # A busy node can miss the time limit of a question.
+    server.until(lambda: re.search('cannot start on some nodes.*port 9400', submit('h', 9400)), 'the warning')
+    check_equal(submit('h', 9401), '')
+
+
 def test_listener_of_the_old_task_does_not_block_its_update():
     Podman().start().create_image('localhost/web:1')
     agent = Agent().start()
