@@ -61,6 +61,13 @@ static bool target_matches(const struct policy_state *policy, const char *key,
     return true;
 }
 
+/* Returns true for the strategies "empty" and "empty_ignore_system". Both forbid the
+ * removal of a node with work. The load does not tell system jobs from others. */
+static bool target_keeps_busy_nodes(const struct policy_state *policy)
+{
+    return !strncmp(target_get(policy, "node_selector_strategy"), "empty", 5);
+}
+
 static void machines_warn(const struct policy_state *policy, const char *what,
                           const char *reason)
 {
@@ -88,6 +95,8 @@ static void nodes_add(void *ref, const struct nomad_node_load *node)
     } else if (load == 0) {
         load = -1; /* [C1] */
     }
+    if (load > 0 && target_keeps_busy_nodes(nodes->policy))
+        return;
     for (; place > 0 && nodes->leaving[place - 1].load > load; place--)
         nodes->leaving[place] = nodes->leaving[place - 1];
     nodes->leaving[place].load = load;
@@ -117,6 +126,11 @@ static int machines_measure_usage(const struct scale_round *round,
         return code;
     allocated = (double)(is_memory ? sums->allocated_memory_mb : sums->allocated_cpu_mhz);
     total = (double)(is_memory ? sums->memory_mb : sums->cpu_mhz);
+    /* A sample of 0 would remove machines whose ineligible nodes are fully used. */
+    if (total <= 0 && round->count > 0)
+        return nomad_fail(round->policy->instance, -ENODATA,
+                          "no eligible node has the node_class, datacenter and node_pool "
+                          "of the target");
     request->sample(request->ref, clock_read_ns(CLOCK_REALTIME),
                     total > 0 ? allocated / total * 100 : 0);
     return 0;
@@ -411,6 +425,11 @@ static int machines_shrink(struct scale_round *round)
             code = node_check_no_drain(policy, nodes.leaving[i].id);
     if (code < 0)
         return code;
+    if (!nodes.leaving_count && target_keeps_busy_nodes(policy))
+        return nomad_fail(
+            policy->instance, -EBUSY,
+            "node_selector_strategy removes only nodes without allocations, "
+            "including those of system jobs, and the target has no such node");
     if (!nodes.leaving_count)
         return nomad_fail(policy->instance, -ENOENT,
                           "none of the target's machines is a node of this cluster");

@@ -154,6 +154,10 @@ static int policy_read_target(const struct nm_value *block, struct nm_arena *are
     const char *deadline;
 
     policy->target = block_get_labeled(block, "target", arena, &policy->target_config);
+    if (nm_streq(nm_s(nm_map_value(&policy->target_config, "dry-run")), "true"))
+        return nm_fail(
+            reterr, -EINVAL,
+            "the target sets dry-run: remove this setting to apply the policy");
     policy->drain_deadline_ns = DRAIN_DEADLINE;
     deadline = nm_map_value(&policy->target_config, "node_drain_deadline");
     if (deadline && (nm_duration_parse(deadline, &policy->drain_deadline_ns) < 0 ||

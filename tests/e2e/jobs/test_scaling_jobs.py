@@ -350,11 +350,12 @@ job "slow" {
 class Removal:
     """A policy wants one machine. The only node has a task that needs six seconds to end."""
 
-    def __init__(self, deadline, has_own_client=False):
+    def __init__(self, deadline, has_own_client=False, maximum=1, target=''):
         azure = Azure()
         azure.machine = {'compute': {'name': 'workers_7', 'vmId': 'id', 'azEnvironment': 'AzurePublicCloud', 'location': 'westeurope'}}
         self.set = azure.manager.scale_set('workers', 1)
-        policy = CLUSTER.replace('max     = 5', 'max = 1').replace('"5s"', f'"{deadline}"') % (azure.manager.endpoint, azure.http, azure.ca)
+        policy = CLUSTER.replace('max     = 5', f'max = {maximum}').replace('"5s"', f'"{deadline}"\n{target}')
+        policy %= (azure.manager.endpoint, azure.http, azure.ca)
         worker = 'client {\n node_class = "worker"\n}'
         agent = self.agent = Agent(jobs=False, config=policy) if has_own_client else Agent(config=policy + worker)
         self.client = Agent(name='worker', join=agent, config=worker) if has_own_client else agent
@@ -398,6 +399,26 @@ def test_drain_of_the_operator_keeps_its_deadline():
     assert not removal.set['deleted'] and process_is_alive(removal.pid)
     agent.cli('job', 'stop', '-detach', 'slow')
     agent.until(lambda: removal.set['deleted'], 'a deleted machine')
+
+
+def test_policy_for_empty_nodes_keeps_a_busy_one():
+    removal = Removal('1s', target='node_selector_strategy = "empty"')
+    agent = removal.agent
+    removal.set['capacity'] = 2
+    wait_for_rounds(agent, removal.set, 3)
+    assert not removal.set['deleted'] and process_is_alive(removal.pid) and removal.is_eligible()
+    agent.cli('job', 'stop', '-detach', 'slow')
+    agent.until(lambda: removal.set['deleted'], 'a deleted machine')
+
+
+def test_ineligible_nodes_do_not_count_as_idle():
+    removal = Removal('1s', maximum=2)
+    agent = removal.agent
+    agent.cli('node', 'eligibility', '-disable', '-self')
+    removal.set['capacity'] = 2
+    wait_for_rounds(agent, removal.set, 3)
+    assert not removal.set['deleted'] and process_is_alive(removal.pid)
+    agent.until(lambda: 'no eligible node has the node_class' in agent.log.read_text(), 'the reason')
 
 
 def test_purged_node_does_not_shrink_the_target():

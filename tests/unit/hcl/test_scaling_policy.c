@@ -77,11 +77,31 @@ static void invalid_policy_is_rejected(void **state)
     assert_int_equal(policy_parse(arena, "7", &plan, &error), 0);
 }
 
+static void dry_run_has_no_effect(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nomad_scale_policy plan;
+    struct nm_error error = { 0 };
+
+    (void)state;
+    assert_int_equal(policy_parse(arena, "{\"target\":{\"t\":{\"dry-run\":\"false\"}}}",
+                                  &plan, &error),
+                     0);
+    assert_int_equal(
+        policy_parse(arena, "{\"target\":{\"t\":{\"dry-run\":\"true\"}}}", &plan, &error),
+        -EINVAL);
+    assert_int_equal(
+        policy_parse(arena, "{\"target\":{\"t\":{\"dry-run\":true}}}", &plan, &error),
+        -EINVAL);
+    assert_non_null(strstr(error.what, "dry-run"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(policy_of_a_job_file_is_read),
         cmocka_unit_test(invalid_policy_is_rejected),
+        cmocka_unit_test(dry_run_has_no_effect),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
