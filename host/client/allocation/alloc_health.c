@@ -11,6 +11,7 @@
  * does not count. Apart from this decision, the servers learn whenever the allocation
  * stops or starts to work (sched_alloc_is_healthy_now). */
 #include "client/allocation/allocation.h"
+#include "client/hooks/hooks.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
 #include "model/service_fault.h"
@@ -295,6 +296,8 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
     const char *type = alloc->alloc->job->type;
     bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
 
+    if (!fault)
+        fault = alloc_find_storage_fault(alloc);
     if (!fault && (is_batch || alloc_health_ignores_checks(alloc)) &&
         alloc_has_due_check(alloc))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);

@@ -8,6 +8,7 @@
 
 #include "client/hooks/hooks.h"
 #include "client/volumes/storage.h"
+#include "model/service_fault.h"
 
 #define HEALTH_WAIT (30 * NM_SECOND)
 #define INSIDE "/local/csi" /* default path of the volumes inside the task */
@@ -303,6 +304,26 @@ static void storage_on_health_changed(struct client_storage *storage, void *arg)
             supervisor->task,
             storage->healthy ? "Plugin became healthy" : "Plugin became unhealthy", text);
     supervisor->well = storage->healthy;
+    alloc_runner_changed(supervisor->task->alloc);
+}
+
+char *alloc_find_storage_fault(const struct alloc_runner *alloc)
+{
+    bool is_starting = false;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+        const struct storage_supervisor *supervisor = task->hook_data[HOOK_storage];
+
+        if (!supervisor || task->st != TASK_RUNNING || !supervisor->storage->probed ||
+            supervisor->storage->healthy)
+            continue;
+        if (!supervisor->patience.armed)
+            return nm_asprintf("Storage plugin \"%.100s\" is not healthy: %.400s",
+                               supervisor->storage->o.id, supervisor->storage->health);
+        is_starting = true;
+    }
+    return is_starting ? nm_strdup(NM_SERVICE_FAULT_PENDING) : NULL;
 }
 
 bool storages_are_pending(const struct client *client)

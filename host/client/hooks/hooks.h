@@ -88,6 +88,9 @@ void secret_providers_probe(struct client *client);
 /* ---- hook_storage.c ---------------------------------------------------------------- */
 /* Returns true if a storage plugin of the last run has not been probed yet. */
 bool storages_are_pending(const struct client *client);
+/* Returns why a running storage plugin of the allocation does not work, or NULL. During
+ * its health_timeout, the text is NM_SERVICE_FAULT_PENDING. The caller frees the text. */
+char *alloc_find_storage_fault(const struct alloc_runner *alloc);
 
 /* ---- hook_vault.c ------------------------------------------------------------------ */
 /* Requests a token that is not saved or renewed, for a task whose allocation is not set

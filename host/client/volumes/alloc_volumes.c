@@ -17,6 +17,7 @@
 
 #include "base/backoff.h"
 #include "client/node/node.h"
+#include "client/task/task.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
 #include "rpc/rpc.h"
@@ -170,6 +171,10 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
         volume_claim_may_retry(error, env_mono(alloc->client->env) - volume->since_ns)) {
         log_info(CLIENT_LOG, "waiting for a volume", "alloc_id", alloc->id, "volume",
                  volume->id, "reason", error->what, NULL);
+        for (size_t i = 0; !volume->failures && i < alloc->tasks_n; i++)
+            task_runner_message(
+                alloc->tasks[i], "Waiting for volume",
+                nm_arena_printf(ar, "Volume \"%s\": %s", volume->id, error->what));
         volume_schedule_step(volume, volume_next_backoff(volume));
         return;
     }

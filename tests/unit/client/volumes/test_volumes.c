@@ -4,6 +4,7 @@
 #include "jobspec/environment/taskenv.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
+#include "model/service_fault.h"
 #include "rpc/remote_error.h"
 #include "world.h"
 
@@ -154,6 +155,35 @@ static void silent_storage_plugin_is_stopped(void **state)
                            "Plugin became unhealthy,Restart Signaled"));
 }
 
+static const char *plugin_fault(struct world *world)
+{
+    const struct alloc_runner *alloc = client_alloc(world->client, ALLOC_1);
+
+    return alloc ? nm_s(alloc->service_fault) : "";
+}
+
+static void plugin_set_health(struct world *world, bool is_healthy)
+{
+    fake_storage_healthy = is_healthy;
+    storage_schedule_probe(storage_find(world->client, "disks", NOMAD_NODE));
+}
+
+static void unhealthy_storage_plugin_is_a_fault(void **state)
+{
+    struct world *world = *state;
+
+    fake_storage_healthy = false;
+    world_start_client(world);
+    world_put_plugin(world, "3600000000000");
+    UNTIL(world, nm_streq(plugin_fault(world), NM_SERVICE_FAULT_PENDING));
+    plugin_set_health(world, true);
+    UNTIL(world, !*plugin_fault(world));
+    plugin_set_health(world, false);
+    UNTIL(world, strstr(plugin_fault(world), "Storage plugin \"disks\" is not healthy"));
+    plugin_set_health(world, true);
+    UNTIL(world, !*plugin_fault(world));
+}
+
 static void volume_is_mounted_and_released(void **state)
 {
     struct world *world = *state;
@@ -165,6 +195,7 @@ static void volume_is_mounted_and_released(void **state)
     world_put_volume_user(world);
     UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
     assert_int_equal(claim_count, 2);
+    assert_non_null(strstr(task_event_types(world, ALLOC_2, "t"), "Waiting for volume"));
     assert_string_equal(fake_mounts, "mount vol-1 2 with secrets\n");
     assert_int_equal(fake_task_find("t")->o.mounts.n, 1);
     mount = fake_task_find("t")->o.mounts.v[0];
@@ -491,6 +522,7 @@ int main(void)
         WORLD_TEST(task_can_be_a_storage_plugin),
         WORLD_TEST(storage_plugins_of_a_group_have_separate_sockets),
         WORLD_TEST(silent_storage_plugin_is_stopped),
+        WORLD_TEST(unhealthy_storage_plugin_is_a_fault),
         WORLD_TEST(volume_is_mounted_and_released),
         WORLD_TEST(volume_is_released_after_an_agent_restart),
         WORLD_TEST(failed_mount_fails_the_task),
