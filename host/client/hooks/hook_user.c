@@ -25,6 +25,8 @@ struct user_check {
     const char *user;
     const char *denylist; /* NULL: the default, which includes the agent's user */
     const char *refusal;  /* reason why the task cannot have this user, or NULL */
+    /* False for an agent of root that is not hardened: its tasks can read each file. */
+    bool protects_agent;
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
     void *arg;
@@ -70,12 +72,10 @@ static bool account_is_listed(const struct user_account *account, const char *li
     return false;
 }
 
-/* Returns true if the account has the user ID or a group of an agent without root. Such
- * groups can read the agent's keys, or control the Docker Engine. */
+/* Returns true if the account has the user ID or a group of the agent. Such groups can
+ * read the keys of the agent or the files of root, or control the Docker Engine. */
 static bool account_has_agent_rights(const struct user_account *account)
 {
-    if (geteuid() == 0)
-        return false;
     for (int i = 0; i < account->group_count; i++)
         if (group_member(account->groups[i]) || account->groups[i] == getegid())
             return true;
@@ -110,7 +110,8 @@ static void user_check_run(void *arg)
     if (option_list_has(denylist, check->user, strlen(check->user)) ||
         account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
-    else if (!check->denylist && account_has_agent_rights(&account))
+    else if (!check->denylist && check->protects_agent &&
+             account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
                          "or set the client's option \"user.denylist\"";
     else if (account_borrows_group(&account, check->user))
@@ -160,6 +161,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->arg = arg;
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
+    check->protects_agent = geteuid() != 0 || client_is_hardened(client);
     check->work = (struct nm_work){ .run = user_check_run,
                                     .done = user_check_on_done,
                                     .arg = check };

@@ -208,9 +208,10 @@ def test_task_cannot_choose_privileged_user(as_root):
     launcher_allow(users='any')
     agent = agent_create(as_root).start()
     owner = pwd.getpwnam('root' if as_root else USER)
+    subprocess.run(['useradd', '--gid', str(owner.pw_gid), 'member'], check=True)
     late = f'env {{\n WHO = "nobody"\n}}\n template {{\n data = "WHO={owner.pw_name}"\n destination = "local/env"\n env = true\n}}\n'
     attacks = {'name': owner.pw_name, 'numbers': f'{owner.pw_uid}:{owner.pw_gid}', 'group': f'65534:{owner.pw_gid}',
-               'shadow': f'65534:{grp.getgrnam("shadow").gr_gid}', 'late': '${WHO}'}
+               'shadow': f'65534:{grp.getgrnam("shadow").gr_gid}', 'late': '${WHO}', 'member': 'member'}
     for name, user in (attacks | {'long': '0' * 30 + '54321:54321', 'honest': 'nobody'}).items():
         job_submit(agent, name, shell('id -u'), task=f'user = "{user}"\n{late * (name == "late")}')
     for name in attacks:
