@@ -268,6 +268,13 @@ static void placement_set_penalties(struct sched_context *context,
     options->penalty = ids;
 }
 
+static bool update_prefetches(const struct sched_context *context,
+                              const struct nm_task_group *group)
+{
+    return jobspec_group_prefetches(group) ||
+           (nm_streq(context->job->type, "batch") && !context->job->all_or_nothing);
+}
+
 /* Returns true if the replacement should prefer the node of `old`. After a failed
  * download, the update then occupies only one node. Affinities and spreads have priority.
  * Tasks are compared by their position, which is accurate enough for a preference. */
@@ -279,9 +286,9 @@ static bool update_stays_on_node(const struct sched_context *context,
     const struct nm_task_group *old_group;
     bool is_ranked, can_fail = false;
 
-    if (!jobspec_group_prefetches(tg))
+    if (!update_prefetches(context, tg))
         return false;
-    if (tg->update->prefetch)
+    if (tg->update && tg->update->prefetch)
         return true;
     old_group = sched_group(old->job, old->task_group);
     if (!old_group ||
@@ -341,7 +348,7 @@ static bool placement_postpones_stop(const struct sched_context *context,
 {
     const struct nm_alloc *working;
 
-    if (!context->in->can_postpone_stops || !jobspec_group_prefetches(group))
+    if (!context->in->can_postpone_stops || !update_prefetches(context, group))
         return false;
     working = alloc_find_working(context, placement->prev);
     if (!working || sched_node_client(node) != SCHED_CLIENT_OWN ||

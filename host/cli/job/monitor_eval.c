@@ -153,7 +153,7 @@ static bool group_updates_at_once(const json_t *job, const json_t *group)
 {
     const json_t *update = json_member(group, "Update");
 
-    if (nm_streq(json_text(job, "Type"), "sysbatch"))
+    if (nm_has_suffix(json_text(job, "Type"), "batch"))
         return true;
     return json_is_object(update) && !json_int(update, "MaxParallel") &&
            !json_is_false(json_member(update, "Prefetch"));
@@ -248,7 +248,7 @@ static int replacements_follow(struct cli *cli, const json_t *job)
     return code;
 }
 
-/* Returns the exit code for sysbatch jobs and for groups with max_parallel = 0, which
+/* Returns the exit code for batch work and for groups with max_parallel = 0, which
  * have no deployment that could fail. */
 static int eval_monitor_replacements(struct cli *cli, const json_t *eval,
                                      const json_t *job)
@@ -259,7 +259,8 @@ static int eval_monitor_replacements(struct cli *cli, const json_t *eval,
 
     json_array_foreach (json_member(job, "TaskGroups"), i, group)
         at_once += group_updates_at_once(job, group);
-    if (at_once && json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex"))
+    if (at_once && json_int(job, "Version") > 0 &&
+        json_int(job, "JobModifyIndex") <= json_int(eval, "CreateIndex"))
         code = replacements_follow(cli, job);
     /* The evaluation of a system job can name the deployment of an earlier version. */
     if (!code && at_once == json_array_size(json_member(job, "TaskGroups")) &&

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Downloads the images and artifacts of a new allocation while its predecessor still
- * runs, unless the group has update { prefetch = false }. A sysbatch job has no update
- * block and no deadline: its predecessor can run to its end.
+ * runs, unless the group has update { prefetch = false }. Batch work has no update block
+ * and no deadline: its predecessor can run to its end.
  *
  * The servers stop the predecessor when they place its successor. The client postpones
  * this stop until the downloads have succeeded. Failed downloads are repeated until
@@ -117,10 +117,13 @@ static bool alloc_must_migrate(const struct alloc_runner *alloc)
     return alloc->alloc->desired_transition && alloc->alloc->desired_transition->migrate;
 }
 
+/* With all_or_nothing, old allocations must not work beside the new ones. */
 static bool alloc_prefetches(const struct alloc_runner *alloc)
 {
+    const struct nm_job *job = alloc->alloc->job;
+
     return jobspec_group_prefetches(alloc->tg) ||
-           nm_streq(alloc->alloc->job->type, "sysbatch");
+           (nm_has_suffix(job->type, "batch") && !job->all_or_nothing);
 }
 
 /* Returns false if the predecessor must stop even without a working successor. */

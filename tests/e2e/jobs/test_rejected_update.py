@@ -91,7 +91,8 @@ def test_old_processes_survive():
     submit('key', UPDATES['key'][1], group={'Name': 'h', 'Update': {'Prefetch': False}})
 
 
-def test_sysbatch_work_survives_on_a_node_that_rejects():
+@pytest.mark.parametrize('kind, count', [('sysbatch', 1), ('batch', 2)])
+def test_batch_work_survives_on_a_node_that_rejects(kind, count):
     (server,), _ = cluster_start(1, 2)
     good, bad = (node['ID'] for node in server.get('/v1/nodes'))
     for node, folder in (good, '/tmp'), (bad, 'tmp'):
@@ -100,8 +101,9 @@ def test_sysbatch_work_survives_on_a_node_that_rejects():
 
     def run(folder, code):
         return server.cli('job', 'run', server.job_file(
-            f'job "j" {{\ntype = "sysbatch"\ntask "t" {{\ndriver = "raw_exec"\nconfig {{\ncommand = "/bin/sleep"\nargs = ["600"]\n'
-            f'work_dir = "{folder}"\n}}\n}}\n}}\n'), code=code)
+            f'job "j" {{\ntype = "{kind}"\ngroup "g" {{\ncount = {count}\nconstraint {{\ndistinct_hosts = true\n}}\n'
+            f'task "t" {{\ndriver = "raw_exec"\nconfig {{\ncommand = "/bin/sleep"\nargs = ["600"]\n'
+            f'work_dir = "{folder}"\n}}\n}}\n}}\n}}\n'), code=code)
 
     def wait_for_versions(versions):
         server.until(lambda: {a['NodeID']: a['JobVersion'] for a in server.allocs('j', 'running')} == versions, f'the versions {versions}')
@@ -120,6 +122,18 @@ def test_sysbatch_work_survives_on_a_node_that_rejects():
     check_contains(run('${meta.folder}', 1), 'rejected by its node', 'work_dir must be absolute')
     run('/usr', 0)
     wait_for_versions({good: 2, bad: 2})
+    if kind == 'batch':  # Both replacements go to one node, and cannot download their artifact.
+        job = server.get('/v1/job/j')
+        job['TaskGroups'][0]['Constraints'] = [{'LTarget': '${node.unique.id}', 'Operand': '=', 'RTarget': good}]
+        job['TaskGroups'][0]['Tasks'][0]['Artifacts'] = [{'GetterSource': 'http://127.0.0.1:1/file', 'RelativeDest': 'local/'}]
+        server.put('/v1/jobs', {'Job': job})
+        server.until(lambda: sum(a['JobVersion'] == 3 and 'Prefetch Failed' in str(a) for a in server.allocs('j')) == 2, 'the failed downloads')
+        wait_for_versions({good: 2, bad: 2})
+        for alloc in server.allocs('j', 'running'):
+            server.cli('alloc', 'exec', '-i=false', alloc['ID'], '/bin/true')
+        job['TaskGroups'][0]['Tasks'][0]['Env'] = {'version': '4'}
+        server.put('/v1/jobs', {'Job': job | {'AllOrNothing': True}})
+        wait_for_versions({})
 
 
 def test_launcher_checks_its_policy_before_the_stop():
