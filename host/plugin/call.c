@@ -79,6 +79,38 @@ static void call_fail_too_large(void *call)
     call_fail(call, -EMSGSIZE, reason);
 }
 
+static void ping_on_due(void *arg);
+
+/* Watches a worker while it has calls, because a deadline can be long or missing. Drivers
+ * are left to their fingerprint, because some of them lose their tasks in a restart. A
+ * fetch worker shares a memory limit with all downloads, so one job could stall it. */
+static void ping_schedule(struct plugin *plugin)
+{
+    if (plugin->state == PLUGIN_RUNNING && plugin->kind != NOMAD_DRIVER &&
+        plugin->kind != NOMAD_FETCH && !plugin->inline_ && !plugin->timer.armed)
+        env_timer(plugin->all->env, &plugin->timer, plugin->all->ping_ns, ping_on_due,
+                  plugin);
+}
+
+/* Counts pings instead of time, so that a stall of the agent adds only one. */
+static void ping_on_due(void *arg)
+{
+    struct plugin *plugin = arg;
+    char reason[128], took[40];
+
+    if (plugin->state != PLUGIN_RUNNING || nm_list_empty(&plugin->calls))
+        return;
+    if (plugin->link->unanswered_pings++ < PINGS_UNANSWERED_MAX) {
+        plugin_send_message(plugin, PW_PING, 0, NULL, NULL);
+        ping_schedule(plugin);
+        return;
+    }
+    nm_duration_text(PINGS_UNANSWERED_MAX * plugin->all->ping_ns, took);
+    snprintf(reason, sizeof reason,
+             "the worker process did not respond for %s and was stopped", took);
+    plugin_stop_and_retry(plugin, reason);
+}
+
 void call_send(struct plugin_pending_call *call)
 {
     struct pw_header header;
@@ -99,6 +131,7 @@ void call_send(struct plugin_pending_call *call)
     net_write(call->plugin->link->conn, call->frame.p, call->frame.n);
     if (!call->may_repeat)
         nm_buf_done(&call->frame);
+    ping_schedule(call->plugin);
 }
 
 /* Returns how long a call may wait for a worker to become ready. This wait does not count

@@ -31,6 +31,8 @@
 #define CALL_NS (30 * NM_SECOND)       /* default of plugins_options.call_ns */
 #define WORKER_MEMORY_MAX (4ull << 30) /* bytes */
 #define FINGERPRINT_NS (30 * NM_SECOND)
+#define PING_NS (3 * NM_SECOND)
+#define PINGS_UNANSWERED_MAX 10
 #define COLLECT_NS (5 * NM_MINUTE)
 #define CALL_TRIES 5 /* a call fails after this many workers have exited during it */
 #define PAUSE_MIN_NS (100 * NM_MILLISECOND) /* before a worker is restarted */
@@ -67,6 +69,7 @@ struct plugins {
     uint32_t kinds; /* see plugins_options */
     int64_t call_ns, idle_ns;
     int64_t fingerprint_ns; /* interval of fingerprints */
+    int64_t ping_ns;        /* interval of pings */
     int64_t
         next_wake_ns;    /* monotonic time before which no idle plugin is fingerprinted */
     uint64_t memory_max; /* resident bytes above which a worker is restarted */
@@ -124,6 +127,7 @@ struct plugin_link {
     bool asking;       /* the launcher has not answered yet */
     pthread_t thread;  /* used only for an inline worker */
     bool joinable;
+    unsigned unanswered_pings; /* sent since the last data from the worker */
 };
 
 struct plugin {
@@ -149,7 +153,8 @@ struct plugin {
     bool resting; /* no worker runs until the first call */
     bool settled; /* the first fingerprint has arrived, or none is expected */
     struct plugin_link *link;
-    struct nm_timer timer; /* end of the pause before a restart, or deadline of HELLO */
+    /* end of the pause before a restart, deadline of HELLO, or next ping */
+    struct nm_timer timer;
     struct nm_timer fingerprint_timer, collect_timer;
     bool fingerprinting, fingerprint_again, pushing;
     /* enum nomad_health. Device plugins without devices and exporters without a

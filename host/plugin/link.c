@@ -204,6 +204,7 @@ static void link_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
     int64_t k = 0;
 
     (void)conn;
+    link->unanswered_pings = 0;
     while (link->plugin && (k = pw_next(in->p + at, in->n - at, &header, &body)) > 0) {
         plugin_handle_message(link->plugin, &header, body);
         at += (size_t)k;

@@ -21,6 +21,7 @@ M(INPUT_READ,  8)  /* nothing; confirms PW_CHUNK bytes of INPUT                 
 
 /* requests of the agent */
 M(INIT,       10)  /* pw_init -> nothing                                             */
+M(PING,       11)  /* nothing -> nothing; the ID is 0, which no call has             */
 M(FINGERPRINT, 12) /* nothing -> pw_fingerprint                                      */
 M(LIST_EXTERNAL, 13)   /* nothing -> pw_external                                     */
 M(REMOVE_EXTERNAL, 14) /* pw_external: only keys -> nothing                          */

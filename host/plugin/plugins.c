@@ -531,6 +531,7 @@ int plugins_new(const struct plugins_options *options, const struct plugins_even
     plugins->call_ns = options->call_ns > 0 ? options->call_ns : CALL_NS;
     plugins->idle_ns = options->idle_ns;
     plugins->fingerprint_ns = FINGERPRINT_NS;
+    plugins->ping_ns = PING_NS;
     plugins->memory_max = WORKER_MEMORY_MAX;
     plugins->input_max = NM_STREAM_UNREAD_MAX;
     plugins->ev = ev ? *ev : (struct plugins_events){ 0 };

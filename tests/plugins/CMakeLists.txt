@@ -38,7 +38,7 @@ foreach(t unit_plugin_mock unit_plugin_exec unit_plugin_bad unit_plugin_fetch un
   if(TARGET ${t})
     add_dependencies(${t} ${made} nomad-plugin-worker nomad-launcher nomad-executor
       plugin_driver_mock plugin_driver_goplugin plugin_fetch_http plugin_metrics_prometheus
-      plugin_secrets_file plugin_secrets_env plugin_secrets_vault)
+      plugin_secrets_file plugin_secrets_env plugin_secrets_vault plugin_controller_dns)
   endif()
 endforeach()
 

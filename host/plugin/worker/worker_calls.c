@@ -534,6 +534,8 @@ void worker_dispatch(struct worker *worker, const struct pw_header *header,
         worker_handle_response(worker, header, body);
     else if (header->type >= PW_INPUT && header->type <= PW_OUTPUT_READ)
         worker_handle_stream(worker, header, body);
+    else if (header->type == PW_PING) /* No function of the plugin delays this thread. */
+        worker_send(worker, PW_REPLY, header->id, NULL, NULL);
     else
         worker_handle_request(worker, worker_find_route(worker, header->type), header,
                               body);

@@ -3,6 +3,7 @@
  * reason, and the agent continues. */
 #include "base/clock.h"
 #include "plugin/internal.h"
+#include "plugin/kinds/controller.h"
 #include "plugin_tasks.h"
 
 /* the ABI version of this host, as in error texts */
@@ -135,6 +136,58 @@ static void hung_worker_is_stopped(void **state)
     world_until(&world, &record.lost);
     assert_string_equal(record.e.what, "the driver cannot recover tasks");
     driver_task_free(task);
+    world_done(&world);
+}
+
+static void on_session_ended(const struct nm_error *error, void *arg)
+{
+    (void)error;
+    *(bool *)arg = true;
+}
+
+/* Expires the timer of the next ping. */
+static void ping_send_now(struct plugin *plugin)
+{
+    assert_true(plugin->timer.armed);
+    env_timer_cancel(plugin->all->env, &plugin->timer);
+    plugin->timer.fn(plugin->timer.arg);
+}
+
+/* A worker answers pings during a call without a deadline, unless it is frozen. */
+static void only_frozen_worker_is_restarted(void **state)
+{
+    bool has_ended = false;
+    const struct controller_options options = { .start = { "{}", "" },
+                                                .ended = on_session_ended,
+                                                .arg = &has_ended };
+    struct plugin *plugin;
+    struct world world;
+
+    (void)state;
+    world_init(&world);
+    world_add(&world, NM_BUILD_DIR "/plugins/controller-dns.so", "controller-dns.so");
+    world_start(&world, NULL, 0);
+    world.plugins->ping_ns = NM_HOUR;
+    plugin = plugins_find(world.plugins, NOMAD_CONTROL, "dns");
+    assert_int_equal(controller_session_start(plugin, &options, NM_UNREAD), 0);
+    while (plugin->state != PLUGIN_RUNNING || plugin->link->pid <= 0)
+        net_loop_run_once(world.loop);
+    for (int i = 0; i < 2 * PINGS_UNANSWERED_MAX; i++) {
+        ping_send_now(plugin);
+        while (plugin->link->unanswered_pings)
+            net_loop_run_once(world.loop);
+    }
+    assert_false(has_ended);
+
+    assert_int_equal(kill((pid_t)plugin->link->pid, SIGSTOP), 0);
+    world.plugins->ping_ns = NM_MILLISECOND;
+    ping_send_now(plugin);
+    world_until(&world, &has_ended);
+    assert_string_equal(plugin->error,
+                        "the worker process did not respond for 10ms and was stopped");
+    while (plugin->state != PLUGIN_RUNNING)
+        net_loop_run_once(world.loop);
+    assert_int_equal(plugin->restarts, 1);
     world_done(&world);
 }
 
@@ -481,6 +534,7 @@ int main(void)
         cmocka_unit_test(started_task_is_found_after_many_crashes),
         cmocka_unit_test(crash_fails_only_the_current_call),
         cmocka_unit_test(hung_worker_is_stopped),
+        cmocka_unit_test(only_frozen_worker_is_restarted),
         cmocka_unit_test(worker_above_its_memory_limit_is_restarted),
         cmocka_unit_test(hung_command_fails_alone),
         cmocka_unit_test(worker_gets_one_signal_at_a_time),
