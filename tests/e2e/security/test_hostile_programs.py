@@ -220,6 +220,21 @@ def test_task_cannot_choose_privileged_user(as_root):
     agent.wait_for_log(agent.wait_for_alloc('honest', 'complete')['ID'], '65534')
 
 
+def test_task_cannot_choose_account_of_service():
+    """The launcher of the package allows only listed users. An agent of root has no such list."""
+    subprocess.run(['sh', '-ec', f'''groupadd --gid 871 store; useradd --uid 871 --gid store store
+        useradd --uid 872 --gid 65534 loner; useradd --groups store keeper; useradd --gid store heir; useradd --gid users person
+        echo {MARK} > /etc/store.conf; chown store:store /etc/store.conf; chmod 640 /etc/store.conf
+        sed -i s/^nobody:x:65534:65534/nobody:x:873:873/ /etc/passwd; groupadd --gid 873 guests'''], check=True)  # RHEL 7 has 99:99
+    agent = agent_create(True).start()
+    attacks = 'store', '871:54321', 'loner', f'{pwd.getpwnam("keeper").pw_uid}:871', 'heir'
+    honest = 'keeper', 'person', 'nobody', '874:874'
+    for number, user in enumerate(attacks + honest):
+        job_submit(agent, f'j{number}', shell('cat /etc/store.conf || exit 7'), task=f'user = "{user}"')
+    for number, user in enumerate(attacks + honest):
+        check_contains(job_events(agent, f'j{number}'), 'Exit Code: 7' if user in honest else 'the client\'s option "user.denylist"')
+
+
 def test_task_cannot_share_group_of_agent():
     """A supplementary group of the agent, such as docker, counts like its primary group."""
     subprocess.run(['sh', '-ec', f'''groupadd engine; usermod --append --groups engine {USER}
