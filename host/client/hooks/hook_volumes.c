@@ -48,6 +48,26 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
     return config->path;
 }
 
+/* Refuses to write to a host volume that contains another one. The task could replace the
+ * inner folder with a link, which executors and container engines follow as root. */
+static int volume_check_nesting(struct task_runner *task, const char *name,
+                                const char *path, struct nm_error *reterr)
+{
+    struct client *client = task->alloc->client;
+    const char *inner;
+
+    if (client_allows_outer_volumes(client, task->alloc->alloc->namespace))
+        return 0;
+    inner = host_volumes_find_inside(client, path);
+    if (!inner)
+        return 0;
+    return nm_fail(reterr, -EACCES,
+                   "volume '%.60s' contains the host volume '%.60s': mount it read-only, "
+                   "or add the namespace to the client's option "
+                   "\"outer_volumes.namespaces\"",
+                   name, inner);
+}
+
 /* Fills in the mount, with an empty target. */
 static int volume_resolve_mount(struct task_runner *task,
                                 const struct nm_volume_mount *volume_mount,
@@ -82,6 +102,9 @@ static int volume_resolve_mount(struct task_runner *task,
                        "writable: remove propagation_mode, or add the namespace to the "
                        "client's option \"propagation.namespaces\"",
                        volume_mount->volume);
+    if (!mount->readonly && !volume_is_csi(request) &&
+        volume_check_nesting(task, volume_mount->volume, path, reterr) < 0)
+        return reterr->code;
     mount->selinux_label = nm_arena_str(arena, nm_s(volume_mount->se_linux_label));
     return 0;
 }

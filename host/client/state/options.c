@@ -74,6 +74,11 @@ bool client_allows_propagation(const struct client *client, const char *namespac
     return option_allows_namespace(client, "propagation.namespaces", namespace);
 }
 
+bool client_allows_outer_volumes(const struct client *client, const char *namespace)
+{
+    return option_allows_namespace(client, "outer_volumes.namespaces", namespace);
+}
+
 bool client_allows_catalog_token(const struct client *client, const char *catalog,
                                  const char *namespace)
 {

@@ -109,6 +109,8 @@ bool client_assigns_ports_per_address(const struct client *client);
 bool client_allows_metadata(const struct client *client, const char *namespace);
 /* Returns true if read-only volumes of jobs in the namespace can receive later mounts. */
 bool client_allows_propagation(const struct client *client, const char *namespace);
+/* Returns true if jobs of the namespace can write to host volumes that contain others. */
+bool client_allows_outer_volumes(const struct client *client, const char *namespace);
 /* Returns true if jobs of the namespace can use the agent's credential for a catalog. */
 bool client_allows_catalog_token(const struct client *client, const char *catalog,
                                  const char *namespace);

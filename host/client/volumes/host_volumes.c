@@ -207,6 +207,49 @@ const struct nm_client_host_volume_config *host_volumes_find(struct client *clie
     return NULL;
 }
 
+/* Skips slashes and "." at the start of a path. */
+static const char *path_skip_separators(const char *path)
+{
+    while (*path == '/' || (*path == '.' && (path[1] == '/' || !path[1])))
+        path++;
+    return path;
+}
+
+/* Returns true if `path` consists of all names of `folder` and at least one more. */
+static bool path_is_inside(const char *path, const char *folder)
+{
+    while (*(folder = path_skip_separators(folder))) {
+        size_t length = strcspn(folder, "/");
+
+        path = path_skip_separators(path);
+        if (strcspn(path, "/") != length || strncmp(path, folder, length) != 0)
+            return false;
+        path += length;
+        folder += length;
+    }
+    return *path_skip_separators(path);
+}
+
+const char *host_volumes_find_inside(struct client *client, const char *folder)
+{
+    const nm_list *configured = client->o.host_volumes;
+
+    for (uint32_t i = 0; configured && i < configured->n; i++) {
+        const struct nm_client_host_volume_config *config = configured->v[i];
+
+        if (path_is_inside(nm_s(config->path), folder))
+            return config->name;
+    }
+    host_volumes_load(client);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->volumes, &iter);) {
+        const struct client_volume *volume = iter.val;
+
+        if (path_is_inside(nm_s(volume->v.path), folder))
+            return volume->v.name;
+    }
+    return NULL;
+}
+
 bool host_volume_allows_namespace(const struct client *client,
                                   const struct nm_client_host_volume_config *config,
                                   const char *namespace)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declares the check that keeps a dynamic host volume inside its namespace. */
+/* Declares the checks that decide whether a task can mount a host volume. */
 #ifndef CLIENT_VOLUMES_HOST_VOLUMES_H
 #define CLIENT_VOLUMES_HOST_VOLUMES_H
 
@@ -11,6 +11,10 @@
 bool host_volume_allows_namespace(const struct client *client,
                                   const struct nm_client_host_volume_config *config,
                                   const char *namespace);
+
+/* Returns the name of a host volume whose path is inside `folder`, or NULL. Compares the
+ * paths as the operator has written them, without following links. */
+const char *host_volumes_find_inside(struct client *client, const char *folder);
 
 /* Returns the name of the host volume that the allocation requests. Replaces no
  * variables, because the servers have checked the rights for this text. */

@@ -273,3 +273,28 @@ def test_mounts_of_job_do_not_reach_the_node(as_root, driver):
         job_submit(agent, 'option', volumes, task_text('t', driver, script, IMAGE + 'volumes = ["local:/x:rshared", "local:/y/a/b"]', inner))
         check_contains(failure_read(agent, 'option'), 'cannot use the mount options "rshared"')
     assert (NODE / 'file').read_text() == MARK and os.path.ismount(NODE / 'disk') and not mounts_list(own)
+
+
+def test_task_cannot_redirect_inner_volume(as_root):
+    """A link in place of the inner folder would give its next task any folder of the node. The check is the same for all drivers."""
+    paths = {'outer': '/srv/data/', 'inner': '/srv//data/./inner', 'twin': '/srv/data/inner/', 'beside': '/srv/dat'}
+    for path in paths.values():
+        os.makedirs(path, exist_ok=True)
+        os.chmod(path, 0o777)
+    launcher_allow(writable='/srv')
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
+    agent = agent_create(as_root, f'client {{\n options = {{ "outer_volumes.namespaces" = "backup" }}\n{volumes}}}').start()
+
+    def volume_use(job, source, script, read_only='false'):
+        job_submit(agent, job, f'volume "v" {{\n type = "host"\n source = "{source}"\n}}\n', task_text(
+            't', 'exec', f'{script} && exit 7', settings=f'volume_mount {{\n volume = "v"\n destination = "/v"\n read_only = {read_only}\n}}\n'))
+        return failure_read(agent, job)
+
+    check_contains(volume_use('thief', 'outer', f'rmdir /v/inner; ln -s {NODE} /v/inner'), '"outer_volumes.namespaces"')
+    check_contains(volume_use('reader', 'outer', 'test -d /v/inner', read_only='true'), 'Exit Code: 7')
+    for name in 'inner', 'beside':
+        check_contains(volume_use(name, name, 'test ! -e /v/file && touch /v/new'), 'Exit Code: 7')
+    agent.stop()
+    agent.config.write_text(agent.config.read_text().replace('"backup"', '"default"'))
+    agent.start()
+    check_contains(volume_use('trusted', 'outer', 'touch /v/new'), 'Exit Code: 7')
