@@ -3,6 +3,7 @@
 #include "cli/review/review.h"
 
 #include "base/text/strings.h"
+#include "jobspec/fixed_names.h"
 
 #define DEFAULT_MAX_KILL_TIMEOUT_NS (30 * NM_SECOND)
 #define KILL_LIMIT "nomad.max_kill_timeout" /* an attribute of nodes */
@@ -843,6 +844,42 @@ static void secret_check_option(struct job_review *review,
                       provider, known);
 }
 
+/* An unknown option becomes a parameter of the URL, which only a web server can use. */
+static void artifact_check_option(struct job_review *review,
+                                  const struct job_setting *option)
+{
+    static const struct {
+        const char *source, *names;
+    } getters[] = {
+        { "^(git|ssh):", "ref|depth|sshkey" },
+        { "^s3:",
+          "version|region|aws_access_key_id|aws_access_key_secret|aws_access_token" },
+    };
+    static const char *const checksum[] = { "checksum" };
+    struct nm_arena *arena = review->cli->arena;
+    const char *source =
+        jobspec_expand_source(arena, nm_s(setting_get_context(option, "../source")));
+
+    if (review_pattern_matches("^(archive|checksum|filename)$", option->name))
+        return;
+    if (nm_did_you_mean(option->name, checksum, 1) ||
+        review_pattern_matches("^(md5|sha1|sha256|sha512)(sum)?$", option->name)) {
+        review_report(
+            review, HCL_WARNING, option,
+            "This option does not verify the download. Write checksum = \"sha256:...\".");
+        return;
+    }
+    for (size_t i = 0; i < NM_COUNT(getters); i++)
+        if (review_pattern_matches(getters[i].source, source) &&
+            review_pattern_matches(nm_arena_printf(arena, "!^(%s)$", getters[i].names),
+                                   option->name))
+            review_report(review, HCL_WARNING, option,
+                          "This kind of download does not know the option. Remove it, or "
+                          "write one of "
+                          "archive|checksum|filename|%s.",
+                          getters[i].names);
+}
+
 void review_check_combinations(struct job_review *review,
                                const struct job_setting *setting)
 {
@@ -905,5 +942,8 @@ void review_check_combinations(struct job_review *review,
     } else if (setting->task &&
                nm_streq(setting->parent->path, "group.task.secret.config")) {
         secret_check_option(review, setting);
+    } else if (setting->task &&
+               nm_streq(setting->parent->path, "group.task.artifact.options")) {
+        artifact_check_option(review, setting);
     }
 }

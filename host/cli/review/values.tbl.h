@@ -275,6 +275,12 @@ V(WARNING, "artifact.headers", ANY, ANY, "source", "^(git|ssh|s3|azure_blob|azbl
   "Only a download with http or https sends these headers. Remove them.")
 V(WARNING, "artifact.insecure", ANY, "true", "source", "^(git|ssh|s3):",
   "This kind of download always verifies the server. Remove the setting, and add the certificate to the node.")
+V(WARNING, "proxy.config.envoy_stats_tags", ANY, ANY, ALWAYS,
+  "The client ignores this setting. Write the tags in envoy_stats_config_json.")
+V(WARNING, "proxy.config.envoy_stats_flush_interval", ANY, ANY, ALWAYS,
+  "The client ignores this setting, so Envoy uses its default interval. Remove it.")
+V(WARNING, "proxy.config.envoy_telemetry_collector_bind_socket_dir", ANY, ANY, ALWAYS,
+  "The client ignores this setting. Add the collector with envoy_extra_stats_sinks_json.")
 GROUP_HAS("hostname")
 GROUP_HAS("dns_servers")
 GROUP_HAS("dns_options")
