@@ -194,5 +194,10 @@ int hcl_format(const char *text, size_t length, const char *filename, struct nm_
 struct nomad_scale_policy;
 int hcl_scaling_policy_read(const struct nm_value *policy, struct nm_arena *arena,
                             struct nomad_scale_policy *ret, struct nm_error *reterr);
+enum hcl_scaled { HCL_SCALED_GROUP, HCL_SCALED_TASK, HCL_SCALED_MACHINES };
+/* Returns the end of a warning that begins with the name of the policy: "has no effect:
+ * ..." or "ignores settings: ...". Returns NULL if each setting has an effect. */
+const char *hcl_scaling_policy_explain(const struct nm_value *policy,
+                                       enum hcl_scaled scaled, struct nm_arena *arena);
 
 #endif

@@ -38,17 +38,20 @@ static int64_t number_round(double value)
     return value < 0 ? 0 : value > 1e9 ? 1000000000 : (int64_t)value;
 }
 
-/* Limits the change to the configured maximum. */
+/* Limits the change to the configured maximum. A maximum of 0 forbids this direction. */
 static int change_apply_limits(struct nomad_instance *in, struct nomad_decide *decide)
 {
-    double up = 0, down = 0;
+    double up = INFINITY, down = INFINITY;
 
     if (config_get_number(in, &decide->config, "max_scale_up", &up) < 0 ||
         config_get_number(in, &decide->config, "max_scale_down", &down) < 0)
         return -EINVAL;
-    if (up > 0 && decide->new_count > decide->count + number_round(up))
+    if (up < 0 || down < 0)
+        return nomad_fail(in, -EINVAL,
+                          "max_scale_up and max_scale_down cannot be negative");
+    if (decide->new_count > decide->count + number_round(up))
         decide->new_count = decide->count + number_round(up);
-    if (down > 0 && decide->new_count < decide->count - number_round(down))
+    if (decide->new_count < decide->count - number_round(down))
         decide->new_count = decide->count - number_round(down);
     return 0;
 }
@@ -75,7 +78,7 @@ static int target_value(struct nomad_instance *in, struct nomad_decide *decide)
         return 0;
     decide->new_count =
         number_round(ceil(decide->count ? (double)decide->count * factor : factor));
-    return change_apply_limits(in, decide);
+    return 0;
 }
 
 static int strategy_threshold(struct nomad_instance *in, struct nomad_decide *decide)
@@ -139,12 +142,14 @@ static int fixed_value(struct nomad_instance *in, struct nomad_decide *decide)
 
 static int pass_through(struct nomad_instance *in, struct nomad_decide *decide)
 {
+    (void)in;
     decide->new_count = number_round(ceil(decide->values[decide->n - 1]));
     snprintf(decide->reason, sizeof decide->reason, "the source returned %g",
              decide->values[decide->n - 1]);
-    return change_apply_limits(in, decide);
+    return 0;
 }
 
+/* host/hcl/job/scaling_policy.c lists the keys that each strategy reads. */
 static const struct {
     const char *name;
     int (*decide)(struct nomad_instance *in, struct nomad_decide *d);
@@ -167,6 +172,8 @@ int strategy_decide(struct nomad_instance *in, struct nomad_decide *decide)
                     ? all[i].decide(in, decide)
                     : nomad_fail(in, -EINVAL, "the strategy %s needs a query",
                                  decide->strategy);
+    if (r == 0)
+        r = change_apply_limits(in, decide);
     n = strlen(decide->reason);
     if (r == 0 && decide->new_count != decide->count)
         snprintf(decide->reason + n, sizeof decide->reason - n,

@@ -201,13 +201,39 @@ static bool scale_set_is_ready(struct nomad_instance *in, const json_t *set)
     return true;
 }
 
+/* Rejects unknown keys, because such a key can be meant to protect machines. */
+static int target_check_keys(struct nomad_instance *in, const nomad_map *config)
+{
+    static const char *const known[] = {
+        "resource_group", "subscription_id", "vm_scale_set",
+        /* the keys of each target */
+        "datacenter", "dry-run", "node_class", "node_drain_deadline",
+        "node_drain_ignore_system_jobs", "node_filter_ignore_drain",
+        "node_filter_ignore_ineligible", "node_filter_ignore_init", "node_pool",
+        "node_purge", "node_selector_strategy", NULL
+    };
+
+    for (uint32_t i = 0; i < config->n; i++) {
+        const char *const *name = known;
+
+        while (*name && strcmp(*name, config->k[i]))
+            name++;
+        if (!*name)
+            return nomad_fail(in, -EINVAL, "the target azure-vmss has no setting '%s'",
+                              config->k[i]);
+    }
+    return 0;
+}
+
 static int azure_vmss_status(struct nomad_instance *in, const char *target,
                              const nomad_map *config, struct nomad_scale_status *ret)
 {
     json_t *set;
-    int r = scale_set_get(in, config, &set);
+    int r = target_check_keys(in, config);
 
     (void)target;
+    if (r == 0)
+        r = scale_set_get(in, config, &set);
     if (r < 0)
         return r;
     ret->count =

@@ -15,6 +15,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct nomad_scale_policy plan;
 
     if (nm_value_from_json(arena, (const char *)data, size, &value, &error) == 0) {
+        for (int scaled = HCL_SCALED_GROUP; scaled <= HCL_SCALED_MACHINES; scaled++)
+            (void)hcl_scaling_policy_explain(value, (enum hcl_scaled)scaled, arena);
         if (hcl_scaling_policy_read(value, arena, &plan, &error) < 0) {
             if (!error.what[0])
                 abort();

@@ -506,7 +506,6 @@ static void config_warn_conditional(const struct nm_agent_config *cfg,
 static void config_warn_incomplete(const struct nm_agent_config *cfg,
                                    const struct agent_flags *flags)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct nm_agent_snapshot_agent *snapshots = cfg->server->snapshot_agent;
 
     if (cfg->audit->sink.n && !NM_HAS(nm_agent_audit, cfg->audit, enabled))
@@ -519,16 +518,48 @@ static void config_warn_incomplete(const struct nm_agent_config *cfg,
         !cfg->leave_on_interrupt)
         config_warn(flags, "client.drain_on_shutdown has no effect: the node is never "
                            "drained. Add leave_on_terminate = true.");
-    for (uint32_t i = 0; i < cfg->scaling.n; i++) {
-        const struct nm_agent_scaling *scaling = cfg->scaling.v[i];
-        const char *key = nm_arena_printf(arena, "scaling.%s.enabled", scaling->name);
+}
 
-        if (!scaling->enabled && !flags_mention(flags, key))
-            config_warn(flags, nm_arena_printf(arena,
-                                               "scaling \"%s\" has no effect: the policy "
-                                               "is not applied. Add enabled = true.",
-                                               scaling->name));
+static bool config_has_autoscaler(const struct nm_agent_config *cfg)
+{
+    for (uint32_t i = 0; i < cfg->plugin.n; i++)
+        if (nm_has_suffix(NM_AT(nm_agent_plugin, cfg->plugin, i)->name, "autoscaler"))
+            return true;
+    return false;
+}
+
+/* Rejects a policy for machines without a valid range, which would remove all machines
+ * above `min`. Warns about settings of these policies that have no effect. */
+static int config_check_scaling(const struct nm_agent_config *cfg,
+                                const struct agent_flags *flags, struct nm_error *error)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    for (uint32_t i = 0; cfg->server->enabled && i < cfg->scaling.n; i++) {
+        const struct nm_agent_scaling *scaling = cfg->scaling.v[i];
+        const char *key = nm_arena_printf(arena, "scaling.%s", scaling->name), *text;
+
+        if (!scaling->enabled &&
+            flags_mention(flags, nm_arena_printf(arena, "%s.enabled", key)))
+            continue;
+        if (!scaling->enabled)
+            text = "has no effect: the policy is not applied. Add enabled = true.";
+        else if (!config_has_autoscaler(cfg))
+            text = "has no effect without plugin \"autoscaler\" {}.";
+        else if (scaling->min < 0 || scaling->max < scaling->min ||
+                 (!scaling->max &&
+                  !flags_mention(flags, nm_arena_printf(arena, "%s.max", key))))
+            return nm_fail(error, -EINVAL,
+                           "scaling \"%s\" needs max, and a min between 0 and max",
+                           scaling->name);
+        else
+            text =
+                hcl_scaling_policy_explain(scaling->policy, HCL_SCALED_MACHINES, arena);
+        if (text)
+            config_warn(flags,
+                        nm_arena_printf(arena, "scaling \"%s\" %s", scaling->name, text));
     }
+    return 0;
 }
 
 /* Warns about options that a plugin block replaces. The defaults of -dev do not count. */
@@ -916,6 +947,8 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
                     "telemetry.require_token: access control is disabled, so every "
                     "caller can read the metrics. Set acl { enabled = true }.");
     r = config_check_names(cfg, error);
+    if (r == 0)
+        r = config_check_scaling(cfg, flags, error);
     if (r == 0)
         r = config_check_ports(cfg, error);
     if (r == 0)

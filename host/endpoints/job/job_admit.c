@@ -14,7 +14,6 @@
 #include "endpoints/access/policy.h"
 #include "endpoints/job/job.h"
 #include "hcl/hcl.h"
-#include "nomad/autoscaler.h"
 #include "jobspec/jobspec.h"
 #include "sched/sched.h"
 
@@ -339,31 +338,50 @@ static void check_warn_instances(struct job_admit_check *check)
     }
 }
 
-/* Warns about the first scaling policy that the autoscaler will ignore. */
-static void check_warn_scaling(struct job_admit_check *check)
+/* Returns true if the policy has caused a warning. `name` is that of its group or task.
+ */
+static bool check_warn_policy(struct job_admit_check *check,
+                              const struct nm_scaling_policy *policy,
+                              enum hcl_scaled scaled, const char *name)
 {
-    for (uint32_t i = 0; i < check->job->task_groups.n; i++) {
-        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-        const struct nm_task_group *group = check->job->task_groups.v[i];
-        struct nomad_scale_policy policy;
-        struct nm_error error = { 0 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *text = policy->enabled
+                           ? hcl_scaling_policy_explain(policy->policy, scaled, arena)
+                           : NULL;
 
-        if (!group->scaling || !group->scaling->enabled ||
-            hcl_scaling_policy_read(group->scaling->policy, arena, &policy, &error) == 0)
-            continue;
+    if (text)
         nm_strings_push(
             check->arena, &check->found.warnings,
-            nm_arena_printf(check->arena,
-                            "The scaling policy of group \"%s\" has no effect: %s",
-                            group->name, error.what));
-        return;
+            nm_arena_printf(check->arena, "The scaling policy of %s \"%s\" %s",
+                            scaled == HCL_SCALED_TASK ? "task" : "group", name, text));
+    return text != NULL;
+}
+
+/* Warns about the first ten scaling policies with settings that have no effect. */
+static void check_warn_scaling(struct job_admit_check *check)
+{
+    unsigned left = 10;
+
+    for (uint32_t i = 0; left && i < check->job->task_groups.n; i++) {
+        const struct nm_task_group *group = check->job->task_groups.v[i];
+
+        if (check->has_autoscaler && group->scaling)
+            left -=
+                check_warn_policy(check, group->scaling, HCL_SCALED_GROUP, group->name);
+        for (uint32_t k = 0; k < group->tasks.n; k++) {
+            const struct nm_task *task = group->tasks.v[k];
+
+            for (uint32_t p = 0; left && p < task->scaling_policies.n; p++)
+                left -= check_warn_policy(check, task->scaling_policies.v[p],
+                                          HCL_SCALED_TASK, task->name);
+        }
     }
 }
 
 static void check_validate_job(struct job_admit_check *check)
 {
     (void)jobspec_validate_by(check->job, &check->admission, check->arena, &check->found);
-    if (check->has_autoscaler && !check->found.errors.n)
+    if (!check->found.errors.n)
         check_warn_scaling(check);
     if (!check->found.errors.n && check->admission.provider_attributes.n)
         check_warn_instances(check);

@@ -3,6 +3,8 @@
  *
  * A job stores them as they were written: a block is a list of maps, and its label is a
  * member. Clients that send JSON may omit the lists. */
+#include "base/text/join.h"
+#include "base/text/strings.h"
 #include "hcl/hcl.h"
 #include "nomad/autoscaler.h"
 
@@ -13,6 +15,45 @@
 #define COOLDOWN (5 * NM_MINUTE)
 #define WINDOW (1 * NM_MINUTE)
 #define DRAIN_DEADLINE (15 * NM_MINUTE)
+#define IGNORED_MAX 10 /* most settings that one warning names */
+#define KEYS_MAX 8
+
+/* The keys that each built-in strategy reads. */
+static const struct strategy_keys {
+    const char *name;
+    bool is_for_tasks;
+    const char *keys[KEYS_MAX];
+} strategies[] = {
+    { "target-value",
+      false,
+      { "target", "threshold", "max_scale_up", "max_scale_down" } },
+    { "threshold",
+      false,
+      { "lower_bound", "upper_bound", "delta", "percentage", "value",
+        "within_bounds_trigger", "max_scale_up", "max_scale_down" } },
+    { "fixed-value", false, { "value", "max_scale_up", "max_scale_down" } },
+    { "pass-through", false, { "max_scale_up", "max_scale_down" } },
+    { "app-sizing-avg", true, { NULL } },
+    { "app-sizing-max", true, { NULL } },
+    { "app-sizing-percentile", true, { "percentile" } },
+};
+
+/* The keys of a target that the autoscaler reads, and their values if these are limited.
+ * The plugin of the target checks the other keys. */
+static const struct {
+    const char *name, *values[5];
+} target_keys[] = {
+    { "datacenter", { NULL } },
+    { "dry-run", { "true", "false" } },
+    { "node_class", { NULL } },
+    { "node_drain_deadline", { NULL } },
+    { "node_drain_ignore_system_jobs", { "true", "false" } },
+    { "node_pool", { NULL } },
+    { "node_purge", { "true", "false" } },
+    { "node_selector_strategy",
+      { "least_busy", "empty", "empty_ignore_system", "newest_create_index",
+        "oldest_create_index" } },
+};
 
 /* Returns the i-th map of a block, which is a list of maps or a single map. Returns NULL
  * if there is none. */
@@ -95,6 +136,24 @@ static const char *block_get_labeled(const struct nm_value *value, const char *w
     return nm_arena_str(arena, s->k[0]);
 }
 
+/* Rejects the forms of a block of which block_get_labeled() would read only a part. */
+static int block_check_labeled(const struct nm_value *value, const char *word,
+                               struct nm_error *error)
+{
+    const struct nm_value *blocks = nm_value_get(value, word);
+    const struct nm_value *labels = block_get_map(blocks, 0), *body;
+
+    if (!labels || labels->type != NM_MAP || !labels->n)
+        return 0;
+    body = block_get_map(labels->v[0], 0);
+    if (body && body->type != NM_MAP && body->type != NM_NULL)
+        return nm_fail(error, -EINVAL, "the %s block needs a name: %s \"NAME\" { }", word,
+                       word);
+    if (labels->n > 1 || block_get_map(blocks, 1) || block_get_map(labels->v[0], 1))
+        return nm_fail(error, -EINVAL, "only one %s block is allowed", word);
+    return 0;
+}
+
 /* Rejects unknown members, because they are probably misspelled. */
 static int block_check_names(const struct nm_value *value, const char *const *known,
                              size_t count, struct nm_error *error)
@@ -125,7 +184,8 @@ static int scale_check_read(const char *name, const struct nm_value *value,
 
     if (!value || value->type != NM_MAP)
         return nm_fail(error, -EINVAL, "it must be a block");
-    if (block_check_names(value, words, NM_COUNT(words), error) < 0)
+    if (block_check_names(value, words, NM_COUNT(words), error) < 0 ||
+        block_check_labeled(value, "strategy", error) < 0)
         return -EINVAL;
     *check = (struct nomad_scale_check){
         .size = sizeof *check,
@@ -148,12 +208,46 @@ static int scale_check_read(const char *name, const struct nm_value *value,
                                       : r;
 }
 
+/* Rejects an invalid value, and a key that resembles one of the autoscaler. */
+static int target_check_setting(const char *key, const char *value,
+                                struct nm_arena *arena, struct nm_error *error)
+{
+    const char *names[NM_COUNT(target_keys)], *near;
+
+    for (size_t i = 0; i < NM_COUNT(target_keys); i++) {
+        const char *const *values = target_keys[i].values;
+        nomad_strings valid = { 0 };
+
+        names[i] = target_keys[i].name;
+        if (!nm_streq(key, names[i]))
+            continue;
+        for (size_t k = 0; k < NM_COUNT(target_keys[i].values) && values[k]; k++)
+            nm_strings_push(arena, &valid, values[k]);
+        if (!valid.n || !*value || nm_strings_has(&valid, value))
+            return 0;
+        return nm_fail(error, -EINVAL, "%s must be one of %s, not '%s'", key,
+                       nm_strings_join(arena, &valid, ", "), value);
+    }
+    near = nm_did_you_mean(key, names, NM_COUNT(names));
+    if (near)
+        return nm_fail(error, -EINVAL,
+                       "'%s' is not supported in the target: did you mean '%s'?", key,
+                       near);
+    return 0;
+}
+
 static int policy_read_target(const struct nm_value *block, struct nm_arena *arena,
                               struct nomad_scale_policy *policy, struct nm_error *reterr)
 {
+    const nomad_map *config = &policy->target_config;
     const char *deadline;
 
+    if (block_check_labeled(block, "target", reterr) < 0)
+        return -EINVAL;
     policy->target = block_get_labeled(block, "target", arena, &policy->target_config);
+    for (uint32_t i = 0; i < config->n; i++)
+        if (target_check_setting(config->k[i], nm_s(config->v[i]), arena, reterr) < 0)
+            return -EINVAL;
     if (nm_streq(nm_s(nm_map_value(&policy->target_config, "dry-run")), "true"))
         return nm_fail(
             reterr, -EINVAL,
@@ -211,4 +305,129 @@ int hcl_scaling_policy_read(const struct nm_value *policy, struct nm_arena *aren
             ret->checks[ret->check_count++] = check;
         }
     return r;
+}
+
+/* ---- settings without effect ------------------------------------------------------- */
+struct ignored_settings {
+    struct nm_arena *arena;
+    enum hcl_scaled scaled;
+    nomad_strings texts;
+};
+
+/* `check` is NULL for a setting of the policy itself. */
+static void ignored_add(struct ignored_settings *ignored,
+                        const struct nomad_scale_check *check, const char *key,
+                        const char *reason)
+{
+    if (ignored->texts.n == IGNORED_MAX)
+        return;
+    if (check)
+        key = nm_arena_printf(ignored->arena, "%.100s in check \"%.100s\"", key,
+                              check->name);
+    nm_strings_push(ignored->arena, &ignored->texts,
+                    nm_arena_printf(ignored->arena, "%.300s (%s)", key, reason));
+}
+
+static const struct strategy_keys *strategy_find(const char *name)
+{
+    for (size_t i = 0; i < NM_COUNT(strategies); i++)
+        if (nm_streq(strategies[i].name, name))
+            return &strategies[i];
+    return NULL;
+}
+
+static void check_list_ignored(const struct nomad_scale_check *check,
+                               struct ignored_settings *ignored)
+{
+    const struct strategy_keys *strategy = strategy_find(check->strategy);
+    const char *trigger = nm_map_value(&check->config, "within_bounds_trigger");
+
+    for (uint32_t i = 0;
+         strategy && i < check->config.n && ignored->texts.n < IGNORED_MAX; i++) {
+        const char *key = check->config.k[i];
+        const char *near = nm_did_you_mean(key, strategy->keys, KEYS_MAX);
+
+        if (!near)
+            ignored_add(ignored, check, key, "the built-in strategy has no such setting");
+        else if (!nm_streq(near, key))
+            ignored_add(ignored, check, key,
+                        nm_arena_printf(ignored->arena, "did you mean %s?", near));
+    }
+    if (!nm_streq(check->source, "nomad-apm") || ignored->scaled == HCL_SCALED_TASK)
+        return;
+    if (check->window_ns != WINDOW || check->offset_ns)
+        ignored_add(ignored, check,
+                    check->offset_ns ? "query_window_offset" : "query_window",
+                    "nomad-apm returns only the current value");
+    if (nm_streq(check->strategy, "threshold") && trigger && strtod(trigger, NULL) > 1)
+        ignored_add(ignored, check, "strategy",
+                    "nomad-apm returns one sample, so within_bounds_trigger must be 1");
+}
+
+static void target_list_ignored(const struct nomad_scale_policy *policy,
+                                struct ignored_settings *ignored)
+{
+    const nomad_map *config = &policy->target_config;
+
+    if (policy->target && ignored->scaled != HCL_SCALED_MACHINES) {
+        ignored_add(ignored, NULL, "target",
+                    "a policy in a job applies only to the block that contains it");
+        return;
+    }
+    for (uint32_t i = 0; i < config->n; i++)
+        if (nm_has_prefix(config->k[i], "node_filter_"))
+            ignored_add(ignored, NULL, config->k[i], "only eligible nodes are measured");
+        else if (nm_streq(config->k[i], "node_selector_strategy") &&
+                 nm_has_suffix(nm_s(config->v[i]), "_create_index"))
+            ignored_add(ignored, NULL, config->k[i],
+                        "the nodes with the least work are removed");
+}
+
+static void task_list_ignored(const struct nm_value *block,
+                              const struct nomad_scale_policy *policy,
+                              struct ignored_settings *ignored)
+{
+    static const char *const keys[] = { "cooldown", "cooldown_on_scale_up",
+                                        "on_check_error" };
+
+    for (size_t i = 0; i < NM_COUNT(keys); i++)
+        if (nm_value_get(block, keys[i]))
+            ignored_add(ignored, NULL, keys[i], "recommendations do not use it");
+    for (uint32_t i = 0; i < policy->check_count; i++) {
+        const struct nomad_scale_check *check = policy->checks[i];
+
+        if (i + 1 < policy->check_count)
+            ignored_add(ignored, check, "strategy", "only the last check applies");
+        if (*check->query || !nm_streq(check->source, "nomad-apm"))
+            ignored_add(ignored, check, *check->query ? "query" : "source",
+                        "the leader measures the task");
+    }
+}
+
+const char *hcl_scaling_policy_explain(const struct nm_value *policy,
+                                       enum hcl_scaled scaled, struct nm_arena *arena)
+{
+    struct ignored_settings ignored = { arena, scaled, { 0 } };
+    struct nomad_scale_policy parsed;
+    struct nm_error error = { 0 };
+
+    if (hcl_scaling_policy_read(policy, arena, &parsed, &error) < 0)
+        return nm_arena_printf(arena, "has no effect: %s", error.what);
+    if (scaled == HCL_SCALED_MACHINES && (!parsed.check_count || !parsed.target))
+        return "has no effect: the policy needs a check and a target";
+    for (uint32_t i = 0; i < parsed.check_count; i++) {
+        const struct strategy_keys *strategy = strategy_find(parsed.checks[i]->strategy);
+
+        if (scaled == HCL_SCALED_TASK && !(strategy && strategy->is_for_tasks))
+            return "has no effect: use the strategy app-sizing-avg, app-sizing-max or "
+                   "app-sizing-percentile";
+        check_list_ignored(parsed.checks[i], &ignored);
+    }
+    target_list_ignored(&parsed, &ignored);
+    if (scaled == HCL_SCALED_TASK)
+        task_list_ignored(block_get_map(policy, 0), &parsed, &ignored);
+    if (!ignored.texts.n)
+        return NULL;
+    return nm_arena_printf(arena, "ignores settings: %s",
+                           nm_strings_join(arena, &ignored.texts, "; "));
 }

@@ -68,7 +68,7 @@ int size_policy_read(const struct nm_scaling_policy *policy, struct size_policy 
                                  .min = policy->min,
                                  .max = policy->max > 0 ? policy->max : -1,
                                  .interval_ns = NM_MINUTE };
-    if (!policy->policy || nm_value_get(policy->policy, "check") == NULL)
+    if (!policy->policy)
         return 0;
     if (hcl_scaling_policy_read(policy->policy, arena, &plan, reterr) < 0)
         return -EINVAL;

@@ -44,12 +44,25 @@ def test_blocks_of_the_agent_without_their_main_key():
 
 
 SERVER, CLIENT = 'server { enabled = true }\n', 'client { enabled = true }\n'
+POLICY = '''plugin "autoscaler" {}
+scaling "a" {
+  %s
+  policy {
+    check "c" {
+      strategy "pass-through" { %s }
+    }
+    target "t" { %s }
+  }
+}
+'''
+WHOLE_POLICY = POLICY % ('max = 3', '', '')
 # A role, a setting without effect, the beginning of its warning, and additions of which each ends the warning.
 CONDITIONS = [
     (CLIENT, 'server { bootstrap_expect = 3 }', 'server.bootstrap_expect', SERVER, 'server { enabled = false }'),
     (SERVER, 'client { node_class = "a" }', 'client.node_class', CLIENT, 'client { enabled = false }'),
-    (CLIENT, 'scaling "a" { enabled = true }', 'scaling.enabled', SERVER),
-    (SERVER, 'scaling "a" { max = 3 }', 'scaling "a"', 'scaling "a" { enabled = true }', 'scaling "a" { enabled = false }'),
+    (CLIENT, 'scaling "a" { enabled = true }', 'scaling.enabled', SERVER + WHOLE_POLICY),
+    (SERVER, 'scaling "a" { max = 3 }', 'scaling "a"', WHOLE_POLICY + 'scaling "a" { enabled = true }', 'scaling "a" { enabled = false }'),
+    (SERVER, 'scaling "a" { enabled = true }', 'scaling "a"', WHOLE_POLICY),
     (SERVER, 'dns { port = 53 }', 'dns.port', 'dns { enabled = true }', 'dns { enabled = false }'),
     (SERVER, 'acl { token_max_expiration_ttl = "1h" }', 'acl.token_max_expiration_ttl', 'acl { enabled = true }'),
     (CLIENT, 'acl { token_ttl = "1m" }', 'acl.token_ttl', 'acl { enabled = true }', 'acl { enabled = false }'),
@@ -106,6 +119,22 @@ def test_settings_of_the_agent_with_a_condition():
             assert 'no effect' not in output, setting
     for reason in re.findall(r'"([^"\n]*)"\)$', (ROOT / 'host/agent/config/conditional_keys.tbl.h').read_text(), re.M):
         check_contains(printed, f'no effect {reason}.')
+    agent.close()
+
+
+def test_policies_for_machines():
+    agent = Agent()
+    path = agent.dir / 'policy.hcl'
+
+    def validate(limits, strategy='', target='', code=0):
+        path.write_text('data_dir = "/a"\n' + SERVER + POLICY % ('enabled = true\n' + limits, strategy, target))
+        return agent.cli('config', 'validate', str(path), code=code)
+
+    for limits in '', 'min = 2', 'min = 2\nmax = 1':
+        check_contains(validate(limits, code=1), 'scaling "a" needs max')
+    assert 'scaling' not in validate('max = 0', 'max_scale_down = 0', 'node_selector_strategy = "empty"')
+    check_contains(validate('max = 3', target='dry_run = true'), 'scaling "a" has no effect', "did you mean 'dry-run'")
+    check_contains(validate('max = 3', 'max_scale_dwon = 1'), 'scaling "a" ignores settings', 'did you mean max_scale_down')
     agent.close()
 
 

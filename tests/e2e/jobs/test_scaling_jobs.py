@@ -182,6 +182,15 @@ def test_invalid_policy_is_reported():
         a.until(lambda: job_count(a, 'web') == 2, 'the count of the corrected policy')
 
 
+def test_limit_of_zero_forbids_a_direction():
+    with agent_start() as a:
+        job_submit(a, 'kept', 3, ('memory', 'nomad-apm', 'avg_memory-allocated', 'target-value', 'target = 90\n max_scale_down = 0'))
+        a.until(lambda: len(a.allocs('kept', 'running')) == 3, 'three allocations')
+        job_submit(a, 'steps', 1, ('fixed', 'nomad-apm', 'avg_cpu', 'fixed-value', 'value = 4\n max_scale_up = 1'))
+        wait_for_events(a, 'steps', (1, 2), (2, 3), (3, 4))
+        assert job_count(a, 'kept') == 3
+
+
 def test_long_names_are_refused():
     """Jobs with huge names would make the list of all policies too large for the autoscaler. Huge policies would fill its memory."""
     with agent_start() as a:
@@ -306,6 +315,15 @@ def test_failed_scale_set_grows():
     server = Agent(jobs=False, config=CLUSTER.replace('min     = 1', 'min = 3') % (azure.manager.endpoint, azure.http, azure.ca)).start(node=False)
     server.until(lambda: set_['capacity'] == 3, 'the minimum of the policy')
     server.until(lambda: 'workers has the state Failed' in server.log.read_text(), 'the warning')
+
+
+def test_unknown_key_of_the_target_stops_the_policy():
+    azure = Azure()
+    set_ = azure.manager.scale_set('workers', 1)
+    policy = CLUSTER.replace('min     = 1', 'min = 3').replace('node_purge ', 'simulate ')
+    server = Agent(jobs=False, config=policy % (azure.manager.endpoint, azure.http, azure.ca)).start(node=False)
+    server.until(lambda: "has no setting 'simulate'" in server.log.read_text() or set_['capacity'] == 3, 'a round')
+    assert set_['capacity'] == 1
 
 
 def test_throttled_growth_needs_no_cooldown():
@@ -520,3 +538,5 @@ def test_left_alone():
         fail_unless('scaling' not in ''.join(x for x in a.tail(3000).splitlines() if 'WARN' in x), 'the log has a warning about scaling')
         assert 'has no effect' not in job_submit(a, 'foreign', 1, settings='key_of_another_program = 1')
         assert not a.plugin_workers('autoscaler')
+        sized = (JOB % ('sized', 1, '0s', '')).replace('resources {', 'scaling "cpu" {\n policy { interval = "1m" }\n}\nresources {')
+        check_contains(a.cli('job', 'validate', a.job_file(sized)), 'policy of task "t" has no effect')

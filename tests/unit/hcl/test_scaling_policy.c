@@ -96,12 +96,80 @@ static void dry_run_has_no_effect(void **state)
     assert_non_null(strstr(error.what, "dry-run"));
 }
 
+#define CHECK(settings, strategy, config)                                                \
+    "'check':{'c':{" settings "'strategy':{'" strategy "':{" config "}}}}"
+#define TARGET(config) CHECK("", "pass-through", "") ",'target':{'t':{" config "}}"
+
+static void ignored_settings_are_named(void **state)
+{
+    static const struct {
+        enum hcl_scaled scaled;
+        const char *members, *warning; /* NULL: none */
+    } rows[] = {
+        { HCL_SCALED_GROUP, "", NULL },
+        { HCL_SCALED_GROUP, CHECK("", "target-value", "'target':1,'max_scale_up':0"),
+          NULL },
+        { HCL_SCALED_GROUP, CHECK("", "of-a-plugin", "'any':1"), NULL },
+        { HCL_SCALED_GROUP, CHECK("", "target-value", "'treshold':1"),
+          "mean threshold?" },
+        { HCL_SCALED_GROUP, CHECK("", "fixed-value", "'delta':1"),
+          "delta in check \"c\"" },
+        { HCL_SCALED_GROUP, CHECK("'query_window':'5m',", "pass-through", ""),
+          "current value" },
+        { HCL_SCALED_GROUP,
+          CHECK("'source':'p','query_window':'5m',", "threshold",
+                "'within_bounds_trigger':3"),
+          NULL },
+        { HCL_SCALED_GROUP, CHECK("", "threshold", "'within_bounds_trigger':3"),
+          "must be 1" },
+        { HCL_SCALED_GROUP, TARGET("'Job':'other'"), "ignores settings: target" },
+        { HCL_SCALED_GROUP, "'target':[{'dry-run':'true'}]",
+          "no effect: the target block needs a name" },
+        { HCL_SCALED_GROUP, "'check':{'c':{'strategy':[{'a':[{}]},{'b':[{}]}]}}",
+          "only one strategy" },
+        { HCL_SCALED_MACHINES, "", "needs a check" },
+        { HCL_SCALED_MACHINES, TARGET("'node_purge':true,'node_class':'a','own':1"),
+          NULL },
+        { HCL_SCALED_MACHINES, TARGET("'dry_run':'true'"), "no effect: 'dry_run'" },
+        { HCL_SCALED_MACHINES, TARGET("'dry-run':'True'"), "no effect: dry-run must be" },
+        { HCL_SCALED_MACHINES, TARGET("'node_selector_strategy':'Empty'"),
+          "no effect: node_selector" },
+        { HCL_SCALED_MACHINES, TARGET("'node_selector_strategy':'newest_create_index'"),
+          "least work" },
+        { HCL_SCALED_MACHINES, TARGET("'node_filter_ignore_drain':true"),
+          "settings: node_filter" },
+        { HCL_SCALED_TASK, CHECK("", "app-sizing-percentile", "'percentile':9"), NULL },
+        { HCL_SCALED_TASK, CHECK("", "target-value", ""), "no effect: use the strategy" },
+        { HCL_SCALED_TASK, CHECK("'query':'q',", "app-sizing-max", ""),
+          "query in check" },
+        { HCL_SCALED_TASK, "'cooldown':'1m'", "ignores settings: cooldown" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+        char *json = nm_arena_printf(arena, "{%s}", rows[i].members);
+        struct nm_error error = { 0 };
+        struct nm_value *value;
+        const char *text;
+
+        for (char *quote = json; (quote = strchr(quote, '\''));)
+            *quote = '"';
+        assert_int_equal(nm_value_from_json(arena, json, strlen(json), &value, &error),
+                         0);
+        text = hcl_scaling_policy_explain(value, rows[i].scaled, arena);
+        if (rows[i].warning ? !strstr(nm_s(text), rows[i].warning) : text != NULL)
+            fail_msg("%s: %s", json, nm_s(text));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(policy_of_a_job_file_is_read),
         cmocka_unit_test(invalid_policy_is_rejected),
         cmocka_unit_test(dry_run_has_no_effect),
+        cmocka_unit_test(ignored_settings_are_named),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
