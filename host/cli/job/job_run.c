@@ -254,6 +254,57 @@ static void print_job(json_t *job)
     json_decref(out);
 }
 
+static bool networks_have_static_port(const json_t *owner)
+{
+    const json_t *networks = json_member(owner, "Networks"), *network;
+    size_t i;
+
+    json_array_foreach (networks, i, network)
+        if (json_array_size(json_member(network, "ReservedPorts")))
+            return true;
+    return false;
+}
+
+static bool job_has_static_port(const json_t *job)
+{
+    const json_t *group, *task;
+    size_t i, k;
+
+    json_array_foreach (json_member(job, "TaskGroups"), i, group) {
+        if (networks_have_static_port(group))
+            return true;
+        json_array_foreach (json_member(group, "Tasks"), k, task)
+            if (networks_have_static_port(json_member(task, "Resources")))
+                return true;
+    }
+    return false;
+}
+
+/* Returns true and sets cli->err if a plan warns that the nodes refuse a static port. */
+static bool plan_refuses_port(struct cli *cli, const json_t *plan)
+{
+    const char *warning =
+        strstr(json_text(plan, "Warnings"), "no node can start the group ");
+
+    if (warning)
+        nm_fail(&cli->err, -EINVAL,
+                "%.*s. To send the job anyway, add -allow-invalid-tasks",
+                (int)strcspn(warning, "\n"), warning);
+    return warning != NULL;
+}
+
+/* Only a plan checks the static ports. The registration reports its other errors. */
+static bool region_refuses_port(struct cli *cli, json_t *job)
+{
+    json_auto_t *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
+    json_auto_t *plan = NULL;
+
+    return !cli_flag(cli, "allow-invalid-tasks") && job_has_static_port(job) &&
+           cli_put(cli, body, &plan, "/v1/job/%s/plan",
+                   cli_esc(cli, json_text(job, "ID"))) == 0 &&
+           plan_refuses_port(cli, plan);
+}
+
 int cli_job_run(struct cli *cli)
 {
     json_t *job, *body, *answer = NULL;
@@ -276,7 +327,9 @@ int cli_job_run(struct cli *cli)
         json_decref(job);
         return r;
     }
-    if (cli_put(cli, body, &answer, "/v1/jobs") < 0) {
+    if (region_refuses_port(cli, job)) {
+        r = cli_fail("Error submitting job: %s", cli->err.what);
+    } else if (cli_put(cli, body, &answer, "/v1/jobs") < 0) {
         r = submit_error(cli, cli_value(cli, "check-index"));
         job_explain_rejection(cli, job);
     } else {
@@ -473,7 +526,7 @@ static void print_later_steps(struct cli *cli, const json_t *job, const json_t *
     }
 }
 
-/* Returns true and sets cli->err if a plan warns that the registration will fail. */
+/* Returns true and sets cli->err if a plan warns that the job will fail. */
 static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
 {
     static const char lead[] = "the registration will fail: ";
@@ -481,7 +534,7 @@ static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
 
     if (warning)
         nm_fail(&cli->err, -EINVAL, "%.*s", (int)strcspn(warning, "\n"), warning);
-    return warning != NULL;
+    return warning || plan_refuses_port(cli, plan);
 }
 
 static int job_plan_in_region(struct cli *cli, json_t *job)
@@ -616,7 +669,7 @@ static bool region_refuses_update(struct cli *cli, json_t *job)
     bool is_refused = false;
 
     if (!cli_flag(cli, "allow-invalid-tasks") &&
-        cli_get(cli, &stored, "/v1/job/%s", id) == 0) {
+        (job_has_static_port(job) || cli_get(cli, &stored, "/v1/job/%s", id) == 0)) {
         if (cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0)
             is_refused =
                 strstr(cli->err.what, "the update would stop running allocations");

@@ -85,6 +85,16 @@ static void validation_create_runner(struct alloc_validation *validation,
     validation->alloc = alloc_runner_new_detached(client, alloc);
 }
 
+static void validation_check_ports(struct alloc_validation *validation)
+{
+    struct nm_error error = { 0 };
+    const char *rejection = NULL;
+
+    if (alloc_network_check(validation->alloc, &error) < 0)
+        rejection = nm_arena_printf(validation->call->arena, "a port: %s", error.what);
+    validation_finish(rejection, true, validation);
+}
+
 void serve_alloc_validate(struct rpc_call *call, void *arg)
 {
     const struct nm_alloc_update_request *request = call->req;
@@ -101,7 +111,10 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
     nm_list_add(&client->validations, &validation->item);
     env_timer(client->env, &validation->timer, REJECTION_WAIT_NS, validation_on_timeout,
               validation);
-    alloc_prefetch_validate(validation->alloc, validation_finish, validation);
+    if (validation->alloc->tasks_n)
+        alloc_prefetch_validate(validation->alloc, validation_finish, validation);
+    else /* a question of endpoints/job/job_ports.c */
+        validation_check_ports(validation);
 }
 
 void serve_validations_stop(struct client *client)

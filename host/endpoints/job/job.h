@@ -90,6 +90,18 @@ int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
  * Otherwise calls `done`, possibly before it returns. (job_drivers.c) */
 void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call));
+/* Returns the printable text for a node's answer to ClientAllocations.Validate. */
+const char *job_format_rejection(struct nm_arena *arena, const char *node_id,
+                                 const char *answer);
+/* Adds a warning to the call's admission for each group that gets new allocations, and
+ * whose static ports all fitting nodes refuse. `annotations` can be NULL. Then calls
+ * `done`, possibly before it returns. (job_ports.c) */
+void job_check_ports(struct endpoint_call *call, const struct nm_job *job,
+                     const struct nm_plan_annotations *annotations,
+                     void (*done)(struct endpoint_call *call));
+/* Returns true if the node is ready, and its pool, datacenter and namespaces match the
+ * job. (job_ingress.c) */
+bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job);
 /* Adds a warning to the call's admission if the scheduler's `output` stops running
  * allocations and finds no nodes for their successors. (job_drivers.c) */
 void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,

@@ -276,15 +276,29 @@ static const char *group_check_drivers(const struct update_check *check,
 
 /* ---- stops without a successor ----------------------------------------------------- */
 
-static int64_t plan_count_running_stops(const struct nm_plan *plan)
+/* Returns true if the allocation runs, or keeps a stopped predecessor running. */
+static bool alloc_holds_running_work(const struct store *store,
+                                     const struct nm_alloc *alloc)
+{
+    while (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING)) {
+        if (!nm_state_is(alloc->client_status, NM_ALLOC_PENDING) &&
+            !alloc->awaits_successor)
+            return false;
+        alloc = store_alloc(store, nm_s(alloc->previous_allocation));
+        if (!alloc || !sched_alloc_server_terminal(alloc))
+            return false;
+    }
+    return true;
+}
+
+static int64_t plan_count_running_stops(const struct store *store,
+                                        const struct nm_plan *plan)
 {
     int64_t count = 0;
 
     for (uint32_t i = 0; i < plan->node_update.n; i++)
         for (uint32_t k = 0; k < plan->node_update.v[i].n; k++)
-            count +=
-                nm_state_is(NM_AT(nm_alloc, plan->node_update.v[i], k)->client_status,
-                            NM_ALLOC_RUNNING);
+            count += alloc_holds_running_work(store, plan->node_update.v[i].v[k]);
     return count;
 }
 
@@ -298,13 +312,14 @@ static bool job_loses_all_allocs(const struct store *store, const struct nm_job 
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         has_count |= NM_AT(nm_task_group, job->task_groups, i)->count > 0 || shares[i];
     return has_count && !output->order && !output->placed.n &&
-           plan_count_running_stops(output->plan) >= job_count_running(store, job);
+           plan_count_running_stops(store, output->plan) >= job_count_running(store, job);
 }
 
 void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,
                        const struct sched_output *output)
 {
-    int64_t stop_count = output->plan ? plan_count_running_stops(output->plan) : 0;
+    int64_t stop_count =
+        output->plan ? plan_count_running_stops(endpoint_store(call), output->plan) : 0;
     const char *cause =
         "new ones find no node; check datacenters, node_pool, constraints and resources";
 
@@ -361,6 +376,19 @@ static void check_finish(void *arg)
     check->done(call);
 }
 
+const char *job_format_rejection(struct nm_arena *arena, const char *node_id,
+                                 const char *answer)
+{
+    char *text =
+        nm_arena_printf(arena, "node %.8s rejects %.*s", node_id, REJECTION_MAX, answer);
+
+    /* A node must not control the terminal of the submitter. */
+    for (char *at = text; *at; at++)
+        if (*at < ' ' || *at > '~')
+            *at = '?';
+    return text;
+}
+
 static void question_on_answer(const struct nm_error *error, void *response, void *arg)
 {
     struct node_question *question = arg;
@@ -371,14 +399,8 @@ static void question_on_answer(const struct nm_error *error, void *response, voi
     if (!error && nm_empty(answer->value)) {
         question->group->is_accepted = true;
     } else if (!error) {
-        char *text = nm_arena_printf(check->arena, "node %.8s rejects %.*s",
-                                     question->node_id, REJECTION_MAX, answer->value);
-
-        /* A node must not control the terminal of the submitter. */
-        for (char *at = text; *at; at++)
-            if (*at < ' ' || *at > '~')
-                *at = '?';
-        question->group->rejection = text;
+        question->group->rejection =
+            job_format_rejection(check->arena, question->node_id, answer->value);
     }
     if (--check->unanswered == 0)
         check_finish(check);

@@ -218,7 +218,7 @@ static void job_check_routes(struct endpoint_call *call, const struct nm_job *jo
                             INGRESS_NAMESPACE_ROUTES_MAX));
 }
 
-static bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job)
+bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job)
 {
     return nm_state_is(node->status, NM_NODE_READY) &&
            (nm_streq(job->node_pool, "all") ||

@@ -242,7 +242,6 @@ static void plan_fill_response(struct plan_request *request)
     struct nm_job_plan_response *response = call->resp;
 
     job_warn_of_stops(call, request->job, &request->out);
-    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
     if (request->out.plan)
         plan_add_preempted_allocs(call, request->out.plan);
     response->annotations = request->out.plan ? request->out.plan->annotations : NULL;
@@ -269,6 +268,14 @@ static void plan_fill_response(struct plan_request *request)
             jobspec_periodic_next(request->job, endpoint_now(call));
 }
 
+static void plan_reply(struct endpoint_call *call)
+{
+    struct nm_job_plan_response *response = call->resp;
+
+    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
+    endpoint_reply(call);
+}
+
 static void plan_on_scheduled(struct fiber_task *task)
 {
     struct plan_request *request = NM_CONTAINER(task, struct plan_request, task);
@@ -282,7 +289,9 @@ static void plan_on_scheduled(struct fiber_task *task)
         endpoint_fail(request->call, &request->e);
     } else {
         plan_fill_response(request);
-        endpoint_reply(request->call);
+        job_check_ports(request->call, request->job,
+                        request->out.plan ? request->out.plan->annotations : NULL,
+                        plan_reply);
     }
     nm_arena_unref(arena);
 }

@@ -50,6 +50,18 @@ static struct node_ports node_list_foreign_ports(const struct view_node *node,
     return ports;
 }
 
+/* Returns true if a dry run ignores the ports, devices and cores of the allocation. After
+ * a rejected update, stopped allocations hold them until their group is removed. */
+static bool dry_run_releases(const struct sched_context *context,
+                             const struct store_alloc *held)
+{
+    const struct nm_job *job = context->in->job;
+
+    return job && held->is_terminal && nm_streq(held->job_id, job->id) &&
+           nm_streq(held->namespace, job->namespace) &&
+           !sched_group(job, held->task_group);
+}
+
 static const char *offer_load_used(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
@@ -83,7 +95,7 @@ static const char *offer_load_used(struct offer_state *state)
         const struct nm_allocated_resources *resources;
         struct resources_cores used = { 0 };
 
-        if (!held->is_exclusive)
+        if (!held->is_exclusive || dry_run_releases(state->selector->context, held))
             continue;
         assert(held->node_id && !held->is_client_terminal); /* [V1] */
         resources = store_alloc_open(held)->allocated_resources;

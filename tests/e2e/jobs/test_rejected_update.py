@@ -932,6 +932,26 @@ def test_engine_checks_log_options_before_the_stop():
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 
+def test_commands_refuse_a_port_that_no_node_accepts():
+    agent = Agent(config='client {\n options = { "protected.ports" = "9400" }\n}').start()
+
+    def command(port, *args, code=0, **members):
+        group = {'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8}],
+                 'Networks': [{'ReservedPorts': [{'Label': 'p', 'Value': port}]}]}
+        job = {'ID': 'j', 'TaskGroups': [group]} | members
+        return agent.cli('job', *args, '-json', '-', stdin=json.dumps({'Job': job}), code=code)
+
+    for members in {'Periodic': {'Spec': '@daily'}}, {'ParameterizedJob': {}}:
+        check_contains(command(50000, 'validate', code=1, Type='batch', **members), 'requests for port 50000')
+    for _ in 'a new job', 'an update':
+        for name, code in ('validate', 1), ('plan', 255), ('run', 1):
+            check_contains(command(9400, name, code=code), 'group "g"', '"!9400"', '-allow-invalid-tasks')
+        command(9401, 'run', '-detach')
+        agent.wait_for_alloc('j', 'running')
+    check_equal(agent.get('/v1/job/j')['Version'], 0)
+    check_contains(command(9400, 'run', '-detach', '-allow-invalid-tasks'), 'successful')
+
+
 def test_earlier_deployment_is_not_the_result_of_an_update():
     agent = Agent().start()
 

@@ -407,7 +407,8 @@ def test_ports_of_node_are_not_taken(as_root, own_filter_group):
         for mode in expected:
             job_submit(agent, mode, f'command = "/usr/bin/python3"\n args = ["-c", {script}]', group=f'network {{\n mode = "{mode}"\n}}')
         for name, (mode, port, _) in refused.items():
-            job_submit(agent, name, shell('true'), group=f'network {{\n mode = "{mode}"\n port "stolen" {{\n static = {port}\n}}\n}}')
+            job_submit(agent, name, shell('true'), group=f'network {{\n mode = "{mode}"\n port "stolen" {{\n static = {port}\n}}\n}}',
+                       options=['-allow-invalid-tasks'])
         for name, (_, _, reason) in refused.items():
             check_contains(job_events(agent, name), reason)
     for mode, results in expected.items():
@@ -433,7 +434,8 @@ def test_ports_of_stopped_services_are_not_taken(own_filter_group):
     denied, free = [22, 8091, 8092, 8093, 8095, 8502], [8094, 8200, 8503]
     job_submit(agent, 'bind', f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(BIND % (denied + free))}]')
     for namespace, event in ('default', '"!8093" to the client\'s option "protected.ports"'), ('trusted', 'Exit Code: 0'):
-        job_submit(agent, 'forward', shell('true'), namespace=namespace, group='network {\n mode = "bridge"\n port "p" {\n static = 8093\n}\n}')
+        job_submit(agent, 'forward', shell('true'), namespace=namespace, group='network {\n mode = "bridge"\n port "p" {\n static = 8093\n}\n}',
+                   options=['-allow-invalid-tasks'] if namespace == 'default' else [])
         check_contains(job_events(agent, 'forward', namespace), event)
     check_contains(agent.wait_for_log(agent.wait_for_alloc('bind', 'complete')['ID'], 'the end'),
                    ('EPERM ' * len(denied) + 'bound ' * len(free)) * 2 + 'the end')
