@@ -11,7 +11,7 @@ import urllib.request
 
 import pytest
 
-from lib import Agent, Unavailable
+from lib import Agent, Unavailable, free_ports
 from lib.engine import Engine, Newer
 
 
@@ -603,7 +603,7 @@ def test_errors_of_the_engine():
     """Errors of the real engine begin with cause and remedy, and do not contain its layers."""
     Engine(bridge=True).start().create_image('web:1')
     agent = agent_start('plugin "docker" {\n config {\n allow_registries = ["127.0.0.1:*", "docker.io"]\n allow_privileged = true\n}\n}')
-    with socket.create_server(('', 0)) as taken:
+    with socket.create_server(('', *free_ports(1))) as taken:
         port = {'Networks': [{'ReservedPorts': [{'Label': 'p', 'Value': taken.getsockname()[1]}]}]}
         rows = [({'ports': ['p']}, {}, port, 'another program on the node uses the port'),
                 ({'command': 'sleep 1'}, {}, {}, 'its arguments in args'),

@@ -15,7 +15,7 @@ import zipfile
 
 import pytest
 
-from lib import BUILD, Agent, Failure, PlainAgent, Unavailable, check_equal
+from lib import BUILD, Agent, Failure, PlainAgent, Unavailable, check_equal, free_ports
 
 TASK = '''
     task "%(name)s" {
@@ -412,7 +412,7 @@ def test_checks_over_tls(agent):
             hosts.add(tuple(self.headers.get_all('Host')))
             super().do_GET()
 
-    web = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Recorder)
+    web = http.server.ThreadingHTTPServer(('127.0.0.1', *free_ports(1)), Recorder)
     web.socket = context.wrap_socket(web.socket, server_side=True)
     threading.Thread(target=web.serve_forever, daemon=True).start()
     checks = [{'Name': name, 'Type': 'http', 'Protocol': 'https', 'Path': '/', 'Interval': 10**9, 'Timeout': 10**10,

@@ -66,8 +66,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Registry(http.server.ThreadingHTTPServer):
     """A registry without TLS. A private one needs LOGIN."""
 
-    def __init__(self, is_private=False):
-        super().__init__(('127.0.0.1', 0), Handler)
+    def __init__(self, is_private=False, port=0):
+        super().__init__(('127.0.0.1', port), Handler)
         self.files, self.is_private, self.address = {'/v2/': b'{}'}, is_private, f'127.0.0.1:{self.server_port}'
         self.is_asked, self.is_open = threading.Event(), threading.Event()  # for the requests of manifests
         self.is_open.set()

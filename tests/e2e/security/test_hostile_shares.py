@@ -5,7 +5,7 @@ import socket
 import subprocess
 import threading
 
-from lib import Agent, check_contains
+from lib import Agent, check_contains, free_ports
 from lib.hostile import job_events, job_submit, shell
 from lib.registry import Registry
 
@@ -17,7 +17,7 @@ class SilentServer:
     """Accepts connections, and never answers."""
 
     def __init__(self):
-        self.listener, self.connections = socket.create_server(('127.0.0.1', 0), backlog=1024), []
+        self.listener, self.connections = socket.create_server(('127.0.0.1', *free_ports(1)), backlog=1024), []
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -67,7 +67,7 @@ def test_hanging_checks_leave_descriptors():
     share = 64 // 3  # an eighth of the files, and three for each check
     submit('hostile', silent.port, 600, namespace='other')
     agent.until(lambda: len(silent.connections) >= share, 'the checks')
-    submit('plain', Registry().server_port, 1)
+    submit('plain', Registry(port=free_ports(1)[0]).server_port, 1)
     alloc = agent.wait_for_alloc('plain', 'running')
     agent.until(lambda: 'http ok' in str(agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks')), 'the check of another namespace')
     assert len(silent.connections) == share

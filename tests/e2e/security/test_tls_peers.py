@@ -16,7 +16,7 @@ import threading
 
 import pytest
 
-from lib import Agent
+from lib import Agent, free_ports
 from lib.engine import Engine
 from lib.faulty import certificate_create
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, job_submit
@@ -27,7 +27,7 @@ class Peer(socketserver.ThreadingTCPServer):
     daemon_threads = True
 
     def __init__(self, certificate, caller=None):
-        super().__init__(('127.0.0.1', 0), None)
+        super().__init__(('127.0.0.1', *free_ports(1)), None)
         self.port, self.received = self.server_address[1], []
         self.url = f'https://127.0.0.1:{self.port}'
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
