@@ -9,7 +9,11 @@
  * If either the stream or the WebSocket closes, the session closes the other one too.
  *
  * The command starts only after the audit log has recorded the user. Frames that arrive
- * earlier are buffered. */
+ * earlier are buffered.
+ *
+ * A stream does not report that it is authorized, and any caller can send frames. So the
+ * session decodes only NM_DECODE_LOOP_MAX bytes until it is admitted: the servers have
+ * confirmed that the token has some right, or the command has produced output. */
 #include "api/route.h"
 #include "base/request_limits.h"
 #include "http/http.h"
@@ -20,7 +24,10 @@
 #define HANDSHAKE_WAIT_NS (10 * NM_SECOND)
 /* While the input pauses, no event reports that the client has disconnected. */
 #define PROBE_INTERVAL_NS NM_SECOND
-#define EARLY_MAX (1u << 20) /* limit of buffered early frames, in bytes */
+#define ADMISSION_RETRY_NS NM_SECOND
+/* Bytes of early frames: the longest message, and those that are read together with it.
+ */
+#define EARLY_MAX (2u << 20)
 
 struct early_frame {
     struct early_frame *next;
@@ -30,10 +37,12 @@ struct early_frame {
 
 struct exec_session {
     struct api *api;
-    struct nm_timer handshake_timer, probe_timer;
+    struct nm_timer handshake_timer, probe_timer, admission_timer;
     struct audit_record *record;            /* NULL if the session is not audited */
     struct early_frame *early, **early_end; /* early_end NULL: frames are not kept */
-    size_t early_bytes;
+    size_t early_bytes;                     /* includes the frames that were sent */
+    struct rpc_pending *admission;          /* the call that checks the token, or NULL */
+    bool is_admitted, awaits_admission, is_stream_full;
     struct nm_arena *arena;
     struct http_socket *socket;
     struct rpc_stream_call *call;
@@ -56,6 +65,7 @@ static size_t session_on_output(const void *data, size_t size, void *arg)
 {
     struct exec_session *session = arg;
 
+    session->is_admitted = true;
     return session->socket ? http_socket_text(session->socket, data, size) : 0;
 }
 
@@ -82,9 +92,9 @@ static void session_probe(void *arg)
               session);
 }
 
-static void session_pause_input(bool pause, void *arg)
+static void session_update_pause(struct exec_session *session)
 {
-    struct exec_session *session = arg;
+    bool pause = session->is_stream_full || session->awaits_admission;
 
     http_socket_pause(session->socket, pause);
     if (pause)
@@ -92,6 +102,14 @@ static void session_pause_input(bool pause, void *arg)
                   session_probe, session);
     else
         env_timer_cancel(session->api->env, &session->probe_timer);
+}
+
+static void session_pause_input(bool pause, void *arg)
+{
+    struct exec_session *session = arg;
+
+    session->is_stream_full = pause;
+    session_update_pause(session);
 }
 
 static void session_open_stream(struct exec_session *session)
@@ -114,11 +132,68 @@ static void session_open_stream(struct exec_session *session)
 static void session_send_input(struct exec_session *session, const void *data,
                                size_t size);
 
+static void session_ask_admission(void *arg);
+
+/* Sends the buffered frames, or pauses the input until the session is admitted. */
+static void session_send_early(struct exec_session *session)
+{
+    if (!session->call || session->awaits_admission)
+        return;
+    if (!session->is_admitted && session->early_bytes > NM_DECODE_LOOP_MAX) {
+        session->awaits_admission = true;
+        session_update_pause(session);
+        session_ask_admission(session);
+        return;
+    }
+    for (struct early_frame *frame = nm_take(&session->early); frame && session->call;
+         frame = frame->next)
+        session_send_input(session, frame->p, frame->n);
+    session->early_end = session->is_admitted ? NULL : &session->early;
+}
+
+/* After a refusal, the stream ends with its own error. Servers of Nomad lack the method.
+ */
+static void session_on_admission(const struct nm_error *error, void *resp, void *arg)
+{
+    struct exec_session *session = arg;
+
+    (void)resp;
+    session->admission = NULL;
+    if (error && !session->is_admitted && rpc_error_reason(error) != RPC_WHY_NO_METHOD) {
+        if (session->call)
+            env_timer(session->api->env, &session->admission_timer, ADMISSION_RETRY_NS,
+                      session_ask_admission, session);
+        return;
+    }
+    session->is_admitted = true;
+    session->awaits_admission = false;
+    session_update_pause(session);
+    session_send_early(session);
+}
+
+static void session_ask_admission(void *arg)
+{
+    _cleanup_unref_ struct nm_acl_allows_request *request =
+        NM_MAKE(nm_acl_allows_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct exec_session *session = arg;
+    struct api *api = session->api;
+    bool is_local =
+        node_lookup_get_caller(api, session->req->alloc_id, NULL) != api->caller;
+
+    request->need = "ANYTHING";
+    request->opt.region =
+        nm_arena_str(arena, is_local ? api->region : session->req->opt.region);
+    request->opt.auth_token = nm_arena_str(arena, session->req->opt.auth_token);
+    request->opt.allow_stale = true;
+    session->admission =
+        rpc_call(api->caller, RPC_acl_allows, request, session_on_admission, session);
+}
+
 static void session_start(const char *refusal, void *arg)
 {
     struct exec_session *session = arg;
 
-    session->early_end = NULL;
     if (!session->socket)
         return;
     if (refusal) {
@@ -126,9 +201,7 @@ static void session_start(const char *refusal, void *arg)
         return;
     }
     session_open_stream(session);
-    for (struct early_frame *frame = session->early; frame && session->call;
-         frame = frame->next)
-        session_send_input(session, frame->p, frame->n);
+    session_send_early(session);
 }
 
 static void session_keep_frame(struct exec_session *session, const void *data,
@@ -249,11 +322,11 @@ static void session_on_message(struct http_socket *socket, const void *data, siz
     if (session->handshake) {
         if (!session_read_handshake(session, data, size))
             return;
-        session->early_end = &session->early;
         session->api->hooks->audit_identify(session->record, session->req->opt.auth_token,
                                             session_start, session);
     } else if (session->early_end) {
         session_keep_frame(session, data, size);
+        session_send_early(session);
     } else if (session->call) {
         session_send_input(session, data, size);
     }
@@ -276,6 +349,9 @@ static void session_on_closed(int code, void *arg)
     session->socket = NULL;
     env_timer_cancel(session->api->env, &session->probe_timer);
     env_timer_cancel(session->api->env, &session->handshake_timer);
+    env_timer_cancel(session->api->env, &session->admission_timer);
+    if (session->admission)
+        rpc_call_cancel(session->admission);
     if (session->call)
         rpc_stream_cancel(session->call);
     session->call = NULL;
@@ -421,6 +497,8 @@ void exec_route(struct api *api, struct http_request *request)
     session->api = api;
     session->peer = nm_arena_str(arena, http_peer(request));
     session->arena = arena;
+    session->early_end = &session->early;
+    session->is_admitted = !api->config->acl->enabled;
     session->req = NM_NEW(arena, nm_alloc_exec_request);
     session_read_request(request, session);
     if (!http_is_websocket(request) && !*session->req->job_id &&

@@ -6,6 +6,7 @@ the agent, which does not depend on the load of the machine."""
 import base64
 import concurrent.futures
 import contextlib
+import hashlib
 import os
 import pathlib
 import re
@@ -202,10 +203,10 @@ def test_choice_of_services_pauses():
     fail_unless(longest_ns < total_ns * 0.8, f'the server has worked for {longest_ns} of {total_ns} ns without answering another request')
 
 
-def websocket_open(agent):
+def websocket_open(agent, target=f'{UUID}/exec?command=[]'):
     """Returns a connection on which the agent waits for the handshake with the token."""
     connection = agent.connect()
-    connection.sendall(f'GET /v1/client/allocation/{UUID}/exec?command=[]&ws_handshake=true HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\n'
+    connection.sendall(f'GET /v1/client/allocation/{target}&ws_handshake=true HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\n'
                        f'Connection: Upgrade\r\nSec-WebSocket-Key: {os.urandom(8).hex()}\r\n\r\n'.encode())
     check_contains(connection.recv(4096).decode(), '101 Switching Protocols')
     return connection
@@ -439,6 +440,27 @@ def test_websocket_fragments():
     with websocket_open(stranger.agent) as connection:
         connection.sendall(first + b'{' + (middle + b' ') * 4094 + last + b'}')
         assert b'unexpected handshake value' in connection.makefile('rb').read()
+
+
+def test_large_messages_need_a_right():
+    """An agent decodes little input until it knows the token. The input of a user arrives completely, even if the command is silent."""
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server).start()
+    server.cli('job', 'run', '-detach', '-', stdin=LARGE_FILE_JOB)
+    alloc = server.wait_for_alloc('large')['ID']
+    server.wait_for_log(alloc, 'ready')
+    junk = b'{"a":[' + b'0,' * 500_000 + b'0]}'
+    with Caller(client).budget(), websocket_open(client, f'{alloc}/exec?command=[]') as connection:
+        server.proc.send_signal(signal.SIGSTOP)
+        try:
+            connection.sendall(b'\x81\x8d' + bytes(4) + b'{"version":1}' + b'\x81\xff' + len(junk).to_bytes(8, 'big') + bytes(4) + junk)
+            check_equal(connection.recv(2), b'\x8a\x00')  # The agent sends pongs while the input pauses.
+        finally:
+            server.proc.send_signal(signal.SIGCONT)
+        assert b'Permission denied' in connection.makefile('rb').read()
+    text = ''.join(f'{number}\n' for number in range(500_000))
+    for agent in server, client:
+        check_contains(agent.cli('alloc', 'exec', '-t=false', alloc, 'sha256sum', stdin=text), hashlib.sha256(text.encode()).hexdigest())
 
 
 def test_empty_messages_before_a_command():
