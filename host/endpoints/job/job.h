@@ -55,6 +55,9 @@ struct job_admission {
     bool is_patched;              /* policy plugins have changed the job */
     struct job_checked result;
     nomad_strings warnings; /* of the validation and of the policies */
+    /* For each group, the reason why all nodes refuse its static ports, or NULL. The
+     * array is NULL unless job_check_ports() has asked the nodes. */
+    const char **port_rejections;
 };
 /* Completes a submitted job for this region, validates it, and admits it (admit.h). Calls
  * admission->done, possibly before it returns, or fails the call. `admission` must be in
@@ -93,12 +96,14 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
 /* Returns the printable text for a node's answer to ClientAllocations.Validate. */
 const char *job_format_rejection(struct nm_arena *arena, const char *node_id,
                                  const char *answer);
-/* Adds a warning to the call's admission for each group that gets new allocations, and
- * whose static ports all fitting nodes refuse. `annotations` can be NULL. Then calls
- * `done`, possibly before it returns. (job_ports.c) */
+/* Sets port_rejections in the call's admission. Then calls `done`, possibly before it
+ * returns. (job_ports.c) */
 void job_check_ports(struct endpoint_call *call, const struct nm_job *job,
-                     const struct nm_plan_annotations *annotations,
                      void (*done)(struct endpoint_call *call));
+/* Adds a warning to the call's admission for each group with a port rejection that gets
+ * new allocations in `plan`, which can be NULL. (job_ports.c) */
+void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
+                       const struct nm_plan *plan);
 /* Returns true if the node is ready, and its pool, datacenter and namespaces match the
  * job. (job_ingress.c) */
 bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job);

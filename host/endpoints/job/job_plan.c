@@ -242,6 +242,8 @@ static void plan_fill_response(struct plan_request *request)
     struct nm_job_plan_response *response = call->resp;
 
     job_warn_of_stops(call, request->job, &request->out);
+    job_warn_of_ports(call, request->job, request->out.plan);
+    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
     if (request->out.plan)
         plan_add_preempted_allocs(call, request->out.plan);
     response->annotations = request->out.plan ? request->out.plan->annotations : NULL;
@@ -268,14 +270,6 @@ static void plan_fill_response(struct plan_request *request)
             jobspec_periodic_next(request->job, endpoint_now(call));
 }
 
-static void plan_reply(struct endpoint_call *call)
-{
-    struct nm_job_plan_response *response = call->resp;
-
-    response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
-    endpoint_reply(call);
-}
-
 static void plan_on_scheduled(struct fiber_task *task)
 {
     struct plan_request *request = NM_CONTAINER(task, struct plan_request, task);
@@ -289,9 +283,7 @@ static void plan_on_scheduled(struct fiber_task *task)
         endpoint_fail(request->call, &request->e);
     } else {
         plan_fill_response(request);
-        job_check_ports(request->call, request->job,
-                        request->out.plan ? request->out.plan->annotations : NULL,
-                        plan_reply);
+        endpoint_reply(request->call);
     }
     nm_arena_unref(arena);
 }
@@ -378,9 +370,14 @@ static void plan_on_checked(struct endpoint_call *call)
     server_env(call->server)->work(server_env(call->server), &request->work);
 }
 
+static void plan_check_ports(struct endpoint_call *call)
+{
+    job_check_ports(call, call->job_admission->result.job, plan_on_checked);
+}
+
 static void plan_on_admitted(struct endpoint_call *call)
 {
-    job_check_drivers(call, call->job_admission->result.job, plan_on_checked);
+    job_check_drivers(call, call->job_admission->result.job, plan_check_ports);
 }
 
 void job_plan(struct endpoint_call *call)

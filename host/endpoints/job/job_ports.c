@@ -4,8 +4,12 @@
  * The scheduler does not know which ports a node protects. This file asks the fitting
  * nodes one after the other, until one does not refuse. Usually that is the first node.
  * Job.Register accepts such a job, as in Nomad, but the command line fails for the
- * warning (cli/job/job_run.c). */
+ * warning (cli/job/job_run.c).
+ *
+ * The questions precede the scheduler, because a short request can cause a huge plan, and
+ * many requests can wait for nodes. */
 #include "acl/acl.h"
+#include "base/memory/hash.h"
 #include "endpoints/job/job.h"
 
 #define CHECK_WAIT_NS (5 * NM_SECOND) /* for all groups together */
@@ -15,7 +19,6 @@
 struct port_check {
     struct endpoint_call *call;
     const struct nm_job *job;
-    const struct nm_plan_annotations *annotations;
     int64_t deadline_ns;
     uint32_t next_group;
     const struct nm_task_group *group;
@@ -177,11 +180,8 @@ static void check_next_node(void *arg)
     node = store_next(&nodes);
     if (node && nm_streq(node->id, check->node_id))
         node = store_next(&nodes);
-    if (!node && check->rejection)
-        nm_strings_push(call->arena, &call->job_admission->warnings,
-                        nm_arena_printf(call->arena,
-                                        "no node can start the group \"%.64s\": %s",
-                                        check->group->name, check->rejection));
+    if (!node)
+        call->job_admission->port_rejections[check->next_group - 1] = check->rejection;
     if (!node || wait_ns <= 0) {
         check_end_group(check);
         return;
@@ -201,43 +201,61 @@ static void check_next_group(void *arg)
 
     while (check->next_group < check->job->task_groups.n &&
            endpoint_now(check->call) < check->deadline_ns) {
-        const struct nm_desired_updates *updates;
-
         check->group = check->job->task_groups.v[check->next_group++];
         check->node_id[0] = '\0';
         check->rejection = NULL;
         check->question = question_new(check);
-        if (!check->question)
-            continue;
-        updates =
-            nm_dict_get(&check->annotations->desired_tg_updates, check->group->name);
-        /* An existing allocation can keep a port that a new one does not get. */
-        if (updates && (updates->place || updates->destructive_update || updates->canary))
+        if (check->question) {
             check_next_node(check);
-        else
-            check_end_group(check);
-        return;
+            return;
+        }
     }
     check->done(check->call);
 }
 
 void job_check_ports(struct endpoint_call *call, const struct nm_job *job,
-                     const struct nm_plan_annotations *annotations,
                      void (*done)(struct endpoint_call *call))
 {
     struct port_check *check;
 
-    if (!annotations ||
-        !endpoint_may(call, job->namespace,
+    if (!endpoint_may(call, job->namespace,
                       ACL_BIT(ACL_NS_SUBMIT_JOB) | ACL_BIT(ACL_NS_REGISTER_JOB))) {
         done(call);
         return;
     }
+    call->job_admission->port_rejections =
+        NM_GET_N(call->arena, job->task_groups.n, const char *);
     check = NM_GET(call->arena, struct port_check);
     *check = (struct port_check){ .call = call,
                                   .job = job,
-                                  .annotations = annotations,
                                   .deadline_ns = endpoint_now(call) + CHECK_WAIT_NS,
                                   .done = done };
     check_next_group(check);
+}
+
+void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
+                       const struct nm_plan *plan)
+{
+    _cleanup_(nm_places_done) struct nm_places refused = { 0 };
+    const char **rejections = call->job_admission->port_rejections;
+    const nm_dict *groups;
+
+    if (!rejections || !plan || !plan->annotations)
+        return;
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        if (rejections[i])
+            nm_places_put(&refused, NM_AT(nm_task_group, job->task_groups, i)->name, i);
+    groups = &plan->annotations->desired_tg_updates;
+    for (uint32_t i = 0; i < groups->n; i++) {
+        const struct nm_desired_updates *updates = groups->v[i];
+        uint32_t at = nm_places_get(&refused, groups->k[i]);
+
+        /* An existing allocation can keep a port that a new one does not get. */
+        if (at != NM_NOWHERE &&
+            (updates->place || updates->destructive_update || updates->canary))
+            nm_strings_push(call->arena, &call->job_admission->warnings,
+                            nm_arena_printf(call->arena,
+                                            "no node can start the group \"%.64s\": %s",
+                                            groups->k[i], rejections[at]));
+    }
 }
