@@ -279,6 +279,9 @@ struct output *task_add_template(struct import_task *task, const char *destinati
 }
 
 /* ---- ports ------------------------------------------------------------------------- */
+/* The range SOURCE_PORTS of launcher/network/firewall.h. */
+enum { SOURCE_PORT_MIN = 32768, SOURCE_PORT_MAX = 60999 };
+
 static const char *address_get_network(struct import *import, const char *address)
 {
     if (nm_streq(address, "127.0.0.1"))
@@ -327,13 +330,16 @@ static struct import_port *task_get_port(struct import_task *task, const char *a
     return port;
 }
 
-/* Reports a static port that another group has, too. A node reserves both protocols. */
+/* Reports a static port that a hardened client refuses, or that another group has, too.
+ * A node reserves both protocols. */
 static void port_check_conflict(struct import_port *port, struct input *origin)
 {
     struct import *import = origin->import;
 
     if (!port->outside)
         return;
+    if (port->outside >= SOURCE_PORT_MIN && port->outside <= SOURCE_PORT_MAX)
+        input_report(origin, DIFFERENCE_HIGH_PORT);
     IMPORT_EACH (struct import_port, other, import->static_ports)
         if (other->outside == port->outside && nm_streq(other->address, port->address)) {
             if (other->group != port->group)
