@@ -77,6 +77,25 @@ static void voters_change_to_a_newer_version(void **state)
     check_voters(all, rules, "----++");
 }
 
+static void newer_servers_of_one_zone_count_once(void **state)
+{
+    const struct vote_rules rules = { .upgrades = true, .zones = true };
+    struct vote_server all[] = {
+        VOTE_SERVER(1, "a", false, true),  VOTE_SERVER(2, "b", false, true),
+        VOTE_SERVER(3, "c", false, true),  VOTE_SERVER(4, "a", false, false),
+        VOTE_SERVER(5, "a", false, false), VOTE_SERVER(6, "a", false, false),
+    };
+
+    (void)state;
+    for (size_t i = 3; i < 6; i++)
+        all[i].version = "2";
+    check_voters(all, rules, "+++---");
+    all[4].zone = "b";
+    check_voters(all, rules, "+++---");
+    all[5].zone = "c";
+    check_voters(all, rules, "---+++");
+}
+
 static void returning_server_waits_for_its_vote(void **state)
 {
     struct vote_server all[] = { VOTE_SERVER(1, "a", false, true),
@@ -105,6 +124,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_zone_has_one_voter),
         cmocka_unit_test(voters_change_to_a_newer_version),
+        cmocka_unit_test(newer_servers_of_one_zone_count_once),
         cmocka_unit_test(returning_server_waits_for_its_vote),
     };
 
