@@ -261,12 +261,13 @@ static int host_volume_check_update(const struct nm_host_volume *volume,
 struct volume_placement {
     struct endpoint_call *call;
     struct nm_host_volume *volume;
+    const char *hint; /* names the default node pool in the error message, or NULL */
     nomad_strings node_ids;
     nm_list constraints; /* those of the volume, and one for its plugin */
     uint32_t next_node, next_constraint;
     uint64_t work;                 /* since the last pause */
     unsigned had, governed, unfit; /* numbers of rejected nodes */
-    unsigned closed; /* number of nodes that do not accept the namespace */
+    unsigned closed;               /* number of nodes that do not accept the namespace */
 };
 
 static void host_volume_admit(struct endpoint_call *call, struct nm_host_volume *volume);
@@ -389,12 +390,24 @@ static void placement_continue(void *arg)
     }
     endpoint_fail_http(
         call, 500,
-        "could not place volume \"%s\": no node meets constraints: %u nodes "
+        "could not place volume \"%s\"%s: no node meets constraints: %u nodes "
         "had existing volume, %u nodes filtered by node pool governance, %u "
         "nodes were infeasible%s",
-        search->volume->name, search->had, search->governed,
+        search->volume->name, nm_s(search->hint), search->had, search->governed,
         search->unfit + search->closed,
         search->closed ? " (constraint: " JOBSPEC_NAMESPACE_REFUSED ")" : "");
+}
+
+/* Returns the default node pool of the volume's namespace, or "" for any pool. */
+static const char *host_volume_get_default_pool(struct endpoint_call *call,
+                                                const struct nm_host_volume *volume)
+{
+    const struct nm_namespace *ns =
+        store_namespace(endpoint_store(call), volume->namespace);
+    const char *pool =
+        ns && ns->node_pool_configuration ? ns->node_pool_configuration->default_ : "";
+
+    return nm_streq(pool, "all") ? "" : nm_arena_str(call->arena, nm_s(pool));
 }
 
 /* Chooses a node and admits the volume, or fails the call. */
@@ -406,6 +419,13 @@ static void host_volume_place(struct endpoint_call *call, struct nm_host_volume 
     const struct nm_node *node;
 
     *search = (struct volume_placement){ .call = call, .volume = volume };
+    if (nm_empty(volume->node_pool)) {
+        volume->node_pool = host_volume_get_default_pool(call, volume);
+        if (*volume->node_pool)
+            search->hint = nm_arena_printf(
+                call->arena, " in node pool \"%s\", the default of the namespace",
+                volume->node_pool);
+    }
     plugin->operand = "is_set";
     plugin->l_target = nm_arena_printf(
         call->arena, "${attr.plugins.host_volume.%s.version}", nm_s(volume->plugin_id));

@@ -155,6 +155,12 @@ def test_node_pools_have_limits():
                  '  access_mode = "single-node-writer"\n  attachment_mode = "file-system"\n}\n'
         check_contains(agent.cli('volume', 'create', '-detach', '-', stdin=volume % '20MiB', code=1), 'quota', 'node pool')
         agent.cli('volume', 'create', '-detach', '-', stdin=volume % '10MiB')
+        for name, default, own, code in ('a', 'other', '', 1), ('b', 'other', 'default', 0), ('c', 'all', '', 0):
+            agent.put('/v1/namespace/default', {'Name': 'default', 'NodePoolConfiguration': {'Default': default}})
+            text = agent.cli('volume', 'create', '-detach', '-', stdin=json.dumps(
+                {'name': name, 'type': 'host', 'plugin_id': 'mkdir', 'node_pool': own}), code=code)
+            check_equal('in node pool "other"' in text, bool(code))
+        agent.put('/v1/namespace/default', {'Name': 'default', 'Quota': 'small', 'NodePoolConfiguration': {'Denied': ['other']}})
         job = (JOB % ('one', '', '')).replace('{', '{\n  node_pool = "other"', 1)
         check_contains(agent.cli('job', 'run', '-detach', '-', stdin=job, code=1), 'node pool "other"')
         job = job.replace('"other"', '"all"', 1)
