@@ -27,7 +27,6 @@
 #define RETRY_MIN_NS (10 * SECOND)
 #define RETRY_MAX_NS (300 * SECOND)
 #define DEFAULT_INTERVAL_NS (3600 * SECOND)
-#define DEFAULT_RETAIN 30
 #define TAR_HEADER_BYTES 512
 
 struct snapshot_storage {
@@ -246,7 +245,7 @@ static int snapshots_run(struct nomad_instance *instance,
         storage->session = session;
         storage->store = json_string_value(json_array_get(stores, started));
         storage->interval_ns = interval_ns > 0 ? interval_ns : DEFAULT_INTERVAL_NS;
-        storage->retain = retain > 0 ? retain : DEFAULT_RETAIN;
+        storage->retain = retain;
         if (pthread_create(&storage->thread, NULL, storage_run, storage) == 0) {
             started++;
         } else {

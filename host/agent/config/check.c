@@ -711,6 +711,13 @@ static int audit_check_sink(const struct nm_agent_audit_sink *sink,
                        "audit.sink \"%s\": mode \"%s\" is not a valid file mode; write "
                        "an octal number such as \"0600\"",
                        sink->name, sink->mode);
+    /* The parser turns the number 0640 into the text "416", which lets all users write.
+     * No such text begins with 0 or lets the owner read and write. */
+    if (n && sink->mode[0] != '0' && (strtoul(sink->mode, NULL, 8) & 0600) != 0600)
+        return nm_fail(error, -EINVAL,
+                       "audit.sink \"%s\": mode is read as 0%s; write it in quotes, such "
+                       "as \"0640\"",
+                       sink->name, sink->mode);
     if (sink->rotate_bytes < 0 || sink->rotate_max_files < 0 ||
         sink->rotate_duration.ns < 0)
         return nm_fail(error, -EINVAL,

@@ -7,6 +7,8 @@
 
 #include "agent/modules.h"
 
+#define SNAPSHOTS_RETAIN_DEFAULT 30
+
 static struct served_block *blocks_add(nm_list *blocks, const char *name,
                                        const struct nm_value *settings,
                                        struct nm_arena *arena)
@@ -69,6 +71,9 @@ static void blocks_add_snapshots(nm_list *blocks,
                                  const char *plugin_dir, struct nm_arena *arena)
 {
     struct nm_value *settings = nm_value_map(arena), *stores = nm_value_list(arena);
+    int64_t retain = NM_HAS(nm_agent_snapshot_agent, config, retain)
+                         ? NM_MAX(config->retain, 0)
+                         : SNAPSHOTS_RETAIN_DEFAULT;
 
     for (uint32_t i = 0; i < config->storage.n; i++)
         nm_value_add(
@@ -77,7 +82,7 @@ static void blocks_add_snapshots(nm_list *blocks,
     nm_value_put(arena, settings, "stores", stores);
     nm_value_put(arena, settings, "interval_ns",
                  nm_value_int(arena, config->interval.ns));
-    nm_value_put(arena, settings, "retain", nm_value_int(arena, config->retain));
+    nm_value_put(arena, settings, "retain", nm_value_int(arena, retain));
     blocks_add(blocks, "snapshot_agent", settings, arena);
 }
 

@@ -52,6 +52,11 @@ static int spec_read_number(struct cli *cli, json_t *object, const char *const n
     if (!text || !bytes || nm_bytes_parse(text, &n, NM_UNREAD) < 0)
         return nm_fail(&cli->err, -EINVAL, "%s must be a whole number%s", name[0],
                        bytes ? " of MB, or a text such as \"100 GiB\"" : "");
+    if (n && !(n >> 20))
+        return nm_fail(&cli->err, -EINVAL,
+                       "%s = \"%s\" is less than 1 MiB, which would mean no limit: write "
+                       "a size such as \"10 MiB\"",
+                       name[0], text);
     json_object_set_new(object, name[1], json_integer((json_int_t)(n >> 20)));
     return 0;
 }

@@ -305,14 +305,16 @@ static void config_read_any(struct hcl_run *run, const struct hcl_node *node,
 /* Returns true if a value is ignored: the zero value (false, 0, "") of a field that is
  * not a pointer (NM_C_PTR) must not reset what another file has set. This rule does not
  * apply to keys that are true by default, because they could not be switched off
- * otherwise. */
+ * otherwise, and not to `retain` of snapshots, where 0 keeps all. */
 static bool value_is_ignored(const struct nomad_schema *schema, uint32_t index,
                              const struct hcl_node *node)
 {
     if (node->type == NM_NULL)
         return true;
     if (nm_columns(schema)[index].flags & NM_C_PTR ||
-        (schema == &nm_agent_search_schema && index == nm_agent_search_F_fuzzy_enabled))
+        (schema == &nm_agent_search_schema && index == nm_agent_search_F_fuzzy_enabled) ||
+        (schema == &nm_agent_snapshot_agent_schema &&
+         index == nm_agent_snapshot_agent_F_retain))
         return false;
     return (node->type == NM_BOOL && !node->value->b) ||
            (node->type == NM_INT && !node->value->i) ||

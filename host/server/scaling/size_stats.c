@@ -88,7 +88,7 @@ int size_policy_read(const struct nm_scaling_policy *policy, struct size_policy 
                            "unknown strategy '%s': use app-sizing-avg, app-sizing-max or "
                            "app-sizing-percentile",
                            strategy);
-        value = percent ? strtod(percent, NULL) : 95;
+        value = percent ? strtod(percent, NULL) : 99;
         if (!(value > 0 && value <= 100))
             return nm_fail(reterr, -EINVAL, "percentile must be between 0 and 100");
         ret->percent = value;

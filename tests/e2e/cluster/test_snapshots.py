@@ -25,14 +25,14 @@ from lib.stores import Azurite, Minio
 LOCAL = 'storage "local" { path = "DIR/snapshots" }'
 
 
-def agent_start(storage, interval='2s'):
+def agent_start(storage, interval='2s', retain='retain = 2'):
     """Starts an agent that stores snapshots. DIR stands for its folder `dir`."""
     agent = Agent()
     agent.config.write_text(f'''
 server {{
   snapshot_agent {{
     interval = "{interval}"
-    retain   = 2
+    {retain}
     {storage.replace('DIR', str(agent.dir))}
   }}
 }}
@@ -81,6 +81,20 @@ def test_empty_server_keeps_backups():
     outdated.touch()
     agent.until(lambda: not outdated.exists(), 'the server deletes old snapshots')
     fail_unless(backup.exists(), 'the backup of the lost cluster was deleted')
+
+
+@pytest.mark.parametrize('retain, keeps_all', [('retain = 0', True), ('', False)])
+def test_retain_zero_is_not_the_default(retain, keeps_all):
+    agent = agent_start(LOCAL, '1s', retain)
+    folder = agent.dir / 'snapshots'
+    agent.until(lambda: snapshot_names(folder), 'a snapshot')
+    old = [folder / f'nomad-20200101T0000{second:02}Z-1.snap' for second in range(31)]
+    for path in old:
+        path.touch()
+    # The second round lists all of these files, and the third one begins after its deletions.
+    stored = agent_log(agent).count('a snapshot was stored')
+    agent.until(lambda: agent_log(agent).count('a snapshot was stored') >= stored + 3, 'three more snapshots')
+    check_equal(old[0].exists(), keeps_all)
 
 
 JOB = '''

@@ -17,6 +17,11 @@ def test_settings_without_effect():
     pool = {'NodePool': 'default', 'Storage': {'VariablesMB': 1}}
     quota = json.dumps({'Name': 'q', 'Limits': [{'Region': 'global', 'RegionLimit': {'NodePools': [pool]}}]})
     check_contains(agent.cli('quota', 'apply', '-json', '-', stdin=quota, NOMAD_CLI_SHOW_HINTS=''), 'node_pool "default" has no effect')
+    sized = 'name = "q"\nlimit {\n region = "global"\n region_limit {\n storage { variables = "%s" }\n}\n}\n'
+    for size in '1000', '1 MB':
+        check_contains(agent.cli('quota', 'apply', '-', stdin=sized % size, code=1), 'is less than 1 MiB')
+    for size in '0', '1 MiB':
+        agent.cli('quota', 'apply', '-', stdin=sized % size)
     check_contains(agent.cli('monitor', 'export', '-service-name', 'nomad', '-follow', code=1), "run 'nomad monitor' for new lines")
     for command, spec, remedy in (('create', {'type': 'csi', 'external_id': 'a'}, 'volume register'),
                                   ('register', {'type': 'csi', 'snapshot_id': 'a'}, 'volume create'),
@@ -40,6 +45,15 @@ def test_blocks_of_the_agent_without_their_main_key():
     for switch in 'enabled = true', 'enabled = false':
         assert 'has no effect' not in validate(blocks % {'switch': switch, 'storage': 'storage "local" { path = "/tmp/b" }'})
     assert 'has no effect' not in validate('')
+    agent.close()
+
+
+def test_mode_of_audit_log_without_quotes():
+    agent = Agent()
+    path = agent.etc / 'mode.hcl'
+    for mode, code in ('0640', 1), ('0644', 1), ('640', 0), ('"0640"', 0), ('"0200"', 0):
+        path.write_text('data_dir = "/a"\n' + SERVER + 'audit {\n enabled = true\n sink "a" { mode = %s }\n}\n' % mode)
+        assert ('in quotes' in agent.cli('config', 'validate', str(path), code=code)) == bool(code)
     agent.close()
 
 

@@ -49,6 +49,10 @@ static void strategies_recommend_their_value(void **state)
         size_recommend("vertical_mem", 0, 0,
                        STRATEGY("app-sizing-percentile", "{\"percentile\": 50}")),
         50, 53);
+    assert_int_equal(
+        size_recommend("vertical_mem", 0, 0, STRATEGY("app-sizing-percentile", "{}")),
+        size_recommend("vertical_mem", 0, 0,
+                       STRATEGY("app-sizing-percentile", "{\"percentile\": 99}")));
     assert_int_equal(size_recommend("vertical_mem", 0, 0, STRATEGY("target-value", "{}")),
                      -1);
     assert_int_equal(
