@@ -307,6 +307,17 @@ static void storage_on_health_changed(struct client_storage *storage, void *arg)
     alloc_runner_changed(supervisor->task->alloc);
 }
 
+/* A restart of the agent arms the timer again, also for a plugin that started long ago.
+ */
+static bool storage_is_starting(const struct storage_supervisor *supervisor)
+{
+    const struct task_runner *task = supervisor->task;
+
+    return supervisor->patience.armed &&
+           env_now(task->alloc->client->env) - task->started_ns <
+               storage_get_health_timeout_ns(task);
+}
+
 char *alloc_find_storage_fault(const struct alloc_runner *alloc)
 {
     bool is_starting = false;
@@ -318,7 +329,7 @@ char *alloc_find_storage_fault(const struct alloc_runner *alloc)
         if (!supervisor || task->st != TASK_RUNNING || !supervisor->storage->probed ||
             supervisor->storage->healthy)
             continue;
-        if (!supervisor->patience.armed)
+        if (!storage_is_starting(supervisor))
             return nm_asprintf("Storage plugin \"%.100s\" is not healthy: %.400s",
                                supervisor->storage->o.id, supervisor->storage->health);
         is_starting = true;

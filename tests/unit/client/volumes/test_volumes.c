@@ -171,6 +171,7 @@ static void plugin_set_health(struct world *world, bool is_healthy)
 static void unhealthy_storage_plugin_is_a_fault(void **state)
 {
     struct world *world = *state;
+    struct alloc_runner *alloc;
 
     fake_storage_healthy = false;
     world_start_client(world);
@@ -180,6 +181,14 @@ static void unhealthy_storage_plugin_is_a_fault(void **state)
     UNTIL(world, !*plugin_fault(world));
     plugin_set_health(world, false);
     UNTIL(world, strstr(plugin_fault(world), "Storage plugin \"disks\" is not healthy"));
+    /* A restart of the agent gives an old plugin no new time to start. */
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, *plugin_fault(world));
+    alloc = client_alloc(world->client, ALLOC_1);
+    alloc->tasks[0]->started_ns -= 120 * NM_MINUTE;
+    alloc_runner_changed(alloc);
+    UNTIL(world, strstr(plugin_fault(world), "is not healthy"));
     plugin_set_health(world, true);
     UNTIL(world, !*plugin_fault(world));
 }
