@@ -456,6 +456,16 @@ static bool alloc_ignores_drain(const struct drain_pass *pass,
            nm_streq(row->job->type, "system");
 }
 
+/* Returns true if the drain must end the postponed stop of the allocation now. Batch work
+ * can finish until the deadline, as without an update. */
+static bool alloc_must_end_postponement(const struct drain_pass *pass,
+                                        const struct store_alloc *row)
+{
+    return row->is_terminal && !row->is_client_terminal &&
+           (pass->step == ALL_GO || !row->job || !nm_streq(row->job->type, "batch")) &&
+           store_alloc_open(row)->awaits_successor;
+}
+
 static void node_visit_next_alloc(struct drain_pass *pass)
 {
     const struct store_alloc *row = store_next_alloc(&pass->here);
@@ -469,9 +479,8 @@ static void node_visit_next_alloc(struct drain_pass *pass)
         node_add_leaving(pass, row);
     else if (pass->step == SOME_GO && !row->is_terminal && !alloc_is_drained_last(row))
         job_start_visit(pass, row);
-    else if (row->is_terminal && !row->is_client_terminal &&
-             store_alloc_open(row)->awaits_successor)
-        alloc_request_move(pass, store_alloc_open(row)); /* ends the postponement */
+    else if (alloc_must_end_postponement(pass, row))
+        alloc_request_move(pass, store_alloc_open(row));
 }
 
 static void node_start_visit(struct drain_pass *pass, const char *id)

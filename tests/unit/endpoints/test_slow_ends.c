@@ -220,9 +220,10 @@ static struct toy *toy_new_in_class(struct world *world, const char *node_class)
     return toy;
 }
 
-#define IN_CLASS(name)                                                                   \
-    "\"Update\":{\"MaxParallel\":1},\"Constraints\":[{\"LTarget\":\"${node.class}\","    \
-    "\"Operand\":\"=\",\"RTarget\":\"" name "\"}],"
+#define NEEDS_CLASS(name)                                                                \
+    "\"Constraints\":[{\"LTarget\":\"${node.class}\",\"Operand\":\"=\","                 \
+    "\"RTarget\":\"" name "\"}],"
+#define IN_CLASS(name) "\"Update\":{\"MaxParallel\":1}," NEEDS_CLASS(name)
 
 static void postponed_stop_survives_a_lost_successor_and_a_collection(void **state)
 {
@@ -247,6 +248,37 @@ static void postponed_stop_survives_a_lost_successor_and_a_collection(void **sta
     world_call(world, RPC_system_gc, REQ(world, nm_generic_request));
     world_advance(world, NM_SECOND);
     assert_null(store_alloc(world->server->store, lost->id));
+}
+
+static bool alloc_must_migrate(struct world *world, const char *id)
+{
+    const struct nm_alloc *alloc = store_alloc(world->server->store, id);
+
+    return alloc->desired_transition && alloc->desired_transition->migrate;
+}
+
+static void kept_batch_work_runs_until_the_deadline_of_a_drain(void **state)
+{
+    struct world *world = *state;
+    struct nm_node_update_drain_request *drain;
+    const struct nm_alloc *first;
+
+    toy_new_in_class(world, "old");
+    job_run(world, BATCH, NEEDS_CLASS("old"));
+    first = alloc_find_live(world);
+    world->toy[0].up = false;
+    toy_new_in_class(world, "new")->up = false;
+    job_run(world, BATCH, NEEDS_CLASS("new"));
+    assert_true(store_alloc(world->server->store, first->id)->awaits_successor);
+    drain = REQ(world, nm_node_update_drain_request);
+    drain->node_id = first->node_id;
+    drain->drain_strategy = NM_NEW(nm_arena_of(drain), nm_drain_strategy);
+    drain->drain_strategy->deadline.ns = 3 * NM_SECOND;
+    world_call(world, RPC_node_update_drain, drain);
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_must_migrate(world, first->id));
+    world_advance(world, 2 * NM_SECOND);
+    assert_true(alloc_must_migrate(world, first->id));
 }
 
 /* Registers a job of which a node can hold two, and does not wait for the answer. */
@@ -289,6 +321,7 @@ int main(void)
         WORLD_TEST(item_with_an_unreported_start_counts_for_max_running),
         WORLD_TEST(collected_instance_with_an_unreported_start_is_awaited),
         WORLD_TEST(postponed_stop_survives_a_lost_successor_and_a_collection),
+        WORLD_TEST(kept_batch_work_runs_until_the_deadline_of_a_drain),
         WORLD_TEST(job_that_arrives_with_an_update_does_not_wait_for_its_end),
     };
 
