@@ -21,6 +21,8 @@
 /* Interval for asking a proxy that has loaded its routes whether it still answers. */
 #define FOLLOW_PAUSE_NS (2 * NM_SECOND)
 #define REQUEST_TIMEOUT_NS (5 * NM_SECOND)
+/* A request that fails after this time has timed out. Its timer can be early. */
+#define SILENT_AFTER_NS (REQUEST_TIMEOUT_NS - NM_SECOND)
 
 struct marker_target {
     struct marker_watch *watch;
@@ -28,6 +30,7 @@ struct marker_target {
     struct secrets_probe *probe;
     struct nm_timer pause;
     unsigned failures;
+    int64_t sent_ns; /* monotonic time of the last request */
 };
 
 struct marker_watch {
@@ -38,12 +41,44 @@ struct marker_watch {
     int64_t port;
     struct marker_target targets[2];
     struct marker_target *answering; /* the target that has returned the marker */
+    int64_t answer_ns;               /* monotonic time of any target's last answer */
     void (*seen)(void *arg);
     void (*missed)(void *arg);
     void *arg;
 };
 
 static void marker_send_request(void *arg);
+
+/* Returns true if a check of the job already needs an answer from the proxy. */
+static bool group_checks_http_port(const struct nm_task_group *group)
+{
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+
+        for (uint32_t k = 0; k < service->checks.n; k++)
+            if (nm_streq(service->port_label, "http") &&
+                nm_streq(NM_AT(nm_service_check, service->checks, k)->type, "http"))
+                return true;
+    }
+    return false;
+}
+
+/* Notices a proxy that hangs before it has returned the marker, as after a restart of the
+ * agent. Only a timeout counts, because a starting proxy refuses connections. */
+static void marker_update_silence(struct marker_target *target, bool has_answered)
+{
+    struct marker_watch *watch = target->watch;
+    int64_t now_ns = env_mono(watch->client->env);
+
+    if (has_answered) {
+        watch->answer_ns = now_ns;
+        proxy_set_silent(watch->task, false);
+    } else if (now_ns - target->sent_ns >= SILENT_AFTER_NS &&
+               watch->answer_ns < target->sent_ns &&
+               !group_checks_http_port(watch->task->alloc->tg)) {
+        proxy_set_silent(watch->task, true);
+    }
+}
 
 static void marker_on_answer(const struct probe_result *result, void *arg)
 {
@@ -52,6 +87,8 @@ static void marker_on_answer(const struct probe_result *result, void *arg)
     bool is_tls = !nm_empty(watch->request->tls_server_name);
 
     target->probe = NULL;
+    if (watch->missed)
+        marker_update_silence(target, result->code != 0);
     if (is_tls ? result->code != 0 : result->code == NOMAD_PROXY_MARKER_STATUS) {
         watch->answering = target;
         watch->seen(watch->arg);
@@ -71,6 +108,7 @@ static void marker_send_request(void *arg)
     struct marker_target *target = arg;
     struct marker_watch *watch = target->watch;
 
+    target->sent_ns = env_mono(watch->client->env);
     target->probe = probe_start(watch->client, NULL, watch->request, target->address,
                                 watch->port, marker_on_answer, target);
 }
@@ -141,20 +179,6 @@ static void marker_cancel_requests(struct marker_watch *watch)
         if (watch->targets[i].probe)
             probe_cancel(nm_take(&watch->targets[i].probe));
     }
-}
-
-/* Returns true if a check of the job already needs an answer from the proxy. */
-static bool group_checks_http_port(const struct nm_task_group *group)
-{
-    for (uint32_t i = 0; i < group->services.n; i++) {
-        const struct nm_service *service = group->services.v[i];
-
-        for (uint32_t k = 0; k < service->checks.n; k++)
-            if (nm_streq(service->port_label, "http") &&
-                nm_streq(NM_AT(nm_service_check, service->checks, k)->type, "http"))
-                return true;
-    }
-    return false;
 }
 
 static void follow_on_answer(const struct probe_result *result, void *arg)
