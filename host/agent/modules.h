@@ -20,12 +20,15 @@ int config_check_key_modes(const struct nm_agent_config *config, struct nm_error
  * may see (config/private_paths.c). The list is in `arena`. */
 nomad_strings config_list_private_paths(const struct nm_agent_config *config,
                                         const char *data_dir, struct nm_arena *arena);
+/* Returns the private paths, and all other files and folders that the settings name. */
+nomad_strings config_list_used_paths(const struct nm_agent_config *config,
+                                     const char *data_dir, struct nm_arena *arena);
 /* The functions agent_start_*() create and start one module each. They return 0, or an
  * error in *e. */
 /* Returns the path of a helper program of this installation. */
 const char *agent_program_path(struct agent *ag, const char *name);
 void agent_plugin_options(struct agent *ag, struct plugins_options *options);
-/* Hides the private paths of `config` from the tasks that start from now on. */
+/* Protects the paths of `config` from the tasks that start from now on. */
 void agent_hide_private_paths(struct agent *ag, const struct nm_agent_config *config);
 /* Starts the plugins. Only for servers without a client. */
 int agent_start_plugins(struct agent *ag, struct nm_error *error);

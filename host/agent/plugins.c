@@ -329,6 +329,12 @@ void agent_hide_private_paths(struct agent *ag, const struct nm_agent_config *co
     nomad_strings paths = config_list_private_paths(config, ag->set.data_dir, arena);
 
     plugins_hide_paths(agent_plugins(ag), &paths);
+    if (!ag->client || !config_hardens_drivers(ag->start_config))
+        return;
+    paths = config_list_used_paths(config, ag->set.data_dir, arena);
+    nm_strings_push(arena, &paths, ag->set.libexec);
+    nm_strings_push(arena, &paths, ag->set.plugins);
+    client_guard_paths(ag->client, &paths);
 }
 
 /* Starts only the kinds of plugins that a server needs, because it runs no tasks. */

@@ -136,6 +136,9 @@ void client_drain(struct client *client, int64_t deadline_ns, bool ignore_system
 /* Returns an error if the path of a volume (struct nm_client_host_volume_config) does not
  * exist. client_new checks this, too. */
 int client_check_volumes(const nm_list *volumes, struct nm_error *reterr);
+/* Makes a hardened client refuse writable mounts of the host volumes through which
+ * `paths` or other host volumes lead. Call this function before client_start(). */
+void client_guard_paths(struct client *client, const nomad_strings *paths);
 /* Returns the folders of programs for a value of client.cni_path. Nomad's default also
  * includes the folder of Debian's package. */
 const char *client_network_search_path(const char *configured);

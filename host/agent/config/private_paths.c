@@ -47,6 +47,8 @@ static const char *const private_names[] = {
     /* the folder of snapshots */
     "local.path",
 };
+/* Tasks can see these paths, but must not replace them. ":" separates paths. */
+static const char *const used_names[] = { "_dir", "_file", "path" };
 
 /* Folders of the packages. They can contain tokens and the key of the authority, even if
  * the agent reads no file there. The folder "tls" can be a link. Most nodes lack some of
@@ -62,7 +64,7 @@ static const char *const usual_folders[] = {
 struct path_search {
     struct nm_arena *arena;
     nomad_strings found;
-    bool only_credentials;
+    bool only_credentials, includes_used;
 };
 
 static void search_add_path(struct path_search *search, const char *path)
@@ -104,6 +106,10 @@ static void search_visit_text(struct path_search *search, const char *name,
         (!search->only_credentials &&
          name_has_ending(name, private_names, NM_COUNT(private_names))))
         search_add_path(search, text);
+    else if (search->includes_used &&
+             name_has_ending(name, used_names, NM_COUNT(used_names)))
+        for (char *rest = nm_arena_str(search->arena, text); rest;)
+            search_add_path(search, strsep(&rest, ":"));
 }
 
 static const char *search_join(struct path_search *search, const char *block,
@@ -244,6 +250,22 @@ nomad_strings config_list_private_paths(const struct nm_agent_config *config,
     /* A file in a folder of the configuration can be a link to another folder. */
     for (uint32_t i = 0; i < config->files.n; i++)
         search_add_path(&search, config->files.v[i]);
+    search_visit_settings(&search, config);
+    return search.found;
+}
+
+nomad_strings config_list_used_paths(const struct nm_agent_config *config,
+                                     const char *data_dir, struct nm_arena *arena)
+{
+    struct path_search search = {
+        .arena = arena,
+        .found = config_list_private_paths(config, data_dir, arena),
+        .includes_used = true,
+    };
+    nomad_strings shown = plugins_list_chroot_paths(&config->client->chroot_env, arena);
+
+    for (uint32_t i = 0; i < shown.n; i++)
+        search_add_path(&search, shown.v[i]);
     search_visit_settings(&search, config);
     return search.found;
 }

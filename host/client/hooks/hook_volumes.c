@@ -13,6 +13,24 @@ static bool volume_is_csi(const struct nm_volume_request *request)
     return request && nm_streq(request->type, "csi");
 }
 
+/* Refuses to write to a host volume that contains a path of the agent or of another
+ * volume. The task could replace this path with a link. */
+static int volume_check_nesting(struct task_runner *task, const char *name,
+                                const struct nm_client_host_volume_config *config,
+                                struct nm_error *reterr)
+{
+    const struct client *client = task->alloc->client;
+    const char *inner = guarded_paths_find_inside(client, config);
+
+    if (!inner || client_allows_outer_volumes(client, task->alloc->alloc->namespace))
+        return 0;
+    return nm_fail(reterr, -EACCES,
+                   "volume '%.60s' contains '%.200s', which the agent or another volume "
+                   "uses: mount it read-only, or add the namespace to the client's "
+                   "option \"outer_volumes.namespaces\"",
+                   name, inner);
+}
+
 /* Returns the path of the volume on this node, or NULL and the error. The path is empty
  * for a CSI volume that is not mounted. */
 static const char *volume_find_path(struct task_runner *task, struct nm_arena *arena,
@@ -44,28 +62,11 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
                 mount->volume, config->name);
         return NULL;
     }
+    if (!config->read_only && !request->read_only && !mount->read_only &&
+        volume_check_nesting(task, mount->volume, config, reterr) < 0)
+        return NULL;
     *ret_read_only = config->read_only;
     return config->path;
-}
-
-/* Refuses to write to a host volume that contains another one. The task could replace the
- * inner folder with a link, which executors and container engines follow as root. */
-static int volume_check_nesting(struct task_runner *task, const char *name,
-                                const char *path, struct nm_error *reterr)
-{
-    struct client *client = task->alloc->client;
-    const char *inner;
-
-    if (client_allows_outer_volumes(client, task->alloc->alloc->namespace))
-        return 0;
-    inner = host_volumes_find_inside(client, path);
-    if (!inner)
-        return 0;
-    return nm_fail(reterr, -EACCES,
-                   "volume '%.60s' contains the host volume '%.60s': mount it read-only, "
-                   "or add the namespace to the client's option "
-                   "\"outer_volumes.namespaces\"",
-                   name, inner);
 }
 
 /* Fills in the mount, with an empty target. */
@@ -102,9 +103,6 @@ static int volume_resolve_mount(struct task_runner *task,
                        "writable: remove propagation_mode, or add the namespace to the "
                        "client's option \"propagation.namespaces\"",
                        volume_mount->volume);
-    if (!mount->readonly && !volume_is_csi(request) &&
-        volume_check_nesting(task, volume_mount->volume, path, reterr) < 0)
-        return reterr->code;
     mount->selinux_label = nm_arena_str(arena, nm_s(volume_mount->se_linux_label));
     return 0;
 }

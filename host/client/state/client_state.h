@@ -102,8 +102,10 @@ struct client {
     struct alloc_reporter *reporter;
     struct log_places *log_places;
     struct statedb *db;
-    struct nm_map *allocs;    /* ID -> struct alloc_runner */
-    struct nm_map *volumes;   /* ID -> volume (host_volumes.c); NULL: not read yet */
+    struct nm_map *allocs;  /* ID -> struct alloc_runner */
+    struct nm_map *volumes; /* ID -> volume (host_volumes.c); NULL: not read yet */
+    /* key -> path that no task may redirect (guarded_paths.c); NULL: none */
+    struct nm_map *guarded_paths;
     nomad_map volume_plugins; /* program that creates volumes -> version; in arena */
     nomad_map unusable_volume_plugins;    /* unusable program -> reason; in arena */
     nomad_map secret_providers;           /* attribute -> version; in arena */

@@ -12,7 +12,6 @@
 #include "client/volumes/host_volumes.h"
 #include "client/volumes/volumes.h"
 
-#define VOLUMES_FOLDER "host_volumes"
 #define MKDIR_VERSION "0.0.1"
 #define MODE_DEFAULT 0700
 /* Tasks reach their volumes through mounts, so other users need no path to them. */
@@ -59,6 +58,18 @@ static void volume_set_namespace(struct client_volume *volume, const char *names
 {
     free(volume->namespace);
     volume->namespace = nm_strdup(nm_s(namespace));
+}
+
+/* Adds or replaces a volume. The path that a plugin returns can be the mount point of a
+ * network file system, so the client does not examine its last name. */
+static void host_volumes_put(struct client *client, struct client_volume *volume)
+{
+    unsigned flags = volume->made ? GUARDED_NO_LAST_LINK : 0;
+
+    if (!volume->v.read_only)
+        flags |= GUARDED_WRITABLE_VOLUME;
+    guarded_paths_add(client, volume->v.id, volume->v.path, flags);
+    volume_free(nm_map_put(client->volumes, volume->v.id, volume));
 }
 
 static void host_volumes_save(struct client *client)
@@ -176,7 +187,7 @@ static void host_volumes_load(struct client *client)
                         saved->made);
         volume_set_namespace(to, saved->namespace);
         to->bytes = saved->bytes;
-        volume_free(nm_map_put(client->volumes, all->k[i], to));
+        host_volumes_put(client, to);
         host_volume_load_request(client, to, saved->request);
     }
 }
@@ -187,6 +198,7 @@ void host_volumes_done(struct client *client)
          client->volumes && nm_map_next(client->volumes, &iter);)
         volume_free(iter.val);
     nm_map_free(client->volumes);
+    guarded_paths_done(client);
 }
 
 const struct nm_client_host_volume_config *host_volumes_find(struct client *client,
@@ -203,49 +215,6 @@ const struct nm_client_host_volume_config *host_volumes_find(struct client *clie
 
         if (nm_streq(volume->v.name, name) && !volume->lost)
             return &volume->v;
-    }
-    return NULL;
-}
-
-/* Skips slashes and "." at the start of a path. */
-static const char *path_skip_separators(const char *path)
-{
-    while (*path == '/' || (*path == '.' && (path[1] == '/' || !path[1])))
-        path++;
-    return path;
-}
-
-/* Returns true if `path` consists of all names of `folder` and at least one more. */
-static bool path_is_inside(const char *path, const char *folder)
-{
-    while (*(folder = path_skip_separators(folder))) {
-        size_t length = strcspn(folder, "/");
-
-        path = path_skip_separators(path);
-        if (strcspn(path, "/") != length || strncmp(path, folder, length) != 0)
-            return false;
-        path += length;
-        folder += length;
-    }
-    return *path_skip_separators(path);
-}
-
-const char *host_volumes_find_inside(struct client *client, const char *folder)
-{
-    const nm_list *configured = client->o.host_volumes;
-
-    for (uint32_t i = 0; configured && i < configured->n; i++) {
-        const struct nm_client_host_volume_config *config = configured->v[i];
-
-        if (path_is_inside(nm_s(config->path), folder))
-            return config->name;
-    }
-    host_volumes_load(client);
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->volumes, &iter);) {
-        const struct client_volume *volume = iter.val;
-
-        if (path_is_inside(nm_s(volume->v.path), folder))
-            return volume->v.name;
     }
     return NULL;
 }
@@ -336,7 +305,7 @@ static void host_volume_add(struct client *client, struct rpc_call *call,
     volume_set_namespace(volume, rq->namespace);
     volume->bytes = bytes;
     volume->rq = program ? NM_COPY(NULL, nm_client_host_volume_request, rq) : NULL;
-    volume_free(nm_map_put(client->volumes, rq->id, volume));
+    host_volumes_put(client, volume);
     host_volumes_save(client);
     node_schedule_register(client);
     log_info(CLIENT_LOG, "a host volume was added", "volume", rq->name, "path", path,
@@ -545,6 +514,23 @@ static bool path_may_be_folder(const char *path)
     return stat(path, &st) == 0 ? S_ISDIR(st.st_mode) : errno == EACCES;
 }
 
+/* Refuses a folder inside a writable volume, and returns false. A task can already have
+ * mounted the outer volume, or have left a link there. */
+static bool host_volume_check_outer(struct client *client, struct rpc_call *call)
+{
+    const struct nm_client_host_volume_request *rq = call->req;
+    const char *outer = guarded_paths_find_outer_volume(client, rq->host_path);
+
+    if (!outer || client_allows_outer_volumes(client, nm_s(rq->namespace)))
+        return true;
+    call_refuse(call, 500,
+                "host path \"%s\" is inside the writable host volume \"%s\", whose "
+                "tasks could replace it: choose another folder, or add the namespace to "
+                "the client's option \"outer_volumes.namespaces\"",
+                rq->host_path, outer);
+    return false;
+}
+
 /* Adds an existing folder. If the request names a plugin, this plugin has created the
  * volume for an earlier client of the node, and remains responsible for it. */
 void serve_host_volume_register(struct rpc_call *call, void *arg)
@@ -559,7 +545,8 @@ void serve_host_volume_register(struct rpc_call *call, void *arg)
     if (rq->host_path[0] != '/' || !path_may_be_folder(rq->host_path))
         call_refuse(call, 500, "host path \"%s\" is not a folder on this node",
                     rq->host_path);
-    else if (host_volume_check_new(client, call))
+    else if (host_volume_check_new(client, call) &&
+             (is_made || has_program || host_volume_check_outer(client, call)))
         host_volume_add(client, call, rq->host_path, 0, is_made || has_program,
                         has_program);
 }
@@ -568,6 +555,7 @@ static void host_volume_remove(struct client *client, struct rpc_call *call)
 {
     const struct nm_client_host_volume_request *rq = call->req;
 
+    guarded_paths_remove(client, rq->id);
     volume_free(nm_map_del(client->volumes, rq->id));
     host_volumes_save(client);
     node_schedule_register(client);

@@ -5,6 +5,8 @@
 
 #include "client/state/state.h"
 
+#define VOLUMES_FOLDER "host_volumes"
+
 /* Returns whether tasks of the namespace can mount a result of host_volumes_find(). The
  * scheduler checks this, too, but the name can have another owner when a task starts.
  * Volumes of the agent's configuration have no namespace. */
@@ -12,14 +14,29 @@ bool host_volume_allows_namespace(const struct client *client,
                                   const struct nm_client_host_volume_config *config,
                                   const char *namespace);
 
-/* Returns the name of a host volume whose path is inside `folder`, or NULL. Compares the
- * paths as the operator has written them, without following links. */
-const char *host_volumes_find_inside(struct client *client, const char *folder);
-
 /* Returns the name of the host volume that the allocation requests. Replaces no
  * variables, because the servers have checked the rights for this text. */
 const char *host_volume_source_name(const struct nm_alloc *alloc,
                                     const struct nm_volume_request *request,
                                     struct nm_arena *arena);
+
+/* ---- guarded_paths.c --------------------------------------------------------------- */
+enum {
+    GUARDED_WRITABLE_VOLUME = 1,
+    GUARDED_NO_LAST_LINK = 2, /* the last name of the path is not examined */
+};
+
+/* Adds a path that no task may redirect, if the client is hardened. `key` is the ID of a
+ * dynamic volume, the name of a configured volume, or else the path. */
+void guarded_paths_add(struct client *client, const char *key, const char *path,
+                       unsigned flags);
+void guarded_paths_remove(struct client *client, const char *key);
+void guarded_paths_done(struct client *client);
+/* Returns a guarded path that leads through the volume, or NULL. */
+const char *guarded_paths_find_inside(const struct client *client,
+                                      const struct nm_client_host_volume_config *config);
+/* Returns the path of a writable host volume through which `path` leads, or NULL. */
+const char *guarded_paths_find_outer_volume(const struct client *client,
+                                            const char *path);
 
 #endif

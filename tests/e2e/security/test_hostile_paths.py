@@ -298,3 +298,38 @@ def test_task_cannot_redirect_inner_volume(as_root):
     agent.config.write_text(agent.config.read_text().replace('"backup"', '"default"'))
     agent.start()
     check_contains(volume_use('trusted', 'outer', 'touch /v/new'), 'Exit Code: 7')
+
+
+def test_task_cannot_redirect_paths_of_operator(as_root):
+    """Each outer volume has a folder on the way to another volume, or to a path of the agent."""
+    outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased'
+    paths = {name: f'/srv/{name}' for name in outer + ('plain',)}
+    for path in *paths.values(), '/srv/real':
+        os.makedirs(f'{path}/inner')
+        os.chmod(path, 0o777)
+    os.rename('/srv/aliased', '/srv/moved')
+    os.mkdir('/srv/free')
+    for link, target in {'aliased': 'moved', 'a': 'linked/inner', 'crossed/out': '/srv/real/inner', 'current': 'real'}.items():
+        os.symlink(target, f'/srv/{link}')
+    paths |= {'a': '/srv/a', 'b': '/srv/crossed/out', 'c': '/srv/left/inner/../../real/inner', 'd': '/srv/moved/inner',
+              'e': '/srv/plain/../current/inner'}
+    launcher_allow(writable='/srv', folders='/srv /bin /lib /lib64 /usr')
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
+    shown = ''.join(f'"{path}" = "{path}"\n' for path in ('/bin', '/lib', '/lib64', '/usr', '/srv/shown/inner'))
+    agent = agent_create(as_root, 'client {\n host_volume_plugin_dir = "/srv/plugins/inner"\n host_volumes_dir = "/srv/dynamic"\n'
+                                  f'chroot_env {{\n{shown}}}\n{volumes}}}').start()
+
+    def volume_register(name, path, code=0):
+        return agent.cli('volume', 'register', agent.job_file(
+            f'type = "host"\nname = "{name}"\nnode_id = "{agent.get("/v1/nodes")[0]["ID"]}"\nhost_path = "{path}"\n'
+            'capability {\naccess_mode = "single-node-writer"\nattachment_mode = "file-system"\n}\n'), code=code)
+
+    for name in outer + ('plain',):
+        job_submit(agent, name, f'volume "v" {{\n type = "host"\n source = "{name}"\n}}\n', task_text(
+            't', 'exec', 'touch /v/new && exit 7', settings='volume_mount {\n volume = "v"\n destination = "/v"\n}\n'))
+    check_contains(failure_read(agent, 'plain'), 'Exit Code: 7')
+    assert [name for name in outer if '"outer_volumes.namespaces"' not in failure_read(agent, name)] == []
+    os.symlink(NODE, '/srv/plain/trap')  # A task can have left this link.
+    for path in '/srv/plain/inner', '/srv/plain/trap':
+        check_contains(volume_register('late', path, code=1), '"outer_volumes.namespaces"')
+    volume_register('free', '/srv/free')
