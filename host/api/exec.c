@@ -18,7 +18,6 @@
 #include "base/request_limits.h"
 #include "http/http.h"
 #include "rpc/rpc.h"
-#include "store/store.h"
 
 #define HANDSHAKE_OVERHEAD_MAX 1024 /* bytes of a handshake besides its token */
 #define HANDSHAKE_WAIT_NS (10 * NM_SECOND)
@@ -393,23 +392,15 @@ static void session_refuse(struct exec_session *session, int code, const char *f
     http_socket_close(session->socket, code, text);
 }
 
-/* Checks that the allocation belongs to the action's job. Only servers have the data for
- * this check. */
+/* The node checks the job of the allocation, after the stream is authorized. */
 static bool session_check_action(struct exec_session *session)
 {
     const struct nm_alloc_exec_request *request = session->req;
-    bool here =
-        session->api->server && !strcmp(request->opt.region, session->api->region);
-    const struct nm_alloc *al =
-        here ? store_alloc(server_store(session->api->server), request->alloc_id) : NULL;
 
     if (!*request->alloc_id)
         session_refuse(session, 1008, "missing AllocID");
     else if (!*request->task)
         session_refuse(session, 1008, "must provide task name");
-    else if (here && (!al || strcmp(al->job_id, request->job_id)))
-        session_refuse(session, 1008, "job %s does not have allocation %s",
-                       request->job_id, request->alloc_id);
     else
         return true;
     return false;

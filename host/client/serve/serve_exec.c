@@ -197,6 +197,11 @@ static struct task_runner *exec_check_request(struct client *client,
     *ret_a = serve_alloc(client, rq->alloc_id, error);
     if (!*ret_a)
         return NULL;
+    if (!nm_empty(rq->job_id) && !nm_streq(rq->job_id, (*ret_a)->alloc->job_id)) {
+        nm_fail_http(error, 400, "job %s does not have allocation %s", rq->job_id,
+                     rq->alloc_id);
+        return NULL;
+    }
     if (nm_empty(rq->task)) {
         nm_fail_http(error, 400, "must provide task name");
         return NULL;

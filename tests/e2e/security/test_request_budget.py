@@ -463,6 +463,18 @@ def test_large_messages_need_a_right():
         check_contains(agent.cli('alloc', 'exec', '-t=false', alloc, 'sha256sum', stdin=text), hashlib.sha256(text.encode()).hexdigest())
 
 
+def test_job_of_an_action_needs_a_right():
+    """A caller without a token does not learn whether an allocation belongs to a job."""
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', '-', stdin=LARGE_FILE_JOB)
+    alloc = agent.wait_for_alloc('large')['ID']
+    for job, token, refusal in ('large', '', 'Permission denied'), ('other', '', 'Permission denied'), ('other', agent.token, 'job other does not have'):
+        with agent.connect() as connection:
+            connection.sendall(f'GET /v1/job/{job}/action?task=main&action=a&allocID={alloc} HTTP/1.1\r\nHost: h\r\nX-Nomad-Token: {token}\r\n'
+                               'Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Key: k\r\n\r\n'.encode())
+            check_contains(connection.makefile('rb').read().decode(errors='replace'), refusal)
+
+
 def test_empty_messages_before_a_command():
     """Messages wait in memory while the audit log asks the servers for the user."""
     server = Agent(jobs=False).start(node=False)
