@@ -15,9 +15,10 @@
 #include "net/net.h"
 
 #define MESSAGE_MAX (1u << 20)
-/* Pings that are answered while the client does not read. The pongs wait in memory, and a
- * client needs no token to open a websocket. */
-#define UNREAD_PINGS_MAX 1000
+/* Pings and pongs in one interval, which lasts longer while the client does not read.
+ * Each answer needs a system call or memory, and a client needs no token to send them. */
+#define CONTROL_FRAMES_MAX 1000
+#define CONTROL_INTERVAL_NS NM_SECOND
 #define FRAGMENTS_MAX 4096 /* frames of one message */
 #define FRAGMENT_BYTES 100 /* approximate memory of the library for each of them */
 
@@ -30,8 +31,9 @@ struct http_socket {
     const struct http_socket_ops *ops;
     void *arg;
     int code;
-    size_t unread_pings;
-    size_t fragment_count; /* frames of the latest message */
+    size_t control_count;   /* control frames of the current interval */
+    int64_t control_end_ns; /* monotonic time at which this interval can end */
+    size_t fragment_count;  /* frames of the latest message */
     bool closing;
 };
 
@@ -72,14 +74,28 @@ static void socket_finish(struct http_socket *socket)
         net_finish(socket->conn->net);
 }
 
+static void socket_count_control(struct http_socket *socket)
+{
+    int64_t now_ns = env_mono(socket->conn->server->env);
+
+    if (now_ns >= socket->control_end_ns && net_backlog(socket->conn->net) < NET_HIGH) {
+        socket->control_count = 0;
+        socket->control_end_ns = now_ns + CONTROL_INTERVAL_NS;
+    }
+    if (++socket->control_count > CONTROL_FRAMES_MAX)
+        wslay_event_shutdown_read(socket->ws);
+}
+
 static void socket_on_frame(wslay_event_context_ptr ctx,
                             const struct wslay_event_on_frame_recv_start_arg *frame,
                             void *arg)
 {
     struct http_socket *socket = arg;
 
-    if (wslay_is_ctrl_frame(frame->opcode))
+    if (wslay_is_ctrl_frame(frame->opcode)) {
+        socket_count_control(socket);
         return;
+    }
     if (frame->opcode != WSLAY_CONTINUATION_FRAME)
         socket->fragment_count = 0;
     socket->conn->message_bytes +=
@@ -99,9 +115,6 @@ static void socket_on_message(wslay_event_context_ptr ctx,
     (void)ctx;
     if (!wslay_is_ctrl_frame(recv_arg->opcode) && socket->conn)
         socket->conn->message_bytes = 0;
-    if (recv_arg->opcode == WSLAY_PING && socket->conn)
-        socket->unread_pings =
-            net_backlog(socket->conn->net) < NET_HIGH ? 0 : socket->unread_pings + 1;
     if (recv_arg->opcode == WSLAY_CONNECTION_CLOSE)
         socket->code = recv_arg->status_code ? recv_arg->status_code : 1005;
     else if (!wslay_is_ctrl_frame(recv_arg->opcode) && !socket->closing)
@@ -170,7 +183,9 @@ void socket_data(struct http_socket *socket, struct nm_buf *in)
     r = wslay_event_recv(socket->ws);
     nm_buf_drop(in, socket->consumed);
     socket->in = NULL;
-    if (socket->unread_pings > UNREAD_PINGS_MAX && socket->conn) {
+    /* The handler can keep messages in the arena until the connection is closed. */
+    socket->conn->request_bytes = nm_arena_size(socket->arena);
+    if (socket->control_count > CONTROL_FRAMES_MAX) {
         socket->closing = true;
         net_close(socket->conn->net);
     }

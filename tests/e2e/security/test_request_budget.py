@@ -12,6 +12,7 @@ import pathlib
 import re
 import signal
 import socket
+import ssl
 import time
 import urllib.parse
 
@@ -224,6 +225,19 @@ def test_websocket_pings():
         silent.settimeout(120)
         with silent.makefile('rb') as frames:
             check_contains(frames.read().decode(errors='replace'), 'timed out waiting for the handshake')
+
+
+def test_websocket_control_frames():
+    """A flood of pings or pongs ends the connection, even if the client reads the answers."""
+    agent = Agent(jobs=False).start(node=False)
+    ping, pong, message = b'\x89\x80' + bytes(4), b'\x8a\x80' + bytes(4), b'\x81\x82' + bytes(4) + b'{}'
+    with websocket_open(agent) as connection:
+        connection.sendall((ping + pong) * 500 + message)
+        assert b'unexpected handshake value' in connection.makefile('rb').read()
+    for frame in ping, pong:
+        with websocket_open(agent) as connection, contextlib.suppress(ConnectionError, ssl.SSLError):
+            connection.sendall(frame * 20_000 + message)
+            assert b'unexpected handshake value' not in connection.makefile('rb').read()
 
 
 LARGE_FILE_JOB = '''

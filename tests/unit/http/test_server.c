@@ -760,12 +760,20 @@ static void held_socket_on_closed(int code, void *arg)
     (void)arg;
 }
 
+static void held_socket_on_message(struct http_socket *socket, const void *data,
+                                   size_t size, void *arena)
+{
+    nm_arena_get(arena, 2 * BALLAST_BYTES);
+    http_socket_text(socket, data, size);
+}
+
 static void handle_held(struct http_request *request, void *arg)
 {
-    static const struct http_socket_ops ops = { .closed = held_socket_on_closed };
+    static const struct http_socket_ops ops = { .message = held_socket_on_message,
+                                                .closed = held_socket_on_closed };
 
     if (http_is_websocket(request)) {
-        http_upgrade(request, &ops, NULL);
+        http_upgrade(request, &ops, http_arena(request));
         return;
     }
     http_begin(request, 200, "text/plain");
@@ -787,6 +795,20 @@ static void waiting_answer_is_charged(void **state)
     net_charge_set_limit(loop, BALLAST_BYTES);
     assert_false(net_charge_admits(loop, "127.0.0.1:1"));
     http_end(request);
+    close(fd);
+}
+
+static void kept_messages_are_charged(void **state)
+{
+    static const char ask[] = "GET /a/held HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\n"
+                              "Sec-WebSocket-Key: k\r\n\r\n\x81\x84\0\0\0\0kept";
+    int fd = client_connect();
+
+    (void)state;
+    http_route(server, NULL, "/a/held", handle_held, NULL);
+    assert_non_null(strstr(client_send(fd, ask, sizeof ask - 1, "kept"), "kept"));
+    net_charge_set_limit(loop, BALLAST_BYTES);
+    assert_false(net_charge_admits(loop, "127.0.0.1:1"));
     close(fd);
 }
 
@@ -823,6 +845,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(waiting_answer_is_charged, setup_small,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(kept_messages_are_charged, setup_small,
                                         http_tear_down),
         cmocka_unit_test_setup_teardown(budget_ends_streams_and_websockets, setup_small,
                                         http_tear_down),
