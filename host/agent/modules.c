@@ -219,7 +219,8 @@ static void server_set_limits(const struct nm_agent_server *server,
 {
     int64_t source = size_get_option(server->job_max_source_size);
 
-    options->source_max = source < 0 ? SIZE_MAX : (size_t)source;
+    /* As in Nomad, "0" stores no job file. A source_max of 0 would select the default. */
+    options->source_max = source < 0 ? 1 : (size_t)source;
     options->namespace_bytes_max = server_get_namespace_limit(server);
     options->namespaces_share_bytes = !size_get_option(server->namespace_max_size);
     options->job_versions = (int)server->job_tracked_versions;
@@ -228,7 +229,7 @@ static void server_set_limits(const struct nm_agent_server *server,
                                 .results = (int)server->search->limit_results,
                                 .term_min = (int)server->search->min_term_length,
                                 .exact_only = !server->search->fuzzy_enabled };
-    options->events = (size_t)NM_MAX(server->event_buffer_size, 1);
+    options->events = (size_t)server->event_buffer_size;
     options->no_events = !server->enable_event_broker;
     options->snapshot_entries = (uint64_t)server->raft_snapshot_threshold;
     options->trailing_entries = (uint64_t)server->raft_trailing_logs;
@@ -418,11 +419,11 @@ static struct nm_resources *client_get_reserved(struct agent *ag)
 static struct client_artifact_limits
 client_get_artifact_limits(const struct nm_agent_artifact *artifact)
 {
+    int64_t fetch_ns = duration_or_zero(artifact->http_read_timeout);
+
     return (struct client_artifact_limits){
         .file_bytes = size_get_option(artifact->http_max_size),
-        .fetch_ns = strcmp(artifact->http_read_timeout, "0")
-                        ? duration_get_option(artifact->http_read_timeout)
-                        : -1,
+        .fetch_ns = *artifact->http_read_timeout && !fetch_ns ? -1 : fetch_ns,
         .unpacked_bytes = size_get_option(artifact->decompression_size_limit),
         .unpacked_files = artifact->decompression_file_count_limit
                               ? artifact->decompression_file_count_limit

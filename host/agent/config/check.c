@@ -26,7 +26,7 @@ static void config_warn(const struct agent_flags *flags, const char *text)
 }
 
 /* ---- texts ------------------------------------------------------------------------- */
-enum form { DURATION, SIZE, PORTS, CORES, CIDR, WORDS };
+enum form { DURATION, INTERVAL, SIZE, PORTS, CORES, CIDR, WORDS };
 
 static const struct {
     const char *key;
@@ -96,6 +96,10 @@ static const char *form_get_error(size_t index, const char *text, struct nm_aren
         return nm_duration_parse(text, &ns) == 0 && ns >= 0
                    ? NULL
                    : nm_arena_printf(arena, "time: invalid duration \"%s\"", text);
+    case INTERVAL:
+        return nm_duration_parse(text, &ns) == 0 && ns > 0
+                   ? NULL
+                   : "write a duration above 0, such as \"5m\"";
     case SIZE:
         return nm_bytes_parse(text, &size, &error) == 0 ? NULL
                                                         : nm_arena_str(arena, error.what);
@@ -350,6 +354,8 @@ static int config_check_server(const struct nm_agent_config *cfg,
     if (NM_HAS(nm_agent_server, server, event_buffer_size) &&
         server->event_buffer_size < 0)
         return nm_fail(error, -EINVAL, "server.event_buffer_size must not be negative");
+    if (server->job_tracked_versions < 1)
+        return nm_fail(error, -EINVAL, "job_tracked_versions must be greater than 0");
     if (server->num_schedulers < 0)
         return nm_fail(error, -EINVAL, "server.num_schedulers must not be negative");
     if (server->num_schedulers > get_nprocs()) {

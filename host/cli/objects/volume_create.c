@@ -18,6 +18,11 @@ static int volume_set_size(struct cli *cli, const json_t *spec, json_t *value,
 
     if (!size)
         return 0;
+    if (json_is_real(size))
+        return nm_fail(&cli->err, -EINVAL,
+                       "invalid %s: write a whole number of bytes, or a value such as "
+                       "\"1.5GiB\"",
+                       from);
     if (json_is_string(size) &&
         (nm_bytes_parse(json_string_value(size), &read, NM_UNREAD) < 0 ||
          read > INT64_MAX))

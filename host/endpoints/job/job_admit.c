@@ -790,6 +790,8 @@ struct nm_job_submission *job_copy_submission(struct endpoint_call *call,
     if (!in)
         return NULL;
     n = strlen(in->source) + strlen(in->variables);
+    for (uint32_t i = 0; i < in->variable_flags.n; i++)
+        n += strlen(in->variable_flags.k[i]) + strlen(nm_s(in->variable_flags.v[i]));
     if (n <= server_get_options(call->server)->source_max)
         return NM_COPY(call->arena, nm_job_submission, in);
     nm_strings_push(

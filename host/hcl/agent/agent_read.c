@@ -302,20 +302,29 @@ static void config_read_any(struct hcl_run *run, const struct hcl_node *node,
     *p = nm_value_copy(run->arena, value);
 }
 
+/* Fields without NM_C_PTR for which false or 0 differs from a missing key. */
+static const struct {
+    const struct nomad_schema *schema;
+    uint32_t index;
+} meaningful_zeros[] = {
+    { &nm_agent_client_schema, nm_agent_client_F_drain_before_removal },
+    { &nm_agent_search_schema, nm_agent_search_F_fuzzy_enabled },
+    { &nm_agent_server_schema, nm_agent_server_F_namespace_max_size },
+    { &nm_agent_snapshot_agent_schema, nm_agent_snapshot_agent_F_retain },
+};
+
 /* Returns true if a value is ignored: the zero value (false, 0, "") of a field that is
- * not a pointer (NM_C_PTR) must not reset what another file has set. This rule does not
- * apply to keys that are true by default, because they could not be switched off
- * otherwise, and not to `retain` of snapshots, where 0 keeps all. */
+ * not a pointer (NM_C_PTR) must not reset what another file has set. */
 static bool value_is_ignored(const struct nomad_schema *schema, uint32_t index,
                              const struct hcl_node *node)
 {
     if (node->type == NM_NULL)
         return true;
-    if (nm_columns(schema)[index].flags & NM_C_PTR ||
-        (schema == &nm_agent_search_schema && index == nm_agent_search_F_fuzzy_enabled) ||
-        (schema == &nm_agent_snapshot_agent_schema &&
-         index == nm_agent_snapshot_agent_F_retain))
+    if (nm_columns(schema)[index].flags & NM_C_PTR)
         return false;
+    for (size_t i = 0; i < NM_COUNT(meaningful_zeros); i++)
+        if (meaningful_zeros[i].schema == schema && meaningful_zeros[i].index == index)
+            return false;
     return (node->type == NM_BOOL && !node->value->b) ||
            (node->type == NM_INT && !node->value->i) ||
            (node->type == NM_STRING && !node->value->len);

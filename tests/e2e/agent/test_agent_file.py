@@ -2,11 +2,13 @@
 """Settings of the agent's configuration: 'nomad config validate' reports mistakes, and limits, garbage collection, drains and
 introduction tokens work as configured."""
 import http.server
+import itertools
 import re
 import shutil
 import signal
 import subprocess
 import threading
+import time
 
 import pytest
 
@@ -74,6 +76,9 @@ server {
     fail_unless([v['Version'] for v in versions] == [3, 2], f'the versions of the job are {[v["Version"] for v in versions]}')
     output = agent.cli('job', 'run', '-detach', agent.job_file('#' * 2000 + '\n' + job_text('long', 'true')))
     fail_unless('exceeds maximum of 1.0 kB' in output, f'no warning for a job file that is too long: {output}')
+    long_flag = agent.put('/v1/jobs', {'Job': agent.get('/v1/job/kept') | {'ID': 'flag'},
+                                       'Submission': {'Source': 'a', 'Format': 'hcl2', 'VariableFlags': {'a': 'a' * 2000}}})
+    assert 'exceeds maximum of 1.0 kB' in long_flag['Warnings']
     agent.until(lambda: 'long' not in [j['ID'] for j in agent.get('/v1/jobs')], 'the garbage collection of the dead job')
     agent.until(lambda: len(agent.get('/v1/operator/keyring/keys')) > 1, 'a second root key')
     try:
@@ -167,6 +172,29 @@ def test_artifact_limits():
     agent.cli('job', 'run', '-detach', agent.job_file(job_text('a', 'true', more=source)))
     events = [e['Type'] for e in agent.wait_for_alloc('a', 'failed')['TaskStates']['t']['Events']]
     fail_unless('Failed Artifact Download' in events, f'the events are {events}')
+    agent.close()
+    web.shutdown()
+
+
+def test_meaning_of_zero():
+    """As in Nomad, 0 stores no job file, selects the default number of events, and removes the time limit of downloads."""
+    class Slow(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):  # noqa: N802
+            time.sleep(0.1)
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b'x')
+
+    web = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Slow)
+    threading.Thread(target=web.serve_forever, daemon=True).start()
+    agent = Agent(config='server {\n job_max_source_size = "0"\n event_buffer_size = 0\n}\n'
+                         'client {\n artifact { http_read_timeout = "0s" }\n}\n').start()
+    source = f'artifact {{\n  source = "http://127.0.0.1:{web.server_port}/slow"\n}}\n'
+    output = agent.cli('job', 'run', '-detach', agent.job_file(job_text('a', 'true', more=source)))
+    agent.wait_for_alloc('a', 'complete')
+    assert 'will be discarded' in output
+    with agent.open('/v1/event/stream?index=1&topic=Job') as stream:
+        assert b'JobRegistered' in next(line for line in itertools.islice(stream, 3) if line.strip() != b'{}')
     agent.close()
     web.shutdown()
 

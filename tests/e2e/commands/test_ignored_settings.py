@@ -22,6 +22,8 @@ def test_settings_without_effect():
         check_contains(agent.cli('quota', 'apply', '-', stdin=sized % size, code=1), 'is less than 1 MiB')
     for size in '0', '1 MiB':
         agent.cli('quota', 'apply', '-', stdin=sized % size)
+    fraction = 'type = "host"\nname = "a"\nplugin_id = "mkdir"\ncapacity_max = 1.5\n'
+    check_contains(agent.cli('volume', 'create', '-detach', '-', stdin=fraction, code=1), 'invalid capacity_max')
     check_contains(agent.cli('monitor', 'export', '-service-name', 'nomad', '-follow', code=1), "run 'nomad monitor' for new lines")
     for command, spec, remedy in (('create', {'type': 'csi', 'external_id': 'a'}, 'volume register'),
                                   ('register', {'type': 'csi', 'snapshot_id': 'a'}, 'volume create'),
@@ -54,6 +56,16 @@ def test_mode_of_audit_log_without_quotes():
     for mode, code in ('0640', 1), ('0644', 1), ('640', 0), ('"0640"', 0), ('"0200"', 0):
         path.write_text('data_dir = "/a"\n' + SERVER + 'audit {\n enabled = true\n sink "a" { mode = %s }\n}\n' % mode)
         assert ('in quotes' in agent.cli('config', 'validate', str(path), code=code)) == bool(code)
+    agent.close()
+
+
+def test_settings_that_cannot_be_zero():
+    agent = Agent()
+    path = agent.etc / 'zero.hcl'
+    for key, value in ('job_tracked_versions', '%d'), ('job_gc_interval', '"%ds"'), ('root_key_gc_interval', '"%ds"'):
+        for number in 0, 1:
+            path.write_text(f'data_dir = "/a"\n{SERVER}server {{ {key} = {value % number} }}\n')
+            assert (key in agent.cli('config', 'validate', str(path), code=1 - number)) == (number == 0)
     agent.close()
 
 

@@ -397,6 +397,44 @@ static const struct {
 #undef D
 };
 
+/* Merges a file that sets one key, such as "client.gc_interval". */
+static void config_merge_key(struct world *world, const char *key, const char *value)
+{
+    const char *dot = strrchr(key, '.');
+    const char *text =
+        nm_arena_printf(world->arena, "%s = %s\n", dot ? dot + 1 : key, value);
+
+    for (const char *end = dot; end;) {
+        const char *before = memrchr(key, '.', (size_t)(end - key));
+        const char *block = before ? before + 1 : key;
+
+        text = nm_arena_printf(world->arena, "%.*s {\n%s}\n", (int)(end - block), block,
+                               text);
+        end = before;
+    }
+    assert_int_equal(config_merge(world, "a.hcl", text), 0);
+}
+
+static void false_and_zero_replace_defaults(void **state)
+{
+    struct world *world = *state;
+    struct nm_agent_config *wanted = hcl_agent_config_default(false, world->arena);
+
+    for (size_t i = 0; i < NM_COUNT(defaults); i++) {
+        const char *key = defaults[i].key;
+
+        if (!nm_streq(defaults[i].value, "true"))
+            continue;
+        config_merge_key(world, key, "false");
+        assert_int_equal(
+            hcl_agent_config_set(wanted, key, "false", world->arena, NM_UNREAD), 0);
+        if (!nm_equal(&nm_agent_config_schema, world->cfg, wanted) || world->diags.n)
+            fail_msg("%s = false is ignored", key);
+    }
+    config_merge_key(world, "server.namespace_max_size", "0");
+    assert_string_equal(world->cfg->server->namespace_max_size, "0");
+}
+
 static const struct {
     const char *keys, *why;
 } ignored[] = {
@@ -583,6 +621,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(values_can_be_set_by_path, config_set_up,
                                         config_tear_down),
         cmocka_unit_test_setup_teardown(libconfig_errors_are_reported, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(false_and_zero_replace_defaults, config_set_up,
                                         config_tear_down),
         cmocka_unit_test(manual_matches_the_tables),
     };
