@@ -48,7 +48,9 @@ static const char *const private_names[] = {
     "local.path",
 };
 /* Tasks can see these paths, but must not replace them. ":" separates paths. */
-static const char *const used_names[] = { "_dir", "_file", "path" };
+static const char *const used_names[] = { "_file", "path", "image_paths" };
+/* Tasks must not replace the files in these folders either. */
+static const char *const folder_names[] = { "_dir", "ca_path", "log_file" };
 
 /* Folders of the packages. They can contain tokens and the key of the authority, even if
  * the agent reads no file there. The folder "tls" can be a link. Most nodes lack some of
@@ -97,19 +99,35 @@ static bool name_has_ending(const char *name, const char *const *endings, size_t
     return false;
 }
 
+/* Adds the paths that ":" separates. For a folder, adds a name inside it. */
+static void search_add_used(struct path_search *search, const char *paths, bool is_folder)
+{
+    for (char *rest = nm_arena_str(search->arena, paths); rest;) {
+        uint32_t index = search->found.n;
+        const char *added;
+
+        search_add_path(search, strsep(&rest, ":"));
+        if (!is_folder || index == search->found.n)
+            continue;
+        added = search->found.v[index];
+        search->found.v[index] = nm_arena_printf(search->arena, "%s/*", added);
+    }
+}
+
 static void search_visit_text(struct path_search *search, const char *name,
                               const char *text)
 {
+    bool is_folder = name_has_ending(name, folder_names, NM_COUNT(folder_names));
+
     if (nm_has_prefix(text, "file:"))
         text += strlen("file:");
     if (name_has_ending(name, credential_names, NM_COUNT(credential_names)) ||
         (!search->only_credentials &&
          name_has_ending(name, private_names, NM_COUNT(private_names))))
         search_add_path(search, text);
-    else if (search->includes_used &&
-             name_has_ending(name, used_names, NM_COUNT(used_names)))
-        for (char *rest = nm_arena_str(search->arena, text); rest;)
-            search_add_path(search, strsep(&rest, ":"));
+    if (search->includes_used &&
+        (is_folder || name_has_ending(name, used_names, NM_COUNT(used_names))))
+        search_add_used(search, text, is_folder);
 }
 
 static const char *search_join(struct path_search *search, const char *block,
@@ -266,6 +284,7 @@ nomad_strings config_list_used_paths(const struct nm_agent_config *config,
 
     for (uint32_t i = 0; i < shown.n; i++)
         search_add_path(&search, shown.v[i]);
+    search_add_used(&search, nm_s(config->client->cni_path), true);
     search_visit_settings(&search, config);
     return search.found;
 }

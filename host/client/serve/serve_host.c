@@ -136,7 +136,10 @@ static void host_add_disks(struct client *client, struct nm_arena *arena,
 
     while (file && stats->disk_stats.n < DISKS_MAX &&
            (mntent = getmntent(file)) != NULL) {
-        if (mntent->mnt_fsname[0] != '/' || nm_map_get(seen, mntent->mnt_fsname))
+        /* "//server/share" is not a disk, and blocks statvfs() without its server. */
+        if (mntent->mnt_fsname[0] != '/' || mntent->mnt_fsname[1] == '/')
+            continue;
+        if (nm_map_get(seen, mntent->mnt_fsname))
             continue; /* the first mount of a device counts */
         nm_map_put(seen, mntent->mnt_fsname, client);
         nm_list_push(arena, &stats->disk_stats,

@@ -5,10 +5,13 @@
  * links. A task that can write to a folder on the way could replace the rest of the path.
  * A check for links at each use would be a race, so a hardened client refuses the writer.
  *
- * Each path is resolved once, when the client gets it. A later lookup in a network file
- * system without a server would block the agent. */
+ * A lookup in a network file system without a server blocks the agent. The client
+ * therefore resolves a path only when it gets the path, and enters such a file system
+ * only if another check has just reached the path. */
+#include <mntent.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
 
@@ -33,14 +36,44 @@ static void guarded_path_free(struct guarded_path *guarded)
     free(guarded);
 }
 
+nomad_strings guarded_paths_list_remote(struct nm_arena *arena)
+{
+    static const char *const types[] = { "9p",   "afs",  "autofs",  "beegfs", "ceph",
+                                         "cifs", "fuse", "gpfs",    "lustre", "nfs",
+                                         "nfs4", "smb3", "virtiofs" };
+    FILE *file = setmntent("/proc/self/mounts", "re");
+    nomad_strings remote = { 0 };
+
+    for (const struct mntent *entry; file && (entry = getmntent(file));)
+        if (nm_has_prefix(entry->mnt_type, "fuse.") ||
+            nm_is_one_of(entry->mnt_type, types, NM_COUNT(types)))
+            nm_strings_push(arena, &remote, nm_arena_str(arena, entry->mnt_dir));
+    if (file)
+        endmntent(file);
+    return remote;
+}
+
+static bool path_is_remote(const char *real, const nomad_strings *remote)
+{
+    for (uint32_t i = 0; remote && i < remote->n; i++) {
+        size_t length = strlen(remote->v[i]);
+
+        if (!strncmp(real, remote->v[i], length) &&
+            (!real[length] || real[length] == '/'))
+            return true;
+    }
+    return false;
+}
+
 struct path_walk {
     struct nm_buf real, stops; /* as in struct guarded_path */
+    const nomad_strings *remote;
     int link_count;
 };
 
 /* Continues at a path like the kernel. An entry that is missing, or that the agent cannot
  * reach, counts as a folder. */
-static void path_walk_follow(struct path_walk *walk, const char *path, bool follows_last)
+static void path_walk_follow(struct path_walk *walk, const char *path)
 {
     _cleanup_free_ char *copy = nm_strdup(path), *target = nm_alloc(PATH_MAX);
     char *rest = copy;
@@ -57,7 +90,8 @@ static void path_walk_follow(struct path_walk *walk, const char *path, bool foll
         if (!is_parent)
             nm_buf_printf(&walk->real, "/%s", name);
         real = nm_buf_cstr(&walk->real);
-        if (!is_parent && (rest || follows_last) && walk->link_count < LINKS_MAX)
+        if (!is_parent && walk->link_count < LINKS_MAX &&
+            !path_is_remote(real, walk->remote))
             length = readlink(real, target, PATH_MAX - 1);
         if (!is_parent && length < 0)
             continue;
@@ -67,24 +101,24 @@ static void path_walk_follow(struct path_walk *walk, const char *path, bool foll
             continue;
         target[length] = 0;
         walk->link_count++;
-        path_walk_follow(walk, target, true);
+        path_walk_follow(walk, target);
     }
 }
 
-static struct guarded_path *guarded_path_new(const char *path, unsigned flags)
+static struct guarded_path *guarded_path_new(const char *path,
+                                             const nomad_strings *remote)
 {
     struct guarded_path *guarded = nm_alloc(sizeof *guarded);
-    struct path_walk walk = { 0 };
+    struct path_walk walk = { .remote = remote };
     char folder[PATH_MAX];
 
     if (*path != '/' && getcwd(folder, sizeof folder))
-        path_walk_follow(&walk, folder, true);
-    path_walk_follow(&walk, path, !(flags & GUARDED_NO_LAST_LINK));
+        path_walk_follow(&walk, folder);
+    path_walk_follow(&walk, path);
     guarded->path = nm_strdup(path);
     guarded->real = nm_buf_steal(&walk.real);
     nm_buf_printf(&walk.stops, "\n%s", guarded->real);
     guarded->stops = nm_buf_steal(&walk.stops);
-    guarded->is_writable_volume = flags & GUARDED_WRITABLE_VOLUME;
     return guarded;
 }
 
@@ -97,14 +131,17 @@ static bool guarded_path_leads_through(const struct guarded_path *guarded,
 }
 
 void guarded_paths_add(struct client *client, const char *key, const char *path,
-                       unsigned flags)
+                       bool is_writable_volume, const nomad_strings *remote)
 {
+    struct guarded_path *guarded;
+
     if (!client_is_hardened(client))
         return;
     if (!client->guarded_paths)
         client->guarded_paths = nm_map_new();
-    guarded_path_free(
-        nm_map_put(client->guarded_paths, key, guarded_path_new(nm_s(path), flags)));
+    guarded = guarded_path_new(nm_s(path), remote);
+    guarded->is_writable_volume = is_writable_volume;
+    guarded_path_free(nm_map_put(client->guarded_paths, key, guarded));
 }
 
 void guarded_paths_remove(struct client *client, const char *key)
@@ -123,20 +160,21 @@ void guarded_paths_done(struct client *client)
 
 void client_guard_paths(struct client *client, const nomad_strings *paths)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings remote = guarded_paths_list_remote(arena);
     const char *folder = client->o.host_volumes_dir;
     /* A task must not get this folder before the first volume exists in it. */
     _cleanup_free_ char *later_volume =
         nm_empty(folder) ? nm_asprintf("%s/" VOLUMES_FOLDER "/ID", client->o.alloc_dir)
                          : nm_asprintf("%s/ID", folder);
 
-    guarded_paths_add(client, later_volume, later_volume, 0);
+    guarded_paths_add(client, later_volume, later_volume, false, &remote);
     for (uint32_t i = 0; i < paths->n; i++)
-        guarded_paths_add(client, paths->v[i], paths->v[i], 0);
+        guarded_paths_add(client, paths->v[i], paths->v[i], false, &remote);
     for (uint32_t i = 0; i < client->o.host_volumes->n; i++) {
         const struct nm_client_host_volume_config *config = client->o.host_volumes->v[i];
 
-        guarded_paths_add(client, config->name, config->path,
-                          config->read_only ? 0 : GUARDED_WRITABLE_VOLUME);
+        guarded_paths_add(client, config->name, config->path, !config->read_only, NULL);
     }
 }
 
@@ -159,7 +197,8 @@ const char *guarded_paths_find_inside(const struct client *client,
 
 const char *guarded_paths_find_outer_volume(const struct client *client, const char *path)
 {
-    struct guarded_path *inner = client->guarded_paths ? guarded_path_new(path, 0) : NULL;
+    struct guarded_path *inner =
+        client->guarded_paths ? guarded_path_new(path, NULL) : NULL;
     const char *found = NULL;
 
     for (struct nm_map_iter iter = { 0 };

@@ -60,15 +60,11 @@ static void volume_set_namespace(struct client_volume *volume, const char *names
     volume->namespace = nm_strdup(nm_s(namespace));
 }
 
-/* Adds or replaces a volume. The path that a plugin returns can be the mount point of a
- * network file system, so the client does not examine its last name. */
-static void host_volumes_put(struct client *client, struct client_volume *volume)
+/* Adds or replaces a volume. `remote` is as in guarded_paths_add(). */
+static void host_volumes_put(struct client *client, struct client_volume *volume,
+                             const nomad_strings *remote)
 {
-    unsigned flags = volume->made ? GUARDED_NO_LAST_LINK : 0;
-
-    if (!volume->v.read_only)
-        flags |= GUARDED_WRITABLE_VOLUME;
-    guarded_paths_add(client, volume->v.id, volume->v.path, flags);
+    guarded_paths_add(client, volume->v.id, volume->v.path, !volume->v.read_only, remote);
     volume_free(nm_map_put(client->volumes, volume->v.id, volume));
 }
 
@@ -162,6 +158,7 @@ static void host_volumes_load(struct client *client)
     _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
     _cleanup_(nm_buf_done) struct nm_buf entry = { 0 };
     struct nm_value *all;
+    nomad_strings remote;
     struct nm_error error = { 0 };
 
     if (client->volumes)
@@ -172,6 +169,7 @@ static void host_volumes_load(struct client *client)
         all->type != NM_MAP)
         return;
     host_volumes_prepare_folder(client, arena);
+    remote = guarded_paths_list_remote(arena);
     for (size_t i = 0; i < all->n; i++) {
         struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
         struct client_volume *to;
@@ -187,7 +185,7 @@ static void host_volumes_load(struct client *client)
                         saved->made);
         volume_set_namespace(to, saved->namespace);
         to->bytes = saved->bytes;
-        host_volumes_put(client, to);
+        host_volumes_put(client, to, &remote);
         host_volume_load_request(client, to, saved->request);
     }
 }
@@ -300,12 +298,14 @@ static void host_volume_add(struct client *client, struct rpc_call *call,
     const struct nm_client_host_volume_request *rq = call->req;
     struct client_volume *volume =
         volume_new(rq->id, rq->name, path, rq->read_only, made);
+    nomad_strings remote = guarded_paths_list_remote(call->arena);
 
     host_volumes_load(client);
     volume_set_namespace(volume, rq->namespace);
     volume->bytes = bytes;
     volume->rq = program ? NM_COPY(NULL, nm_client_host_volume_request, rq) : NULL;
-    host_volumes_put(client, volume);
+    /* The client has just reached a folder that is only registered. */
+    host_volumes_put(client, volume, made ? &remote : NULL);
     host_volumes_save(client);
     node_schedule_register(client);
     log_info(CLIENT_LOG, "a host volume was added", "volume", rq->name, "path", path,

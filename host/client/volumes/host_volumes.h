@@ -21,15 +21,13 @@ const char *host_volume_source_name(const struct nm_alloc *alloc,
                                     struct nm_arena *arena);
 
 /* ---- guarded_paths.c --------------------------------------------------------------- */
-enum {
-    GUARDED_WRITABLE_VOLUME = 1,
-    GUARDED_NO_LAST_LINK = 2, /* the last name of the path is not examined */
-};
-
+/* Returns the mount points of network file systems. */
+nomad_strings guarded_paths_list_remote(struct nm_arena *arena);
 /* Adds a path that no task may redirect, if the client is hardened. `key` is the ID of a
- * dynamic volume, the name of a configured volume, or else the path. */
+ * dynamic volume, the name of a configured volume, or else the path. Does not look for
+ * links below the folders in `remote`, which can be NULL. */
 void guarded_paths_add(struct client *client, const char *key, const char *path,
-                       unsigned flags);
+                       bool is_writable_volume, const nomad_strings *remote);
 void guarded_paths_remove(struct client *client, const char *key);
 void guarded_paths_done(struct client *client);
 /* Returns a guarded path that leads through the volume, or NULL. */

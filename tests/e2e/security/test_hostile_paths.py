@@ -7,6 +7,7 @@ import pathlib
 import re
 import shutil
 import socket
+import stat
 import subprocess
 import tarfile
 
@@ -47,6 +48,12 @@ def job_submit(agent, name, *parts, restarts=0):
 
 def failure_read(agent, job):
     return ' '.join(event['DisplayMessage'] for event in agent.wait_for_alloc(job, 'failed')['TaskStates']['t']['Events'])
+
+
+def volume_register(agent, name, path, code=0):
+    return agent.cli('volume', 'register', agent.job_file(
+        f'type = "host"\nname = "{name}"\nnode_id = "{agent.get("/v1/nodes")[0]["ID"]}"\nhost_path = "{path}"\n'
+        'capability {\naccess_mode = "single-node-writer"\nattachment_mode = "file-system"\n}\n'), code=code)
 
 
 def mounts_list(prefix):
@@ -302,7 +309,7 @@ def test_task_cannot_redirect_inner_volume(as_root):
 
 def test_task_cannot_redirect_paths_of_operator(as_root):
     """Each outer volume has a folder on the way to another volume, or to a path of the agent."""
-    outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased'
+    outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased', 'secrets', 'images'
     paths = {name: f'/srv/{name}' for name in outer + ('plain',)}
     for path in *paths.values(), '/srv/real':
         os.makedirs(f'{path}/inner')
@@ -317,12 +324,8 @@ def test_task_cannot_redirect_paths_of_operator(as_root):
     volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
     shown = ''.join(f'"{path}" = "{path}"\n' for path in ('/bin', '/lib', '/lib64', '/usr', '/srv/shown/inner'))
     agent = agent_create(as_root, 'client {\n host_volume_plugin_dir = "/srv/plugins/inner"\n host_volumes_dir = "/srv/dynamic"\n'
-                                  f'chroot_env {{\n{shown}}}\n{volumes}}}').start()
-
-    def volume_register(name, path, code=0):
-        return agent.cli('volume', 'register', agent.job_file(
-            f'type = "host"\nname = "{name}"\nnode_id = "{agent.get("/v1/nodes")[0]["ID"]}"\nhost_path = "{path}"\n'
-            'capability {\naccess_mode = "single-node-writer"\nattachment_mode = "file-system"\n}\n'), code=code)
+                                  f'common_plugin_dir = "/srv/secrets"\nchroot_env {{\n{shown}}}\n{volumes}}}\n'
+                                  'plugin "qemu" {\n config {\n image_paths = ["/srv/images/inner"]\n}\n}').start()
 
     for name in outer + ('plain',):
         job_submit(agent, name, f'volume "v" {{\n type = "host"\n source = "{name}"\n}}\n', task_text(
@@ -331,5 +334,20 @@ def test_task_cannot_redirect_paths_of_operator(as_root):
     assert [name for name in outer if '"outer_volumes.namespaces"' not in failure_read(agent, name)] == []
     os.symlink(NODE, '/srv/plain/trap')  # A task can have left this link.
     for path in '/srv/plain/inner', '/srv/plain/trap':
-        check_contains(volume_register('late', path, code=1), '"outer_volumes.namespaces"')
-    volume_register('free', '/srv/free')
+        check_contains(volume_register(agent, 'late', path, code=1), '"outer_volumes.namespaces"')
+    volume_register(agent, 'free', '/srv/free')
+
+
+def test_hung_mount_does_not_block_the_agent(as_root):
+    """A mount of FUSE whose program never answers hangs like NFS without a server."""
+    os.makedirs('/srv/remote/share/data')
+    agent = agent_create(as_root, 'client {\n host_volumes_dir = "/srv/remote/share/created"\n}').start()
+    volume_register(agent, 'data', '/srv/remote/share/data')
+    agent.stop()
+    os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
+    with open('/srv/fuse', 'r+b', buffering=0) as device:
+        mount('//server/share', '/srv/remote', 'fuse', 0, f'fd={device.fileno()},rootmode=40000,user_id=0,group_id=0,allow_other')
+        agent.start()
+        agent.get('/v1/client/stats')
+        job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
+        check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
