@@ -675,6 +675,7 @@ void hook_ingress_running(struct task_runner *task)
 
     if (!in)
         return;
+    proxy_set_silent(task, false); /* A watch of the previous run can have set it. */
     in->must_release = true;
     acme_watch_restart(in->acme_hosts);
     ingress_file_await_load(&in->routes_file);

@@ -23,6 +23,11 @@
 #define REQUEST_TIMEOUT_NS (5 * NM_SECOND)
 /* A request that fails after this time has timed out. Its timer can be early. */
 #define SILENT_AFTER_NS (REQUEST_TIMEOUT_NS - NM_SECOND)
+/* A proxy can refuse connections for this time after its start. */
+#define START_WAIT_NS (20 * NM_SECOND)
+/* Later refusals count after this time without an answer. It exceeds each pause, because
+ * a proxy can listen at only one of the addresses. */
+#define REFUSAL_WAIT_NS (SLOW_PAUSE_NS + NM_SECOND)
 
 struct marker_target {
     struct marker_watch *watch;
@@ -41,7 +46,8 @@ struct marker_watch {
     int64_t port;
     struct marker_target targets[2];
     struct marker_target *answering; /* the target that has returned the marker */
-    int64_t answer_ns;               /* monotonic time of any target's last answer */
+    /* Monotonic time of any target's last answer, or else of the start of the watch. */
+    int64_t answer_ns;
     void (*seen)(void *arg);
     void (*missed)(void *arg);
     void *arg;
@@ -63,18 +69,28 @@ static bool group_checks_http_port(const struct nm_task_group *group)
     return false;
 }
 
-/* Notices a proxy that hangs before it has returned the marker, as after a restart of the
- * agent. Only a timeout counts, because a starting proxy refuses connections. */
+/* Returns true if the failure of the target's last request shows a fault of the proxy. */
+static bool marker_failure_is_fault(const struct marker_target *target)
+{
+    const struct marker_watch *watch = target->watch;
+    struct nm_env *env = watch->client->env;
+
+    if (env_mono(env) - target->sent_ns >= SILENT_AFTER_NS)
+        return watch->answer_ns < target->sent_ns;
+    return env_mono(env) - watch->answer_ns >= REFUSAL_WAIT_NS &&
+           env_now(env) - watch->task->started_ns >= START_WAIT_NS;
+}
+
+/* Notices a proxy that hangs or refuses connections before it has returned the marker, as
+ * after a restart of the agent. */
 static void marker_update_silence(struct marker_target *target, bool has_answered)
 {
     struct marker_watch *watch = target->watch;
-    int64_t now_ns = env_mono(watch->client->env);
 
     if (has_answered) {
-        watch->answer_ns = now_ns;
+        watch->answer_ns = env_mono(watch->client->env);
         proxy_set_silent(watch->task, false);
-    } else if (now_ns - target->sent_ns >= SILENT_AFTER_NS &&
-               watch->answer_ns < target->sent_ns &&
+    } else if (marker_failure_is_fault(target) &&
                !group_checks_http_port(watch->task->alloc->tg)) {
         proxy_set_silent(watch->task, true);
     }
@@ -151,6 +167,7 @@ struct marker_watch *marker_watch_new(struct task_runner *task,
     *watch = (struct marker_watch){ .client = task->alloc->client,
                                     .task = task,
                                     .arena = arena,
+                                    .answer_ns = env_mono(task->alloc->client->env),
                                     .seen = seen,
                                     .missed = query->missed,
                                     .arg = arg };

@@ -107,11 +107,19 @@ def test_haproxy_serves_routes():
     until_equal(lambda: [agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks') for alloc in agent.allocs('ingress', 'running')], [None])
     until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
     agent.until(lambda: check_contains(agent.cli('job', 'status', 'ingress', NOMAD_CLI_SHOW_HINTS='1'), 'runs, but does not answer') is None, 'the reason', WAIT_S)
-    agent.kill()  # The next run of the agent gets no answer from the start.
-    warning_count = agent.tail(10**6).count('a proxy does not answer')
-    agent.start()
-    agent.until(lambda: agent.tail(10**6).count('a proxy does not answer') > warning_count, 'a new warning', WAIT_S)
-    until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
+
+    def check_fault_after_restart():
+        agent.kill()  # The next run of the agent gets no answer from the start.
+        warning_count = agent.tail(10**6).count('a proxy does not answer')
+        agent.start()
+        agent.until(lambda: agent.tail(10**6).count('a proxy does not answer') > warning_count, 'a new warning', WAIT_S)
+        until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
+
+    check_fault_after_restart()
+    # The same applies to a proxy that refuses connections.
+    subprocess.run(['nft', 'table inet refusal { chain input { type filter hook input priority -10; tcp dport 8080 reject with tcp reset; }; }'], check=True)
+    check_fault_after_restart()
+    subprocess.run(['nft', 'delete table inet refusal'], check=True)
     until_equal(lambda: signal_and_read(signal.SIGCONT), {'ready'})
 
     for port in 8080, 8443:  # Tasks of other jobs have the same user as the proxy.
