@@ -28,7 +28,8 @@ struct acme_host {
     int64_t next_check_ns; /* monotonic clock */
     int64_t failing_ns;    /* monotonic time since which all handshakes fail, or 0 */
     bool uses_acme, is_uncertified;
-    size_t rank; /* among the uncertified hosts of its namespace, during a report */
+    bool is_initial; /* the first routes contain the host, and it has no result yet */
+    size_t rank;     /* among the uncertified hosts of its namespace, during a report */
 };
 
 struct acme_watch {
@@ -41,6 +42,7 @@ struct acme_watch {
      * its hosts could make a round endless. */
     int64_t round_start_ns;
     bool lacks_space; /* the proxy's file omits certificates */
+    bool has_routes;
     struct net_transfer *handshake;
     struct nm_timer pause, report_timer;
     struct nm_arena *report_arena; /* owns task->uncertified_hosts */
@@ -115,6 +117,16 @@ static void host_set_uncertified(struct acme_watch *watch, struct acme_host *hos
 /* ---- handshakes -------------------------------------------------------------------- */
 static void acme_check_next(void *arg);
 
+/* Returns how much of ISSUANCE_WAIT_NS has passed before the first failure. A restart of
+ * the agent gives the hosts of an old proxy no new time. */
+static int64_t host_get_past_wait(const struct acme_watch *watch,
+                                  const struct acme_host *host)
+{
+    int64_t age_ns = env_now(watch->env) - watch->task->started_ns;
+
+    return host->is_initial ? NM_MIN(NM_MAX(age_ns, 0), ISSUANCE_WAIT_NS) : 0;
+}
+
 static void acme_on_handshake(const struct net_response *response, void *arg)
 {
     struct acme_watch *watch = arg;
@@ -129,10 +141,11 @@ static void acme_on_handshake(const struct net_response *response, void *arg)
     } else if (response->error->code != -EKEYREJECTED) {
         host->failing_ns = 0;
     } else if (!host->failing_ns) {
-        host->failing_ns = now_ns;
+        host->failing_ns = now_ns - host_get_past_wait(watch, host);
     } else if (now_ns - host->failing_ns >= ISSUANCE_WAIT_NS) {
         host_set_uncertified(watch, host, true);
     }
+    host->is_initial = false;
     env_timer(watch->env, &watch->pause, HANDSHAKE_PAUSE_NS, acme_check_next, watch);
 }
 
@@ -220,6 +233,8 @@ void acme_watch_set_routes(struct acme_watch *watch, const nm_list *routes)
         else
             hosts[count++] = (struct acme_host){ .name = nm_strdup(name),
                                                  .ns = nm_strdup(ns),
+                                                 .is_initial = !watch->has_routes &&
+                                                               tls == NM_INGRESS_TLS_ACME,
                                                  .next_check_ns = env_mono(watch->env) };
         hosts[count - 1].uses_acme = tls == NM_INGRESS_TLS_ACME;
         if (at <= watch->position)
@@ -228,6 +243,7 @@ void acme_watch_set_routes(struct acme_watch *watch, const nm_list *routes)
     while (at < watch->host_count)
         host_done(watch, &old[at++]);
     free(old);
+    watch->has_routes = true;
     watch->hosts = hosts;
     watch->host_count = count;
     watch->position = position;

@@ -117,6 +117,7 @@ static int watch_setup(void **state)
     (void)state;
     memset(&world, 0, sizeof world);
     world.env = (struct nm_env){ .mono = world_get_time,
+                                 .now = world_get_time,
                                  .timer_set = world_set_timer,
                                  .timer_cancel = world_cancel_timer };
     world.now_ns = NM_SECOND;
@@ -192,6 +193,36 @@ static void hosts_without_acme_are_checked_if_space_is_lacking(void **state)
     assert_int_equal(world.task.uncertified_hosts.n, 0);
 }
 
+/* A new watch for an old task is the state after a restart of the agent. */
+static void old_proxy_gets_time_only_for_new_hosts(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_list routes = { 0 };
+
+    (void)state;
+    world.now_ns += NM_HOUR;
+    routes_add(arena, &routes, "a.test", "acme");
+    acme_watch_set_routes(world.watch, &routes);
+    routes_add(arena, &routes, "new.test", "acme");
+    acme_watch_set_routes(world.watch, &routes);
+    clock_advance(9 * NM_SECOND);
+    assert_int_equal(world.task.uncertified_hosts.n, 1);
+    assert_string_equal(world.task.uncertified_hosts.v[0], "a.test");
+}
+
+static void new_proxy_gets_time_for_all_hosts(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_list routes = { 0 };
+
+    (void)state;
+    world.task.started_ns = world.now_ns += NM_HOUR;
+    routes_add(arena, &routes, "a.test", "acme");
+    acme_watch_set_routes(world.watch, &routes);
+    clock_advance(80 * NM_SECOND);
+    assert_int_equal(world.task.uncertified_hosts.n, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -200,6 +231,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             hosts_without_acme_are_checked_if_space_is_lacking, watch_setup,
             watch_teardown),
+        cmocka_unit_test_setup_teardown(old_proxy_gets_time_only_for_new_hosts,
+                                        watch_setup, watch_teardown),
+        cmocka_unit_test_setup_teardown(new_proxy_gets_time_for_all_hosts, watch_setup,
+                                        watch_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
