@@ -164,7 +164,7 @@ static int agent_open_log(struct agent *ag, struct nm_error *error)
         .file = *config->log_file ? config->log_file : NULL,
         .rotate_bytes = (uint64_t)config->log_rotate_bytes,
         .rotate_ns = 24 * NM_HOUR,
-        .rotate_max_files = (int)config->log_rotate_max_files,
+        .rotate_max_files = (int)NM_MIN(config->log_rotate_max_files, INT_MAX),
     };
     const char *slash = strrchr(config->log_file, '/');
     int r;

@@ -223,12 +223,13 @@ static void server_set_limits(const struct nm_agent_server *server,
     options->source_max = source < 0 ? 1 : (size_t)source;
     options->namespace_bytes_max = server_get_namespace_limit(server);
     options->namespaces_share_bytes = !size_get_option(server->namespace_max_size);
-    options->job_versions = (int)server->job_tracked_versions;
-    options->search =
-        (struct server_search){ .max_objects = (int)server->search->limit_query,
-                                .results = (int)server->search->limit_results,
-                                .term_min = (int)server->search->min_term_length,
-                                .exact_only = !server->search->fuzzy_enabled };
+    options->job_versions = (int)NM_MIN(server->job_tracked_versions, INT_MAX);
+    options->search = (struct server_search){
+        .max_objects = (int)NM_MIN(server->search->limit_query, INT_MAX),
+        .results = (int)NM_MIN(server->search->limit_results, INT_MAX),
+        .term_min = (int)NM_MIN(server->search->min_term_length, INT_MAX),
+        .exact_only = !server->search->fuzzy_enabled
+    };
     options->events = (size_t)server->event_buffer_size;
     options->no_events = !server->enable_event_broker;
     options->snapshot_entries = (uint64_t)server->raft_snapshot_threshold;

@@ -284,6 +284,12 @@ static struct nm_value *value_add_defaults(const struct nomad_schema *schema,
         const struct nomad_field *field = schema_get_field(schema, i);
         struct nm_value *have = nm_value_get(out, field->name);
 
+        /* As in Nomad's drivers, the duration "" is not set. */
+        if (field->kind == NOMAD_DURATION && have && have->type == NM_STRING &&
+            !*have->s) {
+            have = nm_value_null(arena);
+            nm_value_put(arena, out, field->name, have);
+        }
         if (field->dflt && (!have || have->type == NM_NULL))
             nm_value_put(arena, out, field->name,
                          value_parse_default(arena, field->dflt));

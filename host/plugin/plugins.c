@@ -743,16 +743,15 @@ const char *plugin_fact(const struct plugin *plugin, enum plugin_fact fact)
     return nm_s(nm_map_value(&plugin->facts, keys[fact]));
 }
 
-/* Returns the texts of a list, separated by commas, or `dflt` if it has none. */
-static const char *setting_join_list(const struct nm_value *list, const char *dflt,
-                                     struct nm_arena *arena)
+/* Returns the texts of a list, separated by commas. */
+static const char *setting_join_list(const struct nm_value *list, struct nm_arena *arena)
 {
     nomad_strings texts = { 0 };
 
     for (size_t i = 0; i < list->n; i++)
         if (list->v[i]->type == NM_STRING)
             nm_strings_push(arena, &texts, list->v[i]->s);
-    return texts.n ? nm_strings_join(arena, &texts, ",") : dflt;
+    return texts.n ? nm_strings_join(arena, &texts, ",") : "";
 }
 
 const char *plugin_setting(const struct plugin *plugin, const char *name,
@@ -768,7 +767,7 @@ const char *plugin_setting(const struct plugin *plugin, const char *name,
                 ? nm_value_str(arena, nm_value_get(value, name)->b ? "true" : "false")
                 : nm_value_get(value, name);
     if (value && value->type == NM_LIST)
-        return setting_join_list(value, dflt, arena);
+        return setting_join_list(value, arena);
     return value && value->type == NM_STRING ? value->s : dflt;
 }
 

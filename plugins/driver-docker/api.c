@@ -23,7 +23,7 @@ static void request_set_address(struct nomad_instance *in, struct nomad_http_req
                                 char *base, size_t size)
 {
     const struct settings *settings = in->config;
-    const char *e = settings->endpoint, *host = e;
+    const char *e = settings_get_endpoint(settings), *host = e;
 
     if (!strncmp(e, "unix://", 7)) {
         rq->unix_socket = e + 7;

@@ -108,7 +108,7 @@ static const struct nomad_field settings_rows[] = {
              "only this address of a log server."),
     F(settings, allow_networks,
       .doc = "Networks that jobs can join and choose addresses and aliases in, as "
-             "NAMESPACE/NETWORK, such as \"shop/shop-*\". Empty: all, or with hardened "
+             "NAMESPACE/NETWORK, such as \"shop/shop-*\". Not set: all, or with hardened "
              "the named networks for the namespace default. allow_privileged allows "
              "all."),
     F(settings, allow_runtimes, .dflt = "[\"runc\", \"nvidia\"]",

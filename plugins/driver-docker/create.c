@@ -576,7 +576,9 @@ static void body_set_logging(struct nomad_task *task, const struct config *confi
                              json_t *host)
 {
     const struct settings *settings = task->instance->config;
-    const struct logging *logging = config->logging ? config->logging : settings->logging;
+    const struct logging *own = config->logging;
+    bool has_own = own && (*own->type || *own->driver || own->config.n);
+    const struct logging *logging = has_own ? own : settings->logging;
     const char *type = logging ? *logging->type ? logging->type : logging->driver : "";
     json_t *options = logging ? json_from_map(&logging->config) : json_object();
 

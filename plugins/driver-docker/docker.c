@@ -107,20 +107,20 @@ static int docker_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             text, sizeof text,
             "the agent's user (uid %u) has no permission for the Docker Engine at %s; "
             "add the user to the group of the socket, usually docker",
-            geteuid(), settings->endpoint);
+            geteuid(), settings_get_endpoint(settings));
         out->health(out->ref,
                     state->engine_responded ? NOMAD_UNHEALTHY : NOMAD_UNDETECTED, text);
     } else if (state->engine_responded) {
         snprintf(text, sizeof text,
                  "the Docker Engine at %s does not respond; check that dockerd is "
                  "running",
-                 settings->endpoint);
+                 settings_get_endpoint(settings));
         out->health(out->ref, NOMAD_UNHEALTHY, text);
     } else {
         snprintf(text, sizeof text,
                  "Failed to connect to docker daemon at %s; check that dockerd is "
                  "running",
-                 settings->endpoint);
+                 settings_get_endpoint(settings));
         out->health(out->ref, NOMAD_UNDETECTED, text);
     }
     json_decref(version);
@@ -242,18 +242,18 @@ static int docker_init(struct nomad_instance *in)
 {
     struct plugin_state *state = in->state;
     const struct settings *settings = in->config;
+    const char *endpoint = settings_get_endpoint(settings);
 
-    if (strncmp(settings->endpoint, "unix://", 7) &&
-        strncmp(settings->endpoint, "tcp://", 6) &&
-        strncmp(settings->endpoint, "http", 4))
+    if (strncmp(endpoint, "unix://", 7) && strncmp(endpoint, "tcp://", 6) &&
+        strncmp(endpoint, "http", 4))
         return nomad_fail(in, -EINVAL,
                           "endpoint '%s' is neither unix://, tcp:// nor http(s)://",
-                          settings->endpoint);
+                          endpoint);
     if (settings->pull_activity_timeout.ns < 60000000000LL)
         return nomad_fail(in, -EINVAL,
                           "pull_activity_timeout is less than minimum, 1m0s");
-    setting_warn_if(in, settings->tls && !strncmp(settings->endpoint, "unix://", 7),
-                    "tls", "with an endpoint that begins with unix://");
+    setting_warn_if(in, settings->tls && !strncmp(endpoint, "unix://", 7), "tls",
+                    "with an endpoint that begins with unix://");
     setting_warn_if(
         in, settings->logging && *settings->logging->type && *settings->logging->driver,
         "logging.driver", "beside logging.type");

@@ -211,6 +211,11 @@ static inline int64_t image_delay_ns(const struct settings *settings)
                                  : -1;
 }
 
+static inline const char *settings_get_endpoint(const struct settings *settings)
+{
+    return *settings->endpoint ? settings->endpoint : "unix:///var/run/docker.sock";
+}
+
 static inline struct plugin_state *plugin_of(struct nomad_instance *in)
 {
     return in->state;

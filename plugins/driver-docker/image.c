@@ -584,7 +584,7 @@ static int pull_check_registry(struct nomad_task *task,
     const char *registry = reference->registry;
     int code;
 
-    if (!allowed.n && *registry && settings->auth && *settings->auth->config) {
+    if (!allowed.v && *registry && settings->auth && *settings->auth->config) {
         json_t *login = credentials_from_file(settings->auth->config, registry);
 
         if (login)
@@ -592,7 +592,7 @@ static int pull_check_registry(struct nomad_task *task,
         json_decref(login);
     }
     code = rights_check_pull(task, settings->hardened, &allowed, reference->repo);
-    if (code < 0 && !allowed.n && settings->auth && *settings->auth->config &&
+    if (code < 0 && !allowed.v && settings->auth && *settings->auth->config &&
         access(settings->auth->config, R_OK) < 0)
         return credentials_fail_unreadable(task, reference);
     if (code == 0 &&

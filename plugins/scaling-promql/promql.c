@@ -23,8 +23,8 @@ static const struct nomad_field settings_rows[] = {
                     "URL of Prometheus, such as \"http://prometheus.example.com:9090\"."),
     WEB_FIELDS(struct promql_settings, web, "10s", "25s"),
     NOMAD_FIELD(struct promql_settings, namespaces,
-                .doc = "Namespaces whose jobs can send queries. \"*\" means all. Empty: "
-                       "all if the plugin has no credentials, otherwise none."),
+                .doc = "Namespaces whose jobs can send queries. \"*\" means all. Not "
+                       "set: all if the plugin has no credentials, otherwise none."),
 };
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct promql_settings, settings_rows);
@@ -106,7 +106,7 @@ static int query_check_namespace(struct nomad_instance *in,
     bool has_credentials =
         *web->username || *web->password || *web->token || strchr(settings->address, '@');
 
-    if (!has_credentials && !settings->namespaces.n)
+    if (!has_credentials && !settings->namespaces.v)
         return 0;
     if (measure->size <= offsetof(struct nomad_measure, job_ns))
         return nomad_fail(

@@ -191,9 +191,11 @@ static int config_check_forms(const struct nm_agent_config *cfg, struct nm_error
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     int r = 0;
 
+    /* Clients can share a file with servers. Nomad then ignores its intervals. */
     for (size_t i = 0; r == 0 && i < NM_COUNT(forms); i++)
-        r = form_check_path(i, forms[i].key, &nm_agent_config_schema, cfg, "", arena,
-                            error);
+        if (forms[i].form != INTERVAL || cfg->server->enabled)
+            r = form_check_path(i, forms[i].key, &nm_agent_config_schema, cfg, "", arena,
+                                error);
     return r;
 }
 
@@ -721,8 +723,8 @@ static int audit_check_sink(const struct nm_agent_audit_sink *sink,
      * No such text begins with 0 or lets the owner read and write. */
     if (n && sink->mode[0] != '0' && (strtoul(sink->mode, NULL, 8) & 0600) != 0600)
         return nm_fail(error, -EINVAL,
-                       "audit.sink \"%s\": mode is read as 0%s; write it in quotes, such "
-                       "as \"0640\"",
+                       "audit.sink \"%s\": mode is read as 0%s; write it in quotes and "
+                       "with a leading 0, such as \"0640\"",
                        sink->name, sink->mode);
     if (sink->rotate_bytes < 0 || sink->rotate_max_files < 0 ||
         sink->rotate_duration.ns < 0)

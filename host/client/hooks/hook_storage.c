@@ -191,16 +191,16 @@ static bool storage_task_is_trusted(const struct task_runner *task)
         return true;
     for (size_t i = 0; (driver = plugins_configured(client->plugins, NOMAD_DRIVER, i));
          i++) {
-        const char *listed = plugin_setting(driver, "privileged_namespaces", "", arena);
+        const char *listed = plugin_setting(driver, "privileged_namespaces", NULL, arena);
 
         /* The list of a driver without mounts can concern other machines. */
-        if (!plugin_is_described(driver) ||
+        if (!listed || !plugin_is_described(driver) ||
             (plugin_driver_flags(driver) & NOMAD_NO_MOUNTS))
             continue;
         if (option_list_has(listed, "*", 1) ||
             option_list_has(listed, job_ns, strlen(job_ns)))
             return true;
-        has_list |= !nm_empty(listed);
+        has_list = true;
     }
     return !has_list && nm_streq(job_ns, "default");
 }

@@ -213,7 +213,7 @@ bool node_allows_driver(const struct client *client, const char *name)
     const char *denied = client_option(client, "driver.denylist", "driver.blacklist", "");
     size_t n = strlen(name);
 
-    return (!allowed || option_list_has(allowed, name, n)) &&
+    return (nm_empty(allowed) || option_list_has(allowed, name, n)) &&
            !option_list_has(denied, name, n);
 }
 

@@ -785,23 +785,24 @@ struct nm_job_submission *job_copy_submission(struct endpoint_call *call,
                                               const struct nm_job_submission *in,
                                               nomad_strings *warnings)
 {
+    size_t source_max = server_get_options(call->server)->source_max;
     size_t n;
 
     if (!in)
         return NULL;
+    if (source_max == 1) /* stands for "0", because 0 selects the default */
+        source_max = 0;
     n = strlen(in->source) + strlen(in->variables);
     for (uint32_t i = 0; i < in->variable_flags.n; i++)
         n += strlen(in->variable_flags.k[i]) + strlen(nm_s(in->variable_flags.v[i]));
-    if (n <= server_get_options(call->server)->source_max)
+    if (n <= source_max)
         return NM_COPY(call->arena, nm_job_submission, in);
-    nm_strings_push(
-        call->arena, warnings,
-        nm_arena_printf(call->arena,
-                        "job source size of %s exceeds maximum of %s "
-                        "and will be discarded",
-                        size_format_decimal(call->arena, n),
-                        size_format_decimal(
-                            call->arena, server_get_options(call->server)->source_max)));
+    nm_strings_push(call->arena, warnings,
+                    nm_arena_printf(call->arena,
+                                    "job source size of %s exceeds maximum of %s "
+                                    "and will be discarded",
+                                    size_format_decimal(call->arena, n),
+                                    size_format_decimal(call->arena, source_max)));
     return NULL;
 }
 

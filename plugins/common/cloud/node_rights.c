@@ -7,7 +7,7 @@
 
 bool namespace_is_granted(const nomad_strings *listed, bool hardened, const char *job_ns)
 {
-    if (listed->n)
+    if (listed->v)
         return node_identity_is_allowed(listed, job_ns);
     return !hardened || !strcmp(job_ns, "default");
 }

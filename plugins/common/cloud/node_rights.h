@@ -5,8 +5,9 @@
 
 #include "nomad/plugin.h"
 
-/* Returns true if `listed` has the namespace or "*". An empty list means all namespaces,
- * or with `hardened` only "default", so that a cluster of one team needs no setting. */
+/* Returns true if `listed` has the namespace or "*". An empty list grants nothing. If
+ * the list is not set (`v` is NULL), all namespaces have the right, or with `hardened`
+ * only "default", so that a cluster of one team needs no setting. */
 bool namespace_is_granted(const nomad_strings *listed, bool hardened, const char *job_ns);
 
 /* The settings that a task lacks for the rights of allow_privileged. */

@@ -258,7 +258,7 @@ int rights_check_read_only(struct nomad_task *task, const struct engine_rights *
 int rights_check_archive(struct nomad_task *task, bool hardened,
                          const nomad_strings *namespaces)
 {
-    if ((!hardened && !namespaces->n) || node_identity_is_allowed(namespaces, task->ns))
+    if ((!hardened && !namespaces->v) || node_identity_is_allowed(namespaces, task->ns))
         return 0;
     return nomad_fail(task, -EPERM,
                       "an image archive can replace the images of other jobs: pull the "
@@ -322,7 +322,7 @@ static int registry_check(struct nomad_task *task, bool hardened,
     bool is_allowed = !hardened || registry_is_hosted(registry);
     int code = 0;
 
-    if (allowed->n) /* an IPv6 address does not match itself as a pattern */
+    if (allowed->v) /* an IPv6 address does not match itself as a pattern */
         is_allowed =
             list_contains(allowed, registry) || patterns_match(allowed, registry);
     if (!is_allowed && text_is_pattern(registry + (*registry == '[')))
@@ -363,7 +363,7 @@ static bool image_is_official(const char *name)
 bool rights_distrust_publisher(const struct nomad_task *task, bool hardened,
                                const nomad_strings *registries, const char *name)
 {
-    return hardened && !registries->n && task->network && task->network->has_metadata &&
+    return hardened && !registries->v && task->network && task->network->has_metadata &&
            !image_is_official(name);
 }
 
@@ -606,7 +606,7 @@ static int network_owner_check(const struct option_value *value)
     char *entry;
     int code = 0;
 
-    if (!rights->allow_networks.n &&
+    if (!rights->allow_networks.v &&
         (!rights->hardened || (is_named && !strcmp(namespace, "default"))))
         return 0;
     if (asprintf(&entry, "%s/%s", namespace, network) < 0)

@@ -28,16 +28,16 @@
     "Further keys of sysctl with hardened, such as \"net.netfilter.*\"."
 #define RIGHTS_REGISTRIES_DOC                                                            \
     "Registries from which jobs can pull, such as \"docker.io\" or \"*.example.com\". "  \
-    "Empty: all, or with hardened the well-known hosted registries."
+    "Not set: all, or with hardened the well-known hosted registries."
 #define RIGHTS_ARCHIVES_DOC                                                              \
     "Namespaces whose jobs can load image archives, and so replace the images of all "   \
-    "jobs on the node. \"*\" means all. Empty: all, or none with hardened."
+    "jobs on the node. \"*\" means all. Not set: all, or none with hardened."
 #define RIGHTS_OVERCOMMIT_DOC                                                            \
     "Namespaces whose containers can use options that exceed their resources. \"*\" "    \
-    "means all. Empty: all, or with hardened only \"default\"."
+    "means all. Not set: all, or with hardened only \"default\"."
 #define RIGHTS_PRIVILEGED_DOC                                                            \
     "Namespaces to which allow_privileged applies. Their jobs can become root on the "   \
-    "node. \"*\" means all. Empty: all, or with hardened only \"default\"."
+    "node. \"*\" means all. Not set: all, or with hardened only \"default\"."
 
 /* NVIDIA's runtime and hooks add the GPUs in this variable to a container. */
 #define GPU_VARIABLE "NVIDIA_VISIBLE_DEVICES"
@@ -106,7 +106,7 @@ int rights_check_archive(struct nomad_task *task, bool hardened,
  * can serve their registry, and so replace the images of other jobs. */
 bool image_can_be_pulled(bool hardened, const char *name);
 /* Refuses the pull of such an image, and from a registry that is not in `registries`. If
- * this list is empty, a hardened driver allows only those of registries.tbl.h. */
+ * this list is not set, a hardened driver allows only those of registries.tbl.h. */
 int rights_check_pull(struct nomad_task *task, bool hardened,
                       const nomad_strings *registries, const char *name);
 /* Returns true if the engine must not request the URLs in the manifest of this image. In

@@ -62,7 +62,7 @@ static const struct nomad_field rows[] = {
              "and paths, ports or namespaces of their node."),
     F(privileged_namespaces,
       .doc = "Nomad namespaces to which allow_privileged applies. \"*\" means all. "
-             "Empty: only \"default\"."),
+             "Not set: only \"default\"."),
     F(custom_resources, .dflt = "true",
       .doc = "Allow objects of custom_resource_groups in manifests."),
     F(custom_resource_groups,

@@ -177,7 +177,8 @@ def test_artifact_limits():
 
 
 def test_meaning_of_zero():
-    """As in Nomad, 0 stores no job file, selects the default number of events, and removes the time limit of downloads."""
+    """As in Nomad, 0 stores no job file, selects the default number of events, and removes the time limit of downloads.
+    An empty driver.allowlist allows all drivers."""
     class Slow(http.server.BaseHTTPRequestHandler):
         def do_GET(self):  # noqa: N802
             time.sleep(0.1)
@@ -187,12 +188,14 @@ def test_meaning_of_zero():
 
     web = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Slow)
     threading.Thread(target=web.serve_forever, daemon=True).start()
-    agent = Agent(config='server {\n job_max_source_size = "0"\n event_buffer_size = 0\n}\n'
-                         'client {\n artifact { http_read_timeout = "0s" }\n}\n').start()
+    agent = Agent(config='server {\n job_max_source_size = "0"\n event_buffer_size = 0\n job_tracked_versions = 4294967297\n}\n'
+                         'client {\n artifact { http_read_timeout = "0s" }\n options = { "driver.allowlist" = "" }\n}\n').start()
     source = f'artifact {{\n  source = "http://127.0.0.1:{web.server_port}/slow"\n}}\n'
     output = agent.cli('job', 'run', '-detach', agent.job_file(job_text('a', 'true', more=source)))
     agent.wait_for_alloc('a', 'complete')
-    assert 'will be discarded' in output
+    assert 'maximum of 0 B and will be discarded' in output
+    agent.put('/v1/jobs', {'Job': agent.get('/v1/job/a') | {'Meta': {'a': 'b'}}})
+    assert len(agent.get('/v1/job/a/versions')['Versions']) == 2
     with agent.open('/v1/event/stream?index=1&topic=Job') as stream:
         assert b'JobRegistered' in next(line for line in itertools.islice(stream, 3) if line.strip() != b'{}')
     agent.close()

@@ -53,9 +53,9 @@ def test_blocks_of_the_agent_without_their_main_key():
 def test_mode_of_audit_log_without_quotes():
     agent = Agent()
     path = agent.etc / 'mode.hcl'
-    for mode, code in ('0640', 1), ('0644', 1), ('640', 0), ('"0640"', 0), ('"0200"', 0):
+    for mode, code in ('0640', 1), ('0644', 1), ('640', 0), ('"0640"', 0), ('"0200"', 0), ('"440"', 1):
         path.write_text('data_dir = "/a"\n' + SERVER + 'audit {\n enabled = true\n sink "a" { mode = %s }\n}\n' % mode)
-        assert ('in quotes' in agent.cli('config', 'validate', str(path), code=code)) == bool(code)
+        assert ('in quotes and with a leading 0' in agent.cli('config', 'validate', str(path), code=code)) == bool(code)
     agent.close()
 
 
@@ -66,6 +66,18 @@ def test_settings_that_cannot_be_zero():
         for number in 0, 1:
             path.write_text(f'data_dir = "/a"\n{SERVER}server {{ {key} = {value % number} }}\n')
             assert (key in agent.cli('config', 'validate', str(path), code=1 - number)) == (number == 0)
+        path.write_text(f'data_dir = "/a"\n{CLIENT}server {{ {key} = {value % 0} }}\n')
+        agent.cli('config', 'validate', str(path))
+    agent.close()
+
+
+def test_empty_settings_of_docker():
+    """Nomad starts with these settings."""
+    agent = Agent()
+    path = agent.etc / 'empty.hcl'
+    path.write_text(f'data_dir = "/a"\n{CLIENT}'
+                    'plugin "docker" {\n config {\n endpoint = ""\n pull_activity_timeout = ""\n gc { image_delay = "" }\n}\n}\n')
+    agent.cli('config', 'validate', str(path))
     agent.close()
 
 

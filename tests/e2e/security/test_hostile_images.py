@@ -39,7 +39,8 @@ class Node:
         if is_newer:
             self.newer = Newer(self.engine)
             settings += f'endpoint = "unix://{self.newer.sock}"'
-        self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n allow_registries = {json.dumps(registries)}\n{settings}\n}}\n}}')
+        allowed = '' if registries is None else f'allow_registries = {json.dumps(registries)}'
+        self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n {allowed}\n{settings}\n}}\n}}')
         self.agent.env.update(env)
         self.agent.start()
 
@@ -296,7 +297,7 @@ def test_private_image_needs_credentials(driver):
 @pytest.mark.parametrize('driver', ENGINES)
 def test_registry_of_job_is_not_asked(driver):
     """Such a registry could redirect the engine, or claim private layers by their digests."""
-    node = Node(driver, registries=[])
+    node = Node(driver, registries=None)
     with socket.create_server(('127.0.0.1', 0)) as hostile:
         image = f'127.0.0.1:{hostile.getsockname()[1]}/app:1'
         check_contains(node.run(image, login=LOGIN), 'allow_registries')
@@ -370,12 +371,12 @@ def test_huge_aliases_block_no_stop():
 
 
 def test_long_registry_does_not_end_the_driver():
-    check_contains(Node('podman', registries=[]).run('1' * 20000 + '.example/app'), 'the name of the image is longer')
+    check_contains(Node('podman', registries=None).run('1' * 20000 + '.example/app'), 'the name of the image is longer')
 
 
 def test_podman_needs_listed_registries_in_a_cloud():
     """Podman would request the URLs in a manifest that the author of the job has published."""
-    node = Node('podman', registries=[], env={'AZURE_ENV_URL': 'http://127.0.0.1:1/instance'})
+    node = Node('podman', registries=None, env={'AZURE_ENV_URL': 'http://127.0.0.1:1/instance'})
     refusal = 'could make Podman request the metadata service'
     check_contains(node.run('ghcr.io/team/app:1'), refusal)
     node.engine.create_image('localhost/app:1')
@@ -414,7 +415,7 @@ def test_docker_driver_refuses_podman():
 def test_login_of_operator_allows_registry():
     registry, logins = Registry(), pathlib.Path('/srv/logins.json')
     logins.write_text(json.dumps({'auths': {registry.address: {'username': 'team', 'password': 'secret'}}}))
-    node = Node('docker', f'auth {{\n config = "{logins}"\n}}', registries=[])
+    node = Node('docker', f'auth {{\n config = "{logins}"\n}}', registries=None)
     check_contains(node.run(registry.add_image('app')), SUCCESS)
     check_contains(node.run(Registry().add_image('app')), 'allow_registries')
 
@@ -422,7 +423,7 @@ def test_login_of_operator_allows_registry():
 def test_file_of_docker_login():
     """Follows "Private registries" in docs/guide/jobs/drivers.md. Each name of Docker Hub gets its login."""
     hub, registry, logins = Registry(is_private=True), Registry(is_private=True), pathlib.Path('/etc/nomad/docker/config.json')
-    node = Node('docker', f'namespaces = ["default"]\n auth {{\n config = "{logins}"\n}}', registries=[], mirror=hub)
+    node = Node('docker', f'namespaces = ["default"]\n auth {{\n config = "{logins}"\n}}', registries=None, mirror=hub)
     node.engine.run_client('--config', logins.parent, 'login', '-u', 'team', '-p', 'secret', registry.address)
     content = json.loads(logins.read_text())
     content['auths']['https://index.docker.io/v1/'] = content['auths'][registry.address]

@@ -210,6 +210,17 @@ def test_storage_plugin_needs_a_privileged_namespace():
         check_contains(str(failed[0]['TaskStates']), result)
 
 
+def test_empty_list_of_privileged_namespaces():
+    """Only a missing list grants the right to the namespace default."""
+    engine_start('docker')
+    agent = agent_create(False, 'plugin "docker" {\n config {\n privileged_namespaces = []\n}\n}').start()
+    task = task_text('t', 'docker', 'exit 7', IMAGE, 'csi_plugin {\n id = "a"\n type = "node"\n mount_dir = "/csi"\n}')
+    agent.cli('job', 'run', '-detach', agent.job_file(
+        f'job "a" {{\n group "g" {{\n restart {{\n attempts = 0\n mode = "fail"\n}}\n{task}}}\n}}'))
+    failed = agent.until(lambda: [alloc for alloc in agent.get('/v1/job/a/allocations') if alloc['ClientStatus'] == 'failed'], 'the end')
+    check_contains(str(failed[0]['TaskStates']), 'privileged_namespaces')
+
+
 def test_namespace_with_host_volume_is_not_deleted():
     """Otherwise its poststop tasks could mount the volume after another team has got the name."""
     agent = agent_create(False).start()

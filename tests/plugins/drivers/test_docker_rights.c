@@ -388,6 +388,7 @@ static void named_networks_belong_to_namespaces(void **state)
         { true, "shop/shop-*", "default", "shop-1", "", false },
         { true, "shop/bridge", "shop", "", "02:42:ac:11:00:02", true },
         { false, "shop/shop-*", "bank", "shop-1", "", false },
+        { false, "", "default", "web", "", false }, /* an empty list */
     };
     struct world *world = *state;
 
@@ -395,7 +396,8 @@ static void named_networks_belong_to_namespaces(void **state)
         const char *allowed = rows[i].allowed;
 
         world->settings.hardened = rows[i].hardened;
-        world->settings.allow_networks = (nomad_strings){ allowed != NULL, &allowed };
+        world->settings.allow_networks =
+            allowed ? (nomad_strings){ *allowed != 0, &allowed } : (nomad_strings){ 0 };
         world->task->ns = rows[i].namespace;
         world->config.network_mode = rows[i].network;
         world->config.mac_address = rows[i].mac_address;

@@ -447,6 +447,53 @@ static void only_listed_namespaces_are_privileged(void **state)
     }
 }
 
+static void empty_lists_allow_nothing(void **state)
+{
+    static const char *const cases[][3] = {
+        { "privileged_namespaces", "privileged", "true" },
+        { "allow_registries", "force_pull", "true" },
+        { "overcommit_namespaces", "ulimit", "rtprio=99" },
+    };
+    nomad_strings *const lists[] = { &world.settings.privileged_namespaces,
+                                     &world.settings.allow_registries,
+                                     &world.settings.overcommit_namespaces };
+    const nomad_strings empty = { 0, (const char *[]){ NULL } };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        hardened_task_init();
+        world.settings.hardened = false;
+        world.settings.allow_privileged = true;
+        option_set(&config_schema, &world.config, cases[i][1], cases[i][2]);
+        assert_true(request_contains(""));
+        *lists[i] = empty;
+        assert_false(request_contains(""));
+        assert_non_null(strstr(nomad_mock_reason(world.mock), cases[i][0]));
+        assert_int_equal(rights_check_archive(world.task, false, &empty), -EPERM);
+        hardened_task_done();
+    }
+}
+
+static void empty_values_select_the_default(void **state)
+{
+    (void)state;
+    hardened_task_init();
+#ifdef DRIVER_docker
+    option_set(&settings_schema, &world.settings, "logging.type", "journald");
+    option_set(&config_schema, &world.config, "logging.type", "");
+    assert_true(request_contains("journald"));
+#else
+    struct nomad_resources resources = *world.task->resources;
+
+    resources.cpu_percent = 0.00001;
+    world.task->resources = &resources;
+    world.config.cpu_hard_limit = true;
+    world.config.cpu_cfs_period = 0;
+    assert_true(request_contains("\"period\":100000,\"quota\":1000}"));
+#endif
+    hardened_task_done();
+}
+
 /* An update keeps the old task only if `validate` rejects the new configuration. */
 static void malformed_values_fail_before_the_start(void **state)
 {
@@ -729,6 +776,8 @@ int main(void)
         cmocka_unit_test(common_and_listed_sysctls_are_accepted),
         cmocka_unit_test(only_listed_namespaces_exceed_their_resources),
         cmocka_unit_test(only_listed_namespaces_are_privileged),
+        cmocka_unit_test(empty_lists_allow_nothing),
+        cmocka_unit_test(empty_values_select_the_default),
         cmocka_unit_test(malformed_values_fail_before_the_start),
         cmocka_unit_test(listed_cdi_name_reaches_the_engine),
         cmocka_unit_test(only_the_scheduler_assigns_gpus),
