@@ -9,6 +9,7 @@
 #include "executor/isolation/root.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <linux/openat2.h>
 #include <net/if.h>
 #include <sched.h>
@@ -99,18 +100,20 @@ static void child_set_stdio(const struct executor_child *child)
 /* Starts a session, so that signals reach all processes of a pipeline. */
 static void child_start_session(const struct executor_child *child)
 {
-    struct stat st;
-
     setsid();
-    if (!child->tty)
-        return;
-    if (ioctl(0, TIOCSCTTY, 0) < 0)
+    if (child->tty && ioctl(0, TIOCSCTTY, 0) < 0)
         child_fail(child, errno, "cannot set the controlling terminal: %s",
                    strerror(errno));
-    /* Make the task's user the owner of the terminal, so that the program can open
-     * /dev/tty and change its modes. Do this only for a pty slave that the agent has
-     * created: the agent could pass any descriptor, and /dev/ptmx is a terminal too. */
-    if (child->spec->ids_set && fstat(0, &st) == 0 && S_ISCHR(st.st_mode) &&
+}
+
+/* Makes the task's user the owner of the terminal, so that the program can open /dev/tty
+ * and change its modes. Does this only for a pty slave that the agent has created: the
+ * agent could pass any descriptor, and /dev/ptmx is a terminal too. */
+static void child_set_terminal_owner(const struct executor_child *child)
+{
+    struct stat st;
+
+    if (child->tty && child->spec->ids_set && fstat(0, &st) == 0 && S_ISCHR(st.st_mode) &&
         major(st.st_rdev) >= PTY_FIRST && major(st.st_rdev) <= PTY_LAST &&
         (!child->spec->no_links || st.st_uid == (uid_t)child->spec->owner))
         (void)!fchown(0, (uid_t)child->spec->uid, (gid_t)-1);
@@ -373,6 +376,11 @@ static _Noreturn void program_execute(const struct child_program *program)
     const char *reason;
     int code;
 
+    /* Die with the supervisor: without a supervisor, nothing could stop the task or
+     * report its exit. */
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (!(child->spec->flags & NOMAD_NS_PID) && getppid() != child->parent)
+        _exit(127);
     if (child->by_path)
         child->argv[0] = program->path;
     execve(program->path, (char *const *)child->argv, (char *const *)child->env);
@@ -413,20 +421,20 @@ static void child_enter_cwd(const struct executor_child *child)
     close(folder);
 }
 
-/* Runs the last steps and executes the program, for a task or for a command inside a
- * task. */
-static _Noreturn void child_prepare_and_execute(const struct executor_child *child,
-                                                const struct own_folders *own)
+/* Finds the program and drops the privileges, for a task or for a command inside a task.
+ */
+static void program_prepare(struct child_program *program, const struct own_folders *own)
 {
-    struct child_program program = { .child = child };
+    const struct executor_child *child = program->child;
 
     /* Disable core dumps until the program starts: the process still has root privileges,
      * and the file would be written to an arbitrary folder. */
     prctl(PR_SET_DUMPABLE, 0);
     nm_guard_set_core_limit(false);
+    child_set_terminal_owner(child);
     child_set_rlimits(child);
-    program_find(&program);
-    program_make_executable(&program, own);
+    program_find(program);
+    program_make_executable(program, own);
     /* If the agent is not root or the task is hardened, the task's user must enter the
      * working directory. Otherwise the task could access a folder whose parent is closed
      * to that user. An agent of root first creates a missing folder. */
@@ -442,17 +450,12 @@ static _Noreturn void child_prepare_and_execute(const struct executor_child *chi
         child_enter_cwd(child);
     if (child->spec->flags & NOMAD_NO_NEW_PRIVS)
         child_install_filter(child);
-    /* Die with the supervisor: without a supervisor, nothing could stop the task or
-     * report its exit. */
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (!(child->spec->flags & NOMAD_NS_PID) && getppid() != child->parent)
-        _exit(127);
-    program_execute(&program);
 }
 
 void child_run(const struct executor_child *child)
 {
     const struct own_folders own = own_folders_find(child->spec);
+    struct child_program program = { .child = child };
     struct nm_error error = { 0 };
     int code;
 
@@ -480,7 +483,19 @@ void child_run(const struct executor_child *child)
     if (child_clone_flags(child->spec) & CLONE_NEWNS)
         root_enter(child);
     child_close_descriptors(child, child->why);
-    child_prepare_and_execute(child, &own);
+    program_prepare(&program, &own);
+    program_execute(&program);
+}
+
+/* Returns true if a hardened task can take over each process that it sees. */
+static bool spec_allows_tracing(const struct exec_spec *spec)
+{
+    uint64_t capabilities;
+    const char *invalid;
+
+    return spec->flags & NOMAD_NO_NEW_PRIVS &&
+           caps_parse(&spec->capabilities, &capabilities, &invalid) == 0 &&
+           capabilities & UINT64_C(1) << CAP_SYS_PTRACE;
 }
 
 void child_run_in_task(const struct executor_child *child, int task_pidfd, int pid_pipe)
@@ -488,6 +503,8 @@ void child_run_in_task(const struct executor_child *child, int task_pidfd, int p
     const struct own_folders own = own_folders_find(child->spec);
     int flags = child_clone_flags(child->spec) | (child->netns >= 0 ? CLONE_NEWNET : 0) |
                 (spec_has_own_cgroup_view(child->spec) ? CLONE_NEWCGROUP : 0);
+    struct child_program program = { .child = child };
+    bool prepares_early = spec_allows_tracing(child->spec);
     int64_t pid;
 
     child_wait_for_go(child);
@@ -499,6 +516,10 @@ void child_run_in_task(const struct executor_child *child, int task_pidfd, int p
     /* The task can see the next process, which must not inherit anything of the node. */
     child_set_stdio(child);
     child_close_descriptors(child, pid_pipe);
+    /* A tracer must not meet a process of root. Other tasks prepare later, because the
+     * supervisor waits for this process, and a file of the task can block. */
+    if (prepares_early)
+        program_prepare(&program, &own);
     /* CLONE_PARENT makes the command a child of the supervisor, which waits for it. This
      * process then exits. */
     pid = syscall(SYS_clone, CLONE_PARENT | SIGCHLD, NULL, NULL, NULL, NULL);
@@ -512,5 +533,7 @@ void child_run_in_task(const struct executor_child *child, int task_pidfd, int p
     close(pid_pipe);
     child_reset_signals();
     child_start_session(child);
-    child_prepare_and_execute(child, &own);
+    if (!prepares_early)
+        program_prepare(&program, &own);
+    program_execute(&program);
 }

@@ -59,15 +59,21 @@ static const char **session_merge_env(const struct executor_supervisor *supervis
 }
 
 /* Waits until the helper has created the command's process, and stores its ID. The helper
- * uses no file of the task. The main loop reaps it. */
+ * uses files of the task only if the task has sys_ptrace. The main loop reaps it. */
 static int session_wait_for_helper(int64_t helper, int pid_pipe, int why,
                                    int64_t *ret_pid, struct nm_error *reterr)
 {
     int64_t deadline_ns = nm_mono_ns() + SESSION_START_NS;
     int code = super_wait_for_child(pid_pipe, helper, deadline_ns, reterr);
+    siginfo_t info;
 
-    if (code < 0 || read(pid_pipe, ret_pid, sizeof *ret_pid) == sizeof *ret_pid)
+    if (code < 0)
         return code;
+    /* A task that traces the new process can write any number to the pipe. */
+    if (read(pid_pipe, ret_pid, sizeof *ret_pid) == sizeof *ret_pid &&
+        *ret_pid == (pid_t)*ret_pid &&
+        waitid(P_PID, (id_t)*ret_pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0)
+        return 0;
     *ret_pid = -1;
     return super_read_child_error(why, helper, deadline_ns, reterr);
 }

@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from launcher_client import LAUNCHER
-from lib import check_contains, check_equal
+from lib import check_contains, check_equal, launcher_allow
 from lib.installed import UNIT, USER
 from test_hostile_paths import IMAGE, agent_create, engine_start, failure_read, job_submit, task_text
 
@@ -68,6 +68,31 @@ int main(int argc, char **argv) {
     }
     dprintf(1, "end\\n");
     pause();
+}'''
+
+# Stops each new process of its task as early as possible, and prints its status.
+TRACER = b'''#include <fcntl.h>
+#include <stdio.h>
+#include <sys/ptrace.h>
+#include <sys/wait.h>
+#include <unistd.h>
+int main(void) {
+    char path[64], status[8192];
+    int last = fork();
+    if (!last)
+        return 0;
+    dprintf(1, "ready\\n");
+    for (int pid = last + 1;; pid++) {
+        while (ptrace(PTRACE_SEIZE, pid, 0, 0))
+            usleep(200);
+        ptrace(PTRACE_INTERRUPT, pid, 0, 0);
+        waitpid(pid, NULL, __WALL);
+        sprintf(path, "/proc/%d/status", pid);
+        dprintf(1, "%.*s\\nend %d\\n", (int)read(open(path, O_RDONLY), status, sizeof status), status, pid - last);
+        ptrace(PTRACE_DETACH, pid, 0, 0);
+        sprintf(path, "/local/seen%d", pid);
+        creat(path, 0644);
+    }
 }'''
 
 
@@ -155,3 +180,20 @@ def test_container_answers_for_no_other_address(driver):
         job_submit(agent, name, 'network {\n mode = "bridge"\n}\n',
                    task_text('t', driver, 'exit 7', f'image = "localhost/busybox:1"\n sysctl = {{ {setting} }}'))
         check_contains(failure_read(agent, name), event)
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+def test_tracer_meets_no_privileged_command(as_root):
+    """A task with sys_ptrace attaches to each new process. Script checks start in the same way as these commands."""
+    launcher_allow(capabilities='sys_ptrace')
+    agent = agent_create(as_root, 'plugin "exec" {\n config {\n allow_caps = ["sys_ptrace"]\n}\n}').start()
+    subprocess.run(['cc', '-static', '-xc', '-', '-o', '/usr/bin/tracer'], input=TRACER, check=True)
+    slow_search = f'env {{\n PATH = "{"/x:" * 5000}/bin"\n}}'  # gives the tracer more time
+    job_submit(agent, 'tracer', task_text('t', 'exec', 'exec tracer', 'cap_add = ["sys_ptrace"]', slow_search))
+    alloc = agent.wait_for_alloc('tracer')['ID']
+    agent.wait_for_log(alloc, 'ready')
+    for _ in range(2):
+        check_contains(agent.cli('alloc', 'exec', '-i=false', '-t=false', alloc, 'sh', '-c', 'until test -e /local/seen$$; do :; done; echo ran'), 'ran')
+    states = re.findall(r'^(?:Uid|CapPrm|Seccomp):\t(\w+)', agent.wait_for_log(alloc, 'end 2'), re.M)
+    check_equal(states, ['65534', f'{1 << 19:016x}', '2'] * 2)
+    check_contains(agent.cli('alloc', 'exec', '-i=false', '-t=false', alloc, 'missing', code=1), 'not found in $PATH')
