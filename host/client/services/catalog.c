@@ -23,6 +23,10 @@
 /* Successive failures of a catalog that are a fault of its jobs. A restart causes fewer.
  */
 #define FAULT_FAILURE_COUNT 3
+/* Timeouts are slow, so this time without a success is a fault, too. A call can be slow
+ * and still succeed, so the last seconds count only after a failure. */
+#define FAULT_SILENT_SECONDS 8
+#define FIRST_CALL_SECONDS_MAX 5
 /* Maximum retry delay for catalogs in which listing services is expensive. */
 #define RETRY_MAX_EXPENSIVE (30 * NM_SECOND)
 /* Interval for comparing the services in a catalog with the services of this node: other
@@ -73,8 +77,9 @@ static void catalog_remove_wish(struct service_catalog *catalog, const char *id)
 /* ---- wishes ------------------------------------------------------------------------ */
 void catalog_schedule_run(struct service_catalog *catalog)
 {
+    /* Otherwise a later callback runs it. Retries end for an unused catalog. */
     if (!catalog->busy && !catalog->stopped &&
-        !catalog->failures) /* otherwise a later callback runs it */
+        (!catalog->failures || !catalog->timer.armed))
         env_timer(catalog->client->env, &catalog->timer, 0, catalog_run, catalog);
 }
 
@@ -369,27 +374,60 @@ static bool catalog_has_health(const struct service_catalog *catalog)
     return plugin_driver_flags(catalog->plugin) & NOMAD_RUNS_CHECKS;
 }
 
+static bool catalog_keeps_failing(const struct service_catalog *catalog)
+{
+    return catalog->failures >= FAULT_FAILURE_COUNT ||
+           catalog->silent_seconds >= FAULT_SILENT_SECONDS;
+}
+
 bool catalog_fails_service(const struct services_registration *registration)
 {
-    if (!registration->outside || registration->outside->failures < FAULT_FAILURE_COUNT)
+    if (!registration->outside || !catalog_keeps_failing(registration->outside))
         return false;
     return catalog_has_health(registration->outside) || catalog_is_missing(registration);
 }
 
-/* Notifies the allocations if the new count can change catalog_fails_service(). */
-static void catalog_set_failures(struct service_catalog *catalog, unsigned count)
+/* Notifies the allocations if the new counts can change catalog_fails_service(). */
+static void catalog_set_failures(struct service_catalog *catalog, unsigned count,
+                                 unsigned silent_seconds)
 {
-    bool has_changed =
-        (catalog->failures < FAULT_FAILURE_COUNT) != (count < FAULT_FAILURE_COUNT);
+    bool was_failing = catalog_keeps_failing(catalog);
 
     catalog->failures = count;
-    for (struct nm_map_iter iter = { 0 };
-         has_changed && nm_map_next(catalog->wishes, &iter);) {
+    catalog->silent_seconds = silent_seconds;
+    if (was_failing == catalog_keeps_failing(catalog))
+        return;
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
         const struct catalog_desired_state *desired = iter.val;
 
         if (desired->registration)
             alloc_runner_changed(desired->registration->services->alloc);
     }
+}
+
+static void catalog_clear_failures(struct service_catalog *catalog)
+{
+    env_timer_cancel(catalog->client->env, &catalog->silence_timer);
+    catalog_set_failures(catalog, 0, 0);
+}
+
+static void catalog_on_silent_second(void *arg)
+{
+    struct service_catalog *catalog = arg;
+
+    if (catalog->failures || catalog->silent_seconds < FIRST_CALL_SECONDS_MAX)
+        catalog_set_failures(catalog, catalog->failures, catalog->silent_seconds + 1);
+    if (!catalog_keeps_failing(catalog))
+        env_timer(catalog->client->env, &catalog->silence_timer, NM_SECOND,
+                  catalog_on_silent_second, catalog);
+}
+
+static void catalog_begin_call(struct service_catalog *catalog)
+{
+    catalog->busy = true;
+    if (catalog_has_health(catalog) && !catalog->silence_timer.armed)
+        env_timer(catalog->client->env, &catalog->silence_timer, NM_SECOND,
+                  catalog_on_silent_second, catalog);
 }
 
 static void catalog_on_failure(struct service_catalog *catalog, int code,
@@ -399,7 +437,7 @@ static void catalog_on_failure(struct service_catalog *catalog, int code,
     int64_t pause = nm_backoff_pause(catalog->failures, NM_SECOND,
                                      seldom ? RETRY_MAX_EXPENSIVE : RETRY_MAX);
 
-    catalog_set_failures(catalog, catalog->failures + 1);
+    catalog_set_failures(catalog, catalog->failures + 1, catalog->silent_seconds);
     /* list the catalog first when it is back, because it may have lost its data */
     catalog->list_ns = 0;
     env_timer(catalog->client->env, &catalog->timer, pause, catalog_run, catalog);
@@ -408,7 +446,7 @@ static void catalog_on_failure(struct service_catalog *catalog, int code,
 
 static void catalog_on_success(struct service_catalog *catalog)
 {
-    catalog_set_failures(catalog, 0);
+    catalog_clear_failures(catalog);
     catalog->write_failures = 0;
     if (!catalog->known) {
         catalog->known = true;
@@ -713,7 +751,7 @@ static bool catalog_apply_changes(struct service_catalog *catalog)
         return false;
     }
     catalog->batch = arena;
-    catalog->busy = true;
+    catalog_begin_call(catalog);
     plugin_catalog_apply(catalog->plugin, v, to, catalog_on_applied, catalog);
     return true;
 }
@@ -1063,7 +1101,7 @@ static void catalog_on_listed(const struct nm_error *error,
         catalog->list_ns = env_mono(catalog->client->env);
         /* The leader can list a copy, so only a change shows that a failure has ended. */
         if (!plugin_catalog_has_one_writer(catalog->plugin))
-            catalog_set_failures(catalog, 0);
+            catalog_clear_failures(catalog);
         catalog_compare(catalog, found);
         if ((!catalog->failures && !catalog->write_failures) ||
             !catalog_apply_changes(catalog))
@@ -1112,7 +1150,7 @@ static void catalog_run(void *arg)
         (catalog->health_known && !catalog->healthy && !nm_map_count(catalog->wishes)))
         return;
     if (!catalog->list_ns || now >= catalog->list_ns + period) {
-        catalog->busy = true;
+        catalog_begin_call(catalog);
         plugin_catalog_list(catalog->plugin, catalog_on_listed, catalog);
     } else if (!catalog_apply_changes(catalog)) {
         env_timer(catalog->client->env, &catalog->timer, catalog->list_ns + period - now,
@@ -1181,6 +1219,7 @@ void catalogs_stop(struct client *client)
 
         catalog->stopped = true;
         env_timer_cancel(client->env, &catalog->timer);
+        env_timer_cancel(client->env, &catalog->silence_timer);
         for (struct nm_map_iter l = { 0 }; nm_map_next(catalog->logins, &l);)
             login_free(l.val);
         nm_map_free(nm_take(&catalog->logins));

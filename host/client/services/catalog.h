@@ -54,6 +54,10 @@ struct service_catalog {
     int64_t list_ns; /* monotonic time at which the last list has ended */
     uint64_t version;
     unsigned failures;
+    /* Seconds for which calls and their retries have had no success. They are counted as
+     * timer calls, so a stalled agent adds only one. */
+    unsigned silent_seconds;
+    struct nm_timer silence_timer;
     unsigned write_failures; /* successive batches that failed, also if lists work */
     struct nm_arena *batch;  /* the changes that are being applied */
     uint64_t turn_count;     /* changes that the plugin has not deferred */

@@ -16,8 +16,9 @@ struct fake_service {
 static struct {
     struct fake_service v[FAKE_SERVICES];
     size_t n;
-    bool away; /* the catalog does not answer */
-    bool ill;  /* the plugin reports `health` and no attributes */
+    bool away;  /* the catalog does not answer */
+    bool hangs; /* lists and changes wait until this is false again */
+    bool ill;   /* the plugin reports `health` and no attributes */
     int health;
     int refuse; /* error code for each change */
     uint32_t flags;
@@ -86,6 +87,11 @@ static void fake_catalog_answer(void *arg)
     const char *none[] = { "" }, *rights[1], *tags[FAKE_SERVICES];
     char text[40];
 
+    if (fake_catalog.hangs) {
+        env_timer(net_loop_env(call->loop), &call->timer, NM_SECOND, fake_catalog_answer,
+                  call);
+        return;
+    }
     if (fake_catalog.away)
         nm_fail(&error, -EAGAIN, "the catalog is not reachable");
     for (uint32_t i = 0; i < call->n; i++) {

@@ -352,6 +352,49 @@ static void lost_check_is_a_fault(void **state)
     UNTIL(world, world_has_fault(world, "has lost one of its checks"));
 }
 
+static void silence_is_a_fault_after_one_failure(void **state)
+{
+    struct world *world = *state;
+    const struct service_catalog *catalog;
+
+    world_run_listed_check(world, "tcp");
+    catalog = catalog_find(world->client, "consul");
+    world_speed_up(world, 20);
+    fake_catalog.hangs = true;
+    UNTIL(world, catalog->silent_seconds > 0);
+    for (int i = 0; i < 10; i++) { /* A slow call alone is no fault. */
+        int64_t tick_ns = env_mono(world->env) + NM_SECOND;
+
+        UNTIL(world, env_mono(world->env) > tick_ns);
+        assert_false(world_has_fault(world, "is unavailable"));
+    }
+    fake_catalog.hangs = false;
+    fake_catalog.away = true;
+    UNTIL(world, catalog->failures);
+    fake_catalog.hangs = true;
+    UNTIL(world, world_has_fault(world, "is unavailable"));
+    fake_catalog.hangs = fake_catalog.away = false;
+    UNTIL(world, !world_has_fault(world, "is unavailable"));
+}
+
+/* The client stops its retries while the catalog is unhealthy and has no services. */
+static void unused_catalog_works_after_an_outage(void **state)
+{
+    struct world *world = *state;
+    struct service_catalog *catalog;
+
+    world_speed_up(world, 10);
+    fake_catalog.away = true;
+    world_start_client(world);
+    UNTIL(world, (catalog = catalog_find(world->client, "consul")) && catalog->failures);
+    catalog_update(world->client, catalog->plugin, &(nomad_map){ 0 }, NOMAD_UNHEALTHY,
+                   "");
+    UNTIL(world, !catalog->busy && !catalog->timer.armed);
+    fake_catalog.away = false;
+    catalog_update(world->client, catalog->plugin, &(nomad_map){ 0 }, NOMAD_HEALTHY, "");
+    world_run_service(world);
+}
+
 /* An earlier run of the agent has run the check itself. Its last result would expire. */
 static void catalog_takes_over_a_check(void **state)
 {
@@ -936,6 +979,8 @@ int main(void)
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
+        WORLD_TEST(silence_is_a_fault_after_one_failure),
+        WORLD_TEST(unused_catalog_works_after_an_outage),
         WORLD_TEST(catalog_takes_over_a_check),
         WORLD_TEST(refused_result_is_a_fault),
         WORLD_TEST(update_keeps_the_status_in_the_catalog),
