@@ -15,6 +15,8 @@
 
 /* Metadata of services and logins: the ID of the node that has created them. */
 #define CONSUL_NODE_KEY "nomad-node"
+/* Metadata of a service that was registered together with a sidecar proxy. */
+#define CONSUL_SIDECAR_KEY "nomad-sidecar"
 #define CONSUL_PEERS 16
 /* The lists of a node must fit, even if JSON needs six bytes for each character. */
 #define CONSUL_ANSWER_MAX (192u << 20)

@@ -194,6 +194,7 @@ static int service_add_sidecar(struct nomad_instance *in,
         json_object_set_new(to, "Meta", all);
     }
     json_object_set_new(body, "Connect", json_pack("{s:o}", "SidecarService", to));
+    json_put_text(json_object_get(body, "Meta"), CONSUL_SIDECAR_KEY, "true");
     return 0;
 }
 

@@ -25,6 +25,7 @@
 #define ALLOC_AT (sizeof TASK - 1)
 #define ALLOC_LEN 36
 #define MAINTENANCE "_service_maintenance:" /* prefix of the ID of a check */
+#define SIDECAR "-sidecar-proxy"            /* follows the ID of the proxy's service */
 #define ORDINARY_ID_MAX 512 /* A proxy in front of Consul can refuse long URLs. */
 
 static const char *const words[] = { "", "passing", "warning", "critical" };
@@ -438,7 +439,7 @@ static bool check_judges_proxy(const json_t *check, const char *of, const char *
     size_t length = strlen(id);
     const char *type;
 
-    if (strncmp(of, id, length) != 0 || strcmp(of + length, "-sidecar-proxy") != 0)
+    if (strncmp(of, id, length) != 0 || strcmp(of + length, SIDECAR) != 0)
         return false;
     type = json_text(check, "Type");
     return strcmp(type, "alias") != 0 &&
@@ -638,6 +639,37 @@ static bool services_include_job(const struct nomad_instance *in, json_t *servic
     return false;
 }
 
+/* Adds a critical check to `checks` if the sidecar of the service was deregistered. The
+ * client does not know this check, and therefore registers both again. */
+static int service_check_sidecar(struct nomad_instance *in,
+                                 const struct consul_cluster *cluster,
+                                 const json_t *service, const json_t *all, json_t *checks)
+{
+    const char *id = json_text(service, "ID");
+    json_t *name;
+    int r = 0;
+
+    if (!*json_text(json_object_get(service, "Meta"), CONSUL_SIDECAR_KEY))
+        return 0;
+    name = json_sprintf("%s" SIDECAR, id);
+    /* The list also omits a sidecar that the token cannot read. Its status is 403. */
+    if (name && !json_object_get(all, json_string_value(name))) {
+        char *path = text_url_format("agent/service/%s", json_string_value(name));
+
+        r = consul_call(
+            in, &(struct consul_call){ cluster, "GET", path, NULL, NULL, NULL }, NULL);
+        free(path);
+    }
+    if (r == -ENOENT) {
+        definition_set(in->state, id, NULL);
+        json_object_set_new(checks, json_string_value(name),
+                            json_pack("{s:O,s:s,s:s}", "CheckID", name, "ServiceID", id,
+                                      "Status", "critical"));
+    }
+    json_decref(name);
+    return r == -EAGAIN && !consul_can_serve_others() ? r : 0;
+}
+
 int consul_list(struct nomad_instance *in, struct nomad_found *out)
 {
     const struct consul_cluster *cluster;
@@ -665,6 +697,9 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
         json_object_foreach (all, id, s)
             if (r == 0 && strcmp(json_text(s, "ID"), id) != 0)
                 r = peer_fail_format(in, "Consul");
+        json_object_foreach (all, id, s)
+            if (r == 0 && service_is_of_this_node(in, s))
+                r = service_check_sidecar(in, cluster, s, all, checks);
         if (r == 0)
             definitions_remove_changed(in->state, cluster, all, checks);
         json_object_foreach (all, id, s)

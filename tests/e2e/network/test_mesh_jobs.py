@@ -261,6 +261,40 @@ def test_health_follows_the_proxy():
 
 
 @pytest.mark.full
+def test_deregistered_proxy_is_noticed():
+    consul = Consul('acl { enabled = true, default_policy = "deny", tokens { master = "root", agent = "root" } }', mesh=True)
+    consul.token = 'root'
+    consul.start().until(lambda: consul.call('GET', 'acl/token/self'), 'the access control of Consul')
+    policy = consul.call('PUT', 'acl/policy', {'Name': 'nomad'})
+
+    def set_right(right):
+        rules = 'agent_prefix "" { policy = "read" }\nservice_prefix "" { policy = "write" }\nservice "web-sidecar-proxy" { policy = "%s" }'
+        consul.call('PUT', f'acl/policy/{policy["ID"]}', {'Name': 'nomad', 'Rules': rules % right})
+
+    def wait_for_state(state):
+        agent.until(lambda: check_equal(agent.get('/v1/jobs/health')[0]['State'], state) or True, state)
+
+    set_right('write')
+    token = consul.call('PUT', 'acl/token', {'Policies': [{'Name': 'nomad'}]})['SecretID']
+    agent = agent_start(consul, more=f'token = "{token}"\n}}\nclient {{\noptions = {{ "consul.token.namespaces" = "default" }}')
+    job_run(agent, 'mesh', WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
+    wait_for_state('healthy')
+    (proxy, _), = consul.until(lambda: consul.service_health('web-sidecar-proxy'), 'the proxy')
+    set_right('deny')
+    consul.call('PUT', f'agent/service/deregister/{proxy["ID"]}')
+    wait_for_state('down')
+    set_right('write')
+    consul.until(lambda: consul.call('GET', 'health/connect/web?passing'), 'the new registration')
+    wait_for_state('healthy')
+    # A proxy that the token cannot read is no fault. The end of the maintenance proves a new list.
+    set_right('deny')
+    for enable, state in ('true', 'down'), ('false', 'healthy'):
+        consul.call('PUT', f'agent/service/maintenance/{proxy["Proxy"]["DestinationServiceID"]}?enable={enable}')
+        wait_for_state(state)
+    agent.close()
+
+
+@pytest.mark.full
 def test_crashing_helper_hides_no_failing_proxy():
     consul, agent = checker_start()
     helper = '''task "helper" {
