@@ -518,8 +518,10 @@ void child_run_in_task(const struct executor_child *child, int task_pidfd, int p
     child_close_descriptors(child, pid_pipe);
     /* A tracer must not meet a process of root. Other tasks prepare later, because the
      * supervisor waits for this process, and a file of the task can block. */
-    if (prepares_early)
+    if (prepares_early) {
+        setsid(); /* Otherwise kill(0, ...) in the next process reaches the supervisor. */
         program_prepare(&program, &own);
+    }
     /* CLONE_PARENT makes the command a child of the supervisor, which waits for it. This
      * process then exits. */
     pid = syscall(SYS_clone, CLONE_PARENT | SIGCHLD, NULL, NULL, NULL, NULL);

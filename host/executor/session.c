@@ -58,21 +58,34 @@ static const char **session_merge_env(const struct executor_supervisor *supervis
     return extra;
 }
 
+/* Returns true if `pid` is a child process that is neither the task nor a known command.
+ * A second record of a process would outlive it, and then name any process of the node.
+ */
+static bool session_pid_is_new(const struct executor_supervisor *supervisor, int64_t pid)
+{
+    siginfo_t info;
+
+    for (size_t i = 0; i < supervisor->sessions_n; i++)
+        if (supervisor->sessions[i].pid == pid)
+            return false;
+    return pid == (pid_t)pid && pid != supervisor->state.task_pid &&
+           waitid(P_PID, (id_t)pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
+}
+
 /* Waits until the helper has created the command's process, and stores its ID. The helper
  * uses files of the task only if the task has sys_ptrace. The main loop reaps it. */
-static int session_wait_for_helper(int64_t helper, int pid_pipe, int why,
+static int session_wait_for_helper(const struct executor_supervisor *supervisor,
+                                   int64_t helper, int pid_pipe, int why,
                                    int64_t *ret_pid, struct nm_error *reterr)
 {
     int64_t deadline_ns = nm_mono_ns() + SESSION_START_NS;
     int code = super_wait_for_child(pid_pipe, helper, deadline_ns, reterr);
-    siginfo_t info;
 
     if (code < 0)
         return code;
     /* A task that traces the new process can write any number to the pipe. */
     if (read(pid_pipe, ret_pid, sizeof *ret_pid) == sizeof *ret_pid &&
-        *ret_pid == (pid_t)*ret_pid &&
-        waitid(P_PID, (id_t)*ret_pid, &info, WEXITED | WNOHANG | WNOWAIT) == 0)
+        session_pid_is_new(supervisor, *ret_pid))
         return 0;
     *ret_pid = -1;
     return super_read_child_error(why, helper, deadline_ns, reterr);
@@ -112,7 +125,8 @@ static int64_t session_spawn(struct executor_supervisor *supervisor,
             (void)cgroup_add_process(&supervisor->group, helper, NM_UNREAD);
         code = streams_start(&streams, reterr);
         if (code == 0 && write(go[1], "g", 1) == 1)
-            code = session_wait_for_helper(helper, back[0], why[0], &pid, reterr);
+            code = session_wait_for_helper(supervisor, helper, back[0], why[0], &pid,
+                                           reterr);
     } else if (code == 0) {
         code = nm_fail(reterr, (int)helper, "cannot create a process: %s",
                        nm_code_text((int)helper));
