@@ -103,6 +103,13 @@ static int volume_resolve_mount(struct task_runner *task,
                        "writable: remove propagation_mode, or add the namespace to the "
                        "client's option \"propagation.namespaces\"",
                        volume_mount->volume);
+    if ((read_only || request->read_only) && !nm_empty(volume_mount->se_linux_label) &&
+        client_is_hardened(task->alloc->client))
+        return nm_fail(reterr, -EACCES,
+                       "volume '%s' is read-only, so a client with \"driver.hardened\" "
+                       "does not change its labels: remove selinux_label, and label the "
+                       "files on the node",
+                       volume_mount->volume);
     mount->selinux_label = nm_arena_str(arena, nm_s(volume_mount->se_linux_label));
     return 0;
 }

@@ -151,6 +151,17 @@ def test_later_mounts_below_read_only_volume(is_allowed):
     check_contains(events, 'Exit Code: 7' if is_allowed else 'propagation.namespaces')
 
 
+def test_read_only_volume_gets_no_label():
+    """An engine changes the labels on the node. A job that can write the volume keeps this option."""
+    engine_start('docker')
+    agent = agent_create(False, f'client {{\n host_volume "v" {{\n path = "{NODE}"\n}}\n}}').start()
+    mount = 'volume_mount {\n volume = "v"\n destination = "/v"\n read_only = true\n selinux_label = "Z"\n}'
+    for read_only, event in ('true', 'remove selinux_label'), ('false', 'Exit Code: 7'):
+        job_submit(agent, read_only, f'volume "v" {{\n type = "host"\n source = "v"\n read_only = {read_only}\n}}\n',
+                   task_text('t', 'docker', 'exit 7', IMAGE, mount))
+        check_contains(failure_read(agent, read_only), event)
+
+
 def test_docker_adds_no_propagation():
     """Docker's default for its own folders would show the roots of later containers."""
     engine = Engine()
