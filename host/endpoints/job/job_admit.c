@@ -349,12 +349,14 @@ static bool check_warn_policy(struct job_admit_check *check,
                            ? hcl_scaling_policy_explain(policy->policy, scaled, arena)
                            : NULL;
 
-    if (text)
-        nm_strings_push(
-            check->arena, &check->found.warnings,
-            nm_arena_printf(check->arena, "The scaling policy of %s \"%s\" %s",
-                            scaled == HCL_SCALED_TASK ? "task" : "group", name, text));
-    return text != NULL;
+    if (!text)
+        return false;
+    text = nm_arena_printf(check->arena, "The scaling policy of %s \"%s\" %s",
+                           scaled == HCL_SCALED_TASK ? "task" : "group", name, text);
+    /* A task has one policy for CPU and one for memory, often with the same settings. */
+    if (!nm_strings_has(&check->found.warnings, text))
+        nm_strings_push(check->arena, &check->found.warnings, text);
+    return true;
 }
 
 /* Warns about the first ten scaling policies with settings that have no effect. */
