@@ -496,7 +496,7 @@ bool plugin_storage_for_tasks(const struct plugin *plugin);
 /* ---- settings ---------------------------------------------------------------------- */
 /* Returns the i-th configured and usable plugin of a kind, or NULL after the last one. */
 struct plugin *plugins_configured(struct plugins *all, int kind, size_t index);
-/* Returns a setting of a plugin as text, or `dflt` if it is not set. */
+/* Returns a setting as text, or `dflt` if it is not set. Commas join a list. */
 const char *plugin_setting(const struct plugin *plugin, const char *name,
                            const char *dflt, struct nm_arena *arena);
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets the launcher restrict the source ports of containers before one of them starts.
  *
- * If this fails, the task does not start. It starts with a warning only if the operator
+ * If this fails, the task does not start. The failure is only a warning if the operator
  * trusts its namespace, or if the agent has no access to a firewall at all, as in a
  * container. */
 #include "client/hooks/hook_firewall.h"

@@ -52,7 +52,7 @@ struct mesh_hook {
     struct network_relay *relays[SOCKETS_MAX];
     struct net_conn *probe; /* asks the proxy whether it is ready */
     struct nm_timer probe_timer;
-    /* The wait of `probe`. It counts timer calls, so a stalled agent adds only one. */
+    /* The wait of `probe`, counted in timer calls, so a stalled agent adds only one. */
     unsigned silent_seconds;
     bool has_answered; /* the current process of the proxy has answered a probe */
     struct net_task_share *share; /* limits the blocked relays of earlier probes */

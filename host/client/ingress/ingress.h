@@ -55,7 +55,7 @@ struct marker_query {
      * success. */
     const char *server_name;
     bool only_loopback;
-    /* If set, it is called for each answer without the marker. It must keep the watch.
+    /* If set, is called for each answer without the marker, and must keep the watch.
      * Such a watch also calls proxy_set_silent(). */
     void (*missed)(void *arg);
 };

@@ -25,8 +25,8 @@
 #define SILENT_AFTER_NS (REQUEST_TIMEOUT_NS - NM_SECOND)
 /* A proxy can refuse connections for this time after its start. */
 #define START_WAIT_NS (20 * NM_SECOND)
-/* Later refusals count after this time without an answer. It exceeds each pause, because
- * a proxy can listen at only one of the addresses. */
+/* Later refusals count after this time without an answer. The time exceeds each pause,
+ * because a proxy can listen at only one of the addresses. */
 #define REFUSAL_WAIT_NS (SLOW_PAUSE_NS + NM_SECOND)
 
 struct marker_target {
