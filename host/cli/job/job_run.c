@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "cli/job/diff.h"
 #include "cli/review/review.h"
+#include "model/job_refusal.h"
 #include "model/model.h"
 #include "cli/output/template.h"
 #include "jobspec/jobspec.h"
@@ -280,11 +281,24 @@ static bool job_has_static_port(const json_t *job)
     return false;
 }
 
+/* Returns the first warning that begins with `lead`, or NULL. Other warnings can quote
+ * such a text from the job. */
+static const char *plan_find_warning(const json_t *plan, const char *lead)
+{
+    static const char item[] = "\n* ";
+
+    for (const char *at = json_text(plan, "Warnings"); (at = strstr(at, item)) != NULL;) {
+        at += strlen(item);
+        if (nm_has_prefix(at, lead))
+            return at;
+    }
+    return NULL;
+}
+
 /* Returns true and sets cli->err if a plan warns that the nodes refuse a static port. */
 static bool plan_refuses_port(struct cli *cli, const json_t *plan)
 {
-    const char *warning =
-        strstr(json_text(plan, "Warnings"), "no node can start the group ");
+    const char *warning = plan_find_warning(plan, NM_REFUSAL_OF_PORT);
 
     if (warning)
         nm_fail(&cli->err, -EINVAL,
@@ -529,8 +543,7 @@ static void print_later_steps(struct cli *cli, const json_t *job, const json_t *
 /* Returns true and sets cli->err if a plan warns that the job will fail. */
 static bool plan_predicts_refusal(struct cli *cli, const json_t *plan)
 {
-    static const char lead[] = "the registration will fail: ";
-    const char *warning = strstr(json_text(plan, "Warnings"), lead);
+    const char *warning = plan_find_warning(plan, NM_REFUSAL_OF_REGISTRATION);
 
     if (warning)
         nm_fail(&cli->err, -EINVAL, "%.*s", (int)strcspn(warning, "\n"), warning);
@@ -671,8 +684,7 @@ static bool region_refuses_update(struct cli *cli, json_t *job)
     if (!cli_flag(cli, "allow-invalid-tasks") &&
         (job_has_static_port(job) || cli_get(cli, &stored, "/v1/job/%s", id) == 0)) {
         if (cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0)
-            is_refused =
-                strstr(cli->err.what, "the update would stop running allocations");
+            is_refused = strstr(cli->err.what, NM_REFUSAL_OF_UPDATE);
         else
             is_refused = plan_predicts_refusal(cli, plan);
     }

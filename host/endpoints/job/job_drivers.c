@@ -16,6 +16,7 @@
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
+#include "model/job_refusal.h"
 
 #define NODES_PER_GROUP 3
 #define ASKED_GROUPS_MAX 32
@@ -364,8 +365,8 @@ static void check_finish(void *arg)
         }
         endpoint_fail_http(
             call, 400,
-            "the update would stop running allocations, but group \"%.64s\" cannot "
-            "start: %s%s To send the update anyway, stop the job first%s",
+            NM_REFUSAL_OF_UPDATE ", but group \"%.64s\" cannot start: %s%s "
+                                 "To send the update anyway, stop the job first%s",
             group->group->name, group->rejection,
             strchr(".?!", group->rejection[strlen(group->rejection) - 1]) ? "" : ".",
             nm_has_suffix(check->job->type, "batch")

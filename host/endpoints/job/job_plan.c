@@ -7,6 +7,7 @@
 #include "acl/acl.h"
 #include "endpoints/job/rollout.h"
 #include "jobspec/jobspec.h"
+#include "model/job_refusal.h"
 
 /* ---- annotations: effects of a difference ------------------------------------------ */
 
@@ -344,7 +345,7 @@ static void plan_on_checked(struct endpoint_call *call)
     if (job_check_update(old, job, &refusal) < 0)
         nm_strings_push(
             call->arena, &call->job_admission->warnings,
-            nm_arena_printf(call->arena, "the registration will fail: %s", refusal.what));
+            nm_arena_printf(call->arena, NM_REFUSAL_OF_REGISTRATION "%s", refusal.what));
     if (diffs && old && !endpoint_may(call, job->namespace, readers)) {
         diffs = false;
         nm_strings_push(call->arena, &call->job_admission->warnings,

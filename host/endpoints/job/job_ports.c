@@ -11,6 +11,7 @@
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "endpoints/job/job.h"
+#include "model/job_refusal.h"
 
 #define CHECK_WAIT_NS (5 * NM_SECOND) /* for all groups together */
 #define NODE_WORK_MAX 3000            /* for constraints; see sched_node_meets() */
@@ -255,7 +256,7 @@ void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
             (updates->place || updates->destructive_update || updates->canary))
             nm_strings_push(call->arena, &call->job_admission->warnings,
                             nm_arena_printf(call->arena,
-                                            "no node can start the group \"%.64s\": %s",
+                                            NM_REFUSAL_OF_PORT "\"%.64s\": %s",
                                             groups->k[i], rejections[at]));
     }
 }

@@ -950,6 +950,10 @@ def test_commands_refuse_a_port_that_no_node_accepts():
         agent.wait_for_alloc('j', 'running')
     check_equal(agent.get('/v1/job/j')['Version'], 0)
     check_contains(command(9400, 'run', '-detach', '-allow-invalid-tasks'), 'successful')
+    # Another warning that quotes the text of a refusal is no refusal.
+    for name in 'no node can start the group x', 'the registration will fail: x':
+        group = {'Name': name, 'Count': 2, 'Update': {'MaxParallel': 3}, 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': SLEEP}]}
+        check_contains(command(None, 'plan', code=1, ID='quoted', TaskGroups=[group]), 'warning', name)
 
 
 def test_earlier_deployment_is_not_the_result_of_an_update():
