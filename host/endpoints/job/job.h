@@ -101,9 +101,9 @@ const char *job_format_rejection(struct nm_arena *arena, const char *node_id,
 void job_check_ports(struct endpoint_call *call, const struct nm_job *job,
                      void (*done)(struct endpoint_call *call));
 /* Adds a warning to the call's admission for each group with a port rejection that gets
- * new allocations in `plan`, which can be NULL. (job_ports.c) */
+ * new allocations in the scheduler's `output`, now or after a wait. (job_ports.c) */
 void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
-                       const struct nm_plan *plan);
+                       const struct sched_output *output);
 /* Returns true if the node is ready, and its pool, datacenter and namespaces match the
  * job. (job_ingress.c) */
 bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job);

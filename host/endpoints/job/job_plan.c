@@ -243,7 +243,7 @@ static void plan_fill_response(struct plan_request *request)
     struct nm_job_plan_response *response = call->resp;
 
     job_warn_of_stops(call, request->job, &request->out);
-    job_warn_of_ports(call, request->job, request->out.plan);
+    job_warn_of_ports(call, request->job, &request->out);
     response->warnings = job_format_warnings(call->arena, &call->job_admission->warnings);
     if (request->out.plan)
         plan_add_preempted_allocs(call, request->out.plan);

@@ -234,29 +234,55 @@ void job_check_ports(struct endpoint_call *call, const struct nm_job *job,
     check_next_group(check);
 }
 
+/* Returns true if a dependency, a schedule or a queue postpones the start of the group.
+ */
+static bool group_starts_later(const struct nm_group_order *order)
+{
+    return nm_state_is(order->state, NM_ORDER_WAITING) ||
+           nm_state_is(order->state, NM_ORDER_SCHEDULED) ||
+           nm_state_is(order->state, NM_ORDER_QUEUED);
+}
+
 void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
-                       const struct nm_plan *plan)
+                       const struct sched_output *output)
 {
     _cleanup_(nm_places_done) struct nm_places refused = { 0 };
     const char **rejections = call->job_admission->port_rejections;
-    const nm_dict *groups;
+    nm_dict groups = { 0 };
+    bool *gets_allocs;
 
-    if (!rejections || !plan || !plan->annotations)
+    if (!rejections || job->stop)
         return;
+    gets_allocs = NM_GET_N(call->arena, job->task_groups.n, bool);
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         if (rejections[i])
             nm_places_put(&refused, NM_AT(nm_task_group, job->task_groups, i)->name, i);
-    groups = &plan->annotations->desired_tg_updates;
-    for (uint32_t i = 0; i < groups->n; i++) {
-        const struct nm_desired_updates *updates = groups->v[i];
-        uint32_t at = nm_places_get(&refused, groups->k[i]);
+    for (uint32_t i = 0; output->order && i < output->order->groups.n; i++) {
+        const struct nm_group_order *order = output->order->groups.v[i];
+        uint32_t at = nm_places_get(&refused, order->name);
 
-        /* An existing allocation can keep a port that a new one does not get. */
-        if (at != NM_NOWHERE &&
-            (updates->place || updates->destructive_update || updates->canary))
-            nm_strings_push(call->arena, &call->job_admission->warnings,
-                            nm_arena_printf(call->arena,
-                                            NM_REFUSAL_OF_PORT "\"%.64s\": %s",
-                                            groups->k[i], rejections[at]));
+        if (at != NM_NOWHERE && group_starts_later(order))
+            gets_allocs[at] = NM_AT(nm_task_group, job->task_groups, at)->count > 0;
     }
+    if (output->plan && output->plan->annotations)
+        groups = output->plan->annotations->desired_tg_updates;
+    for (uint32_t i = 0; i < groups.n; i++) {
+        const struct nm_desired_updates *updates = groups.v[i];
+        uint32_t at = nm_places_get(&refused, groups.k[i]);
+
+        if (at == NM_NOWHERE)
+            continue;
+        /* An existing allocation can keep a port that a new one does not get. */
+        if (updates->place || updates->destructive_update || updates->canary)
+            gets_allocs[at] = true;
+        else if (updates->ignore || updates->in_place_update)
+            gets_allocs[at] = false;
+    }
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        if (gets_allocs[i])
+            nm_strings_push(
+                call->arena, &call->job_admission->warnings,
+                nm_arena_printf(call->arena, NM_REFUSAL_OF_PORT "\"%.64s\": %s",
+                                NM_AT(nm_task_group, job->task_groups, i)->name,
+                                rejections[i]));
 }
