@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/net/url_part.h"
+#include "common/text/ignored.h"
 #include "common/text/text.h"
 #include "consul.h"
 
@@ -122,6 +123,8 @@ static int request_format_url(const struct consul_call *call, char *url, size_t 
     if (!strncmp(at, "unix://", 7)) {
         *ret_socket = at + 7;
         at = "localhost";
+    } else if (!strncmp(at, "http://", 7)) {
+        at += 7; /* the setting ssl has priority, as it has for templates and tasks */
     } else if (strstr(at, "://")) {
         scheme = "";
     }
@@ -331,6 +334,8 @@ static int consul_init(struct nomad_instance *in)
         if (*cluster->auth && !strchr(cluster->auth, ':'))
             return nomad_fail(in, -EINVAL, "cluster \"%s\": auth must be user:password",
                               cluster->name);
+        setting_warn_if(in, *cluster->key_file && !*cluster->cert_file, "key_file",
+                        "without cert_file");
     }
     pthread_mutex_init(&state->lock, NULL);
     state->definitions = json_object();

@@ -811,12 +811,12 @@ def test_consul_servers_are_late():
 
 
 def test_two_clusters_with_tls():
-    """Services and templates use the one of two Consul clusters that their job selects, over TLS."""
+    """Services and templates use the one of two Consul clusters that their job selects, over TLS. `ssl` overrides http://."""
     consuls = Consul().start(), Consul().start()
     proxies = [Faulty(f'http://{c.addr}', port) for c, port in zip(consuls, free_ports(2))]
     for consul, color in zip(consuls, ('red', 'blue')):
         consul.call('PUT', 'kv/color', color)
-    agent = agent_start(types.SimpleNamespace(addr=f'localhost:{proxies[0].port}'), f'''
+    agent = agent_start(types.SimpleNamespace(addr=f'http://localhost:{proxies[0].port}'), f'''
   ssl     = true
   ca_file = "{proxies[0].ca}"
 }}
