@@ -29,7 +29,9 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct aws_secrets_settings, endpoint,
                 .doc = "URL of a service with the same protocol, instead of Amazon's."),
     NOMAD_FIELD(struct aws_secrets_settings, refresh, .dflt = "\"5m\"",
-                .doc = "Time between two reads of a value that a template uses."),
+                .doc =
+                    "Time between two reads of a value that a template uses. Limited by "
+                    "client.template.vault_default_lease_duration."),
     NODE_IDENTITY_FIELD(struct aws_secrets_settings, "the keys or the role of the node"),
     AWS_FIELDS(struct aws_secrets_settings, aws),
 };

@@ -48,7 +48,9 @@ static const struct nomad_field settings_rows[] = {
                 .doc = "URLs or names of further vaults that jobs can select."),
     NODE_IDENTITY_FIELD(struct azure_keyvault_settings, "the identity of the node"),
     NOMAD_FIELD(struct azure_keyvault_settings, refresh, .dflt = "\"5m\"",
-                .doc = "Time between two reads of a value that a template uses."),
+                .doc =
+                    "Time between two reads of a value that a template uses. Limited by "
+                    "client.template.vault_default_lease_duration."),
     AZURE_FIELDS(struct azure_keyvault_settings, azure),
 };
 static const struct nomad_schema settings_schema =

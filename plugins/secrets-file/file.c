@@ -30,7 +30,9 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct file_settings, dir, .flags = NOMAD_REQUIRED,
                 .doc = "Folder of the secrets."),
     NOMAD_FIELD(struct file_settings, refresh, .dflt = "\"10s\"",
-                .doc = "Time between two reads of a file that a template uses."),
+                .doc =
+                    "Time between two reads of a file that a template uses. Limited by "
+                    "client.template.vault_default_lease_duration."),
     NOMAD_FIELD(struct file_settings, namespaces, .dflt = "[\"default\"]",
                 .doc = "Namespaces whose jobs can read the secrets. \"*\" means all."),
 };

@@ -29,7 +29,9 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct gcp_secrets_settings, project,
                 .doc = "ID of the project (GOOGLE_PROJECT). Empty: that of the machine."),
     NOMAD_FIELD(struct gcp_secrets_settings, refresh, .dflt = "\"5m\"",
-                .doc = "Time between two reads of a value that a template uses."),
+                .doc =
+                    "Time between two reads of a value that a template uses. Limited by "
+                    "client.template.vault_default_lease_duration."),
     NODE_IDENTITY_FIELD(struct gcp_secrets_settings, "the service account of the node"),
     NOMAD_FIELD(struct gcp_secrets_settings, credentials, .doc = GCP_CREDENTIALS_DOC),
     NOMAD_FIELD(struct gcp_secrets_settings, endpoint,

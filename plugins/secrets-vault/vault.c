@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/net/url_part.h"
+#include "common/text/ignored.h"
 #include "vault.h"
 
 int cluster_check_address(struct nomad_instance *in, const struct vault_cluster *cluster)
@@ -20,15 +21,30 @@ int cluster_check_address(struct nomad_instance *in, const struct vault_cluster 
     return 0;
 }
 
+static void cluster_warn_ignored(struct nomad_instance *in,
+                                 const struct vault_cluster *cluster)
+{
+    static const char reason[] = "with http://, which is not encrypted";
+    bool is_plain = !strncmp(cluster->address, "http://", 7);
+
+    setting_warn_if(in, is_plain && *cluster->ca_file, "ca_file", reason);
+    setting_warn_if(in, is_plain && *cluster->ca_path, "ca_path", reason);
+    setting_warn_if(in, is_plain && *cluster->cert_file, "cert_file", reason);
+    setting_warn_if(in, *cluster->key_file && !*cluster->cert_file, "key_file",
+                    "without cert_file");
+}
+
 static int vault_init(struct nomad_instance *in)
 {
     const struct vault_cluster *cluster;
     struct vault_state *state = in->state;
 
     secret_json_init();
-    for (uint32_t i = 0; (cluster = cluster_at(in, i)); i++)
+    for (uint32_t i = 0; (cluster = cluster_at(in, i)); i++) {
         if (cluster_check_address(in, cluster) < 0)
             return -EINVAL;
+        cluster_warn_ignored(in, cluster);
+    }
     state->owners = json_object();
     return 0;
 }

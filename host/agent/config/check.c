@@ -17,12 +17,25 @@
 #include "base/text/join.h"
 
 #include <fnmatch.h>
+#include <stdarg.h>
 #include <sys/sysinfo.h>
 
 static void config_warn(const struct agent_flags *flags, const char *text)
 {
     fflush(stdout);
     fprintf(stderr, "%sWARNING: %s\n", flags->validating ? "" : "==> ", text);
+}
+
+__attribute__((format(printf, 2, 3))) static void
+config_warnf(const struct agent_flags *flags, const char *format, ...)
+{
+    char text[1024];
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    config_warn(flags, text);
 }
 
 /* ---- texts ------------------------------------------------------------------------- */
@@ -490,6 +503,29 @@ static bool config_has_tls_catalog(const struct nm_agent_config *cfg)
     return false;
 }
 
+/* Returns true if a secret store other than "default" lacks the key `enabled`. */
+static bool config_has_forgotten_store(const struct nm_agent_config *cfg)
+{
+    for (uint32_t i = 1; i < cfg->vault.n; i++)
+        if (!NM_HAS(nm_agent_vault, NM_AT(nm_agent_vault, cfg->vault, i), enabled))
+            return true;
+    return false;
+}
+
+static bool duration_is_below(const char *text, int64_t least_ns)
+{
+    int64_t ns;
+
+    return nm_duration_parse(nm_s(text), &ns) == 0 && ns >= 0 && ns < least_ns;
+}
+
+static bool version_is_empty_or_valid(const char *text)
+{
+    struct nm_version version;
+
+    return nm_empty(text) || nm_version_parse(text, &version) == 0;
+}
+
 static void config_warn_conditional(const struct nm_agent_config *cfg,
                                     const struct agent_flags *flags)
 {
@@ -516,7 +552,8 @@ static void config_warn_incomplete(const struct nm_agent_config *cfg,
 {
     const struct nm_agent_snapshot_agent *snapshots = cfg->server->snapshot_agent;
 
-    if (cfg->audit->sink.n && !NM_HAS(nm_agent_audit, cfg->audit, enabled))
+    if ((cfg->audit->sink.n || cfg->audit->filter.n) &&
+        !NM_HAS(nm_agent_audit, cfg->audit, enabled))
         config_warn(flags, "audit has no effect: no request is recorded. Add enabled = "
                            "true.");
     if (snapshots && !snapshots->storage.n)
@@ -586,6 +623,21 @@ static void config_warn_replaced_options(const struct nm_agent_config *cfg,
                                         "plugin \"%s\". Move the setting into this "
                                         "block.",
                                         replaced.k[i], replaced.v[i]));
+}
+
+/* Warns about keys of a block, such as telemetry, that a plugin block replaces. */
+static void config_warn_replaced_keys(const struct nm_agent_config *cfg,
+                                      const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_map replaced = claimants_list_replaced_keys(cfg, arena);
+
+    for (uint32_t i = 0; i < replaced.n; i++)
+        config_warn_keys(flags, replaced.k[i], " ",
+                         nm_arena_printf(arena,
+                                         "beside plugin \"%s\". Move the setting into "
+                                         "this block",
+                                         replaced.v[i]));
 }
 
 /* Returns the end of the sentence "OPTION has no effect ...", or NULL if it has one. */
@@ -762,6 +814,76 @@ static int config_check_audit(const struct nm_agent_audit *audit, struct nm_erro
     return r;
 }
 
+static void audit_warn_sink(const struct nm_agent_audit_sink *sink,
+                            const struct agent_flags *flags)
+{
+    if (nm_empty(sink->type) || nm_streq(sink->type, "file"))
+        return;
+    if (!nm_empty(sink->mode) || sink->rotate_bytes || sink->rotate_duration.ns ||
+        sink->rotate_max_files)
+        config_warnf(flags,
+                     "audit.sink \"%s\": mode and rotate_* have no effect, because the "
+                     "type is not \"file\".",
+                     sink->name);
+    if (!nm_empty(sink->path) && !nm_streq(sink->type, "syslog"))
+        config_warnf(flags,
+                     "audit.sink \"%s\": path has no effect on a log plugin. Set the "
+                     "destination in the block of the plugin.",
+                     sink->name);
+}
+
+static bool audit_operation_can_match(const char *pattern)
+{
+    static const char *const operations[] = { "GET",  "PUT",   "POST",    "DELETE",
+                                              "HEAD", "PATCH", "OPTIONS", "RPC" };
+
+    for (size_t i = 0; i < NM_COUNT(operations); i++)
+        if (nm_glob(pattern, operations[i]))
+            return true;
+    return false;
+}
+
+/* Filters see a path below /v1/ without its query, or a method such as "Job.List". */
+static bool audit_endpoint_can_match(const char *pattern)
+{
+    if (*pattern == '*' || (*pattern >= 'A' && *pattern <= 'Z'))
+        return true;
+    return !strchr(pattern, '?') &&
+           !strncmp(pattern, "/v1/", NM_MIN(strcspn(pattern, "*"), strlen("/v1/"))) &&
+           (strchr(pattern, '*') || nm_has_prefix(pattern, "/v1/"));
+}
+
+static void audit_warn_filter(const struct nm_agent_audit_filter *filter,
+                              const struct agent_flags *flags)
+{
+    if (!filter->endpoints.n || !filter->operations.n || !filter->stages.n)
+        config_warnf(flags,
+                     "audit.filter \"%s\" has no effect: it needs endpoints, operations "
+                     "and stages. To match all values, write [\"*\"].",
+                     filter->name);
+    for (uint32_t i = 0; i < filter->operations.n; i++)
+        if (!audit_operation_can_match(filter->operations.v[i]))
+            config_warnf(flags,
+                         "audit.filter \"%s\": the operation \"%s\" has no effect. Write "
+                         "an HTTP method such as \"GET\", \"RPC\" or \"*\".",
+                         filter->name, filter->operations.v[i]);
+    for (uint32_t i = 0; i < filter->endpoints.n; i++)
+        if (!audit_endpoint_can_match(filter->endpoints.v[i]))
+            config_warnf(flags,
+                         "audit.filter \"%s\": the endpoint \"%s\" has no effect. Write "
+                         "a path without a query, such as \"/v1/metrics\".",
+                         filter->name, filter->endpoints.v[i]);
+}
+
+static void config_warn_audit(const struct nm_agent_audit *audit,
+                              const struct agent_flags *flags)
+{
+    for (uint32_t i = 0; i < audit->sink.n; i++)
+        audit_warn_sink(audit->sink.v[i], flags);
+    for (uint32_t i = 0; i < audit->filter.n; i++)
+        audit_warn_filter(audit->filter.v[i], flags);
+}
+
 /* Warns about audit sinks of an unknown type. This is not an error, because the sink's
  * plugin block can be in a file that is not checked now. */
 static void config_warn_audit_types(const struct nm_agent_config *cfg,
@@ -831,6 +953,46 @@ static void config_warn_locked_out(const struct nm_agent_config *cfg,
 }
 
 /* ---- more rules -------------------------------------------------------------------- */
+/* Rejects negative numbers in a top-level block whose numbers are all counts. */
+static int block_check_counts(const struct nomad_schema *schema, const void *block,
+                              struct nm_error *error)
+{
+    const struct nomad_field *parent = nm_agent_config_schema.fields;
+
+    while (parent->sub != schema)
+        parent++;
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = &schema->fields[i];
+
+        if (field->kind == NOMAD_INT &&
+            *(const int64_t *)((const char *)block + field->offset) < 0)
+            return nm_fail(error, -EINVAL, "%s.%s must not be negative", parent->name,
+                           field->name);
+    }
+    return 0;
+}
+
+static int config_check_counts(const struct nm_agent_config *cfg, struct nm_error *error)
+{
+    int r = block_check_counts(&nm_agent_autopilot_schema, cfg->autopilot, error);
+
+    for (uint32_t i = 0; r == 0 && i < cfg->consul.n; i++)
+        r = block_check_counts(&nm_agent_consul_schema, cfg->consul.v[i], error);
+    return r;
+}
+
+static void config_warn_prefix_filter(const nomad_strings *rules,
+                                      const struct agent_flags *flags)
+{
+    for (uint32_t i = 0; i < rules->n; i++)
+        if (strchr(rules->v[i], '*') || strstr(rules->v[i], "nomad_") == rules->v[i] + 1)
+            config_warnf(flags,
+                         "telemetry.prefix_filter \"%s\" has no effect. Write the "
+                         "beginning of a name with dots and without \"*\", such as "
+                         "\"nomad.client\".",
+                         rules->v[i]);
+}
+
 static int config_check_telemetry(const struct nm_agent_config *cfg,
                                   struct nm_error *error)
 {
@@ -952,7 +1114,10 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
         config_warn_incomplete(cfg, flags);
     }
     config_warn_replaced_options(cfg, flags);
+    config_warn_replaced_keys(cfg, flags);
     config_warn_ignored_options(cfg, flags);
+    config_warn_prefix_filter(&cfg->telemetry->prefix_filter, flags);
+    config_warn_audit(cfg->audit, flags);
     for (uint32_t i = 1; i < cfg->consul.n; i++)
         catalog_warn_announcement(cfg->consul.v[i], flags);
     config_warn_locked_out(cfg, flags);
@@ -978,6 +1143,8 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
         r = config_check_artifact(cfg->client->artifact, error);
     if (r == 0)
         r = config_check_limits(cfg, error);
+    if (r == 0)
+        r = config_check_counts(cfg, error);
     if (r == 0)
         r = config_check_telemetry(cfg, error);
     if (r == 0)

@@ -339,6 +339,42 @@ struct nm_value *claimant_make_settings(const struct installed_plugin *plugin,
     return is_used ? settings : NULL;
 }
 
+static bool claimant_has_plugin_block(const struct installed_plugin *plugin,
+                                      const struct nm_agent_config *config)
+{
+    for (uint32_t i = 0; i < config->plugin.n; i++)
+        if (plugin_settings_are_for(NM_AT(nm_agent_plugin, config->plugin, i)->name,
+                                    plugin->kind, plugin->name))
+            return true;
+    return false;
+}
+
+nomad_map claimants_list_replaced_keys(const struct nm_agent_config *config,
+                                       struct nm_arena *arena)
+{
+    nm_list claimants = { 0 };
+    nomad_map replaced = { 0 };
+
+    if (config->plugin.n)
+        claimants = claimants_list(config, NULL, arena);
+    for (uint32_t i = 0; i < claimants.n; i++) {
+        const struct installed_plugin *plugin = claimants.v[i];
+        const char *words = claimant_fact(plugin, KEYS_FACT);
+        const struct nomad_schema *schema;
+
+        if (!claimant_find_block(plugin, config, NOMAD_BLOCK, &schema) ||
+            !claimant_has_plugin_block(plugin, config))
+            continue;
+        for (struct claimed_settings_mapping mapping;
+             mapping_next(&words, arena, &mapping);)
+            nm_map_set(arena, &replaced,
+                       nm_arena_printf(arena, "%s.%s", claimant_fact(plugin, BLOCK_FACT),
+                                       mapping.source),
+                       plugin->name);
+    }
+    return replaced;
+}
+
 nomad_map claimants_list_replaced_options(const struct nm_agent_config *config,
                                           struct nm_arena *arena)
 {
@@ -350,12 +386,8 @@ nomad_map claimants_list_replaced_options(const struct nm_agent_config *config,
     for (uint32_t i = 0; i < claimants.n; i++) {
         const struct installed_plugin *plugin = claimants.v[i];
         const char *words = claimant_fact(plugin, OPTIONS_FACT);
-        bool has_block = false;
+        bool has_block = claimant_has_plugin_block(plugin, config);
 
-        for (uint32_t k = 0; k < config->plugin.n; k++)
-            has_block |=
-                plugin_settings_are_for(NM_AT(nm_agent_plugin, config->plugin, k)->name,
-                                        plugin->kind, plugin->name);
         for (struct claimed_settings_mapping mapping;
              has_block && mapping_next(&words, arena, &mapping);)
             if (nm_map_value(&config->client->options, mapping.source))

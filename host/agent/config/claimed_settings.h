@@ -39,6 +39,10 @@ struct nm_value *claimant_make_clusters(const struct installed_plugin *plugin,
 struct nm_value *claimant_make_settings(const struct installed_plugin *plugin,
                                         const struct nm_agent_config *config,
                                         struct nm_arena *arena);
+/* Returns the keys of single blocks that a plugin block replaces, each with its plugin.
+ */
+nomad_map claimants_list_replaced_keys(const struct nm_agent_config *config,
+                                       struct nm_arena *arena);
 /* Returns the client's options that a plugin block replaces, each with its plugin. */
 nomad_map claimants_list_replaced_options(const struct nm_agent_config *config,
                                           struct nm_arena *arena);

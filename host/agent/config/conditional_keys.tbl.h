@@ -42,8 +42,18 @@ C("telemetry.allowed_metadata_keys_in_metrics",
   "without telemetry { include_alloc_metadata_in_metrics = true }")
 C("telemetry.disable_hostname", cfg->telemetry->use_node_name,
   "beside telemetry.use_node_name")
+C("telemetry.collection_interval",
+  duration_is_below(cfg->telemetry->collection_interval, NM_SECOND / 10),
+  "below 100ms: the agent uses 1s")
+C("telemetry.in_memory_collection_interval",
+  duration_is_below(cfg->telemetry->in_memory_collection_interval, 1),
+  "if it is 0: the agent uses 10s")
+C("server.upgrade_version", !version_is_empty_or_valid(cfg->server->upgrade_version),
+  "unless it is a version such as 1.2.0")
 C("vault", !flags_mention(flags, "vault.enabled") && !flags->dev_vault,
   "without vault { enabled = true }")
+C("vault.name", flags_mention(flags, "vault.enabled") && config_has_forgotten_store(cfg),
+  "without enabled = true in the same block: jobs cannot use that cluster")
 C("consul.ca_file consul.cert_file consul.key_file consul.verify_ssl",
   !flags_mention(flags, "consul.ssl") && !config_has_tls_catalog(cfg),
   "on HTTP requests, which are not encrypted without consul { ssl = true }")

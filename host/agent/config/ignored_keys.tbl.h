@@ -61,8 +61,8 @@ U("server.raft_boltdb server.raft_logstore.backend server.raft_logstore.boltdb "
   "the Raft log has its own format, with checksums")
 U("server.raft_snapshot_interval",
   "the servers create a snapshot when raft_snapshot_threshold is reached")
-/* keys of older versions */
-U("vault.allow_unauthenticated vault.task_token_ttl vault.token", "")
+U("vault.allow_unauthenticated vault.task_token_ttl vault.token",
+  "tasks log in to Vault with their workload identity; run 'nomad setup vault'")
 U("ui.consul ui.label ui.show_cli_hints ui.vault", "") /* read from /v1/agent/self */
 U("telemetry.circonus_api_app telemetry.circonus_api_token telemetry.circonus_api_url "
   "telemetry.circonus_broker_id telemetry.circonus_broker_select_tag "

@@ -7,6 +7,7 @@
  * versions to keep, from its own configuration. */
 #include "endpoints/internal.h"
 #include "endpoints/operator/health.h"
+#include "base/logging/log.h"
 #include "base/logging/metric.h"
 
 /* ---- objects written by a new leader ----------------------------------------------- */
@@ -35,6 +36,23 @@ static void autopilot_write_default(struct server *server, struct nm_arena *aren
                               : store_autopilot_config(server_store(server)));
     server_propose_for_client(server, FSM_autopilot_config,
                               &nm_autopilot_set_config_request_schema, req, NULL, NULL);
+}
+
+/* Warns if the agent's configuration selects a rule for votes that the cluster lacks. */
+static void autopilot_warn_ignored(struct server *server)
+{
+    const struct nm_autopilot_config *own = server_get_options(server)->autopilot;
+    const struct nm_autopilot_config *used = store_autopilot_config(server_store(server));
+
+    if (own && ((own->enable_custom_upgrades && !used->enable_custom_upgrades) ||
+                (own->enable_redundancy_zones && !used->enable_redundancy_zones) ||
+                (own->disable_upgrade_migration && !used->disable_upgrade_migration) ||
+                (!own->cleanup_dead_servers && used->cleanup_dead_servers) ||
+                (own->min_quorum && own->min_quorum != used->min_quorum)))
+        log_warn("server",
+                 "the autopilot block has no effect on an existing cluster, whose "
+                 "settings differ; run 'nomad operator autopilot set-config'",
+                 NULL);
 }
 
 static uint64_t options_get_job_versions(const struct server *server)
@@ -75,6 +93,8 @@ static void configuration_write_missing(struct server *server, void *arg)
     (void)arg;
     if (!store_autopilot_config(server_store(server))->modify_index)
         autopilot_write_default(server, arena);
+    else
+        autopilot_warn_ignored(server);
     if (!store_scheduler_config(server_store(server))->modify_index)
         scheduler_write_default(server, arena);
     if (!store_cluster_meta(server_store(server)) ||
@@ -211,10 +231,13 @@ static void autopilot_config_set(struct endpoint_call *call)
 {
     const struct nm_autopilot_set_config_request *in = call->req;
 
-    if (in->config)
-        endpoint_propose(call, FSM_autopilot_config, in, autopilot_config_on_applied);
-    else
+    if (!in->config)
         endpoint_fail_http(call, 400, "missing autopilot configuration");
+    else if (in->config->max_trailing_logs < 0 || in->config->min_quorum < 0)
+        endpoint_fail_http(call, 400,
+                           "MaxTrailingLogs and MinQuorum must not be negative");
+    else
+        endpoint_propose(call, FSM_autopilot_config, in, autopilot_config_on_applied);
 }
 
 /* Lower bound for the time without an answer after which a server counts as out of

@@ -94,6 +94,9 @@ scaling "a" {
 }
 '''
 WHOLE_POLICY = POLICY % ('max = 3', '', '')
+AUDITED = SERVER + 'audit { enabled = true }\n'
+FILTER_KEY = 'audit { filter "a" { %s } }\n'
+FILTER = FILTER_KEY % 'stages = ["*"], operations = ["*"], endpoints = ["*"]'
 # A role, a setting without effect, the beginning of its warning, and additions of which each ends the warning.
 CONDITIONS = [
     (CLIENT, 'server { bootstrap_expect = 3 }', 'server.bootstrap_expect', SERVER, 'server { enabled = false }'),
@@ -119,6 +122,25 @@ CONDITIONS = [
      'telemetry.allowed_metadata_keys_in_metrics', 'telemetry { include_alloc_metadata_in_metrics = true }'),
     (SERVER + 'telemetry { disable_hostname = true }', 'telemetry { use_node_name = true }', 'telemetry.disable_hostname'),
     (SERVER, 'vault { address = "https://a" }', 'vault.address', 'vault { enabled = true }', 'vault { enabled = false }'),
+    (SERVER + 'vault { enabled = true }', 'vault { name = "b", address = "https://b" }', 'vault.name',
+     'vault { name = "b", enabled = true }', 'vault { name = "b", enabled = false }'),
+    (SERVER + 'vault { enabled = true }', 'vault { token = "a" }', 'vault.token'),
+    (SERVER, 'telemetry { collection_interval = "50ms" }', 'telemetry.collection_interval', 'telemetry { collection_interval = "100ms" }'),
+    (SERVER, 'telemetry { in_memory_collection_interval = "0s" }', 'telemetry.in_memory_collection_interval',
+     'telemetry { in_memory_collection_interval = "1s" }'),
+    (SERVER, 'telemetry { prefix_filter = ["+nomad_client"] }', 'telemetry.prefix_filter "+nomad_client"',
+     'telemetry { prefix_filter = ["+nomad.client", "-nomad.nomad.job_summary", "-"] }'),
+    (SERVER, 'telemetry { prefix_filter = ["-nomad.*"] }', 'telemetry.prefix_filter "-nomad.*"'),
+    (SERVER + 'telemetry { statsd_address = "a:1" }', 'plugin "statsd" {}', 'telemetry.statsd_address'),
+    (SERVER, 'server { upgrade_version = "two" }', 'server.upgrade_version', 'server { upgrade_version = "2" }'),
+    (SERVER, FILTER, 'audit', 'audit { enabled = true }', 'audit { enabled = false }'),
+    *((AUDITED, FILTER + FILTER_KEY % f'{key} = []', 'audit.filter "a"', FILTER) for key in ('stages', 'operations', 'endpoints')),
+    (AUDITED, FILTER + FILTER_KEY % 'operations = ["get"]', 'audit.filter "a": the operation "get"', FILTER_KEY % 'operations = ["P*", "RPC"]'),
+    (AUDITED, FILTER + FILTER_KEY % 'endpoints = ["v1/a"]', 'audit.filter "a": the endpoint "v1/a"',
+     FILTER_KEY % 'endpoints = ["/*", "/v1/a", "/v1/job/*/a", "*/a", "ACL.Allows?Need=A"]'),
+    (AUDITED, FILTER + FILTER_KEY % 'endpoints = ["/v1/a?b"]', 'audit.filter "a": the endpoint "/v1/a?b"'),
+    (AUDITED + 'plugin "fluentd" {}', 'audit { sink "a" { type = "fluentd", path = "/a" } }', 'audit.sink "a": path',
+     'audit { sink "a" { type = "syslog" } }'),
     (SERVER, 'consul { ca_file = "/a" }', 'consul.ca_file', 'consul { ssl = true }', 'consul { address = "https://a" }'),
     (SERVER, 'consul { service_identity { ttl = "1h" } }', 'consul.service_identity.ttl', 'consul { service_identity { aud = ["a"] } }'),
     (SERVER, 'consul { task_identity { ttl = "1h" } }', 'consul.task_identity.ttl', 'consul { task_identity { aud = ["a"] } }'),
@@ -157,6 +179,38 @@ def test_settings_of_the_agent_with_a_condition():
             assert 'no effect' not in output, setting
     for reason in re.findall(r'"([^"\n]*)"\)$', (ROOT / 'host/agent/config/conditional_keys.tbl.h').read_text(), re.M):
         check_contains(printed, f'no effect {reason}.')
+    agent.close()
+
+
+def test_keys_of_each_row():
+    """Walks the tables of the blocks, so that a new key is covered."""
+    agent = Agent()
+    path = agent.dir / 'keys.hcl'
+    table = (ROOT / 'host/model/objects/agent.tbl.h').read_text()
+
+    def validate(text, code):
+        path.write_text('data_dir = "/a"\n' + AUDITED + text)
+        return agent.cli('config', 'validate', str(path), code=code)
+
+    numbers = re.findall(r'^F\(nm_agent_(vault|consul|telemetry|autopilot), (?:INT|DURATION), \w+, "\w+", "(\w+)"', table, re.M)
+    assert len(numbers) > 8
+    for block, key in numbers:
+        check_contains(validate(f'{block} {{ {key} = -1 }}', 1), key)
+    for key, kind in re.findall(r'^F\(nm_agent_audit_sink, (?=\w+, \w+, "\w+", "(mode|rotate_\w+)")(\w+)', table, re.M):
+        value = '"1h"' if kind == 'DURATION' else 600
+        check_contains(validate(f'audit {{ sink "a" {{ type = "syslog", {key} = {value} }} }}', 0), 'have no effect')
+    agent.close()
+
+
+def test_autopilot_block_in_an_existing_cluster():
+    warning = 'the autopilot block has no effect'
+    agent = Agent(jobs=False, config='autopilot { enable_custom_upgrades = true }').start(node=False)
+    check_contains(agent.cli('operator', 'autopilot', 'set-config', '-max-trailing-logs=-1', code=1), 'negative')
+    agent.cli('operator', 'autopilot', 'set-config', '-enable-custom-upgrades=false')
+    assert warning not in agent.log.read_text()
+    agent.stop()
+    agent.start(node=False)
+    agent.until(lambda: warning in agent.log.read_text(), 'a warning')
     agent.close()
 
 
@@ -254,6 +308,9 @@ PLUGIN_CONDITIONS = [
     ('blob-s3', 'bucket = "a"', 'kms_key = "a"', 'kms_key'),
     ('blob-azure_blob', 'account_name = "a"\ncontainer = "a"\naccount_key = "YQ=="', 'client_id = "a"', 'client_id'),
     ('otlp', 'endpoint = "http://127.0.0.1:1"', 'client_id = "a"', 'client_id'),
+    ('vault', '', 'cluster "a" { ca_file = "/a" }', 'ca_file'),
+    ('vault', 'cluster "a" {\naddress = "https://a"\nca_file = "/a"\n}', 'cluster "b" { key_file = "/a" }', 'key_file'),
+    ('consul', '', 'cluster "a" { key_file = "/a" }', 'key_file'),
     ('fetch-http', '', 'key_file = "/a"', 'key_file'),
 ]
 
