@@ -117,6 +117,7 @@ static void ingress_set_outdated(struct ingress_hook *in, bool is_outdated)
     if (in->task->has_outdated_routes == is_outdated)
         return;
     in->task->has_outdated_routes = is_outdated;
+    task_runner_save(in->task);
     alloc_services_update_proxies(in->task->alloc);
 }
 
@@ -708,7 +709,8 @@ void hook_ingress_stop(struct task_runner *task)
     mesh_call_cancel(task, &in->watch);
     mesh_call_cancel(task, &in->collect);
     env_timer_cancel(task->alloc->client->env, &in->outdated_timer);
-    task->has_outdated_routes = false;
+    if (!task->alloc->detached) /* Otherwise, the proxy outlives the agent. */
+        task->has_outdated_routes = false;
     marker_watch_free(in->following);
     ingress_cancel_release(in);
     handover_free(in->handover);

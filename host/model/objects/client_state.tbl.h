@@ -114,6 +114,7 @@ F(nm_saved_task, BOOL, is_unsignaled, "Unsignaled", NULL, 0, "the driver has rec
 F(nm_saved_task, BOOL, has_signed_secrets, "SignedSecrets", NULL, 0, "earlier versions remove this key when they recover the task")
 F(nm_saved_task, BOOL, wants_rollout, "WantsRollout", NULL, 0, "")
 F(nm_saved_task, BOOL, data_is_restored, "DataRestored", NULL, 0, "")
+F(nm_saved_task, BOOL, has_outdated_routes, "OutdatedRoutes", NULL, 0, "")
 F(nm_saved_task, INT, data_index, "DataIndex", NULL, PTR | ADDED, "")
 F(nm_saved_task, INT, exit_code, "ExitCode", NULL, 0, "")
 F(nm_saved_task, INT, exit_signal, "ExitSignal", NULL, 0, "")

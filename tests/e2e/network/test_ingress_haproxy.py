@@ -90,12 +90,35 @@ def test_haproxy_serves_routes():
     until_equal(lambda: [(route['Host'], route['Status']) for route in agent.get('/v1/ingress/routes?job=web')],
                 [('*.shop.test', 'unsupported'), ('shop.localhost', 'ready'), ('shop.test', 'ready')])
 
+    def read_statuses():
+        return {route['Status'] for route in agent.get('/v1/ingress/routes?job=web') if route['Host'] != '*.shop.test'}
+
     def signal_and_read(number):
         """Signals the proxy in the sandbox of this test each time, because a reload replaces its workers."""
         for pid in subprocess.check_output(['pgrep', '-x', 'haproxy']).split():
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(pid), number)
-        return {route['Status'] for route in agent.get('/v1/ingress/routes?job=web') if route['Host'] != '*.shop.test'}
+        return read_statuses()
+
+    def check_outdated_after_restart():
+        """A read-only folder makes the proxy outdated at once. Then it answers, but cannot load the files of the next agent."""
+        secrets, = agent.data.glob('alloc/*/haproxy/secrets')
+        agent.until(lambda: subprocess.run(['mount', secrets, '-o', 'remount,ro']).returncode == 0, 'a folder without open files', WAIT_S)
+        agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'name': 'new', 'ingress': 'ingress {\nhosts = ["new.test"]\n}'}))
+        until_equal(read_statuses, {'proxy outdated'})
+        agent.stop()
+        subprocess.run(['mount', secrets, '-o', 'remount,rw'], check=True)
+        invalid = secrets / 'ingress/invalid.cfg'
+        invalid.write_text('invalid\n')
+        agent.start()
+        agent.until(lambda: any('new.test' in path.read_text() for path in secrets.glob('ingress/*.cfg')), 'the new routes', WAIT_S)
+        agent.cli('job', 'stop', '-detach', '-yes', 'new')
+        agent.until(lambda: not agent.get('/v1/service/new'), 'a report of the new agent', WAIT_S)
+        assert 'ready' not in read_statuses()
+        invalid.unlink()
+        until_equal(read_statuses, {'ready'})
+
+    check_outdated_after_restart()
 
     # The kernel still accepts connections for a proxy that hangs.
     until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
