@@ -151,6 +151,9 @@ void client_contact(const struct client *client, int64_t *ret_ttl_ns,
 struct plugins *client_plugins(struct client *client);
 /* Probes the machine again soon, and sends the result to the servers. */
 void client_refresh_node(struct client *client);
+/* Adds an event about a plugin to the node. `subsystem` must be a constant. */
+void client_report_plugin(struct client *client, const char *subsystem, const char *name,
+                          const char *message);
 bool client_has_alloc(const struct client *client, const char *alloc_id);
 /* Returns true if an earlier run of the agent saved this allocation and it has not been
  * restored yet, because the drivers are still starting. The caller waits with

@@ -10,6 +10,8 @@
 #include "plugin/facts.h"
 
 #define CHECK_INTERVAL_NS NM_SECOND
+/* A session that passes this number of checks is not part of a crash loop. */
+#define STABLE_CHECKS 3
 
 enum controller_state { CONTROLLER_STOPPED, CONTROLLER_RUNNING, CONTROLLER_STOPPING };
 
@@ -21,7 +23,9 @@ struct agent_controller {
     enum controller_state state;
     struct leader_token *token; /* set while it runs on the leader */
     struct nm_backoff backoff;
-    int64_t retry_at_ns; /* monotonic */
+    int64_t retry_at_ns;  /* monotonic */
+    unsigned checks_left; /* until the session is reported as running */
+    bool has_outage;      /* the last node event has reported a stop */
 };
 
 /* All memory is in the agent's arena. */
@@ -34,6 +38,17 @@ struct controller_set {
 static bool controller_needs_leader(const struct agent_controller *controller)
 {
     return !plugin_has_fact(controller->plugin, FACT_RUNS_ON, "agent");
+}
+
+/* Ignores the controllers of the leader, which do not belong to the node. */
+static void controller_add_node_event(const struct agent_controller *controller,
+                                      const char *what, const char *reason)
+{
+    const char *name = plugin_name(controller->plugin);
+    _cleanup_free_ char *text = nm_asprintf("Plugin \"%s\" %s%s", name, what, reason);
+
+    if (controller->agent->client && !controller_needs_leader(controller))
+        client_report_plugin(controller->agent->client, "Controller", name, text);
 }
 
 static void controller_on_connected(int fd, void *arg)
@@ -50,9 +65,13 @@ static void controller_on_ended(const struct nm_error *error, void *arg)
 
     leader_token_free(nm_take(&controller->token));
     if (controller->state == CONTROLLER_RUNNING) {
+        const char *reason = error ? error->what : "its function has returned";
+
         log_warn("agent", "a controller has stopped", "name",
-                 plugin_name(controller->plugin), "reason",
-                 error ? error->what : "its function has returned", NULL);
+                 plugin_name(controller->plugin), "reason", reason, NULL);
+        if (!controller->has_outage)
+            controller_add_node_event(controller, "has stopped: ", reason);
+        controller->has_outage = true;
         controller->retry_at_ns = now_ns + nm_backoff_next(&controller->backoff, now_ns);
     }
     controller->state = CONTROLLER_STOPPED;
@@ -121,9 +140,16 @@ static void controller_check(struct agent_controller *controller)
     } else if (controller->state == CONTROLLER_STOPPED &&
                now_ns >= controller->retry_at_ns) {
         controller->state = CONTROLLER_RUNNING;
+        controller->checks_left = STABLE_CHECKS;
         nm_backoff_set_up(&controller->backoff, now_ns);
         if (controller_start_session(controller, &error) < 0)
             controller_on_ended(&error, controller);
+    } else if (controller->checks_left &&
+               controller_session_has_worker(controller->plugin) &&
+               --controller->checks_left == 0) {
+        /* Also after the start of the agent, whose last run can have reported a stop. */
+        controller_add_node_event(controller, "is running", "");
+        controller->has_outage = false;
     }
 }
 

@@ -93,3 +93,9 @@ void node_event_stop(struct client *client)
         rpc_call_cancel(nm_take(&client->node.events->call));
     nm_unref(nm_take(&client->node.events->unsent));
 }
+
+void client_report_plugin(struct client *client, const char *subsystem, const char *name,
+                          const char *message)
+{
+    node_event(client, subsystem, message, "plugin", name);
+}

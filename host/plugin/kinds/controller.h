@@ -57,6 +57,8 @@ struct controller_options {
 int controller_session_start(struct plugin *plugin,
                              const struct controller_options *options,
                              struct nm_error *reterr);
+/* Returns false without a session, and while the session waits for a worker. */
+bool controller_session_has_worker(const struct plugin *plugin);
 /* Refuses further requests of the controller, and tells it to stop. */
 void controller_session_stop(struct plugin *plugin);
 /* Handle the messages X_BLOB and X_SCALING of a worker. */

@@ -370,6 +370,11 @@ int controller_session_start(struct plugin *plugin,
     return 0;
 }
 
+bool controller_session_has_worker(const struct plugin *plugin)
+{
+    return plugin->session && plugin->session->run->sent;
+}
+
 void controller_session_stop(struct plugin *plugin)
 {
     struct controller_session *session = plugin->session;

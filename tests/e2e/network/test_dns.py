@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from lib import Agent, Failure, Unavailable, check_equal, free_ports
+from lib import Agent, Failure, Unavailable, check_contains, check_equal, free_ports
 
 JOB = '''
 job "api" {
@@ -161,3 +161,18 @@ def test_queries_do_not_fill_the_audit_log():
     agent.get('/v1/service/of-a-user')
     events = (agent.data / 'audit' / 'audit.log').read_text()
     assert '/v1/service/of-a-user' in events and 'of-the-responder' not in events
+
+
+def test_outage_is_an_event_of_the_node():
+    agent = Agent()
+    dns_enable(agent, '')
+    agent.start()
+    node = agent.get('/v1/nodes')[0]['ID']
+
+    def messages():
+        return [event['Message'].partition(':')[0] for event in agent.get(f'/v1/node/{node}')['Events'] if event['Subsystem'] == 'Controller']
+
+    agent.until(lambda: messages() == ['Plugin "dns" is running'], 'the event of the start')
+    os.kill(*agent.plugin_workers('dns'), signal.SIGKILL)
+    agent.until(lambda: messages()[1:] == ['Plugin "dns" has stopped', 'Plugin "dns" is running'], 'both events')
+    check_contains(agent.cli('node', 'status', node), 'Plugin "dns" has stopped: ')
