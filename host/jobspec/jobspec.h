@@ -215,9 +215,10 @@ bool jobspec_group_passes_disk(const struct nm_task_group *group);
 #define NM_PREEMPT_PRIORITY_GAP 10
 
 /* ---- updates and rollouts (rollout.c) ---------------------------------------------- */
-/* Returns true if an update of the group runs its downloads before the old allocation
- * stops. */
-bool jobspec_group_prefetches(const struct nm_task_group *group);
+/* Returns true if an update to this group of `job` runs its downloads before the old
+ * allocation stops. */
+bool jobspec_group_prefetches(const struct nm_job *job,
+                              const struct nm_task_group *group);
 /* Returns true if a changed template, secret or artifact starts a rollout of the group.
  */
 bool jobspec_group_rolls_out(const struct nm_task_group *group);

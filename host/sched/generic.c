@@ -268,13 +268,6 @@ static void placement_set_penalties(struct sched_context *context,
     options->penalty = ids;
 }
 
-static bool update_prefetches(const struct sched_context *context,
-                              const struct nm_task_group *group)
-{
-    return jobspec_group_prefetches(group) ||
-           (nm_streq(context->job->type, "batch") && !context->job->all_or_nothing);
-}
-
 /* Returns true if the replacement should prefer the node of `old`. After a failed
  * download, the update then occupies only one node. Affinities and spreads have priority.
  * Tasks are compared by their position, which is accurate enough for a preference. */
@@ -286,7 +279,7 @@ static bool update_stays_on_node(const struct sched_context *context,
     const struct nm_task_group *old_group;
     bool is_ranked, can_fail = false;
 
-    if (!update_prefetches(context, tg))
+    if (!jobspec_group_prefetches(job, tg))
         return false;
     if (tg->update && tg->update->prefetch)
         return true;
@@ -348,7 +341,8 @@ static bool placement_postpones_stop(const struct sched_context *context,
 {
     const struct nm_alloc *working;
 
-    if (!context->in->can_postpone_stops || !update_prefetches(context, group))
+    if (!context->in->can_postpone_stops ||
+        !jobspec_group_prefetches(context->job, group))
         return false;
     working = alloc_find_working(context, placement->prev);
     if (!working || sched_node_client(node) != SCHED_CLIENT_OWN ||

@@ -139,8 +139,7 @@ static const struct store_alloc *quota_find_kept(const struct sched_context *con
     const struct nm_task_group *group =
         alloc && alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
 
-    if (!group ||
-        !(jobspec_group_prefetches(group) || nm_has_suffix(alloc->job->type, "batch")) ||
+    if (!group || !jobspec_group_prefetches(alloc->job, group) ||
         !nm_state_is(alloc->client_status, NM_ALLOC_PENDING) ||
         sched_node_client(store_node(context->st, alloc->node_id)) != SCHED_CLIENT_OWN)
         return NULL;

@@ -179,10 +179,12 @@ static void group_start_deployment(struct system_eval *eval, struct system_group
 
 /* Returns true if the group is updated without a deployment, but still keeps the
  * allocations whose replacements cannot run. */
-static bool group_checks_immediate_update(const struct system_group *group)
+static bool group_checks_immediate_update(const struct system_eval *eval,
+                                          const struct system_group *group)
 {
-    return group->update.n && !task_group_uses_deployments(group->tg) &&
-           jobspec_group_prefetches(group->tg);
+    return group->update.n && !eval->rec.batch &&
+           !task_group_uses_deployments(group->tg) &&
+           jobspec_group_prefetches(eval->context->job, group->tg);
 }
 
 void system_deploy_begin(struct system_eval *eval)
@@ -195,7 +197,7 @@ void system_deploy_begin(struct system_eval *eval)
         bool uses_deployments = task_group_uses_deployments(group->tg);
 
         if (reconciler->batch || group->tg->count < 1 ||
-            !(uses_deployments || group_checks_immediate_update(group)))
+            !(uses_deployments || group_checks_immediate_update(eval, group)))
             continue;
         group->unequipped = group_find_unequipped(eval, group);
         if (group->unequipped)
@@ -344,7 +346,7 @@ static void group_update_next_nodes(struct system_eval *eval, struct system_grou
 {
     int64_t canaries = 0, remaining = group->update.n;
     bool checks_nodes = group->ds ? !eval->rec.paused && !eval->rec.failed
-                                  : group_checks_immediate_update(group);
+                                  : group_checks_immediate_update(eval, group);
 
     assert(!group->unpromoted || group->ds);
     if (group->ds)
@@ -417,7 +419,8 @@ void system_deploy_update(struct system_eval *eval)
         }
         group_add_inplace_updates(eval, group);
         group_sort_updates(eval, group);
-        if (group->unequipped && (group->ds || group_checks_immediate_update(group)))
+        if (group->unequipped &&
+            (group->ds || group_checks_immediate_update(eval, group)))
             group_refuse_update(eval, group);
         else
             group_update_next_nodes(eval, group);

@@ -117,13 +117,9 @@ static bool alloc_must_migrate(const struct alloc_runner *alloc)
     return alloc->alloc->desired_transition && alloc->alloc->desired_transition->migrate;
 }
 
-/* With all_or_nothing, old allocations must not work beside the new ones. */
 static bool alloc_prefetches(const struct alloc_runner *alloc)
 {
-    const struct nm_job *job = alloc->alloc->job;
-
-    return jobspec_group_prefetches(alloc->tg) ||
-           (nm_has_suffix(job->type, "batch") && !job->all_or_nothing);
+    return jobspec_group_prefetches(alloc->alloc->job, alloc->tg);
 }
 
 /* Returns false if the predecessor must stop even without a working successor. */

@@ -149,7 +149,8 @@ static bool group_needs_check(const struct update_check *check,
     const struct nm_task_group_summary *allocs =
         summary ? nm_dict_get(&summary->summary, group->name) : NULL;
 
-    if ((!group->count && !share) || (group->update && !jobspec_group_prefetches(group)))
+    if ((!group->count && !share) ||
+        (group->update && !jobspec_group_prefetches(check->job, group)))
         return false;
     return !was || (allocs && allocs->running) ||
            !nm_equal(&nm_task_group_schema, was, group);

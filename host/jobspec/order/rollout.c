@@ -9,12 +9,14 @@
  * applying a log entry */
 #define REVERTED_MAX 1024
 
-bool jobspec_group_prefetches(const struct nm_task_group *group)
+bool jobspec_group_prefetches(const struct nm_job *job, const struct nm_task_group *group)
 {
     const struct nm_update_strategy *strategy = group->update;
 
-    return strategy &&
-           (strategy->prefetch || !NM_HAS(nm_update_strategy, strategy, prefetch));
+    if (strategy)
+        return strategy->prefetch || !NM_HAS(nm_update_strategy, strategy, prefetch);
+    /* With all_or_nothing, old batch work must not run beside the new work. */
+    return nm_has_suffix(nm_s(job->type), "batch") && !job->all_or_nothing;
 }
 
 static bool task_rolls_out(const struct nm_task *task)

@@ -68,7 +68,7 @@ bool alloc_never_took_over(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
 
-    if (!group || !jobspec_group_prefetches(group) ||
+    if (!group || !group->update || !jobspec_group_prefetches(alloc->job, group) ||
         nm_empty(alloc->previous_allocation) || jobspec_alloc_has_started(alloc) ||
         (alloc->deployment_status && alloc->deployment_status->canary) ||
         (alloc->desired_transition && alloc->desired_transition->force_reschedule))

@@ -248,7 +248,7 @@ static bool plan_has_prefetching_update(const struct store *store,
 
         if (old && !old->is_terminal && old->job &&
             old->job->version != plan->job->version && group &&
-            (jobspec_group_prefetches(group) || nm_has_suffix(plan->job->type, "batch")))
+            jobspec_group_prefetches(plan->job, group))
             return true;
     }
     return false;
