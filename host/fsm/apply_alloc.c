@@ -60,7 +60,7 @@ static void alloc_update_predecessors(struct fsm_tx *tx, const struct nm_alloc *
 {
     bool keeps = alloc_keeps_predecessor(alloc);
 
-    if (keeps != (old && alloc_keeps_predecessor(old)))
+    if (!old || keeps != alloc_keeps_predecessor(old))
         alloc_keep_predecessors(tx, alloc, keeps);
 }
 
@@ -83,7 +83,11 @@ static void alloc_copy_client_fields(struct nm_alloc *alloc, const struct nm_all
     alloc->create_index = old->create_index;
     alloc->unready = old->unready;
     alloc->is_prefetching = old->is_prefetching;
-    alloc->awaits_successor = old->awaits_successor;
+    /* Until a successor exists, plans decide whether the predecessors keep running. */
+    if (nm_empty(old->next_allocation))
+        alloc->awaits_successor &= alloc_keeps_predecessor(old);
+    else
+        alloc->awaits_successor = old->awaits_successor;
     alloc_copy_service_report(alloc, old, arena);
     /* The scheduler has copied the allocation before this entry. A report of its health,
      * a promotion or a request to stop it can have been applied since. */

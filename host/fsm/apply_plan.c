@@ -30,6 +30,7 @@ static struct nm_alloc *alloc_from_diff(struct fsm_tx *tx, const struct nm_alloc
         if (!nm_empty(diff->followup_eval_id))
             alloc->followup_eval_id = nm_arena_str(arena, diff->followup_eval_id);
     }
+    alloc->awaits_successor = diff->awaits_successor;
     if (diff->modify_time)
         alloc->modify_time = diff->modify_time;
     return alloc;

@@ -215,9 +215,10 @@ const char *stale_check_job(const struct sched_context *context, const struct st
 const char *stale_check_plan(struct sched_context *context, const struct nm_plan *plan);
 
 /* ---- plan.c: changes of the plan, mirrored in the view ----------------------------- */
-void plan_stop_alloc(struct sched_context *context, const struct nm_alloc *alloc,
-                     const char *reason, const char *client_status,
-                     const char *followup_eval);
+/* Adds a stop to the plan, and returns the planned copy of the allocation. */
+struct nm_alloc *plan_stop_alloc(struct sched_context *context,
+                                 const struct nm_alloc *alloc, const char *reason,
+                                 const char *client_status, const char *followup_eval);
 /* Marks an allocation as lost if the servers have stopped it, and its node went down
  * before the client confirmed the stop. Under a quota, a disconnected node suffices. */
 void plan_mark_stopped_as_lost(struct sched_context *context,

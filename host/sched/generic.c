@@ -332,6 +332,16 @@ static const struct nm_alloc *alloc_find_working(const struct sched_context *con
     return alloc;
 }
 
+bool alloc_keeps_remote_work(const struct sched_context *context,
+                             const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *working =
+        alloc->is_prefetching ? alloc_find_working(context, alloc) : NULL;
+
+    return working && working->awaits_successor &&
+           !nm_streq(working->node_id, alloc->node_id);
+}
+
 /* Returns true if the servers must postpone a stop until the new allocation on `node` has
  * its downloads. Within one node, the client does this by itself. */
 static bool placement_postpones_stop(const struct sched_context *context,
@@ -394,7 +404,7 @@ static const char *placement_preferred_node(struct sched_context *context,
                                             const struct nm_task_group *tg)
 {
     const struct nm_ephemeral_disk *disk = tg->ephemeral_disk;
-    const struct nm_alloc *working = alloc_find_working(context, placement->stop);
+    const struct nm_alloc *working = alloc_find_working(context, placement->prev);
 
     if (working && working->awaits_successor)
         return working->node_id; /* A revert can need its resources. */
@@ -751,8 +761,11 @@ static void plan_build(struct sched_context *context, struct reconciler *reconci
     /* With all_or_nothing, allocations that have failed one by one start together. */
     attempts_wait = context->starts_again && reconciler_awaits_attempt(reconciler);
     for (size_t i = 0; i < reconciler->n_stop; i++) {
-        plan_stop_alloc(context, reconciler->stop[i].alloc, reconciler->stop[i].why,
-                        reconciler->stop[i].client_status, reconciler->stop[i].followup);
+        const struct planned_stop *stop = &reconciler->stop[i];
+        struct nm_alloc *stopped = plan_stop_alloc(context, stop->alloc, stop->why,
+                                                   stop->client_status, stop->followup);
+
+        stopped->awaits_successor = stop->awaits_successor;
         ctx_count_work(context, WORK_DECODE);
     }
     plan_add_with_own_job(context, &reconciler->disconnect);

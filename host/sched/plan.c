@@ -66,9 +66,9 @@ static bool alloc_stops_as_lost(const struct sched_context *context,
             store_namespace_has_quota(context->st, alloc->namespace));
 }
 
-void plan_stop_alloc(struct sched_context *context, const struct nm_alloc *alloc,
-                     const char *reason, const char *client_status,
-                     const char *followup_eval)
+struct nm_alloc *plan_stop_alloc(struct sched_context *context,
+                                 const struct nm_alloc *alloc, const char *reason,
+                                 const char *client_status, const char *followup_eval)
 {
     struct nm_alloc *stop = plan_copy_alloc(context, alloc);
     bool was_live = view_alloc_is_live(context->v, alloc->id);
@@ -95,6 +95,7 @@ void plan_stop_alloc(struct sched_context *context, const struct nm_alloc *alloc
         view_stop_alloc(context->v, alloc->id);
     if (was_live)
         selector_count_alloc(context, alloc, -1);
+    return stop;
 }
 
 void plan_mark_stopped_as_lost(struct sched_context *context,
@@ -176,6 +177,8 @@ void plan_preempt_alloc(struct sched_context *context, const struct nm_alloc *al
     gone->preempted_by_allocation = by_alloc;
     gone->desired_description =
         nm_arena_printf(context->arena, "Preempted by alloc ID %s", by_alloc);
+    /* The evaluation of the preemption replaces the allocation, or ends this wait. */
+    gone->awaits_successor = alloc_keeps_remote_work(context, alloc);
     gone->allocated_resources = alloc->allocated_resources;
     nm_arena_keep(context->arena, nm_arena_of(alloc));
     nm_list_push(

@@ -118,14 +118,31 @@ static void quota_load_namespaces(struct sched_context *context,
  * but each one reserves resources of a node. */
 #define PREDECESSORS_MAX 4
 
-/* Returns the allocation if it is stopping, or NULL. */
+/* Returns the allocation if it has ended during its downloads, or NULL. Its replacement
+ * also replaces the predecessor that it has kept running. */
+static const struct nm_alloc *quota_find_link(const struct sched_context *context,
+                                              const char *id)
+{
+    const struct nm_alloc *alloc;
+
+    if (nm_empty(id) || view_find_alloc(context->v, id) ||
+        nm_map_get(context->v->stopping, id))
+        return NULL;
+    alloc = store_alloc(context->st, id);
+    return alloc && (alloc->is_prefetching || alloc->awaits_successor) ? alloc : NULL;
+}
+
+/* Returns the allocation if it is stopping, or NULL. Skips links to the predecessor. */
 static const struct store_alloc *quota_find_stopping(const struct sched_context *context,
                                                      const char *id)
 {
     const struct store_alloc *row;
+    const struct nm_alloc *link;
 
     if (nm_empty(id) || !context->v->stopping)
         return NULL;
+    while ((link = quota_find_link(context, id)) != NULL)
+        id = nm_s(link->previous_allocation);
     row = view_find_alloc(context->v, id);
     return row && row->is_terminal ? row : nm_map_get(context->v->stopping, id);
 }
@@ -227,10 +244,16 @@ static void quota_load_replaced(struct sched_context *context)
     const struct store_alloc *row, *next;
 
     while ((row = store_next_alloc(&it)) != NULL) {
+        const struct nm_alloc *link;
+        const char *next_id;
+
         ctx_count_work(context, WORK_VISIT);
         if (!row->is_terminal || row->is_client_terminal)
             continue;
-        next = view_find_alloc(context->v, nm_s(store_alloc_open(row)->next_allocation));
+        next_id = nm_s(store_alloc_open(row)->next_allocation);
+        while ((link = quota_find_link(context, next_id)) != NULL)
+            next_id = nm_s(link->next_allocation);
+        next = view_find_alloc(context->v, next_id);
         if (next && !next->is_terminal && next->job &&
             next->job->version == context->job->version)
             quota_add_replaced(context, row->id);

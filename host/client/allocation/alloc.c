@@ -980,11 +980,20 @@ static void alloc_action_end_wait(struct alloc_runner *alloc)
 }
 
 /* An allocation that can get a successor keeps waiting for its predecessor: that
- * successor must not start beside the predecessor either. */
+ * successor must not start beside the predecessor either. A drain cannot wait for kept
+ * work, which has no deadline. The successor has that work in awaited_allocations. */
 static void alloc_action_end_wait_if_last(struct alloc_runner *alloc)
 {
-    if (alloc->destroy || alloc->client->leaving)
+    const struct nm_desired_transition *transition = alloc->alloc->desired_transition;
+    bool delays_drain = alloc->alloc->awaits_successor && transition &&
+                        transition->migrate && !alloc_passes_data_on(alloc);
+
+    if (delays_drain) {
+        alloc_wait_cancel(alloc);
+        alloc_enter_running(alloc);
+    } else if (alloc->destroy || alloc->client->leaving) {
         alloc_action_end_wait(alloc);
+    }
 }
 
 static void (*const alloc_actions[][ALLOC_EVENTS_N])(struct alloc_runner *alloc) = {

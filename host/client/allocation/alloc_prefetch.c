@@ -29,7 +29,8 @@
  * lacks is_prefetching, the driver does not receive the image, and so downloads nothing.
  *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
- * until the successor is stopped, or reports the end of is_prefetching. */
+ * until the successor reports the end of is_prefetching, or is stopped and needs no
+ * replacement (sched/reconcile/kept.c). */
 #include <unistd.h>
 
 #include "base/backoff.h"

@@ -39,7 +39,7 @@ void reconciler_stop_alloc(struct reconciler *reconciler, const struct nm_alloc 
         reconciler->cap_stop = cap;
     }
     reconciler->stop[reconciler->n_stop++] =
-        (struct planned_stop){ alloc, status, reason, followup };
+        (struct planned_stop){ alloc, status, reason, followup, false };
 }
 
 bool sched_alloc_was_stopped_by_update(const struct nm_alloc *alloc)
@@ -617,6 +617,8 @@ static void group_stop_all(struct reconcile_group *group)
             reconciler_stop_alloc(group->reconciler, alloc->alloc, "", why, "");
         ctx_count_work(group->reconciler->context, WORK_VISIT);
     }
+    group_decide_kept_work(group, group->reconciler->n_stop, group->reconciler->n_place,
+                           false);
 }
 
 void reconcile_job(struct reconciler *reconciler, struct sched_context *context,

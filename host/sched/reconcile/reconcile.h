@@ -41,6 +41,7 @@ struct group_alloc {
 struct planned_stop {
     const struct nm_alloc *alloc;
     const char *client_status, *why, *followup;
+    bool awaits_successor; /* its predecessor keeps running (see kept.c) */
 };
 
 struct reconcile_placement {
@@ -146,6 +147,11 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
                                         const struct nm_task_group *tg,
                                         struct nm_alloc **ret);
 
+/* Returns true if an allocation on another node runs until the downloads of `alloc` have
+ * succeeded. */
+bool alloc_keeps_remote_work(const struct sched_context *context,
+                             const struct nm_alloc *alloc);
+
 /* ---- deployments, for system jobs, too --------------------------------------------- */
 enum alloc_health { ALLOC_HEALTH_UNKNOWN, ALLOC_HEALTHY, ALLOC_UNHEALTHY };
 enum alloc_health alloc_get_health(const struct nm_alloc *alloc);
@@ -216,6 +222,13 @@ int64_t
 alloc_unknown_since_ns(const struct nm_alloc *alloc); /* Unix nanoseconds; 0: never */
 /* Marks an unknown allocation RA_NOW if its replacement is due. */
 void group_replace_unknown(struct reconcile_group *group, struct group_alloc *alloc);
+
+/* ---- kept.c ------------------------------------------------------------------------ */
+/* Keeps the predecessors of the group's stopped allocations running if a replacement is
+ * wanted, and releases the others. The group's decisions begin at the given positions in
+ * the reconciler's lists. If `is_delayed`, a later evaluation lists the replacements. */
+void group_decide_kept_work(struct reconcile_group *group, size_t first_stop,
+                            size_t first_place, bool is_delayed);
 
 /* ---- reconcile_settled.c ----------------------------------------------------------- */
 /* Returns how a live allocation can be settled, apart from its node and its namesakes. */

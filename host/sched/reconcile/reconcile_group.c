@@ -313,7 +313,8 @@ placement_to_replace(const struct reconcile_group *group, const struct nm_alloc 
         prev->job->version != group->reconciler->job->version)
         placement.job = prev->job;
     else if ((group->reconciler->failed || group->reconciler->paused) &&
-             !group->reconciler->job->stable && alloc_never_took_over(prev))
+             !group->reconciler->job->stable &&
+             (prev->awaits_successor || alloc_never_took_over(prev)))
         placement.job = group_find_released_version(group->reconciler->context, group->tg,
                                                     group->order, NULL);
     placement.keeps_deployment = group_has_unpromoted_canaries(group);
@@ -659,11 +660,11 @@ static void alloc_stop_failed(struct reconcile_group *group, const struct nm_all
 }
 
 /* Returns true if the deployment has created the allocation, and an earlier evaluation
- * has stopped it before it was healthy. */
+ * has stopped it before it was healthy. Kept work needs a successor nevertheless. */
 static bool alloc_ended_unproven(const struct nm_alloc *alloc,
                                  const struct nm_deployment *deployment)
 {
-    return sched_alloc_server_terminal(alloc) &&
+    return sched_alloc_server_terminal(alloc) && !alloc->awaits_successor &&
            alloc->create_index >= deployment->create_index &&
            alloc_get_health(alloc) != ALLOC_HEALTHY;
 }
@@ -1057,6 +1058,7 @@ bool group_reconcile(struct reconcile_group *group)
     nm_list excess = { 0 };
     bool delayed = false, canaries, ready, quiet;
     size_t before, destroyed_before = reconciler->n_destroy;
+    size_t stopped_before = reconciler->n_stop;
     int64_t slots;
 
     assert(group->tg && !sched_job_stopped(reconciler->job));
@@ -1102,6 +1104,7 @@ bool group_reconcile(struct reconcile_group *group)
     group_migrate_allocs(group);
     group_rename_duplicates(group, &names, before, destroyed_before);
     group_await_namesakes(group, before, destroyed_before);
+    group_decide_kept_work(group, stopped_before, before, delayed);
     group_add_to_deployment(group);
     return quiet && group_is_healthy(group);
 }

@@ -68,6 +68,7 @@ static struct nm_alloc *alloc_copy_changes(const struct plan_writer *writer,
     stored->id = alloc->id;
     stored->desired_description = alloc->desired_description;
     stored->preempted_by_allocation = alloc->preempted_by_allocation;
+    stored->awaits_successor = alloc->awaits_successor;
     stored->modify_time = writer->now;
     if (!old || !nm_streq(old->client_status, alloc->client_status))
         stored->client_status = alloc->client_status;

@@ -1093,11 +1093,20 @@ def test_old_process_survives_a_failure_on_another_node():
         wait_for_running(name, 0)
         assert 'Killing' not in list_events(name, 0)
     submit('reverted', first, {})
-    submit('corrected', second, {})
-    server.call('DELETE', '/v1/job/stopped')
     wait_for_running('reverted', 3)
-    wait_for_running('corrected', 3)
+    # The other successors end, and their replacements find no node.
+    server.cli('node', 'drain', '-enable', '-force', '-detach', '-yes', second)
+    for name in 'corrected', 'stopped', 'drained':
+        server.until(lambda: not server.allocs(name, 'pending'), f'the end of the successors of {name}')
+        server.until(lambda: 'is degraded' in server.cli('job', 'status', name, NOMAD_CLI_SHOW_HINTS=''), f'the health of {name}')
+        wait_for_running(name, 0)
+        assert 'Killing' not in list_events(name, 0)
+    server.call('DELETE', '/v1/job/stopped')
     wait_for_running('stopped')
+    server.until(lambda: not server.get(f'/v1/node/{second}')['DrainStrategy'], 'the end of the drain')
+    server.cli('node', 'eligibility', '-enable', second)
+    submit('corrected', second, {})
+    wait_for_running('corrected', 3)
     server.cli('node', 'drain', '-enable', '-detach', '-yes', first)
     wait_for_running('drained')
 

@@ -59,6 +59,17 @@ static void node_purge(struct world *world, const char *id)
     world_advance(world, 2 * NM_SECOND);
 }
 
+static void node_drain_now(struct world *world, const char *id)
+{
+    struct nm_node_update_drain_request *drain = REQ(world, nm_node_update_drain_request);
+
+    drain->node_id = id;
+    drain->drain_strategy = NM_NEW(nm_arena_of(drain), nm_drain_strategy);
+    drain->drain_strategy->deadline.ns = -1;
+    world_call(world, RPC_node_update_drain, drain);
+    world_advance(world, 2 * NM_SECOND);
+}
+
 static void assert_awaited(struct world *world, const struct nm_alloc *old)
 {
     assert_true(nm_strings_has(&alloc_find_live(world)->awaited_allocations, old->id));
@@ -88,15 +99,10 @@ static void replacement_of_a_lost_successor_waits(void **state)
 {
     struct world *world = *state;
     const struct nm_alloc *first = job_run_with_slow_end(world, SERVICE, "");
-    struct nm_node_update_drain_request *drain = REQ(world, nm_node_update_drain_request);
 
     toy_new(world)->up = false;
     toy_new(world)->up = false;
-    drain->node_id = first->node_id;
-    drain->drain_strategy = NM_NEW(nm_arena_of(drain), nm_drain_strategy);
-    drain->drain_strategy->deadline.ns = -1;
-    world_call(world, RPC_node_update_drain, drain);
-    world_advance(world, 2 * NM_SECOND);
+    node_drain_now(world, first->node_id);
     assert_string_equal(alloc_find_live(world)->previous_allocation, first->id);
     node_purge(world, alloc_find_live(world)->node_id);
     assert_awaited(world, first);
@@ -250,6 +256,191 @@ static void postponed_stop_survives_a_lost_successor_and_a_collection(void **sta
     assert_null(store_alloc(world->server->store, lost->id));
 }
 
+static bool alloc_is_kept(struct world *world, const struct nm_alloc *alloc)
+{
+    return store_alloc(world->server->store, alloc->id)->awaits_successor;
+}
+
+/* Returns an allocation that is kept for a successor on the only node of its class. */
+static const struct nm_alloc *job_run_until_kept(struct world *world, const char *update)
+{
+    const struct nm_alloc *first;
+
+    toy_new_in_class(world, "old");
+    job_run(world, SERVICE, IN_CLASS("old"));
+    first = alloc_find_live(world);
+    world->toy[0].up = false;
+    toy_new_in_class(world, "new")->up = false;
+    job_run(world, SERVICE, update);
+    assert_true(alloc_is_kept(world, first));
+    return first;
+}
+
+static void assert_kept_until_a_new_node_is_prepared(struct world *world,
+                                                     const struct nm_alloc *first)
+{
+    struct toy *toy;
+
+    assert_true(alloc_is_kept(world, first));
+    world_call(world, RPC_system_gc, REQ(world, nm_generic_request));
+    world_advance(world, NM_MINUTE);
+    assert_true(alloc_is_kept(world, first));
+    toy = toy_new_in_class(world, "new");
+    toy->up = false;
+    world_advance(world, 2 * NM_SECOND);
+    assert_true(alloc_is_kept(world, first));
+    toy->up = true;
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
+}
+
+static void kept_work_survives_a_lost_successor_without_another_node(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    node_purge(world, world->toy[1].id);
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_survives_a_delayed_replacement(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(
+        world, IN_CLASS("new") "\"Disconnect\":{\"StopOnClientAfter\":20000000000},");
+
+    node_purge(world, world->toy[1].id);
+    toy_new(world); /* causes another evaluation during the delay */
+    job_run(world, SERVICE,
+            IN_CLASS("new") "\"Disconnect\":{\"StopOnClientAfter\":21000000000},");
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_survives_a_drained_successor(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    node_drain_now(world, world->toy[1].id);
+    world->toy[1].up = true;
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_survives_a_preempted_successor(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+    const struct nm_alloc *victim = alloc_find_live(world);
+
+    job_submit(world,
+               job_from_json(world,
+                             "{\"Type\":\"system\",\"ID\":\"urgent\",\"Priority\":90,"
+                             "\"Datacenters\":[\"dc1\"],\"TaskGroups\":[{\"Name\":\"g\","
+                             "\"Constraints\":[{\"LTarget\":\"${node.class}\","
+                             "\"Operand\":\"=\",\"RTarget\":\"new\"}],"
+                             "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\","
+                             "\"Resources\":{\"CPU\":3950}}]}]}"));
+    world_advance(world, 2 * NM_SECOND);
+    assert_string_equal(store_alloc(world->server->store, victim->id)->desired_status,
+                        "evict");
+    assert_true(alloc_is_kept(world, first));
+    job_stop(world, "j");
+    assert_false(alloc_is_kept(world, first));
+}
+
+static const struct nm_alloc *job_run_until_successor_is_lost(struct world *world)
+{
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    node_purge(world, world->toy[1].id);
+    assert_true(alloc_is_kept(world, first));
+    return first;
+}
+
+static void kept_work_without_a_successor_ends_with_its_group(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+    struct nm_job *job = job_new_service(world, "j", 1, "a", "null");
+
+    NM_AT(nm_task_group, job->task_groups, 0)->name = "renamed";
+    job_submit(world, job);
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
+}
+
+static void kept_work_without_a_successor_ends_with_a_lower_count(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+
+    job_run(world, SERVICE, IN_CLASS("new") "\"Count\":0,");
+    assert_false(alloc_is_kept(world, first));
+}
+
+static void
+kept_work_without_a_successor_ends_for_an_update_without_prefetch(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+
+    job_run(world, SERVICE, "\"Update\":{\"Prefetch\":false},");
+    assert_non_null(alloc_find_live(world));
+    assert_false(alloc_is_kept(world, first));
+}
+
+/* The kept allocation fills its node and the quota. */
+static void failed_update_without_a_successor_returns_to_the_stable_version(void **state)
+{
+    static const char quota[] = "{\"Name\":\"q\",\"Limits\":[{\"Region\":\"global\","
+                                "\"RegionLimit\":{\"CPU\":3000}}]}";
+    struct world *world = *state;
+    struct nm_quota_upsert_request *limit = REQ(world, nm_quota_upsert_request);
+    struct nm_namespace_upsert_request *assign = REQ(world, nm_namespace_upsert_request);
+    struct nm_quota_spec *spec = NM_NEW(nm_arena_of(limit), nm_quota_spec);
+    struct nm_namespace *ns = NM_NEW(nm_arena_of(assign), nm_namespace);
+    const struct nm_alloc *first = NULL, *next;
+    struct nm_error error = { 0 };
+
+    assert_int_equal(nm_json_decode(&nm_quota_spec_schema, spec, quota, strlen(quota),
+                                    NM_JSON_FULL, nm_arena_of(limit), &error),
+                     0);
+    nm_list_push(nm_arena_of(limit), &limit->quotas, spec);
+    world_call(world, RPC_quota_upsert, limit);
+    ns->name = "default";
+    ns->quota = "q";
+    nm_list_push(nm_arena_of(assign), &assign->namespaces, ns);
+    world_call(world, RPC_namespace_upsert, assign);
+    for (int version = 0; version < 2; version++) {
+        struct nm_job *job = job_new_service(world, "j", 1, version ? "new" : "old",
+                                             "{\"MaxParallel\":1}");
+        struct nm_task_group *group = job->task_groups.v[0];
+        struct nm_constraint *class = NM_NEW(nm_arena_of(job), nm_constraint);
+
+        class->l_target = "${node.class}";
+        class->operand = "=";
+        class->r_target = version ? "new" : "old";
+        nm_list_push(nm_arena_of(job), &group->constraints, class);
+        NM_AT(nm_task, group->tasks, 0)->resources->cpu = 3000;
+        toy_new_in_class(world, class->r_target)->up = !version;
+        job_submit(world, job);
+        world_advance(world, 2 * NM_SECOND);
+        world->toy[0].up = false;
+        first = first ? first : alloc_find_live(world);
+    }
+    node_purge(world, world->toy[1].id);
+    assert_null(alloc_find_live(world));
+    world_advance(world, 11 * NM_MINUTE);
+    assert_string_equal(job_latest_deployment(world, "j")->status, "failed");
+    next = alloc_find_live(world);
+    assert_non_null(next);
+    assert_int_equal(next->job->version, 0);
+    assert_true(alloc_is_kept(world, first));
+    world->toy[0].up = true;
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
+}
+
 static bool alloc_must_migrate(struct world *world, const char *id)
 {
     const struct nm_alloc *alloc = store_alloc(world->server->store, id);
@@ -321,6 +512,14 @@ int main(void)
         WORLD_TEST(item_with_an_unreported_start_counts_for_max_running),
         WORLD_TEST(collected_instance_with_an_unreported_start_is_awaited),
         WORLD_TEST(postponed_stop_survives_a_lost_successor_and_a_collection),
+        WORLD_TEST(kept_work_survives_a_lost_successor_without_another_node),
+        WORLD_TEST(kept_work_survives_a_delayed_replacement),
+        WORLD_TEST(kept_work_survives_a_drained_successor),
+        WORLD_TEST(kept_work_survives_a_preempted_successor),
+        WORLD_TEST(kept_work_without_a_successor_ends_with_a_lower_count),
+        WORLD_TEST(kept_work_without_a_successor_ends_for_an_update_without_prefetch),
+        WORLD_TEST(failed_update_without_a_successor_returns_to_the_stable_version),
+        WORLD_TEST(kept_work_without_a_successor_ends_with_its_group),
         WORLD_TEST(kept_batch_work_runs_until_the_deadline_of_a_drain),
         WORLD_TEST(job_that_arrives_with_an_update_does_not_wait_for_its_end),
     };
