@@ -368,6 +368,14 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
         if (value_is_known(task, env, arena, nm_value_str(arena, paths.v[i])) &&
             !hook_path(task, env, arena, paths.v[i], true, reterr))
             return reterr->code;
+    for (uint32_t i = 0; i < task->task->templates.n; i++) {
+        const struct nm_template *template = task->task->templates.v[i];
+        const char *source = nm_s(template->source_path);
+
+        if (value_is_known(task, env, arena, nm_value_str(arena, source)) &&
+            template_source_check(task, env, template, reterr) < 0)
+            return reterr->code;
+    }
     return 0;
 }
 

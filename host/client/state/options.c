@@ -79,6 +79,11 @@ bool client_allows_outer_volumes(const struct client *client, const char *namesp
     return option_allows_namespace(client, "outer_volumes.namespaces", namespace);
 }
 
+bool client_allows_shared_templates(const struct client *client, const char *namespace)
+{
+    return option_allows_namespace(client, "shared_templates.namespaces", namespace);
+}
+
 bool client_allows_catalog_token(const struct client *client, const char *catalog,
                                  const char *namespace)
 {

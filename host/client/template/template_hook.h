@@ -166,6 +166,10 @@ int template_read_alloc_file(struct task_runner *task, const char *rel,
 /* Reads the current content of a file whose path is from the job. */
 int template_read_file(struct task_templates *templates, const char *path,
                        struct nm_buf *out, struct nm_error *reterr);
+/* Fails if other tasks can write the source of a template, and the client does not allow
+ * this. */
+int template_source_check(struct task_runner *task, const struct task_env *env,
+                          const struct nm_template *template, struct nm_error *reterr);
 /* Reads the saved text of a template's source, or its file if no text is saved. Before a
  * start of the task, an event reports a changed file. With `rereads_shared`, such a file
  * is read instead if other tasks can have generated it. */

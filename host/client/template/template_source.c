@@ -5,7 +5,8 @@
  * folder. A template can also replace its source with its output. So the client reads a
  * source only once, before the first start of the task, and saves it in the journal. Only
  * a download replaces the saved text, before any task can see the downloaded files. The
- * exception is a source in alloc/, which other tasks of the group can generate.
+ * exception is a source in alloc/, which other tasks of the group can generate. A
+ * hardened client refuses such a source, unless the operator allows it.
  *
  * A record has the path of the source, a null byte, and the text. Files of secrets/ must
  * not stay on a disk: their record has a digest instead, and private/ has a copy. A file
@@ -233,12 +234,33 @@ static bool source_has_changed(const struct saved_source *source, struct nm_buf 
            memcmp(nm_buf_cstr(&current), nm_buf_cstr(text), text->n) != 0;
 }
 
-static bool source_is_shared(const struct saved_source *source)
+static bool source_is_shared(const struct alloc_runner *alloc, const char *rel)
 {
-    const struct alloc_runner *alloc = source->task->alloc;
+    return alloc->tasks_n > 1 && nm_has_prefix(rel + strlen(alloc->id), "/alloc/");
+}
 
-    return alloc->tasks_n > 1 &&
-           nm_has_prefix(source->rel + strlen(alloc->id), "/alloc/");
+static bool alloc_can_share_sources(const struct alloc_runner *alloc)
+{
+    return client_allows_shared_templates(alloc->client, alloc->alloc->namespace);
+}
+
+int template_source_check(struct task_runner *task, const struct task_env *env,
+                          const struct nm_template *template, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *rel;
+
+    if (!nm_empty(template->embedded_tmpl) || alloc_can_share_sources(task->alloc))
+        return 0;
+    rel = hook_path(task, env, arena, nm_s(template->source_path),
+                    !task->alloc->client->o.template_any_file, NM_UNREAD);
+    if (!rel || !source_is_shared(task->alloc, rel))
+        return 0;
+    return nm_fail(reterr, NM_EINVALID,
+                   "other tasks can write the source '%.200s' and so read the secrets of "
+                   "this task: use data, or a file in local/, or list the namespace in "
+                   "the client's option \"shared_templates.namespaces\"",
+                   template->source_path);
 }
 
 int template_source_read(struct task_templates *templates,
@@ -251,8 +273,12 @@ int template_source_read(struct task_templates *templates,
     struct saved_source source;
     int code = source_load(templates->task, template, arena, &source);
 
-    if (code == -ENOENT)
+    if (code == -ENOENT) {
+        code = template_source_check(templates->task, templates->env, template, reterr);
+        if (code < 0)
+            return code;
         return template_read_file(templates, template->source_path, out, reterr);
+    }
     if (code < 0)
         return nm_fail(reterr, code, "cannot read the saved text of '%s': %s",
                        template->source_path, nm_code_text(code));
@@ -268,7 +294,8 @@ int template_source_read(struct task_templates *templates,
     if (!templates->first || nm_streq(source.rel, file->rel) ||
         !source_has_changed(&source, out))
         return 0;
-    if (templates->rereads_shared && source_is_shared(&source)) {
+    if (templates->rereads_shared && source_is_shared(source.task->alloc, source.rel) &&
+        alloc_can_share_sources(source.task->alloc)) {
         statedb_put(templates->task->alloc->client->db, source.name, NULL, 0);
         nm_buf_clear(out);
         return template_read_file(templates, template->source_path, out, reterr);

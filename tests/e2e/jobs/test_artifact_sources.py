@@ -305,7 +305,7 @@ def test_agent_restart_keeps_the_text_of_templates():
 @pytest.mark.parametrize('render_templates', ['true', 'false'])
 def test_other_tasks_generate_sources(render_templates):
     """With render_templates and after a reboot, the client reads a source in alloc/ again."""
-    agent = Agent().start()
+    agent = Agent(config='client {\n options = { "shared_templates.namespaces" = "default" }\n}').start()
     job_submit(agent, 'j', shell('trap exit INT; echo read=$(cat /local/output) of $(cat /alloc/source); sleep 600 & wait'), kind='service',
                task=f'restart {{\nrender_templates = {render_templates}\n}}\n'
                'template {\nsource = "../alloc/source"\ndestination = "local/output"\n}\n',
@@ -351,7 +351,7 @@ def test_refresh_of_a_repository():
     def artifact(destination):
         return f'artifact {{\nsource = "git::{url}/.git"\ndestination = "{destination}"\nrefresh = "restart"\n}}\n'
 
-    agent = Agent().start()
+    agent = Agent(config='client {\n options = { "shared_templates.namespaces" = "default" }\n}').start()
     work = agent.dir / 'work'
     work.mkdir()
     git_run(work, 'init', '-q')

@@ -118,7 +118,7 @@ def test_private_files_are_served():
 
 def test_templates_and_results_read_private_files():
     """A template reads a private source, an existing file of a template with `once` stays, and a private result is passed on."""
-    agent = Agent().start()
+    agent = Agent(config='client {\n options = { "shared_templates.namespaces" = "default" }\n}').start()
     agent.cli('var', 'put', 'nomad/jobs/templates', 'word=first')
     alloc = job_start(agent, 'templates', 'cat /local/copy', group='''
     task "prepare" {

@@ -561,6 +561,57 @@ static void volume_of_another_namespace_is_refused(void **state)
     UNTIL(world, fake_started);
 }
 
+/* Another task can write a source in alloc/, and so use the rights of its template. */
+static void hardened_client_refuses_shared_sources(void **state)
+{
+    static const struct {
+        const char *hardened, *namespaces, *source;
+        bool has_sibling, is_refused;
+    } cases[] = {
+        { "true", "other", "../alloc/source", true, true },
+        { "true", "", "${NOMAD_ALLOC_DIR}/source", true, true },
+        { "true", "", "local/../../alloc/./source", true, true },
+        { "true", "", "source", true, false },
+        { "true", "", "../alloc/source", false, false },
+        { "true", "default", "../alloc/source", true, false },
+        { "false", "", "../alloc/source", true, false },
+    };
+    static const char *const folders[] = { "", "alloc", "t" };
+    const char *keys[] = { "driver.hardened", "shared_templates.namespaces" };
+    struct world *world = *state;
+
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        const char *values[] = { cases[i].hardened, cases[i].namespaces };
+        _cleanup_free_ char *id = nm_asprintf("11111111-0000-4000-8000-%012zu", i);
+        _cleanup_free_ char *group = nm_asprintf(
+            "{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\","
+            "\"Config\":{},\"RestartPolicy\":{\"Mode\":\"fail\"},\"Templates\":["
+            "{\"SourcePath\":\"%s\",\"DestPath\":\"local/a\"}]}%s]}",
+            cases[i].source,
+            cases[i].has_sibling ? ",{\"Name\":\"u\",\"Driver\":\"fake\",\"Config\":{}}"
+                                 : "");
+        char path[PATH_MAX];
+
+        world->options = (nomad_map){ 2, keys, values };
+        world_start_client(world);
+        for (size_t k = 0; k < NM_COUNT(folders); k++) {
+            snprintf(path, sizeof path, "%s/%s/%s", world->launcher.root, id, folders[k]);
+            assert_int_equal(mkdir(path, 0755), 0);
+            strcat(path, "/source");
+            assert_int_equal(mknod(path, S_IFREG | 0644, 0), 0);
+        }
+        world_put_alloc(world, alloc_new(id, "batch", group));
+        UNTIL(world, alloc_has_status(world, id, "failed") ||
+                         events_contain(world, id, "Task started"));
+        assert_int_equal(events_contain(world, id, keys[1]), cases[i].is_refused);
+        assert_int_equal(events_contain(world, id, "Task started"), !cases[i].is_refused);
+        world_remove_alloc(world, id);
+        UNTIL(world, !nm_map_get(world->client->allocs, id));
+        world_stop_client(world, true);
+        world->options = (nomad_map){ 0 };
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -569,6 +620,7 @@ int main(void)
         WORLD_TEST(templates_cannot_use_dangerous_functions),
         WORLD_TEST(null_bytes_count_as_source_text),
         WORLD_TEST(saved_sources_are_limited_and_removed),
+        WORLD_TEST(hardened_client_refuses_shared_sources),
         WORLD_TEST(null_bytes_count_for_all_tasks),
         WORLD_TEST(folder_private_is_refused),
         WORLD_TEST(templates_of_an_allocation_share_limits),
