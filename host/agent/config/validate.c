@@ -444,7 +444,7 @@ int agent_validate(int n, char **paths, bool strict)
             s = diag_format_unknown_keys(&diags, i, arena);
         else if (diag->severity == HCL_ERROR)
             s = config_format_error(diag, arena);
-        else if (!strcmp(diag->summary, HCL_IGNORED_KEY))
+        else
             fprintf(stderr, "WARNING: %s:%d: %s\n", nm_s(diag->range.file),
                     diag->range.start.line, nm_s(diag->detail));
         if (s)

@@ -256,18 +256,45 @@ static void config_read_keyring(struct hcl_run *run, const struct hcl_node *map,
     config_read_object(run, &nm_agent_keyring_schema, block, map, label->in->path);
 }
 
+/* Returns the label of a plugin block without the optional prefix of a driver. */
+static const char *plugin_label_strip_driver(const char *label)
+{
+    if (nm_has_prefix(label, "nomad-driver-"))
+        return label + strlen("nomad-driver-");
+    return nm_has_prefix(label, "driver-") ? label + strlen("driver-") : label;
+}
+
+/* Warns if the last plugin block names the driver of an earlier one by another label. */
+static void config_report_driver_alias(struct hcl_run *run, const struct hcl_node *node,
+                                       const nm_list *plugins)
+{
+    for (uint32_t i = 0; i + 1 < plugins->n; i++) {
+        const struct nm_agent_plugin *earlier = plugins->v[i];
+
+        if (earlier->config && nm_streq(plugin_label_strip_driver(earlier->name),
+                                        plugin_label_strip_driver(node->key)))
+            hcl_warn(run, node->key_range, "Settings are replaced",
+                     "The driver ignores the earlier block plugin \"%s\", because "
+                     "plugin \"%s\" replaces it. Put all settings into one block.",
+                     earlier->name, node->key);
+    }
+}
+
 /* Applies the blocks that have the key of `node` as their label. */
 static void config_read_labeled_blocks(struct hcl_run *run, const struct hcl_node *node,
                                        const struct config_destination *in)
 {
     struct keyring_label label = { in, node->key };
     struct config_destination one = { in->field, in->path, NULL, NULL };
+    uint32_t earlier_count = in->list->n;
 
     if (in->field->sub == &nm_agent_keyring_schema) {
         node_for_each_map(run, node, config_read_keyring, &label);
         return;
     }
     one.obj = agent_object_get(in->field, in->list, node->key, run->arena);
+    if (in->field->sub == &nm_agent_plugin_schema && in->list->n > earlier_count)
+        config_report_driver_alias(run, node, in->list);
     node_for_each_map(run, node, config_read_block, &one);
 }
 
@@ -300,6 +327,52 @@ static void config_read_any(struct hcl_run *run, const struct hcl_node *node,
     if (node->type == NM_LIST && node->n == 1 && node->items[0]->type == NM_MAP)
         value = node->items[0]->value;
     *p = nm_value_copy(run->arena, value);
+}
+
+/* Returns the map of a value that is a map or a single block, otherwise NULL. */
+static const struct nm_value *value_get_block(const struct nm_value *value)
+{
+    if (value && value->type == NM_LIST && value->n == 1)
+        value = value->v[0];
+    return value && value->type == NM_MAP ? value : NULL;
+}
+
+/* Appends the paths of the keys that `earlier` has and `later` lacks. */
+static void settings_list_lost(const struct nm_value *earlier,
+                               const struct nm_value *later, const char *prefix,
+                               struct nm_buf *out)
+{
+    earlier = value_get_block(earlier);
+    later = value_get_block(later);
+    for (size_t i = 0; earlier && later && i < earlier->n; i++) {
+        const struct nm_value *kept = nm_value_get(later, earlier->k[i]);
+        _cleanup_free_ char *inner = nm_asprintf("%s%s.", prefix, earlier->k[i]);
+
+        if (kept)
+            settings_list_lost(earlier->v[i], kept, inner, out);
+        else
+            nm_buf_printf(out, "%s%s%s", out->n ? ", " : "", prefix, earlier->k[i]);
+    }
+}
+
+/* Reads the block `config` of a plugin. As in Nomad, it replaces the whole earlier block,
+ * unless it is empty. A lost setting causes a warning, because it can be a restriction.
+ */
+static void config_read_plugin_settings(struct hcl_run *run, const struct hcl_node *node,
+                                        struct nm_agent_plugin *plugin)
+{
+    _cleanup_(nm_buf_done) struct nm_buf lost = { 0 };
+    const struct nm_value *later = value_get_block(node->value);
+
+    if (plugin->config && later && !later->n)
+        return;
+    settings_list_lost(plugin->config, later, "", &lost);
+    if (lost.n)
+        hcl_warn(run, node->key_range, "Settings are replaced",
+                 "This block replaces the earlier config of plugin \"%s\", so these "
+                 "settings have no effect: %s. Put all settings into one block.",
+                 plugin->name, nm_buf_cstr(&lost));
+    config_read_any(run, node, &plugin->config);
 }
 
 /* Fields without NM_C_PTR for which false or 0 differs from a missing key. */
@@ -366,7 +439,10 @@ static void config_read_field(struct hcl_run *run, const struct nomad_schema *sc
         config_read_strings_map(run, field, node, p);
         break;
     case NM_K_ANY:
-        config_read_any(run, node, p);
+        if (schema == &nm_agent_plugin_schema)
+            config_read_plugin_settings(run, node, obj);
+        else
+            config_read_any(run, node, p);
         break;
     case NM_K_STRING: {
         const char *t = node_to_text(run, node, false);

@@ -59,6 +59,15 @@ def test_mode_of_audit_log_without_quotes():
     agent.close()
 
 
+def test_later_file_replaces_settings_of_a_plugin():
+    agent = Agent()
+    first, second = agent.dir / '1.hcl', agent.dir / '2.hcl'
+    first.write_text('data_dir = "/a"\n' + SERVER + 'plugin "docker" {\n config { allow_caps = [] }\n}\n')
+    second.write_text('plugin "docker" {\n config { extra_labels = ["job_name"] }\n}\n')
+    check_contains(agent.cli('config', 'validate', str(first), str(second)), '2.hcl:2: ', 'have no effect: allow_caps.')
+    agent.close()
+
+
 def test_settings_that_cannot_be_zero():
     agent = Agent()
     path = agent.etc / 'zero.hcl'

@@ -593,6 +593,33 @@ static void manual_matches_the_tables(void **state)
     nm_buf_done(&have);
 }
 
+static void lost_plugin_settings_cause_warnings(void **state)
+{
+    static const char *const harmless[] = {
+        "plugin \"docker\" { config { caps = [\"a\"]\n gc { image = true } } }",
+        "plugin \"docker\" { config { caps = []\n gc { image = false\n b = 1 } } }",
+        "plugin \"podman\" { config { other = 1 } }",
+        "plugin \"docker\" { config {} }",
+    };
+    struct world *world = *state;
+    const struct nm_agent_plugin *docker;
+
+    for (size_t i = 0; i < NM_COUNT(harmless); i++)
+        assert_int_equal(config_merge(world, "1.hcl", harmless[i]), 0);
+    assert_int_equal(world->diags.n, 0);
+    docker = world->cfg->plugin.v[0];
+    assert_non_null(nm_value_get(docker->config, "caps"));
+    assert_int_equal(
+        config_merge(world, "2.hcl", "plugin \"docker\" { config { gc { b = 2 } } }"), 0);
+    assert_non_null(strstr(single_diag_text(world), "plugin \"docker\""));
+    assert_non_null(strstr(single_diag_text(world), ": caps, gc.image."));
+    assert_null(nm_value_get(docker->config, "caps"));
+    world->diags.n = 0;
+    assert_int_equal(config_merge(world, "3.hcl", "plugin \"nomad-driver-podman\" {}"),
+                     0);
+    assert_non_null(strstr(single_diag_text(world), "earlier block plugin \"podman\""));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -624,6 +651,8 @@ int main(void)
                                         config_tear_down),
         cmocka_unit_test_setup_teardown(false_and_zero_replace_defaults, config_set_up,
                                         config_tear_down),
+        cmocka_unit_test_setup_teardown(lost_plugin_settings_cause_warnings,
+                                        config_set_up, config_tear_down),
         cmocka_unit_test(manual_matches_the_tables),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
