@@ -58,9 +58,9 @@ static const char *state_sign(struct endpoint_call *call,
 static const char *state_new(struct endpoint_call *call,
                              const struct nomad_auth_request *request)
 {
-    const char *head = nm_arena_printf(
-        call->arena, STATE_PREFIX "%016llx_%s",
-        (unsigned long long)endpoint_now(call) + OPEN_FOR, endpoint_new_uuid(call));
+    const char *head = nm_arena_printf(call->arena, STATE_PREFIX "%016llx_%s",
+                                       (unsigned long long)endpoint_now(call) + OPEN_FOR,
+                                       endpoint_new_uuid(call));
 
     return state_sign(call, request, head);
 }
@@ -151,7 +151,8 @@ static bool redirect_url_is_allowed(const nomad_strings *allowed, const char *ur
             (path && its && host == other && !strcmp(path, its)))
             return true;
     }
-    return !allowed->n;
+    /* Without a list, the code must stay on the machine of the user. */
+    return !allowed->n && path && *path == '/';
 }
 
 static void oidc_on_auth_url(struct endpoint_call *call,
@@ -169,8 +170,11 @@ static void oidc_on_auth_url(struct endpoint_call *call,
         endpoint_fail_http(
             call, 500,
             "failed to generate auth URL: Provider.AuthURL: "
-            "Provider.validRedirect: redirect URI %s: unauthorized redirect_uri",
-            input->redirect_uri);
+            "Provider.validRedirect: redirect URI %s: unauthorized redirect_uri%s",
+            input->redirect_uri,
+            method->config->allowed_redirect_ur_is.n
+                ? ""
+                : "; add it to AllowedRedirectURIs of the auth method");
     } else {
         response->auth_url = nm_arena_str(call->arena, result->url);
         endpoint_reply(call);

@@ -422,6 +422,27 @@ static void unfinished_selector_creates_no_token(void **state)
     }
 }
 
+static void method_without_redirect_uris_allows_only_loopback(void **state)
+{
+    static const char *const refused[] = { "https://evil.example/",
+                                           "http://localhost.evil.example/",
+                                           "http://localhost:1@evil.example/" };
+    struct world *world = *state;
+
+    login_start(world, 0);
+    for (size_t i = 0; i < NM_COUNT(refused); i++) {
+        struct nm_acl_oidc_auth_url_request *request =
+            REQ(world, nm_acl_oidc_auth_url_request);
+
+        request->auth_method_name = "sso";
+        request->redirect_uri = refused[i];
+        request->client_nonce = "n";
+        world_send(world, RPC_acl_oidc_auth_url, request);
+        provider_answer(world);
+        assert_refusal(world, "AllowedRedirectURIs");
+    }
+}
+
 #define LOGIN_TEST(test)                                                                 \
     cmocka_unit_test_setup_teardown(test, login_world_new, world_free)
 
@@ -433,6 +454,7 @@ int main(void)
         LOGIN_TEST(false_codes_leave_requests_for_others),
         LOGIN_TEST(flood_does_not_block_another_address),
         LOGIN_TEST(state_is_valid_only_for_its_login),
+        LOGIN_TEST(method_without_redirect_uris_allows_only_loopback),
         LOGIN_TEST(long_code_is_not_sent_to_the_provider),
         LOGIN_TEST(wrong_discovery_document_fails_waiting_logins),
         LOGIN_TEST(flood_leaves_calls_for_other_addresses_and_types),
