@@ -32,6 +32,10 @@ enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 #define UNPROCESSED_MAX (128u << 20)
 /* Interval for pinging the peer: TCP does not report a peer that has disappeared. */
 #define PING_EVERY (30 * NM_SECOND)
+/* Pings that get an answer in one read. Each answer needs a system call. */
+#define PING_ANSWERS_MAX 100
+/* After this many frames, the session reads no more in the same loop iteration. */
+#define BATCH_FRAMES_MAX 1024
 
 struct yamux_stream {
     struct yamux *yamux;
@@ -74,6 +78,9 @@ struct yamux {
     int64_t ping_every;
     int64_t input_ns; /* monotonic time of the last input */
     bool ping_out;
+    size_t ping_count;        /* pings of the other side in the current read */
+    size_t batch_frame_count; /* frames since reading was last paused */
+    struct nm_timer resume;
     int err;
 };
 
@@ -480,10 +487,12 @@ static struct yamux_stream *yamux_accept_stream(struct yamux *yamux, uint32_t id
 
 static void yamux_on_ping_frame(struct yamux *yamux, int flags, uint32_t value)
 {
-    if (flags & F_SYN)
-        yamux_send_frame(yamux, T_PING, F_ACK, 0, value, NULL);
-    else if (value == yamux->ping_id)
+    if (flags & F_SYN) {
+        if (yamux->ping_count++ < PING_ANSWERS_MAX)
+            yamux_send_frame(yamux, T_PING, F_ACK, 0, value, NULL);
+    } else if (value == yamux->ping_id) {
         yamux->ping_out = false;
+    }
 }
 
 /* Processes one whole frame. Returns false if it violates the protocol. */
@@ -532,6 +541,7 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
     size_t at = 0;
 
     yamux->input_ns = env_mono(net_loop_env(yamux->loop));
+    yamux->ping_count = 0;
     while (!yamux->closing && in->n - at >= HEADER) {
         const uint8_t *h = in->p + at;
         uint32_t body = h[1] == T_DATA ? yamux_get_u32(h + 8) : 0;
@@ -543,6 +553,7 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
         if (in->n - at < HEADER + (size_t)body)
             break;
         at += HEADER + body;
+        yamux->batch_frame_count++;
         if (!yamux_on_frame(yamux, h, h + HEADER))
             yamux_close(yamux);
     }
@@ -550,10 +561,24 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
 }
 
 /* ---- sessions ---------------------------------------------------------------------- */
+static void yamux_on_resume_timer(void *arg)
+{
+    struct yamux *yamux = arg;
+
+    net_pause(yamux->conn, false);
+}
+
 static void yamux_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
-    (void)conn;
-    yamux_input(arg, in);
+    struct yamux *yamux = arg;
+
+    yamux_input(yamux, in);
+    if (yamux->batch_frame_count < BATCH_FRAMES_MAX)
+        return;
+    /* libuv reads up to 32 times before it serves the next connection. */
+    yamux->batch_frame_count = 0;
+    net_pause(conn, true);
+    env_timer(net_loop_env(yamux->loop), &yamux->resume, 0, yamux_on_resume_timer, yamux);
 }
 
 static void yamux_on_drain(struct net_conn *conn, void *arg)
@@ -586,6 +611,7 @@ static void yamux_on_closed(struct net_conn *conn, int err, void *arg)
     (void)conn;
     yamux->closing = true;
     env_timer_cancel(net_loop_env(yamux->loop), &yamux->ping);
+    env_timer_cancel(net_loop_env(yamux->loop), &yamux->resume);
     while ((stream = yamux->streams) != NULL) { /* the callback may end other streams */
         stream->busy = true;
         stream->reset = stream->remote_ended = true;

@@ -485,11 +485,47 @@ static void small_machine_keeps_less_input_of_streams(void **state)
     session_close(&session);
 }
 
+static void flood_of_frames_leaves_time_for_others(void **state)
+{
+    static const struct yamux_ops ops = { reader_on_open, reader_on_close };
+    static const uint8_t ping[12] = { 0, 2, 0, 1 };
+    static const uint8_t syn[12] = { 0, 1, 0, 1, 0, 0, 0, 1 };
+    _cleanup_(nm_buf_done) struct nm_buf flood = { 0 };
+    struct net_loop *loop = net_loop_new();
+    struct reader reader = { 0 };
+    struct net_conn *conn;
+    size_t answer_count = 0;
+    uint8_t frame[12];
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    conn = net_open_fd(loop, fds[0]);
+    yamux_new(loop, conn, false, &ops, &reader);
+    while (flood.n < 100000) /* more than one read */
+        nm_buf_put(&flood, ping, sizeof ping);
+    nm_buf_put(&flood, syn, sizeof syn);
+    assert_int_equal(send(fds[1], flood.p, flood.n, MSG_DONTWAIT), flood.n);
+    net_loop_run_once(loop);
+    assert_null(reader.stream);
+    while (!reader.stream)
+        net_loop_run_once(loop);
+    while (recv(fds[1], frame, sizeof frame, MSG_DONTWAIT) > 0)
+        answer_count++;
+    /* Each of the two reads gets at most 100 answers. */
+    assert_in_range(answer_count + net_backlog(conn) / sizeof frame, 100, 200);
+    close(fds[1]);
+    while (!reader.closed_count)
+        net_loop_run_once(loop);
+    net_loop_free(loop);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ended_stream_keeps_no_uncounted_memory),
         cmocka_unit_test(callback_can_reset_all_streams),
+        cmocka_unit_test(flood_of_frames_leaves_time_for_others),
         cmocka_unit_test(unsolicited_ping_answers_are_ignored),
         cmocka_unit_test(paused_stream_receives_one_window),
         cmocka_unit_test(reset_frees_an_ended_stream_with_unsent_data),
