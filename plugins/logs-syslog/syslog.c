@@ -7,7 +7,10 @@
  *   unix       as the C library writes to /dev/log, which journald supports, too
  *
  * The protocol has no acknowledgments: lines that a server has received but not written
- * when it stops are lost. */
+ * when it stops are lost.
+ *
+ * No message exceeds max_bytes. Rsyslog takes the bytes after its limit, 8096 by default,
+ * for a new message, whose header the task would choose. */
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -21,6 +24,8 @@
 
 #define TIMEOUT_S 10 /* timeout in seconds */
 #define HEADER 1024
+#define HEADER_FIXED_BYTES 48 /* priority, time, delimiters and the final newline */
+#define TEXT_BYTES_MIN 64     /* space that each header leaves in a message */
 
 struct syslog_settings {
     const char *address, *facility, *tag;
@@ -36,9 +41,9 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct syslog_settings, tag, .dflt = "\"{job}.{task}\"",
                 .doc = "Program name. It can contain values of the task: {namespace}, "
                        "{group}, {alloc_id}, {meta.KEY}."),
-    NOMAD_FIELD(struct syslog_settings, max_bytes, .dflt = "8192",
-                .doc =
-                    "Largest size of a message, 480 to 60000. Longer lines are split."),
+    NOMAD_FIELD(struct syslog_settings, max_bytes, .dflt = "8000",
+                .doc = "Largest size of a message with its header, 480 to 60000. Longer "
+                       "lines are split. Keep it below the limit of the server."),
     CHANNEL_TLS_FIELDS(struct syslog_settings, tls),
 };
 static const struct nomad_schema settings_schema =
@@ -129,11 +134,11 @@ static int tag_check(struct nomad_instance *in, const char *pattern)
     return 0;
 }
 
-/* Appends a quoted value (RFC 5424, 6.3.3). */
+/* Appends a quoted value (RFC 5424, 6.3.3). Shortens or omits it if it does not fit. */
 static size_t header_add_value(char *to, size_t n, size_t size, const char *name,
                                const char *value)
 {
-    if (!*value)
+    if (!*value || n + strlen(name) + 8 > size)
         return n;
     n += (size_t)snprintf(to + n, size - n, " %s=\"", name);
     for (; *value && n + 4 < size; value++) {
@@ -171,6 +176,7 @@ static int syslog_init(struct nomad_instance *in)
 struct syslog_headers {
     char tag[64], host[256], alloc[16];
     char data[HEADER]; /* structured data */
+    size_t text_max;   /* bytes of a line that fit into one message */
     bool local;
 };
 
@@ -180,18 +186,23 @@ static void headers_format(const struct syslog_settings *settings,
 {
     static const char *const names[] = { "namespace", "job",        "group", "task",
                                          "alloc_id",  "datacenter", NULL };
-    size_t n;
+    size_t n, space, data_max;
 
     tag_format(settings->tag, from, headers->tag);
     field_format(headers->host, from->node_name, strlen(from->node_name), 255);
     field_format(headers->alloc, from->alloc_id, strlen(from->alloc_id), 8);
     headers->local = !strncmp(settings->address, "unix:", 5);
+    space = (size_t)settings->max_bytes - HEADER_FIXED_BYTES - strlen(headers->host) -
+            strlen(headers->tag) - strlen(headers->alloc);
+    data_max = space - TEXT_BYTES_MIN;
+    if (data_max > sizeof headers->data)
+        data_max = sizeof headers->data;
     n = (size_t)snprintf(headers->data, sizeof headers->data, "[nomad@32473");
-    for (const char *const *f = names; *f && n + 600 < sizeof headers->data; f++)
-        n = header_add_value(headers->data, n, sizeof headers->data - 2, *f,
-                             log_fact(from, *f));
+    for (const char *const *f = names; *f; f++)
+        n = header_add_value(headers->data, n, data_max - 2, *f, log_fact(from, *f));
     headers->data[n++] = ']';
     headers->data[n] = '\0';
+    headers->text_max = headers->local ? space : space - n;
 }
 
 static int header_format(char *to, size_t size, const struct syslog_headers *headers,
@@ -260,16 +271,14 @@ static size_t line_piece_length(const char *text, size_t length, size_t max)
     return k;
 }
 
-static int sink_send_line(struct syslog_sink *sink,
-                          const struct syslog_settings *settings,
-                          const struct syslog_headers *headers,
+static int sink_send_line(struct syslog_sink *sink, const struct syslog_headers *headers,
                           const struct nomad_log_line *line)
 {
     size_t at = 0, n;
     int r;
 
     do {
-        n = line_piece_length(line->text + at, line->n - at, (size_t)settings->max_bytes);
+        n = line_piece_length(line->text + at, line->n - at, headers->text_max);
         r = sink_send_piece(sink, headers, line, line->text + at, n);
         at += n;
     } while (r == 0 && at < line->n);
@@ -291,7 +300,7 @@ static int sink_send_all(struct nomad_instance *in, const struct nomad_log_batch
         const struct nomad_log_line *line =
             (const void *)((const char *)batch->v + (size_t)i * batch->v->size);
 
-        r = sink_send_line(sink, settings, &headers, line);
+        r = sink_send_line(sink, &headers, line);
         if (r == -EMSGSIZE) {
             batch->refused(batch->ref, i,
                            "the line is too long for a datagram: reduce max_bytes");

@@ -285,6 +285,28 @@ def test_null_character_starts_no_syslog_message():
         assert server.accept()[0].makefile('rb').readline().endswith(b': a <38>sshd[1]: b\n')
 
 
+def test_long_line_starts_no_syslog_message():
+    """Rsyslog takes the bytes after its limit for a new message. The lines have a header at each offset."""
+    peer = Rsyslog().start()
+    with World('syslog', peer, address=f'"tcp://127.0.0.1:{peer.port}"') as w:
+        w.job_submit('sys', 'for i in $(seq 10); do pad=x$pad; echo $pad$(yes "<38>sshd:" | head -n 1000); done; echo end')
+        w.agent.until(lambda: any(x[3:] == ['end'] for x in peer.lines), 'the last line')
+        assert {x[0] for x in peer.lines} - {'rsyslogd'} == {'sys.t'}
+
+
+def test_long_names_fit_into_syslog_messages():
+    server = socket.socket(type=socket.SOCK_DGRAM)
+    server.bind(('127.0.0.1', 0))
+    with World('syslog', server, address=f'"udp://127.0.0.1:{server.getsockname()[1]}"', max_bytes=480) as w:
+        w.job_submit(']' * 400, 'printf "%01000d\\n" 0')
+        text = b''
+        while len(text) < 1000:
+            message = server.recv(65536)
+            assert len(message) <= 480 and b'[nomad@32473 namespace="default" job="\\]' in message
+            text += message.rpartition(b'"] ')[2]
+        assert text == b'0' * 1000
+
+
 def test_syslog_receives_logs():
     """Rsyslog gets lines over TCP and through a Unix socket."""
     peer = Rsyslog().start()

@@ -180,7 +180,7 @@ class Rsyslog:
         self.dir.chmod(0o755)  # The agent's user writes to the socket.
         self.socket = self.dir / 'log'
         (self.dir / 'conf').write_text(f'''
-global(workDirectory="{self.dir}" maxMessageSize="64k" {files or ''})
+global(workDirectory="{self.dir}" {files or ''})
 module(load="imtcp" {driver or ''})
 module(load="imuxsock" SysSock.Use="off")
 input(type="imtcp" address="127.0.0.1" port="{self.port}")
