@@ -143,7 +143,6 @@ job "ingress" {
           "--ping.entrypoint=ping",
           "--providers.file.directory=${NOMAD_SECRETS_DIR}/ingress",
           "--providers.providersthrottleduration=100ms",
-          "--serverstransport.forwardingtimeouts.dialtimeout=2s", # then another instance gets the request
           "--certificatesresolvers.acme.acme.caserver=${var.acme_server}",
           "--certificatesresolvers.acme.acme.keytype=EC256", # an RSA key takes seconds of processor time
           "--certificatesresolvers.acme.acme.httpchallenge.entrypoint=http",

@@ -204,11 +204,27 @@ static void endpoints_write(const struct nomad_proxy_output *output,
     }
 }
 
+/* Gives each route its own connections to the instances. A transport reuses them by their
+ * address, and a job can keep a connection until another namespace gets its port. The
+ * timeout is short, because another instance then gets the request. */
+static void route_write_transport(const struct nomad_proxy_output *output,
+                                  const struct nomad_proxy_route *route, const char *name)
+{
+    (void)route;
+    nomad_proxy_print(
+        output,
+        "    via-%s:\n      disableHTTP2: true\n      maxIdleConnsPerHost: 200\n"
+        "      forwardingTimeouts: {dialTimeout: 2s, idleConnTimeout: 90s}\n",
+        name);
+}
+
 static void route_write_service(const struct nomad_proxy_output *output,
                                 const struct nomad_proxy_route *route, const char *name)
 {
-    nomad_proxy_print(
-        output, "    to-%s:\n      loadBalancer:\n        passHostHeader: true\n", name);
+    nomad_proxy_print(output,
+                      "    to-%s:\n      loadBalancer:\n        passHostHeader: true\n"
+                      "        serversTransport: via-%s\n",
+                      name, name);
     endpoints_write(output, &route->endpoints, "url", "http://");
 }
 
@@ -273,9 +289,12 @@ static int traefik_write_routes(struct nomad_instance *instance,
         "    redirect:\n      redirectScheme: {scheme: https, port: \"%d\"}\n",
         ATTEMPTS, (int)input->public_https_port);
     routes_write_each(output, &input->routes, route_write_middleware);
-    if (input->routes.n) /* Traefik rejects sections that are empty */
+    if (input->routes.n) { /* Traefik rejects sections that are empty */
+        nomad_proxy_print(output, "  serversTransports:\n");
+        routes_write_each(output, &input->routes, route_write_transport);
         nomad_proxy_print(output, "  services:\n");
-    routes_write_each(output, &input->routes, route_write_service);
+        routes_write_each(output, &input->routes, route_write_service);
+    }
     nomad_proxy_print(output, "  routers:\n");
     routes_write_each(output, &input->routes, route_write_routers);
     guards_write(output, &input->routes);

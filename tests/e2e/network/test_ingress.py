@@ -3,6 +3,7 @@
 
 The steps share one agent, because the start of a Docker Engine and of the proxy takes longer than most steps."""
 import contextlib
+import http.server
 import itertools
 import json
 import os
@@ -11,6 +12,7 @@ import re
 import socket
 import ssl
 import subprocess
+import threading
 import urllib.request
 
 import pytest
@@ -203,6 +205,31 @@ def hosts_and_paths_select_services(w):
     check_equal(request(80, 'shop.test', '/apiary'), (200, 'web web:1'))
     check_equal(request(80, 'other.test')[0], 404)
     traefik.check_ambiguous_paths(80, 'shop.test', '/api')
+
+
+def hosts_share_no_connections(w):
+    """A job can keep a connection until another namespace gets its port. This test answers in place of the task."""
+    class Service(http.server.BaseHTTPRequestHandler):
+        protocol_version = 'HTTP/1.1'
+
+        def do_GET(self):
+            self.hosts = getattr(self, 'hosts', set()) | {self.headers['Host']}  # of this connection
+            text = ' '.join(sorted(self.hosts)).encode()
+            self.wfile.write(b'HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s' % (len(text), text))
+
+    hosts = 'a.pool.test', 'b.pool.test'
+    path = pathlib.Path(w.job_file('pool', ingress('', hosts=hosts), delay='0s'))
+    path.write_text(path.read_text().replace('httpd -f -p $NOMAD_PORT_http', 'busybox sleep 1000'))
+    w.cli('job', 'run', '-detach', path)
+    instance = w.until(lambda: w.agent.get('/v1/service/pool'), 'the registration')[0]
+    with http.server.ThreadingHTTPServer(('', instance['Port']), Service) as service:
+        threading.Thread(target=service.serve_forever, daemon=True).start()
+        for host in hosts * 5:
+            w.until(lambda host=host: check_equal(request(80, host)[0], 200) is None, f'an answer of {host}')
+        answers = {request(80, host) for host in hosts * 5}
+        service.shutdown()
+    check_equal({text for status, text in answers if status == 200} - set(hosts), set())
+    w.cli('job', 'stop', '-detach', '-yes', 'pool')
 
 
 def check_proxy_owns(path):
@@ -533,8 +560,9 @@ def test_public_addresses(firewall):
     if firewall == 'nft':
         iptables_remove()
     w = World()
-    for step in (proxy_starts, hung_proxy_is_a_fault, host_gets_no_certificate, hosts_and_paths_select_services, cluster_signs_certificates,
-                 tenant_has_wildcard_certificate_and_port, updates_lose_no_request, route_without_instance_keeps_its_requests,
+    for step in (proxy_starts, hung_proxy_is_a_fault, host_gets_no_certificate, hosts_and_paths_select_services, hosts_share_no_connections,
+                 cluster_signs_certificates, tenant_has_wildcard_certificate_and_port, updates_lose_no_request,
+                 route_without_instance_keeps_its_requests,
                  missing_certificate_is_a_fault, instance_waits_for_a_slow_proxy, routes_survive_the_agent, acme_server_signs_certificates,
                  proxy_updates_lose_no_request, failing_instances_get_no_requests, hosts_have_one_owner, full_folder_is_reported,
                  routes_survive_a_reboot, last_route_is_removed, stopped_update_releases_the_ports):
