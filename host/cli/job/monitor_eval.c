@@ -548,8 +548,7 @@ static int follow_deployment(struct cli *cli, const char *id, struct nm_map *rep
             lines = 0; /* the next output must not overwrite these lines */
             hint_still_running(cli, status, &going_on);
         }
-        if (nm_state_is(status, NM_DEPLOYMENT_RUNNING) &&
-            cli_hint_deployment_health(cli, d, reported))
+        if (cli_hint_deployment_health(cli, d, reported))
             lines = 0;
         if (nm_state_is(status, NM_DEPLOYMENT_PAUSED) && cli_hints_enabled(cli) &&
             !nm_map_put(reported, status, cli)) {

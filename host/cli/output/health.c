@@ -164,18 +164,29 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
     }
 }
 
+/* Returns true if the job has a fault, or a check of a new task fails. */
+static bool health_has_problem(const json_t *health)
+{
+    return nm_streq(json_text(health, "State"), "down") ||
+           nm_streq(json_text(health, "State"), "degraded") ||
+           nm_has_prefix(json_text(health, "Reason"), "Check ");
+}
+
 bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
                                 struct nm_map *reported)
 {
+    const char *status = json_text(deployment, "Status"), *reason;
+    bool is_running = nm_state_is(status, NM_DEPLOYMENT_RUNNING), is_new;
     json_t *health;
-    const char *reason;
-    bool is_new;
 
     if (!cli_hints_enabled(cli) ||
+        !(is_running || nm_state_is(status, NM_DEPLOYMENT_PAUSED)) ||
         health_read(cli, json_text(deployment, "JobID"), &health) < 0)
         return false;
     reason = json_text(health, "Reason");
-    is_new = *reason && !nm_streq(reason, json_text(deployment, "StatusDescription")) &&
+    /* At the start of a pause, the health can still say that the deployment runs. */
+    is_new = (is_running || health_has_problem(health)) && *reason &&
+             !nm_streq(reason, json_text(deployment, "StatusDescription")) &&
              json_int(health, "JobModifyIndex") >=
                  json_int(deployment, "JobSpecModifyIndex") &&
              !nm_map_put(reported, health_format(cli, health), cli);
@@ -275,14 +286,6 @@ static bool health_is_starting(const json_t *health)
            strstr(json_text(health, "Reason"), NM_HEALTH_AFTER_FAULT);
 }
 
-/* Returns true if the job has a fault, or a check of a new task fails. */
-static bool health_has_problem(const json_t *health)
-{
-    return nm_streq(json_text(health, "State"), "down") ||
-           nm_streq(json_text(health, "State"), "degraded") ||
-           nm_has_prefix(json_text(health, "Reason"), "Check ");
-}
-
 /* Prints the health of the job's version until it is decided, for up to `wait_ns`. */
 static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
 {
@@ -320,13 +323,27 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
     } while (!is_decided && waited_ns < wait_ns);
 }
 
+/* Returns true if a successful monitor does not show that the job works. A system job can
+ * have no nodes, and a group of a service can have no deployment. */
+static bool job_needs_verdict(const json_t *job)
+{
+    json_t *group;
+    size_t i;
+
+    if (!nm_streq(json_text(job, "Type"), "service"))
+        return nm_has_prefix(json_text(job, "Type"), "sys");
+    json_array_foreach (json_member(job, "TaskGroups"), i, group)
+        if (!json_int(json_member(group, "Update"), "MaxParallel"))
+            return true;
+    return false;
+}
+
 /* Prints the health after a successful change, if it has a problem or replaces an earlier
- * hint. The stored verdict can be older than the success, so a problem must last. Only
- * the verdict shows that a system job has no nodes, so such a job waits for it. */
+ * hint. The stored verdict can be older than the success, so a problem must last. */
 static void health_confirm(struct cli *cli, const json_t *job)
 {
     const char *id = cli_esc(cli, json_text(job, "ID"));
-    bool is_system = nm_has_prefix(json_text(job, "Type"), "sys"), is_current, is_open;
+    bool needs_verdict = job_needs_verdict(job), is_current, is_open;
     int64_t start_ns = nm_mono_ns();
     unsigned long long index = 0;
     json_t *list = NULL, *health;
@@ -344,9 +361,9 @@ static void health_confirm(struct cli *cli, const json_t *job)
             json_int(health, "JobModifyIndex") >= json_int(job, "JobModifyIndex");
         if (is_current)
             is_open = health_has_problem(health) ||
-                      (health_is_starting(health) && (is_system || cli->last_health));
+                      (health_is_starting(health) && (needs_verdict || cli->last_health));
         else
-            is_open = is_system;
+            is_open = needs_verdict;
     } while (is_open && nm_mono_ns() - start_ns <
                             (is_current ? VERDICT_WAIT_NS : SLOW_VERDICT_WAIT_NS));
     if (is_current && (health_has_problem(health) || cli->last_health)) {

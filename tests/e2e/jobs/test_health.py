@@ -604,6 +604,31 @@ def test_run_names_a_check_that_the_update_does_not_wait_for():
     check_equal(agent.cli('job', 'run', agent.job_file(job), NOMAD_CLI_SHOW_HINTS='').count('is progressing'), 0)
 
 
+def test_run_names_a_fault_while_the_deployment_is_paused():
+    agent = Agent().start()
+    os.mkdir('/srv/site')
+    path = agent.job_file(JOB % dict(name='web', node=agent.name, service=CHECK % 'ok', script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http'))
+    agent.cli('job', 'run', '-detach', path)
+    agent.wait_for_alloc('web')
+    agent.cli('deployment', 'pause', agent.get('/v1/job/web/deployment')['ID'])
+    output = agent.dir / 'run.out'
+    with output.open('w') as file:
+        run = subprocess.Popen([agent.bin, 'job', 'run', path], env=os.environ | agent.cli_env, stdout=file, stderr=file)
+    agent.until(lambda: re.search(r'Job "web" is \w+: Check "alive"', output.read_text()), 'the health in job run')
+    run.kill()
+    run.wait()
+
+
+def test_run_waits_for_the_verdict_about_a_service_without_a_deployment():
+    agent = Agent().start()
+    text = JOB % dict(name='web', node=agent.name, service='ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }', script='exec sleep 900')
+    text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0')
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    health_wait(agent, 'web', 'down', 'Route')
+    output = agent.cli('job', 'run', '-', stdin=text.replace('update {', 'priority = 60\nupdate {'), NOMAD_CLI_SHOW_HINTS='')
+    check_contains(output, 'Job "web" is down: Route http://shop.localhost/ is not ready')
+
+
 def test_page_follows_jobs_without_their_events():
     """The token can open the event stream, but only for another namespace. The page reads everything again after a minute."""
     agent = Agent().start()
