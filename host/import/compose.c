@@ -119,8 +119,9 @@ static void compose_check_overrides(struct compose *compose)
 
 static bool compose_has_profile(struct compose *compose, nomad_strings profiles)
 {
-    char *rest = nm_arena_str(compose->import->arena,
-                              nm_map_value(&compose->variables, "COMPOSE_PROFILES"));
+    /* As in Compose, a missing variable enables the profile with the empty name. */
+    const char *enabled = nm_s(nm_map_value(&compose->variables, "COMPOSE_PROFILES"));
+    char *rest = nm_arena_str(compose->import->arena, enabled);
 
     for (char *name; (name = strsep(&rest, ","));) {
         char *end = name + strlen(name);

@@ -491,6 +491,17 @@ static void service_convert_check(struct compose_service *service)
     task->group->start_s = NM_MAX(task->group->start_s, start_s);
 }
 
+/* Accepts label_file in the output of `docker compose config`. That command copies the
+ * labels of the files, but keeps the field, with absolute paths. */
+static void service_check_label_files(struct compose_service *service)
+{
+    INPUT_EACH (item, input_get(service->node, "label_file"))
+        if (service->compose->is_piped && *input_peek(item, "") == '/') {
+            input_report(item, DIFFERENCE_LABEL_FILE);
+            input_consume(item);
+        }
+}
+
 void compose_convert_container(struct compose_service *service)
 {
     struct output *config = service->task->config;
@@ -509,6 +520,7 @@ void compose_convert_container(struct compose_service *service)
             setting_convert(&settings[i], input_get(node, settings[i].field), config);
     service_convert_security(service);
     service->labels = pairs_convert(input_get(node, "labels"), config, "labels");
+    service_check_label_files(service);
     input_report(logging, DIFFERENCE_LOGGING);
     output_text(output_block(config, "logging", NULL), "type",
                 input_text(logging, "driver"));

@@ -108,6 +108,8 @@ FOUND(NO_DATA_VOLUME, DATA, "This image stores its data in a volume that Compose
 FOUND(CONTAINER_DATA, DATA, "This image stores its data in the container. Compose keeps the data at a restart, but the job would delete it. Add a volume for")
 FOUND(OVERRIDE, ACCESS, "Compose merges a further file into this one. " USE_COMPOSE_CONFIG " This includes")
 FOUND(DOCUMENTS, INVALID, "Documents are not merged. " USE_COMPOSE_CONFIG)
+FOUND(MERGE_TAG, INVALID, "Only Compose applies !reset and !override. Do not remove the tag, because the replaced value would return. " USE_COMPOSE_CONFIG)
+FOUND(LABEL_FILE, CHANGED, "These files are not read. Their labels apply only if 'docker compose config' has written the input.")
 FOUND(PIPED, CHANGED, "The job file shows names, images and paths. If Compose has replaced their variables, the import cannot recognize a secret in them. Compose also doubles each $ in the name of a variable or label. If you gave it options such as -f, repeat them for each build.")
 FOUND(RENAMED, INVALID, "-name or COMPOSE_PROJECT_NAME differs from this name, so the job could use the networks and data of another project. Run 'docker compose -p NAME config --format json | nomad job import -name NAME -'.")
 FOUND(OTHER_ENV_FILE, ACCESS, "These values are not in the input, and come from .env. They are wrong if Compose has read another file with --env-file. Export the intended values.")
@@ -189,6 +191,7 @@ UNREAD_RISK(LIMITS, "service.blkio_config|cpu_*|cgroup_parent", NULL, ACCESS, "T
 
 /* Kubernetes */
 FOUND(KUBERNETES, CHANGED, "Containers have no Kubernetes API, no token of a service account, and no variables such as NAME_SERVICE_HOST. The containers of a pod share the folder of their logs, but not IPC and /dev/shm. 'nomad alloc fs' shows the files of a ConfigMap or emptyDir.")
+FOUND(MERGE_ORDER, UNKNOWN, "The import keeps these values, but kubectl replaces them with those of the later merge key. Move << to the first line of its map, and check the values.")
 FOUND(IMAGE_VOLUME, CHANGED, "Images are not inspected. A restart deletes the data in a VOLUME of an image, even inside of a claim or hostPath, unless a mount has exactly its path. Some runtimes of Kubernetes keep this data. Compare the VOLUME of each image with these mounts.")
 FOUND(POD_REPLACED, CHANGED, "A later import can replace unchanged pods, which empties each emptyDir. The cause can be a ConfigMap, Secret, Service, Ingress, number of replicas, or another workload. 'nomad job plan' shows the replacements.")
 FOUND(PROJECT_NAME, CHANGED, "The project is named after its folder, file and namespace. Another application with these names would replace its jobs. Choose a unique name with -name.")

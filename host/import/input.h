@@ -25,11 +25,13 @@ struct input {
     const char *scope; /* replaces the path up to this node in differences.tbl.h */
     const char *text;  /* of a scalar; converters use the functions below */
     unsigned line, count;
-    bool is_number;    /* a scalar that YAML reads as a number */
-    bool is_ambiguous; /* a scalar that other parsers of YAML change */
-    bool is_found;     /* a converter knows the key; this suffices for an empty value */
-    bool is_read;      /* applies to the children, too */
-    bool has_secret;   /* the text contains the value of a secret variable */
+    bool is_number;       /* a scalar that YAML reads as a number */
+    bool is_ambiguous;    /* a scalar that other parsers of YAML change */
+    bool precedes_merge;  /* written before the merge key "<<" that is being loaded */
+    bool is_merged_again; /* such a merge key has another value for this member */
+    bool is_found;   /* a converter knows the key; this suffices for an empty value */
+    bool is_read;    /* applies to the children, too */
+    bool has_secret; /* the text contains the value of a secret variable */
     bool has_secret_name; /* this value begins before the first "=" */
     bool has_variable;    /* the text contains a value of .env or the environment */
 };

@@ -324,6 +324,16 @@ static void object_check_namespace(struct input *object, const char *assumed)
         import_report(object->import, object, DIFFERENCE_NO_NAMESPACE, assumed);
 }
 
+/* Reports the values that kubectl replaces. Unlike Compose, it applies the keys of a map
+ * in their order, so a merge key replaces the members before it. */
+static void node_check_merges(const struct input *node)
+{
+    if (node->is_merged_again)
+        input_report(node, DIFFERENCE_MERGE_ORDER);
+    for (const struct input *child = node->first; child; child = child->next)
+        node_check_merges(child);
+}
+
 void kubernetes_convert(struct input *documents)
 {
     static const char *const identity[] = { "apiVersion", "kind", "metadata.name",
@@ -332,6 +342,7 @@ void kubernetes_convert(struct input *documents)
 
     INPUT_EACH (object, documents)
         kubernetes_add_object(&kubernetes, object);
+    node_check_merges(documents);
     if (!kubernetes.namespace)
         kubernetes.namespace = "default";
     kubernetes_name_project(kubernetes.import, kubernetes.namespace);

@@ -118,12 +118,31 @@ static bool scalar_load(struct input *node, const yaml_node_t *source)
 
 static bool node_load(struct input *node, yaml_document_t *document, int id, int depth);
 
-static bool map_has_key(const struct input *map, const char *key)
+/* Returns a member like input_member(), but does not mark it as found. */
+static struct input *map_peek_member(const struct input *map, const char *key)
 {
-    for (const struct input *member = map->first; member; member = member->next)
-        if (nm_streq(member->key, key))
-            return true;
-    return false;
+    struct input *member = map->first;
+
+    while (member && !nm_streq(member->key, key))
+        member = member->next;
+    return member;
+}
+
+/* Sets precedes_merge in the members after `before`, up to `last`. If `before` is NULL,
+ * the range begins with the first member. */
+static void map_mark_members(struct input *map, struct input *before,
+                             const struct input *last, bool precedes_merge)
+{
+    for (struct input *member = before; member != last;) {
+        member = member ? member->next : map->first;
+        member->precedes_merge = precedes_merge;
+    }
+}
+
+static bool scalar_is_equal(const struct input *node, const yaml_node_t *source)
+{
+    return node->kind == INPUT_SCALAR && source->type == YAML_SCALAR_NODE &&
+           nm_streq(node->text, (const char *)source->data.scalar.value);
 }
 
 /* Adds the members of a mapping, and then those of its merge key "<<" that are missing.
@@ -132,6 +151,7 @@ static bool map_load(struct input *map, yaml_document_t *document, int id, int d
                      bool is_merged)
 {
     const yaml_node_t *source = yaml_document_get_node(document, id);
+    struct input *last_of_caller = map->last, *last_before_merge = map->last;
     int merged = 0;
 
     if (depth > DEPTH_MAX || source->type == YAML_SCALAR_NODE)
@@ -149,6 +169,7 @@ static bool map_load(struct input *map, yaml_document_t *document, int id, int d
          pair < source->data.mapping.pairs.top; pair++) {
         const yaml_node_t *key = yaml_document_get_node(document, pair->key);
         const char *name = (const char *)key->data.scalar.value;
+        struct input *member;
 
         if (key->type != YAML_SCALAR_NODE ||
             !input_is_text(name, key->data.scalar.length))
@@ -157,16 +178,25 @@ static bool map_load(struct input *map, yaml_document_t *document, int id, int d
                 "Each key must be a text. If the file is a template, render it first.");
         if (!input_reserve(map->import, key->data.scalar.length + map->count))
             return false;
+        member = map_peek_member(map, name);
         if (nm_streq(name, "<<") && !merged) {
             merged = pair->value;
-        } else if (!map_has_key(map, name)) {
+            last_before_merge = map->last;
+        } else if (!member) {
             if (!node_load(input_append(map, name), document, pair->value, depth + 1))
                 return false;
         } else if (!is_merged) {
-            return input_fail(input_member(map, name), "Write this key only once.");
+            return input_fail(member, "Write this key only once.");
+        } else if (member->precedes_merge) {
+            member->is_merged_again |=
+                !scalar_is_equal(member, yaml_document_get_node(document, pair->value));
         }
     }
-    return !merged || map_load(map, document, merged, depth + 1, true);
+    map_mark_members(map, last_of_caller, last_before_merge, true);
+    if (merged && !map_load(map, document, merged, depth + 1, true))
+        return false;
+    map_mark_members(map, last_of_caller, last_before_merge, false);
+    return true;
 }
 
 static bool node_load(struct input *node, yaml_document_t *document, int id, int depth)
@@ -179,6 +209,10 @@ static bool node_load(struct input *node, yaml_document_t *document, int id, int
         return false;
     if (depth > DEPTH_MAX || node->parent->count > MEMBERS_MAX)
         return input_fail(node, "The limits are 64 levels, and 5000 items in each.");
+    if (nm_streq(tag, "!reset") || nm_streq(tag, "!override")) {
+        input_report(node, DIFFERENCE_MERGE_TAG);
+        return false;
+    }
     if (!nm_has_prefix(tag, "tag:yaml.org,") || nm_has_suffix(tag, ":binary"))
         return input_fail(node, "Remove the tag, and write the value itself.");
     if (source->type == YAML_SCALAR_NODE)

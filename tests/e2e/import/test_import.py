@@ -263,13 +263,16 @@ def test_printed_merge_command_keeps_the_values_of_an_included_project():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('include: [db/compose.yaml]')
     checkout.run('mkdir db && printf "WORD=hunter\\nMODE=ro" > db/.env')
+    (checkout.dir / 'db/labels').write_text('owner=shopkeeper')
     (checkout.dir / 'db/compose.yaml').write_text(
         'services: {a: {build: ., environment: {A: "${WORD:-default} $$B", C: "\\n  indented\\n"},'
+        ' label_file: labels, profiles: ["", dev],'
         ' ulimits: {core: 0}, volumes: ["/srv:/d:${MODE}"]}}\nnetworks: {default: {external: true, name: outer}}')
     arguments, = re.findall(r"'docker compose (.*?)'", checkout.run('! nomad job import compose.yaml'))
     output = checkout.run(f'{conda_install("docker-compose=5")}/docker-compose {arguments} && cat *.hcl')
     for text in '"hunter $B"', r'"\n  indented\n"', '"0:0"', '"/srv:/d:ro"', 'docker compose -p same-port build a':
         check_contains(output, text)
+    check_contains(output, '"shopkeeper"')
 
 
 @pytest.mark.parametrize('fields, command, reason', [

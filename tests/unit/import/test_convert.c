@@ -96,6 +96,7 @@
     POD("securityContext: {runAsUser: 1}, volumes: [name: v]",                           \
         "volumeMounts: [{name: v, mountPath: /v, subPath: s}, "                          \
         "{name: v, mountPath: /w, subPath: '" other "'}]")
+#define MERGED(fields) POD("", "securityContext: {" fields "}")
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
@@ -106,6 +107,23 @@ static const struct {
     { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
     { SERVICE(""), IMPORT_CHANGED, { "not the ID of the container" } },
     { SERVICE(""), IMPORT_CHANGED, { "!-detach" } },
+    { SERVICE("ports: !reset []"), IMPORT_INVALID, { "compose config", "!Remove the" } },
+    { SERVICE("ports: !override [80]"), IMPORT_INVALID, { "Do not remove the tag" } },
+    { SERVICE("label_file: [/labels]"), IMPORT_INVALID, { "compose config" } },
+    { SERVICE("user: '5', <<: {user: '6'}"), IMPORT_CHANGED, { "user = \"5\"" } },
+    { MERGED("runAsUser: 0, <<: {runAsUser: 5}"),
+      IMPORT_UNKNOWN,
+      { "[merge-order]", "securityContext.runAsUser" } },
+    { MERGED("<<: {runAsUser: 0, <<: {runAsUser: 5}}"),
+      IMPORT_UNKNOWN,
+      { "[merge-order]" } },
+    { MERGED("<<: {runAsUser: 5}, runAsUser: 6"), IMPORT_CHANGED, { "user = \"6\"" } },
+    { MERGED("runAsUser: 5, <<: {runAsUser: 5, runAsGroup: 6}"),
+      IMPORT_CHANGED,
+      { "user = \"5:6\"" } },
+    { MERGED("<<: [{runAsUser: 5, <<: {runAsGroup: 6}}, {runAsUser: 7}]"),
+      IMPORT_CHANGED,
+      { "user = \"5:6\"" } },
     { SERVICE("environment: ['URL:pg://u:private@h?ssl=1']"),
       IMPORT_INVALID,
       { "NAME=VALUE", "!private" } },
