@@ -338,7 +338,7 @@ bool alloc_keeps_remote_work(const struct sched_context *context,
     const struct nm_alloc *working =
         alloc->is_prefetching ? alloc_find_working(context, alloc) : NULL;
 
-    return working && working->awaits_successor &&
+    return context->in->can_keep_work && working && working->awaits_successor &&
            !nm_streq(working->node_id, alloc->node_id);
 }
 
@@ -552,17 +552,19 @@ static void placement_record_failure(struct sched_context *context,
 }
 
 /* Chooses a node. The last resort is the node of a replaced allocation that has not
- * started: its predecessors there keep their resources until it is replaced. */
+ * started: it and its predecessors there keep their resources until it is replaced. */
 static bool placement_choose_node(struct sched_context *context,
                                   const struct reconcile_placement *placement,
                                   const struct nm_task_group *group,
                                   struct choice_options *options, struct node_choice *ret)
 {
     const struct nm_job *job = placement->job ? placement->job : context->job;
-    const struct nm_alloc *replaced = placement->stop;
-    bool has_last_resort = replaced &&
-                           !nm_streq(nm_s(options->preferred), replaced->node_id) &&
-                           alloc_can_hold_predecessor(context, replaced);
+    const struct nm_alloc *replaced = placement->prev;
+    bool has_last_resort =
+        replaced && !nm_streq(nm_s(options->preferred), replaced->node_id) &&
+        (placement->stop
+             ? alloc_can_hold_predecessor(context, replaced)
+             : replaced->awaits_successor && !sched_alloc_client_terminal(replaced));
 
     if (selector_choose(selector_get(context, job, group), options, ret))
         return true;
@@ -619,8 +621,13 @@ static bool placement_try(struct sched_context *context,
     placement_set_penalties(context, placement, &options);
     options.replaces = placement->prev ? placement->prev->id : NULL;
     options.preferred = placement_preferred_node(context, placement, tg);
-    if (placement->stop)
-        plan_stop_alloc(context, placement->stop, WHY_UPDATING, "", "");
+    if (placement->stop) {
+        struct nm_alloc *stopped =
+            plan_stop_alloc(context, placement->stop, WHY_UPDATING, "", "");
+
+        /* After a release, the FSM cannot find kept work across an ended successor. */
+        stopped->awaits_successor = context->in->can_keep_work && stopped->is_prefetching;
+    }
     if (placement_choose_node(context, placement, tg, &options, &ch)) {
         placement_commit(context, placement, &ch, tg, other, deployment);
         context->placed_new = context->placed_new || is_new;

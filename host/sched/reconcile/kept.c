@@ -8,8 +8,7 @@
 #include "base/memory/hash.h"
 #include "sched/reconcile/reconcile.h"
 
-/* Returns true if only the scheduler can end the wait of the allocation's predecessor. */
-static bool alloc_awaits_placement(const struct nm_alloc *alloc)
+bool alloc_awaits_placement(const struct nm_alloc *alloc)
 {
     return alloc->awaits_successor && nm_empty(alloc->next_allocation);
 }

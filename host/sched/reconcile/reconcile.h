@@ -224,6 +224,8 @@ alloc_unknown_since_ns(const struct nm_alloc *alloc); /* Unix nanoseconds; 0: ne
 void group_replace_unknown(struct reconcile_group *group, struct group_alloc *alloc);
 
 /* ---- kept.c ------------------------------------------------------------------------ */
+/* Returns true if only the scheduler can end the wait of the allocation's predecessor. */
+bool alloc_awaits_placement(const struct nm_alloc *alloc);
 /* Keeps the predecessors of the group's stopped allocations running if a replacement is
  * wanted, and releases the others. The group's decisions begin at the given positions in
  * the reconciler's lists. If `is_delayed`, a later evaluation lists the replacements. */

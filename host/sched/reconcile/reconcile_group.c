@@ -935,9 +935,10 @@ static bool group_place_canaries(struct reconcile_group *group,
 }
 
 /* Handles the allocations of older versions of a batch job. Terminal ones are ignored,
- * unless their work stays done. If the count of the group is 0, they are marked as
- * stopped, too. With a start order or changed tasks, items beyond the count are stopped
- * or ignored, so that they do not count in the place of an item that has not run. */
+ * unless their work stays done or they keep a predecessor running. If the count of the
+ * group is 0, they are marked as stopped, too. With a start order or changed tasks, items
+ * beyond the count are stopped or ignored, so that they do not count in the place of an
+ * item that has not run. */
 static void group_ignore_old_work(struct reconcile_group *group)
 {
     const struct nm_job *job = group->reconciler->job;
@@ -955,7 +956,7 @@ static void group_ignore_old_work(struct reconcile_group *group)
                                                  group->tg)));
         done =
             sched_alloc_stays_done(alloc, job) || sched_alloc_awaits_operator(alloc, job);
-        if (!beyond && (live || done))
+        if (!beyond && (live || done || alloc_awaits_placement(alloc)))
             continue;
         if (live && nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) &&
             group_has_dropped(group, &group->v[i]) &&

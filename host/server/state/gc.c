@@ -626,6 +626,7 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
         if (!with_job && alloc_serves_successor(run->store, alloc, job))
             all = false;
         else if (stays ? older && alloc->modify_time <= cutoff &&
+                             !alloc->awaits_successor &&
                              !alloc_may_run_on_client(run, alloc)
                        : alloc_is_collectable(run, alloc, job, cutoff))
             nm_strings_push(run->arena, allocs, alloc->id);

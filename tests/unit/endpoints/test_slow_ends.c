@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests what the servers start while stopped allocations still run. A toy that is not
  * `up` reports no ends. */
-#include "world.h"
+#include "other_server.h"
 
 #include "base/text/strings.h"
 
@@ -326,10 +326,48 @@ static void kept_work_survives_a_drained_successor(void **state)
     assert_kept_until_a_new_node_is_prepared(world, first);
 }
 
-static void kept_work_survives_a_preempted_successor(void **state)
+static void kept_work_survives_an_update_after_a_drained_successor(void **state)
 {
     struct world *world = *state;
     const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    toy_new_in_class(world, "new")->up = false;
+    node_drain_now(world, world->toy[1].id);
+    world->toy[1].up = true;
+    world_advance(world, 2 * NM_SECOND);
+    job_run(world, SERVICE, IN_CLASS("old"));
+    assert_true(alloc_is_kept(world, first));
+    job_run(world, SERVICE, IN_CLASS("new"));
+    assert_true(alloc_is_kept(world, first));
+    world->toy[2].up = true;
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
+}
+
+/* Reports the end of the job's allocations on a toy that is not `up`. */
+static void toy_end_job(struct world *world, const struct toy *toy, const char *job_id)
+{
+    struct nm_alloc_update_request *request = REQ(world, nm_alloc_update_request);
+    struct store_iter it = store_allocs_by_job(world->server->store, "default", job_id);
+    struct nm_arena *arena = nm_arena_of(request);
+    const struct nm_alloc *alloc;
+
+    request->opt.auth_token = toy->secret;
+    while ((alloc = store_next(&it)) != NULL) {
+        struct nm_alloc *report = NM_NEW(arena, nm_alloc);
+
+        report->id = nm_arena_str(arena, alloc->id);
+        report->node_id = toy->id;
+        report->client_status = "complete";
+        nm_list_push(arena, &request->alloc, report);
+    }
+    world_call(world, RPC_node_update_alloc, request);
+    world_advance(world, 2 * NM_SECOND);
+}
+
+/* Preempts the live allocation on the node of the class "new". */
+static void job_run_urgent(struct world *world)
+{
     const struct nm_alloc *victim = alloc_find_live(world);
 
     job_submit(world,
@@ -343,9 +381,66 @@ static void kept_work_survives_a_preempted_successor(void **state)
     world_advance(world, 2 * NM_SECOND);
     assert_string_equal(store_alloc(world->server->store, victim->id)->desired_status,
                         "evict");
+}
+
+static void kept_work_survives_a_preempted_successor(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    job_run_urgent(world);
     assert_true(alloc_is_kept(world, first));
     job_stop(world, "j");
     assert_false(alloc_is_kept(world, first));
+}
+
+/* The preempted successor ends only after the kept work, and fills the only disk. */
+static void replacement_uses_the_node_of_a_preempted_successor(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(
+        world, IN_CLASS("new") "\"EphemeralDisk\":{\"SizeMB\":60000},");
+
+    job_run_urgent(world);
+    job_stop(world, "urgent");
+    toy_end_job(world, &world->toy[1], "urgent");
+    assert_non_null(alloc_find_live(world));
+    assert_true(alloc_is_kept(world, first));
+    world->toy[1].up = true;
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
+}
+
+/* An older server ignores awaits_successor in a stop, so its state would differ. */
+static void kept_work_without_a_successor_needs_upgraded_servers(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first;
+
+    member_announce(world->server, "19");
+    first = job_run_until_kept(world, IN_CLASS("new"));
+    toy_new_in_class(world, "new")->up = false;
+    node_purge(world, world->toy[1].id);
+    assert_true(alloc_is_kept(world, first));
+    node_purge(world, world->toy[2].id);
+    assert_false(alloc_is_kept(world, first));
+}
+
+static void kept_batch_work_without_a_successor_survives_an_update(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first;
+
+    toy_new_in_class(world, "old");
+    job_run(world, BATCH, NEEDS_CLASS("old"));
+    first = alloc_find_live(world);
+    world->toy[0].up = false;
+    toy_new_in_class(world, "new")->up = false;
+    job_run(world, BATCH, NEEDS_CLASS("new"));
+    node_purge(world, world->toy[1].id);
+    job_run(world, BATCH, NEEDS_CLASS("new") "\"Meta\":{\"a\":\"b\"},");
+    assert_kept_until_a_new_node_is_prepared(world, first);
+    assert_int_equal(job_count_running(world, "j", 2), 1);
 }
 
 static const struct nm_alloc *job_run_until_successor_is_lost(struct world *world)
@@ -355,6 +450,46 @@ static const struct nm_alloc *job_run_until_successor_is_lost(struct world *worl
     node_purge(world, world->toy[1].id);
     assert_true(alloc_is_kept(world, first));
     return first;
+}
+
+static void kept_work_without_a_successor_survives_a_new_leader(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+
+    leader_restart_duties(world->server);
+    world_advance(world, 2 * NM_SECOND);
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_without_a_successor_ends_with_a_purge(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+    struct nm_job_deregister_request *request = REQ(world, nm_job_deregister_request);
+
+    request->job_id = "j";
+    request->purge = true;
+    world_call(world, RPC_job_deregister, request);
+    world_advance(world, 2 * NM_SECOND);
+    assert_null(store_alloc(world->server->store, first->id));
+}
+
+static void kept_work_survives_a_disconnected_successor(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(
+        world, IN_CLASS("new") "\"Disconnect\":{\"LostAfter\":3600000000000},");
+    struct nm_node_update_status_request *request =
+        REQ(world, nm_node_update_status_request);
+
+    request->node_id = world->toy[1].id;
+    request->opt.auth_token = world->toy[1].secret;
+    request->status = "disconnected";
+    world_call(world, RPC_node_update_status, request);
+    world_advance(world, 2 * NM_SECOND);
+    assert_null(alloc_find_live(world));
+    assert_kept_until_a_new_node_is_prepared(world, first);
 }
 
 static void kept_work_without_a_successor_ends_with_its_group(void **state)
@@ -516,6 +651,13 @@ int main(void)
         WORLD_TEST(kept_work_survives_a_delayed_replacement),
         WORLD_TEST(kept_work_survives_a_drained_successor),
         WORLD_TEST(kept_work_survives_a_preempted_successor),
+        WORLD_TEST(kept_work_survives_a_disconnected_successor),
+        WORLD_TEST(kept_work_survives_an_update_after_a_drained_successor),
+        WORLD_TEST(replacement_uses_the_node_of_a_preempted_successor),
+        WORLD_TEST(kept_work_without_a_successor_needs_upgraded_servers),
+        WORLD_TEST(kept_batch_work_without_a_successor_survives_an_update),
+        WORLD_TEST(kept_work_without_a_successor_survives_a_new_leader),
+        WORLD_TEST(kept_work_without_a_successor_ends_with_a_purge),
         WORLD_TEST(kept_work_without_a_successor_ends_with_a_lower_count),
         WORLD_TEST(kept_work_without_a_successor_ends_for_an_update_without_prefetch),
         WORLD_TEST(failed_update_without_a_successor_returns_to_the_stable_version),
