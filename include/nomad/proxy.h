@@ -83,6 +83,9 @@ struct nomad_proxy_route {
     bool has_tls;     /* serve at the port https, and redirect from the port http */
     bool uses_acme;   /* the proxy obtains the certificate itself */
     nomad_blocks endpoints; /* struct nomad_proxy_endpoint; none: answer with 503 */
+    /* The namespace: letters, digits and '-'. Never reuse a connection for another one,
+     * because a job can keep it until another namespace gets the endpoint's port. */
+    const char *ns;
 };
 
 struct nomad_proxy_tcp_route {

@@ -204,18 +204,36 @@ static void endpoints_write(const struct nomad_proxy_output *output,
     }
 }
 
-/* Gives each route its own connections to the instances. A transport reuses them by their
- * address, and a job can keep a connection until another namespace gets its port. The
- * timeout is short, because another instance then gets the request. */
-static void route_write_transport(const struct nomad_proxy_output *output,
-                                  const struct nomad_proxy_route *route, const char *name)
+static bool route_is_first_of_namespace(const nomad_blocks *routes, uint32_t index)
 {
-    (void)route;
-    nomad_proxy_print(
-        output,
-        "    via-%s:\n      disableHTTP2: true\n      maxIdleConnsPerHost: 200\n"
-        "      forwardingTimeouts: {dialTimeout: 2s, idleConnTimeout: 90s}\n",
-        name);
+    const struct nomad_proxy_route *route = routes->v[index];
+
+    while (index-- > 0) {
+        const struct nomad_proxy_route *earlier = routes->v[index];
+
+        if (strcmp(earlier->ns, route->ns) == 0)
+            return false;
+    }
+    return true;
+}
+
+/* Gives each namespace its own connections, which a transport reuses by their address.
+ * With a transport for each route, idle connections would exhaust the memory of Traefik.
+ * The timeout is short, because another instance then gets the request. */
+static void transports_write(const struct nomad_proxy_output *output,
+                             const nomad_blocks *routes)
+{
+    nomad_proxy_print(output, "  serversTransports:\n");
+    for (uint32_t i = 0; i < routes->n; i++) {
+        const struct nomad_proxy_route *route = routes->v[i];
+
+        if (route_is_first_of_namespace(routes, i))
+            nomad_proxy_print(
+                output,
+                "    via-%s:\n      disableHTTP2: true\n      maxIdleConnsPerHost: 200\n"
+                "      forwardingTimeouts: {dialTimeout: 2s, idleConnTimeout: 90s}\n",
+                route->ns);
+    }
 }
 
 static void route_write_service(const struct nomad_proxy_output *output,
@@ -224,7 +242,7 @@ static void route_write_service(const struct nomad_proxy_output *output,
     nomad_proxy_print(output,
                       "    to-%s:\n      loadBalancer:\n        passHostHeader: true\n"
                       "        serversTransport: via-%s\n",
-                      name, name);
+                      name, route->ns);
     endpoints_write(output, &route->endpoints, "url", "http://");
 }
 
@@ -290,8 +308,7 @@ static int traefik_write_routes(struct nomad_instance *instance,
         ATTEMPTS, (int)input->public_https_port);
     routes_write_each(output, &input->routes, route_write_middleware);
     if (input->routes.n) { /* Traefik rejects sections that are empty */
-        nomad_proxy_print(output, "  serversTransports:\n");
-        routes_write_each(output, &input->routes, route_write_transport);
+        transports_write(output, &input->routes);
         nomad_proxy_print(output, "  services:\n");
         routes_write_each(output, &input->routes, route_write_service);
     }

@@ -72,9 +72,11 @@ static void files_expect(const struct written_files *written, const char *part,
 static void check_routes(struct world *world, struct written_files *written)
 {
     uint32_t features = plugin_proxy_features(world->plugin);
-    struct nomad_proxy_route route = {
-        .host = "shop.test", .path = "/api", .has_tls = true, .endpoints = ONE(endpoint)
-    };
+    struct nomad_proxy_route route = { .host = "shop.test",
+                                       .path = "/api",
+                                       .has_tls = true,
+                                       .endpoints = ONE(endpoint),
+                                       .ns = "default" };
     struct nomad_proxy_tcp_route tcp_route = { .port_label = "tcp_5432",
                                                .endpoints = ONE(tcp_endpoint) };
     struct nomad_proxy_routes input = { .marker = MARKER,

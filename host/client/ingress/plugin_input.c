@@ -2,6 +2,8 @@
 /* Converts routes and certificates to the input of a proxy plugin. Plugins escape
  * nothing, so this file leaves out each route that lacks the guarantees of nomad/proxy.h.
  */
+#include <ctype.h>
+
 #include "client/ingress/ingress.h"
 
 struct ingress_input *ingress_input_new(void)
@@ -70,10 +72,20 @@ static nomad_blocks *input_get_http_endpoints(struct ingress_input *input,
             .strips_path = route->strip_path && !nm_streq(route->path, "/"),
             .has_tls = tls != NM_INGRESS_TLS_NONE,
             .uses_acme = tls == NM_INGRESS_TLS_ACME,
+            .ns = nm_arena_str(input->arena, route->namespace),
         };
         proxy_list_add(routes, last, input->arena);
     }
     return &last->endpoints;
+}
+
+static bool namespace_is_plain(const char *name)
+{
+    if (nm_empty(name))
+        return false;
+    while (isalnum((unsigned char)*name) || *name == '-')
+        name++;
+    return !*name;
 }
 
 const char *ingress_route_get_name(const struct nm_ingress_route *route,
@@ -97,13 +109,14 @@ void ingress_input_add_route(struct ingress_input *input,
     if (route->tcp_port && jobspec_ingress_parse_tcp_label(name))
         endpoints = input_get_tcp_endpoints(input, name);
     else if (jobspec_ingress_pattern_is_valid(name) &&
-             jobspec_ingress_path_is_valid(route->path))
+             jobspec_ingress_path_is_valid(route->path) &&
+             namespace_is_plain(route->namespace))
         endpoints = input_get_http_endpoints(input, route, tls);
     else
         return;
     proxy_endpoints_add(endpoints, &route->endpoints, input->arena);
-    nm_buf_printf(&input->summary, "\n%s%s %d %d", name, nm_s(route->path), tls,
-                  route->strip_path);
+    nm_buf_printf(&input->summary, "\n%s%s %s %d %d", name, nm_s(route->path),
+                  nm_s(route->namespace), tls, route->strip_path);
     for (uint32_t i = 0; i < route->endpoints.n; i++) {
         const struct nm_mesh_endpoint *endpoint = route->endpoints.v[i];
 

@@ -4,7 +4,7 @@ SDK_MESSAGE(nomad_proxy_endpoint, TEXT(address), INT(port))
 SDK_MESSAGE(nomad_proxy_certificate, TEXT(chain), TEXT(key))
 SDK_MESSAGE(nomad_proxy_route,
             TEXT(host), TEXT(path), BOOL(strips_path), BOOL(has_tls), BOOL(uses_acme),
-            LIST(nomad_proxy_endpoint, endpoints))
+            LIST(nomad_proxy_endpoint, endpoints), TEXT(ns))
 SDK_MESSAGE(nomad_proxy_tcp_route,
             TEXT(port_label), LIST(nomad_proxy_endpoint, endpoints))
 SDK_MESSAGE(nomad_proxy_routes,

@@ -207,7 +207,7 @@ def hosts_and_paths_select_services(w):
     traefik.check_ambiguous_paths(80, 'shop.test', '/api')
 
 
-def hosts_share_no_connections(w):
+def namespaces_share_no_connections(w):
     """A job can keep a connection until another namespace gets its port. This test answers in place of the task."""
     class Service(http.server.BaseHTTPRequestHandler):
         protocol_version = 'HTTP/1.1'
@@ -222,14 +222,27 @@ def hosts_share_no_connections(w):
     path.write_text(path.read_text().replace('httpd -f -p $NOMAD_PORT_http', 'busybox sleep 1000'))
     w.cli('job', 'run', '-detach', path)
     instance = w.until(lambda: w.agent.get('/v1/service/pool'), 'the registration')[0]
+    # A further route has the transport of another namespace, and the same port.
+    w.namespace_apply('next', 'next.pool.test')
+    w.run('next', ingress('next.pool.test'), 'next', count=0)
+    folder = w.agent.data / 'alloc' / w.proxy_id() / 'traefik/secrets/ingress'
+    transport = w.until(lambda: re.search(r'(?s)to-next_pool_test__0:.*?serversTransport: (\S+)', (folder / 'routes.yml').read_text()), 'the route')[1]
+    balancer = {'serversTransport': transport, 'servers': [{'url': f'http://{instance["Address"]}:{instance["Port"]}'}]}
+    (folder / 'next.new').write_text(json.dumps({'http': {'routers': {'next': {'rule': 'Host(`c.pool.test`)', 'service': 'next'}},
+                                                          'services': {'next': {'loadBalancer': balancer}}}}))
+    (folder / 'next.new').chmod(0o644)
+    (folder / 'next.new').rename(folder / 'next.yml')
     with http.server.ThreadingHTTPServer(('', instance['Port']), Service) as service:
         threading.Thread(target=service.serve_forever, daemon=True).start()
-        for host in hosts * 5:
-            w.until(lambda host=host: check_equal(request(80, host)[0], 200) is None, f'an answer of {host}')
-        answers = {request(80, host) for host in hosts * 5}
+        for host in (*hosts, 'c.pool.test') * 5:
+            w.until_status(200, 80, host)
+        w.until(lambda: (200, ' '.join(hosts)) in [request(80, host) for host in hosts], 'one connection for the hosts of a namespace')
+        answers = {request(80, host) for host in (*hosts, 'c.pool.test') * 5}
         service.shutdown()
-    check_equal({text for status, text in answers if status == 200} - set(hosts), set())
+    check_equal({text for status, text in answers if status == 200 and 'c.pool.test' in text}, {'c.pool.test'})
+    (folder / 'next.yml').unlink()
     w.cli('job', 'stop', '-detach', '-yes', 'pool')
+    w.cli('job', 'stop', '-detach', '-yes', '-purge', '-namespace=next', 'next')
 
 
 def check_proxy_owns(path):
@@ -560,7 +573,7 @@ def test_public_addresses(firewall):
     if firewall == 'nft':
         iptables_remove()
     w = World()
-    for step in (proxy_starts, hung_proxy_is_a_fault, host_gets_no_certificate, hosts_and_paths_select_services, hosts_share_no_connections,
+    for step in (proxy_starts, hung_proxy_is_a_fault, host_gets_no_certificate, hosts_and_paths_select_services, namespaces_share_no_connections,
                  cluster_signs_certificates, tenant_has_wildcard_certificate_and_port, updates_lose_no_request,
                  route_without_instance_keeps_its_requests,
                  missing_certificate_is_a_fault, instance_waits_for_a_slow_proxy, routes_survive_the_agent, acme_server_signs_certificates,

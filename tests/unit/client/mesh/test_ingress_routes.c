@@ -17,6 +17,7 @@ static void routes_add(struct nm_arena *arena, nm_list *routes, const char *host
 
     route->host = host;
     route->path = path;
+    route->namespace = "default";
     endpoint->address = address;
     endpoint->port = 81;
     nm_list_push(arena, &route->endpoints, endpoint);
@@ -61,6 +62,8 @@ static void unsafe_texts_are_not_written(void **state)
     routes_add(arena, &routes, "tcp_22", "/", "10.0.0.1");
     routes_add(arena, &routes, "*.unsupported.test", "/", "10.0.0.1");
     routes_add(arena, &routes, NULL, NULL, NULL);
+    routes_add(arena, &routes, "b.test", "/", "10.0.0.1");
+    NM_AT(nm_ingress_route, routes, routes.n - 1)->namespace = "{{env}}";
     input = input_from(&routes, NOMAD_PROXY_TCP);
     assert_int_equal(input->tcp_routes.n, 0);
     assert_int_equal(input->routes.n, 1);
