@@ -26,6 +26,9 @@
 #define TIMEOUT_S 25 /* timeout of each step in seconds; the host's is 60 */
 #define ANSWER_MAX 65536
 #define DIGEST (2 * 64 + 1)
+/* A server that cannot create the file for a tag stops writing the lines of all tags. */
+#define TAG_JOB_BYTES 128
+#define TAG_TASK_BYTES 64
 #define HOST_PREFIX "nomad." /* A server on this node must have another name. */
 
 struct fluentd_settings {
@@ -356,10 +359,12 @@ static void batch_encode(msgpack_packer *p, const struct fluentd_settings *setti
                          const struct nomad_log_batch *batch, const char *chunk)
 {
     uint32_t facts = record_put_source(NULL, settings, batch->source);
+    const char *job = batch->source->job_id, *task = batch->source->task;
     char tag[1024];
 
-    snprintf(tag, sizeof tag, "%s.%s.%s", settings->tag, batch->source->job_id,
-             batch->source->task);
+    snprintf(tag, sizeof tag, "%s.%.*s.%.*s", settings->tag,
+             (int)log_piece_length(job, strlen(job), TAG_JOB_BYTES), job,
+             (int)log_piece_length(task, strlen(task), TAG_TASK_BYTES), task);
     /* Servers use the tag as the name of a file, and write it into lines of text. */
     for (size_t i = strnlen(settings->tag, sizeof tag - 1); tag[i]; i++)
         if (tag[i] == '/' || (unsigned char)tag[i] < ' ')

@@ -144,7 +144,8 @@ static size_t header_add_value(char *to, size_t n, size_t size, const char *name
     for (; *value && n + 4 < size; value++) {
         if (strchr("\"\\]", *value))
             to[n++] = '\\';
-        to[n++] = *value;
+        /* A relay that forwards lines would begin another message after a newline. */
+        to[n++] = (unsigned char)*value < ' ' ? '_' : *value;
     }
     to[n++] = '"';
     to[n] = '\0';
@@ -258,19 +259,6 @@ static int sink_send_piece(struct syslog_sink *sink, const struct syslog_headers
     return r;
 }
 
-/* Returns the length of the next part of a line, which does not split a UTF-8 character.
- */
-static size_t line_piece_length(const char *text, size_t length, size_t max)
-{
-    size_t k = max;
-
-    if (length <= max)
-        return length;
-    while (k > max - 4 && ((unsigned char)text[k] & 0xc0) == 0x80)
-        k--;
-    return k;
-}
-
 static int sink_send_line(struct syslog_sink *sink, const struct syslog_headers *headers,
                           const struct nomad_log_line *line)
 {
@@ -278,7 +266,7 @@ static int sink_send_line(struct syslog_sink *sink, const struct syslog_headers 
     int r;
 
     do {
-        n = line_piece_length(line->text + at, line->n - at, headers->text_max);
+        n = log_piece_length(line->text + at, line->n - at, headers->text_max);
         r = sink_send_piece(sink, headers, line, line->text + at, n);
         at += n;
     } while (r == 0 && at < line->n);

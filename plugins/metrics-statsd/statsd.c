@@ -20,6 +20,9 @@
 
 #define PACKET 1400
 #define LINE 1024
+/* Servers take the text after '#', ',' or ';', or in brackets, for tags. Without it, the
+ * name can be that of another job's metric. */
+#define NAME_SEPARATORS ": |#,;[]"
 
 struct statsd_settings {
     const char *address, *datadog_address, *statsite_address;
@@ -96,11 +99,11 @@ static size_t name_append_part(char *to, size_t at, const char *text, const char
 
 static void metric_name_format(char *to, const struct nomad_metric *metric, int labels)
 {
-    size_t at = name_append_part(to, 0, metric->name, ": |");
+    size_t at = name_append_part(to, 0, metric->name, NAME_SEPARATORS);
 
     for (uint32_t i = 0; labels && i < metric->labels.n; i++) {
         at = name_append_part(to, at, ".", "");
-        at = name_append_part(to, at, metric->labels.v[i], ": |");
+        at = name_append_part(to, at, metric->labels.v[i], NAME_SEPARATORS);
     }
 }
 

@@ -72,6 +72,28 @@ static void metric_uses_one_line(void **state)
     nomad_mock_free(mock);
 }
 
+static void label_starts_no_tags(void **state)
+{
+    static const char *k[] = { "job", "namespace" }, *v[] = { "web.prod,#;[]", "dev" };
+    struct nomad_metric metric = { .size = sizeof metric,
+                                   .type = NOMAD_GAUGE,
+                                   .name = "nomad.x",
+                                   .labels = { 2, k, v } };
+    struct nomad_metrics_set set = { sizeof set, 1, 1, 1, &metric };
+    const struct nomad_metrics *ops = nomad_plugin.ops;
+    char address[32], text[64] = "";
+    int fd = listen_udp(address, sizeof address);
+    const struct settings settings = { address, "", "", { 0 } };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+
+    (void)state;
+    assert_int_equal(ops->push(nomad_mock_instance(mock), &set), 0);
+    assert_true(recv(fd, text, sizeof text - 1, 0) > 0);
+    assert_string_equal(text, "nomad.x.web.prod_____.dev:0.000000|g\n");
+    close(fd);
+    nomad_mock_free(mock);
+}
+
 static void long_label_does_not_damage_the_next_metric(void **state)
 {
     char label[1010] = "", address[32], text[2048] = "";
@@ -149,6 +171,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(metric_uses_one_line),
+        cmocka_unit_test(label_starts_no_tags),
         cmocka_unit_test(counter_is_sent_as_increments),
         cmocka_unit_test(long_label_does_not_damage_the_next_metric),
         cmocka_unit_test(url_is_rejected),

@@ -167,13 +167,14 @@ static struct nm_alloc_file_info *file_info_new(struct nm_arena *arena, const ch
                                                 const struct stat *st)
 {
     struct nm_alloc_file_info *info = NM_NEW(arena, nm_alloc_file_info);
+    const int64_t seconds_max = INT64_MAX / NM_SECOND - 1; /* a task chooses the time */
+    int64_t seconds = NM_MAX(-seconds_max, NM_MIN(st->st_mtim.tv_sec, seconds_max));
 
     info->name = nm_arena_str(arena, name);
     info->is_dir = S_ISDIR(st->st_mode);
     info->size = st->st_size;
     info->file_mode = file_mode_text(arena, st->st_mode);
-    info->mod_time =
-        nm_time_from_ns(st->st_mtim.tv_sec * NM_SECOND + st->st_mtim.tv_nsec);
+    info->mod_time = nm_time_from_ns(seconds * NM_SECOND + st->st_mtim.tv_nsec);
     return info;
 }
 

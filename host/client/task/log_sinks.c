@@ -343,7 +343,9 @@ static bool batch_read_file(struct log_sinks_batch *batch, const char *prefix, i
     end = position->offset + n >= st.st_size;
     batch->sink->full = batch->sink->full || !end;
     batch->text = text;
-    batch->at_ns = st.st_mtim.tv_sec * NM_SECOND + st.st_mtim.tv_nsec;
+    /* A task can set st_mtim to any value, and log servers create an index or a buffer
+     * for each day of the lines. */
+    batch->at_ns = st.st_ctim.tv_sec * NM_SECOND + st.st_ctim.tv_nsec;
     log_sink_add_mark(batch->sink, batch->stream,
                       &(struct log_position){ position->file, st.st_size }, batch->at_ns);
     used = log_cut(text, (size_t)n, LINE_MAX_BYTES,

@@ -44,6 +44,17 @@ const char *log_stream(const struct nomad_log_line *line)
     return line->stream == NOMAD_STDERR ? "stderr" : "stdout";
 }
 
+size_t log_piece_length(const char *text, size_t length, size_t max)
+{
+    size_t k = max;
+
+    if (length <= max)
+        return length;
+    while (k > max - 4 && ((unsigned char)text[k] & 0xc0) == 0x80)
+        k--;
+    return k;
+}
+
 /* Returns the length of the UTF-8 character at p, or 0 if it is invalid (RFC 3629,
  * section 4). */
 static size_t utf8_length(const unsigned char *p, size_t size)

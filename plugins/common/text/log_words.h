@@ -16,6 +16,10 @@ extern const char *const log_facts[];
 const char *log_fact(const struct nomad_log_source *source, const char *name);
 const char *
 log_stream(const struct nomad_log_line *line); /* returns "stdout" or "stderr" */
+/* Returns the length of the longest start of a text that has at most `max` bytes, and
+ * does not split a UTF-8 character. `max` is at least 4. */
+size_t log_piece_length(const char *text, size_t length, size_t max);
+
 /* Converts text to a JSON string. Bytes that are not valid UTF-8 become U+FFFD. */
 json_t *log_text(const char *text, size_t length);
 

@@ -4,6 +4,7 @@ import pathlib
 import signal
 import socket
 import tempfile
+import time
 from contextlib import ExitStack, closing
 
 import pytest
@@ -97,6 +98,16 @@ def test_loki_receives_logs():
         fail_unless(labels == {'env': 'test', 'job': 'a', 'task': 't', 'meta_owner': 'ops', 'stream': 'stderr'}, f'wrong labels: {labels}')
 
 
+def test_task_cannot_choose_the_time():
+    """Log servers create an index or a buffer for each day. Nanoseconds overflow in the year 2262."""
+    with World('loki', peer := Http(), url=f'"{peer.url}"') as w:
+        start_s = time.time()
+        w.job_submit('a', 'cd $NOMAD_ALLOC_DIR/logs; for n in 1 2 3; do echo $n >new; touch -d $((1700 + n * 200))-01-01 new; mv new t.stdout.$n; done')
+        w.wait_for_lines(['1', '2', '3'])
+        assert all(start_s - 1 < line.at / 1e9 < time.time() + 1 for line in peer.lines), peer.lines
+        assert w.agent.get(f'/v1/client/fs/stat/{w.agent.allocs("a")[0]["ID"]}?path=alloc/logs/t.stdout.3')['ModTime'] > '2038'
+
+
 def test_large_output_is_rotated():
     """A task writes more than one file of logs can contain, and ends at once."""
     with World('loki', peer := Http(), url=f'"{peer.url}"') as w:
@@ -173,6 +184,9 @@ def test_fluentd_acknowledges_lines():
         w.job_submit('a/b', 'echo named')  # Servers use the tag as the name of a file.
         x = w.agent.until(lambda: [x for x in peer.lines if x.text == 'named'], 'the line of a job with a slash')[0]
         assert (x.labels['tag'], x.labels['job']) == ('nomad.a_b.t', 'a/b')
+        w.job_submit('x' + 'é' * 150, 'echo long')
+        x = w.agent.until(lambda: [x for x in peer.lines if x.text == 'long'], 'the line of a job with a long name')[0]
+        assert (x.labels['tag'], x.labels['job']) == (f'nomad.x{"é" * 63}.t', 'x' + 'é' * 150)
 
 
 def test_false_fluentd_gets_no_lines():
@@ -298,11 +312,12 @@ def test_long_names_fit_into_syslog_messages():
     server = socket.socket(type=socket.SOCK_DGRAM)
     server.bind(('127.0.0.1', 0))
     with World('syslog', server, address=f'"udp://127.0.0.1:{server.getsockname()[1]}"', max_bytes=480) as w:
-        w.job_submit(']' * 400, 'printf "%01000d\\n" 0')
+        w.job_submit(']\\n' + ']' * 400, 'printf "%01000d\\n" 0')
         text = b''
         while len(text) < 1000:
             message = server.recv(65536)
             assert len(message) <= 480 and b'[nomad@32473 namespace="default" job="\\]' in message
+            assert b'\n' not in message
             text += message.rpartition(b'"] ')[2]
         assert text == b'0' * 1000
 

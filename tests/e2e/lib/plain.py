@@ -18,6 +18,7 @@ import tempfile
 import threading
 import time
 import urllib.error
+import urllib.parse
 import urllib.request
 
 from lib.common import Failure, free_ports, process_find_children, task_ports, wait_until
@@ -269,7 +270,7 @@ bind_addr = "{ip}"
         try:
             if self.proc and self.proc.poll() is None:
                 for job in self.get('/v1/jobs'):
-                    self.call('DELETE', f'/v1/job/{job["ID"]}?purge=true')
+                    self.call('DELETE', f'/v1/job/{urllib.parse.quote(job["ID"])}?purge=true')
                 self.stop()
         finally:
             self.abandon()
