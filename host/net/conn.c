@@ -38,7 +38,7 @@
 /* An address keeps this much in any case: one change can answer thousands of nodes. */
 #define UNSENT_ADDRESS_MIN (16u << 20)
 #define UNSENT_CHECK_BYTES (16u << 20) /* growth after which the total is checked */
-#define INPUT_MAX (96u << 20) /* above the longest message of any protocol */
+#define INPUT_MAX (96u << 20)          /* above the longest message of any protocol */
 /* A finished connection must send PROGRESS_MIN_BYTES in each PROGRESS_INTERVAL_NS. */
 #define PROGRESS_INTERVAL_NS (2 * NM_MINUTE)
 #define PROGRESS_MIN_BYTES 1024
@@ -62,7 +62,8 @@ struct net_conn {
     int err;
     struct conn_tls *tls; /* NULL: not encrypted */
     struct nm_timer redeliver_timer;
-    uint64_t moved; /* bytes received plus bytes passed to libuv */
+    uint64_t moved;             /* bytes received plus bytes passed to libuv */
+    uint64_t yielded_iteration; /* loop->iteration at the last net_yield() */
     struct nm_timer progress_timer;
     size_t unsent_at_check; /* bytes that were unsent when progress_timer was started */
     bool started, closing, finishing, above_high, reading;
@@ -272,8 +273,14 @@ static void conn_return_buffer(struct net_conn *conn)
 static void conn_on_alloc(uv_handle_t *h, size_t hint, uv_buf_t *ret)
 {
     struct net_conn *conn = (struct net_conn *)h;
+    const struct net_loop *loop = h->loop->data;
 
     (void)hint;
+    /* Without a buffer, libuv serves the next connection and keeps polling this one. */
+    if (conn->yielded_iteration == loop->iteration) {
+        *ret = uv_buf_init(NULL, 0);
+        return;
+    }
     if (conn->tls || conn->discarding) {
         *ret = uv_buf_init(cipher, sizeof cipher);
         return;
@@ -312,6 +319,8 @@ static void conn_on_read(uv_stream_t *s, ssize_t n, const uv_buf_t *buf)
 {
     struct net_conn *conn = (struct net_conn *)s;
 
+    if (n == UV_ENOBUFS && !buf->len)
+        return; /* net_yield() */
     if (n < 0) {
         conn->err = n == UV_EOF ? 0 : (int)n;
         net_close(conn);
@@ -384,6 +393,13 @@ void net_pause(struct net_conn *conn, bool pause)
 {
     conn->paused = pause;
     conn_update_reading(conn);
+}
+
+void net_yield(struct net_conn *conn)
+{
+    const struct net_loop *loop = conn->u.h.loop->data;
+
+    conn->yielded_iteration = loop->iteration;
 }
 
 void net_throttle(struct net_conn *conn, bool pause)

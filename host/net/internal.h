@@ -46,6 +46,7 @@ struct net_loop {
     uv_idle_t timers_due;
     uv_check_t after_input; /* runs the due timers after the loop has read its input */
     uv_prepare_t before_wait;
+    uint64_t iteration; /* number of the current wait for input, from 1 */
     /* calls for the next iteration; those before defer_first have run */
     struct net_deferred *defer;
     size_t defer_first, defer_n, defer_cap;

@@ -133,6 +133,7 @@ static void loop_on_iteration_end(uv_prepare_t *h)
 {
     struct net_loop *loop = h->data;
 
+    loop->iteration++;
     nm_heap_advise_growth();
     if (nm_heap_settle())
         uv_idle_start(&loop->heap_pending, loop_on_heap_pending);

@@ -114,6 +114,8 @@ void net_set_held_output(struct net_conn *conn, size_t bytes);
 void net_exempt_output(struct net_conn *conn);
 /* Stops or resumes reading, to slow the sender down. */
 void net_pause(struct net_conn *conn, bool pause);
+/* Reads no more in this loop iteration. The next one reads before it runs timers. */
+void net_yield(struct net_conn *conn);
 /* Delivers the unprocessed input again in a later loop iteration. */
 void net_redeliver(struct net_conn *conn);
 void net_finish(struct net_conn *conn); /* closes after everything is written */

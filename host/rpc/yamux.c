@@ -79,8 +79,7 @@ struct yamux {
     int64_t input_ns; /* monotonic time of the last input */
     bool ping_out;
     size_t ping_count;        /* pings of the other side in the current read */
-    size_t batch_frame_count; /* frames since reading was last paused */
-    struct nm_timer resume;
+    size_t batch_frame_count; /* frames since the last net_yield() */
     int err;
 };
 
@@ -561,13 +560,6 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
 }
 
 /* ---- sessions ---------------------------------------------------------------------- */
-static void yamux_on_resume_timer(void *arg)
-{
-    struct yamux *yamux = arg;
-
-    net_pause(yamux->conn, false);
-}
-
 static void yamux_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
     struct yamux *yamux = arg;
@@ -577,8 +569,7 @@ static void yamux_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
         return;
     /* libuv reads up to 32 times before it serves the next connection. */
     yamux->batch_frame_count = 0;
-    net_pause(conn, true);
-    env_timer(net_loop_env(yamux->loop), &yamux->resume, 0, yamux_on_resume_timer, yamux);
+    net_yield(conn);
 }
 
 static void yamux_on_drain(struct net_conn *conn, void *arg)
@@ -611,7 +602,6 @@ static void yamux_on_closed(struct net_conn *conn, int err, void *arg)
     (void)conn;
     yamux->closing = true;
     env_timer_cancel(net_loop_env(yamux->loop), &yamux->ping);
-    env_timer_cancel(net_loop_env(yamux->loop), &yamux->resume);
     while ((stream = yamux->streams) != NULL) { /* the callback may end other streams */
         stream->busy = true;
         stream->reset = stream->remote_ended = true;

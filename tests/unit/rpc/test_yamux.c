@@ -520,12 +520,53 @@ static void flood_of_frames_leaves_time_for_others(void **state)
     net_loop_free(loop);
 }
 
+struct reader_timeout {
+    const struct reader *reader;
+    bool has_expired;
+};
+
+static void reader_on_timeout(void *arg)
+{
+    struct reader_timeout *timeout = arg;
+
+    assert_non_null(timeout->reader->stream);
+    timeout->has_expired = true;
+}
+
+/* A timeout must not declare a peer dead whose message has arrived in time. */
+static void input_after_many_frames_precedes_timers(void **state)
+{
+    static const struct yamux_ops ops = { reader_on_open, reader_on_close };
+    static const uint8_t frames[1024][12]; /* empty data for an unknown stream */
+    static const uint8_t syn[12] = { 0, 1, 0, 1, 0, 0, 0, 1 };
+    struct net_loop *loop = net_loop_new();
+    struct reader reader = { 0 };
+    struct reader_timeout timeout = { .reader = &reader };
+    struct nm_timer timer = { 0 };
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    yamux_new(loop, net_open_fd(loop, fds[0]), false, &ops, &reader);
+    assert_int_equal(send(fds[1], frames, sizeof frames, 0), sizeof frames);
+    net_loop_run_once(loop);
+    assert_int_equal(send(fds[1], syn, sizeof syn, 0), sizeof syn);
+    env_timer(net_loop_env(loop), &timer, 0, reader_on_timeout, &timeout);
+    while (!timeout.has_expired)
+        net_loop_run_once(loop);
+    close(fds[1]);
+    while (!reader.closed_count)
+        net_loop_run_once(loop);
+    net_loop_free(loop);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ended_stream_keeps_no_uncounted_memory),
         cmocka_unit_test(callback_can_reset_all_streams),
         cmocka_unit_test(flood_of_frames_leaves_time_for_others),
+        cmocka_unit_test(input_after_many_frames_precedes_timers),
         cmocka_unit_test(unsolicited_ping_answers_are_ignored),
         cmocka_unit_test(paused_stream_receives_one_window),
         cmocka_unit_test(reset_frees_an_ended_stream_with_unsent_data),
