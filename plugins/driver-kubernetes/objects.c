@@ -150,9 +150,8 @@ static int object_path_format(struct nomad_task *task, const char *namespace,
     return r;
 }
 
-/* Checks that the object does not exist, or was created by this driver: the driver does
- * not change objects that others created. An object outside of the namespaces must also
- * come from the same Nomad namespace. */
+/* Checks that the object does not exist, or was created by this driver for the same Nomad
+ * namespace. The operator can hand over an object in a namespace with the label alone. */
 static int object_check_owner(struct nomad_task *task, const char *path, const char *kind,
                               const char *name, bool namespaced)
 {
@@ -169,9 +168,10 @@ static int object_check_owner(struct nomad_task *task, const char *path, const c
                        "the cluster already has a %s '%s' that Nomad did not "
                        "create",
                        kind, name);
-    else if (answer.status < 300 && !namespaced && strcmp(tenant, task->ns))
+    else if (answer.status < 300 && (*tenant || !namespaced) && strcmp(tenant, task->ns))
         r = nomad_fail(task, -EEXIST,
-                       "the cluster already has a %s '%s' of another Nomad namespace",
+                       "the cluster already has a %s '%s' of another Nomad namespace: "
+                       "choose another name, or change its annotation " TENANT_NOTE,
                        kind, name);
     else if (answer.status >= 300 && answer.status != 404)
         r = nomad_fail(task, refusal_code(&answer, -EACCES), "%s", answer.message);

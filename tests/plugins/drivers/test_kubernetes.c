@@ -666,6 +666,47 @@ static void manifest_with_a_foreign_object_creates_nothing(void **state)
     nomad_mock_free(mock);
 }
 
+/* Answers as a cluster in which a job of `tenant` has created each object. */
+static int cluster_send_object_of(void *tenant, const struct nomad_http_request *request,
+                                  struct nomad_http_response *response)
+{
+    char body[200];
+
+    (void)request;
+    snprintf(body, sizeof body,
+             "{\"metadata\":{\"labels\":{\"app.kubernetes.io/managed-by\":\"nomad\"},"
+             "\"annotations\":{\"" TENANT_NOTE "\":\"%s\"}}}",
+             (const char *)tenant);
+    response->status = 200;
+    nomad_mock_body(response, body);
+    return 0;
+}
+
+static void objects_of_other_nomad_namespaces_are_not_replaced(void **state)
+{
+    static const char manifest[] = "{apiVersion: v1, kind: Secret, metadata: {name: a}}";
+    static struct {
+        char tenant[8];
+        int code;
+    } cases[] = { { "shop", -EEXIST }, { "default", 0 }, { "", 0 } };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    char reason[200];
+    json_t *objects = yaml_json(manifest, strlen(manifest), reason, sizeof reason);
+
+    (void)state;
+    task->ns = "default";
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        json_t *references = json_array();
+
+        nomad_mock_http(mock, cluster_send_object_of, cases[i].tenant);
+        assert_int_equal(objects_apply(task, "jobs", objects, references), cases[i].code);
+        json_decref(references);
+    }
+    json_decref(objects);
+    nomad_mock_free(mock);
+}
+
 static void stop_does_not_wait_for_the_manifest(void **state)
 {
     static const char manifest[] = "{apiVersion: v1, kind: Service, metadata: {name: a}}";
@@ -1071,6 +1112,7 @@ int main(void)
         cmocka_unit_test(objects_without_a_rule_are_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
         cmocka_unit_test(manifest_with_a_foreign_object_creates_nothing),
+        cmocka_unit_test(objects_of_other_nomad_namespaces_are_not_replaced),
         cmocka_unit_test(stop_does_not_wait_for_the_manifest),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
         cmocka_unit_test_teardown(only_listed_namespaces_are_privileged, settings_reset),
