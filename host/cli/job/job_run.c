@@ -171,6 +171,13 @@ static json_t *register_body(struct cli *cli, json_t *job, int *ret)
     return body;
 }
 
+/* Returns the body of a plan request, for commands that have -policy-override. */
+static json_t *plan_request_new(struct cli *cli, const json_t *job, bool needs_diff)
+{
+    return json_pack("{s:O, s:b, s:b}", "Job", job, "Diff", needs_diff, "PolicyOverride",
+                     cli_flag(cli, "policy-override"));
+}
+
 /* Returns the regions that a registration would change, or NULL if it changes only the
  * selected region. That is also the case for a multiregion job that was read from it. */
 static json_t *job_get_changed_regions(struct cli *cli, const json_t *job)
@@ -209,7 +216,7 @@ static int registration_report(struct cli *cli, const json_t *job, const json_t 
     if (!*eval || job_json_is_periodic(job) || job_json_is_parameterized(job)) {
         puts("Job registration successful");
         if (job_json_is_periodic(job) && !job_json_is_parameterized(job)) {
-            json_t *plan = NULL, *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
+            json_t *plan = NULL, *body = plan_request_new(cli, job, false);
             if (cli_put(cli, body, &plan, "/v1/job/%s/plan",
                         cli_esc(cli, json_text(job, "ID"))) == 0 &&
                 *json_text(plan, "NextPeriodicLaunch")) {
@@ -310,7 +317,7 @@ static bool plan_refuses_port(struct cli *cli, const json_t *plan)
 /* Only a plan checks the static ports. The registration reports its other errors. */
 static bool region_refuses_port(struct cli *cli, json_t *job)
 {
-    json_auto_t *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
+    json_auto_t *body = plan_request_new(cli, job, false);
     json_auto_t *plan = NULL;
 
     return !cli_flag(cli, "allow-invalid-tasks") && job_has_static_port(job) &&
@@ -558,8 +565,7 @@ static int job_plan_in_region(struct cli *cli, json_t *job)
     json_t *body, *plan = NULL;
     int r;
 
-    body = json_pack("{s:O, s:b, s:b}", "Job", job, "Diff", needs_diff, "PolicyOverride",
-                     cli_flag(cli, "policy-override"));
+    body = plan_request_new(cli, job, needs_diff);
     if (cli_put(cli, body, &plan, "/v1/job/%s/plan", cli_esc(cli, json_text(job, "ID"))) <
             0 ||
         (!cli_flag(cli, "allow-invalid-tasks") && plan_predicts_refusal(cli, plan))) {

@@ -243,17 +243,39 @@ static bool group_starts_later(const struct nm_group_order *order)
            nm_state_is(order->state, NM_ORDER_QUEUED);
 }
 
+/* Sets gets_allocs[i] for each group with is_held[i] whose live allocations the job will
+ * replace after the wait. Compares only one allocation of a group, and clears is_held. */
+static void held_groups_find_updates(struct endpoint_call *call, const struct nm_job *job,
+                                     struct nm_places *groups, bool *is_held,
+                                     bool *gets_allocs)
+{
+    struct store_iter it =
+        store_allocs_by_job(endpoint_store(call), job->namespace, job->id);
+    const struct store_alloc *alloc;
+
+    while ((alloc = store_next_alloc(&it)) != NULL) {
+        uint32_t at = nm_places_get(groups, alloc->task_group);
+
+        if (at == NM_NOWHERE || !is_held[at] || alloc->is_terminal || !alloc->job)
+            continue;
+        is_held[at] = false;
+        gets_allocs[at] |=
+            jobspec_group_is_destructive(alloc->job, job, alloc->task_group, NULL);
+    }
+}
+
 void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
                        const struct sched_output *output)
 {
     _cleanup_(nm_places_done) struct nm_places refused = { 0 };
     const char **rejections = call->job_admission->port_rejections;
     nm_dict groups = { 0 };
-    bool *gets_allocs;
+    bool *gets_allocs, *is_held, has_held = false;
 
     if (!rejections || job->stop)
         return;
     gets_allocs = NM_GET_N(call->arena, job->task_groups.n, bool);
+    is_held = NM_GET_N(call->arena, job->task_groups.n, bool);
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         if (rejections[i])
             nm_places_put(&refused, NM_AT(nm_task_group, job->task_groups, i)->name, i);
@@ -273,11 +295,15 @@ void job_warn_of_ports(struct endpoint_call *call, const struct nm_job *job,
         if (at == NM_NOWHERE)
             continue;
         /* An existing allocation can keep a port that a new one does not get. */
-        if (updates->place || updates->destructive_update || updates->canary)
+        if (updates->place || updates->destructive_update || updates->canary) {
             gets_allocs[at] = true;
-        else if (updates->ignore || updates->in_place_update)
+        } else if (gets_allocs[at] && (updates->ignore || updates->in_place_update)) {
             gets_allocs[at] = false;
+            is_held[at] = has_held = true;
+        }
     }
+    if (has_held)
+        held_groups_find_updates(call, job, &refused, is_held, gets_allocs);
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         if (gets_allocs[i])
             nm_strings_push(

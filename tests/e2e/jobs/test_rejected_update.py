@@ -948,6 +948,9 @@ def test_commands_refuse_a_port_that_no_node_accepts():
             check_contains(command(9400, name, code=code), 'group "g"', '"!9400"', '-allow-invalid-tasks')
         command(9401, 'run', '-detach')
         agent.wait_for_alloc('j', 'running')
+    agent.cli('sentinel', 'apply', '-scope', 'submit-job', '-level', 'soft-mandatory', 'never', '-', stdin='main = rule { false }\n')
+    check_contains(command(9400, 'run', '-detach', '-policy-override', code=1), '"!9400"')
+    agent.cli('sentinel', 'delete', 'never')
     check_equal(agent.get('/v1/job/j')['Version'], 0)
     check_contains(command(9400, 'run', '-detach', '-allow-invalid-tasks'), 'successful')
     # Another warning that quotes the text of a refusal is no refusal.
