@@ -427,6 +427,17 @@ int check_address(struct services_check *check, const char **ret_ip, int64_t *re
     return r;
 }
 
+/* Fails if the address still contains a reference, because its variable is undefined. */
+static int address_check_variables(const char *address, struct nm_error *reterr)
+{
+    if (!strstr(nm_s(address), "${"))
+        return 0;
+    return nm_fail(reterr, -EINVAL,
+                   "the address \"%.128s\" has an undefined variable: correct address in "
+                   "the service block",
+                   address);
+}
+
 /* Replaces the variables of `task` in all commands that the group's services run in it.
  * These checks share one environment, with its cost and its limit for references. */
 static void checks_resolve_commands(struct client_services *services,
@@ -542,7 +553,8 @@ static void check_run(void *arg)
         check_run_command(check);
         return;
     }
-    if (check_address(check, &ip, &port, &error) < 0) {
+    if (check_address(check, &ip, &port, &error) < 0 ||
+        address_check_variables(ip, &error) < 0) {
         result.output = error.what;
         check_set_result(&result, check);
         return;

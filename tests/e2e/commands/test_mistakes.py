@@ -108,3 +108,21 @@ def test_each_duration_needs_a_unit(agent):
         check_equal(job_command(agent, 'run', '-output', text=text, code=0).count('means nanoseconds'), count)
         total += count
     assert total > 20
+
+
+def test_check_names_an_undefined_variable_in_its_address():
+    agent = Agent().start()
+    check = {'Type': 'tcp', 'Interval': 10**9, 'Timeout': 10**9}
+    services = [{'Name': name, 'Provider': 'nomad', 'PortLabel': 'p', 'Address': '${attr.unique.network.%s}' % name, 'Checks': [check]}
+                for name in ('ip-address', 'ip-adress')]
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}
+    group = {'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Services': services, 'Tasks': [task]}
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+    agent.wait_for_alloc('j')
+    path = f'/v1/client/allocation/{agent.allocs("j")[0]["ID"]}/checks'
+
+    def get_failures():
+        return {c['Service']: c['Output'] for c in agent.get(path).values() if c['Status'] == 'failure'}
+
+    agent.until(lambda: len(get_failures()) == 2, 'the results of both checks')
+    check_equal({name: 'undefined variable' in text for name, text in get_failures().items()}, {'ip-address': False, 'ip-adress': True})
