@@ -859,11 +859,47 @@ static bool pipe_check_calls(struct template_execution *run,
                              template_literal_check *check,
                              const struct template_node *pipe);
 
-/* Checks the term words[0] and the arguments that follow it. */
+static bool term_calls_one_of(const struct template_node *term, const char *const *names)
+{
+    for (; term->type == NODE_IDENT && *names; names++)
+        if (nm_streq(term->func->name, *names))
+            return true;
+    return false;
+}
+
+/* Returns true if the value of a term, or of a command that begins with it, is certainly
+ * a string. */
+static bool term_is_text(const struct template_node *term)
+{
+    static const char *const readers[] = { "env", "mustEnv",      "envOrDefault",
+                                           "key", "keyOrDefault", NULL };
+
+    if (term->type == NODE_PIPE && term->kids_n)
+        return term_is_text(term->kids[term->kids_n - 1]->kids[0]);
+    return term->type == NODE_STRING || term_calls_one_of(term, readers);
+}
+
+/* Returns true if words[0] is an arithmetic function that gets a string. */
+static bool term_calculates_with_text(struct template_node *const *words, size_t count,
+                                      const struct template_node *piped)
+{
+    static const char *const arithmetic[] = { "add",    "subtract", "multiply", "divide",
+                                              "modulo", "minimum",  "maximum",  NULL };
+
+    if (!term_calls_one_of(words[0], arithmetic))
+        return false;
+    for (size_t i = 1; i < count; i++)
+        if (term_is_text(words[i]))
+            return true;
+    return piped && term_is_text(piped);
+}
+
+/* Checks the term words[0] and the arguments that follow it. `piped` is the first term
+ * of the command whose value is the last argument, or NULL. */
 static bool term_check_calls(struct template_execution *run,
                              template_literal_check *check,
                              struct template_node *const *words, size_t count,
-                             bool is_piped)
+                             const struct template_node *piped)
 {
     const struct template_node *term = words[0];
     const struct template_func *func = term->func;
@@ -872,20 +908,25 @@ static bool term_check_calls(struct template_execution *run,
     if (term->type == NODE_PIPE)
         return pipe_check_calls(run, check, term);
     if (term->type == NODE_CHAIN)
-        return term_check_calls(run, check, &term->pipe, 1, false);
+        return term_check_calls(run, check, &term->pipe, 1, NULL);
     if (term->type != NODE_IDENT)
         return true;
     run->at = term;
-    if (!call_check_arg_count(run, func, count - 1, count - 1 + is_piped))
+    if (!call_check_arg_count(run, func, count - 1, count - 1 + (piped != NULL)))
         return false;
     if (func->fn == template_call_disabled)
         return template_run_fail(run, "error calling %s: function is disabled",
+                                 func->name);
+    if (term_calculates_with_text(words, count, piped))
+        return template_run_fail(run,
+                                 "error calling %s: an argument is a text; convert it "
+                                 "with parseInt or parseFloat",
                                  func->name);
     if (count > 1 && words[1]->type == NODE_STRING &&
         check(func, words[1]->text, term->ctx, &error) < 0)
         return template_run_fail(run, "error calling %s: %s", func->name, error.what);
     for (size_t i = 1; i < count && (i == 1 || !function_is_and_or(func)); i++)
-        if (!term_check_calls(run, check, &words[i], 1, false))
+        if (!term_check_calls(run, check, &words[i], 1, NULL))
             return false;
     return true;
 }
@@ -896,7 +937,7 @@ static bool pipe_check_calls(struct template_execution *run,
 {
     for (size_t i = 0; pipe && i < pipe->kids_n; i++)
         if (!term_check_calls(run, check, pipe->kids[i]->kids, pipe->kids[i]->kids_n,
-                              i > 0))
+                              i ? pipe->kids[i - 1]->kids[0] : NULL))
             return false;
     return true;
 }

@@ -236,7 +236,8 @@ int template_parse(const char *text, size_t length,
 typedef int template_literal_check(const struct template_func *func, const char *text,
                                    void *ctx, struct nm_error *reterr);
 /* Checks the calls that every rendering reaches, without running them. Fails for a wrong
- * number of arguments, a disabled function, or an error of `check`. */
+ * number of arguments, a disabled function, arithmetic with a string, or an error of
+ * `check`. */
 int template_check_calls(const struct template_set *set, template_literal_check *check,
                          struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in

@@ -180,6 +180,8 @@ V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
 MOUNT(WARNING, "tmpfs_options.size", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
+MOUNT(WARNING, "tmpfs_options.mode", "^(1777|7[057][057])$", ALWAYS,
+  "This number is decimal, also with a leading 0. Convert the octal digits, as in parseint(\"1777\", 8).")
 V(WARNING, "resources.memory", ANY, "^\\d{8,}$", ALWAYS,
   "This size is in MiB, not in bytes. Write for example memory = 512.")
 V(WARNING, "resources.cpu", ANY, "^[1-8]$", ALWAYS,
@@ -192,6 +194,8 @@ V(WARNING, "spread.attribute", ANY, "^[^$]", ALWAYS,
   "This text is the same for all nodes. Write ${...} around the name, as in \"${node.datacenter}\".")
 V(WARNING, "constraint.value", ANY, "\\$\\{NOMAD_", ALWAYS,
   "Variables of tasks do not exist before the placement. Use a variable of the job file: ${var.NAME}.")
+V(WARNING, "constraint.value", ANY, "^(Linux|Windows|Darwin)$", "attribute", "attr\\.kernel\\.name",
+  "Nodes report the name of their kernel in lower case. Write for example \"linux\".")
 V(WARNING, "constraint.value", ANY, "^(x86_64|aarch64)$", "attribute", "attr\\.cpu\\.arch",
   "Nodes use other names for processors. Write \"amd64\" or \"arm64\".")
 V(WARNING, "datacenters", ANY, ",", ALWAYS,
@@ -215,6 +219,8 @@ V(WARNING, "template.data", ANY, ".", "source", ".",
 V(WARNING, "check.args", ANY, ".", "type", "^(tcp|http|grpc)$",
   "This type of check runs no command. Write type = \"script\", or remove the arguments.")
 NEEDS("check.method", ".", "type", "http")
+V(WARNING, "check.method", ANY, "^(get|head|post|put|Get|Head|Post|Put)$", ALWAYS,
+  "The method is sent as it is, and most servers reject it. Write it in upper case.")
 NEEDS("check.body", ".", "type", "http")
 NEEDS("check.protocol", "^https$", "type", "http")
 NEEDS("check.grpc_service", ".", "type", "grpc")
@@ -356,6 +362,8 @@ V(WARNING, "group.volume.source", ANY, "^(~|\\.\\.?)?/", "type", "^host$",
   "The source is the name of a host volume, not a path. Create the volume with 'nomad volume create', or with a host_volume block of the client.")
 V(WARNING, "group.volume.access_mode", ANY, "!^((single|multi)-node-|$)", "type", "^csi$",
   "No volume has this access mode. Write a name such as \"single-node-writer\" or \"multi-node-multi-writer\".")
+V(WARNING, "group.volume.attachment_mode", ANY, "!^(file-system|block-device|)$", "type", "^csi$",
+  "No volume has this attachment mode. Write \"file-system\" or \"block-device\".")
 V(WARNING, "volume_mount.destination", ANY, ":r[ow]$", ALWAYS,
   "The text after the colon becomes a part of the path. Remove it, and set read_only instead.")
 V(ERROR, "task.config.volumes", "^docker$", "^[^:$]{2,}:/[^:$]*:[^:$]*:", ALWAYS,

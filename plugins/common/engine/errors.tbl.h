@@ -4,7 +4,7 @@
  * A "*" in a part matches any text. */
 E("another program on the node uses the port; stop it, or change or remove static in the port block",
   "port is already allocated", "address already in use")
-E("the image cannot run this command; write the path of an executable file in command, and its arguments in args",
+E("the image cannot run this command; write the path of an executable file in command or entrypoint, and its arguments in args",
   "executable file", "exec: \"")
 E("the image is built for another processor; use another image, or add a constraint on ${attr.cpu.arch}",
   "exec format error", "no matching manifest")

@@ -559,6 +559,7 @@ def test_template_that_cannot_render_keeps_the_old_task():
     for text, reason in [('{{ if 0 }}{{ nope }}{{ end }}', 'not defined'),
                          ('{{ 1', 'unclosed action'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
                          ('{{ executeTemplate "a" }}', 'is disabled'), ('{{ secrets "valt:a" }}', 'no secret store'),
+                         ('{{ env "NOMAD_ALLOC_INDEX" | add 1 }}', 'parseInt'),
                          ('{{ with secret "kv/a" }}{{ end }}', 'vault block')]:
         check_contains(wait_for_event(agent, submit(text), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
@@ -583,6 +584,7 @@ def test_template_that_cannot_render_keeps_the_old_task():
     templates = [{'EmbeddedTmpl': 'a', 'DestPath': path} for path in ('local/a', 'local/a.d/a', 'secrets/a/b')]
     wait_for_event(agent, update_submit(agent, {'Templates': templates}), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
+                                 '{{ env "NOMAD_ALLOC_INDEX" | parseInt | add 1 }}{{ env "A" | sprig_add 1 }}'
                                  '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
 
 
