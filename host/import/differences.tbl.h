@@ -15,15 +15,18 @@
 #define NO_EFFECT "These fields have no effect on the containers."
 #define PULLED "The node could pull a foreign image with this name. Use a registry of your own, and remove the field."
 #define UPGRADED "The node pulls these images before each start, so a crash or reboot can upgrade their programs. Write the tag of a version, without pull_policy: always."
-#define NEW_FOLDER "The job would use a new folder of the node, without the data, encryption or replication of this storage. Remove the field, and change the file of the volume."
+#define NEW_FOLDER "The job would use a new folder of the node, without the data, encryption or replication of this storage. Accept this risk, and change the file of each volume before you create it. Each import replaces these files."
 #define FOLDER "A volume is a folder of the node, without a size limit or replication."
-#define USE_COMPOSE_CONFIG "Run 'docker compose config --format json | nomad job import -', without --no-interpolate."
+#define USE_COMPOSE_CONFIG "In the folder of the file, run 'docker compose config --format json | nomad job import -', without --no-interpolate. Add the options with which you start the project, such as -f FILE."
 #define STARTED "Kubernetes has already started this work, and the job would repeat it. Remove the object."
 #define HELD "An update would replace all instances, including those that this field holds back. Remove the field."
 #define UPDATED "The update block of the group decides how instances are replaced. Volumes stay until you delete them."
 #define NO_CONTROLLER "No controller reads these annotations."
 #define SANDBOX "These annotations can select a sandbox, a network, a limit or an order, which would not apply."
-#define ANY_NODE "These pods could run on a node that they must avoid, and use its ports and files. Remove the field, and add a constraint to the job."
+/* Without the field, a later import would undo the change of the job without a report. */
+#define EDIT_JOB "Keep the field, and accept this risk. After each import, "
+#define CLAIM_INSTEAD "A persistentVolumeClaim avoids this, but its files outlast the pod, and all instances share them."
+#define ANY_NODE "These pods could run on a node that they must avoid, and use its ports and files. " EDIT_JOB "add a constraint to the job."
 #define NO_DISK_LIMIT "These limits would not apply, so the containers could fill the disk of the node."
 #define NOT_USED "No converted container uses these values."
 #define NOT_PLACED "These rules for the placement are not converted. Add a constraint, an affinity or a spread."
@@ -184,7 +187,7 @@ UNREAD_RISK(VOLUME_LABELS, "volume.labels", NULL, DATA, "A backup that selects D
 UNREAD_RISK(FIXED_ADDRESS, "service.networks.*.ipv4_address|ipv6_address|mac_address", NULL, ACCESS, "The container would get another address, so rules for this one would not apply to it. Use fixed addresses in only one network, and the mac_address of the service.")
 UNREAD_RISK(DEFAULT_ROUTE, "service.networks.*.priority|gw_priority", NULL, ACCESS, "Traffic could leave through another network, and so bypass a VPN or firewall. Make the other networks internal, and remove the field.")
 UNREAD("service.secrets|configs.*.uid|gid|mode", NULL, SAME, "As in Compose, a file keeps its owner and mode.")
-UNREAD_RISK(STORAGE, "service.volumes_from", NULL, DATA, "The container would not get these volumes. List them in its own volumes.")
+UNREAD_RISK(STORAGE, "service.volumes_from", NULL, DATA, "The container would not get these volumes. Give each anonymous volume a name, and list the volumes in both services. Keep any :ro.")
 UNREAD_RISK(STORAGE, "service.volumes", NULL, DATA, "The container would not get this storage. It could get a new folder, or a whole volume instead of its subpath. Use a whole named volume, or a path.")
 UNREAD_RISK(HOOKS, "service.post_start|pre_stop", NULL, DATA, "These hooks would not run. Move them into the command of the container.")
 UNREAD_RISK(LIMITS, "service.blkio_config|cpu_*|cgroup_parent", NULL, ACCESS, "These limits would not apply. Use cpus and mem_limit.")
@@ -207,7 +210,7 @@ FOUND(ROUTE_FALLBACK, ACCESS, "A route of another job has a shorter path than th
 FOUND(IMAGE_USER, ACCESS, "The user of the image is not checked. Set runAsUser to a user other than root.")
 FOUND(OPTIONAL_SOURCE, ACCESS, "These optional objects are not in the file, so a program could start without its password or restrictions. Add them, or remove the references.")
 FOUND(SERVICE_MESH, ACCESS, "No controller adds containers to these pods, so the encryption and the rules of a service mesh would not apply.")
-FOUND(ALL_NODES, ACCESS, "This DaemonSet would run on all nodes, and use their ports and files. Add a constraint to its job.")
+FOUND(ALL_NODES, ACCESS, "This DaemonSet would run on all nodes, and use their ports and files. " EDIT_JOB "add a constraint to its job.")
 FOUND(MERGED_NODES, DATA, "Pods of different nodes would run on one node, and write to the same hostPath. Use a persistentVolumeClaim for each pod, or volumeClaimTemplates.")
 FOUND(PROBE_REDIRECT, CHANGED, "These checks follow a redirect to another host, and fail if that host fails. Kubernetes counts such a redirect as a success. Use a path without a redirect.")
 FOUND(PROBE_GRPC, CHANGED, "These checks only connect to the port.")
@@ -235,11 +238,11 @@ FOUND(VOLUME_OWNER, CHANGED, "These volumes belong to the runAsUser of their fir
 FOUND(INTERNAL_BALANCER, ACCESS, "An annotation, label or address can restrict this load balancer or NodePort, but the port of the node would admit everyone.")
 FOUND(STORAGE, DATA, "The container would not get this storage. Use a persistentVolumeClaim of its own, a configMap, a secret, an emptyDir or a hostPath.")
 FOUND(HOST_SUBPATH, ACCESS, "A container that can write to the hostPath could replace the subPath with a link to any path of the node. Use a persistentVolumeClaim, or mount the whole hostPath.")
-FOUND(EMPTY_DIR_SHARED, ACCESS, "All containers of the pod could read and change these whole volumes through /alloc, even without a mount. Use a persistentVolumeClaim.")
-FOUND(EMPTY_DIR_WRITABLE, ACCESS, "The container could write to this read-only volume through /alloc. Use a persistentVolumeClaim.")
+FOUND(EMPTY_DIR_SHARED, ACCESS, "All containers of the pod could read and change these whole volumes through /alloc, even without a mount. " CLAIM_INSTEAD)
+FOUND(EMPTY_DIR_WRITABLE, ACCESS, "The container could write to this read-only volume through /alloc. " CLAIM_INSTEAD)
 FOUND(EMPTY_DIR, CHANGED, "Only the first two emptyDir volumes of a pod, without subPath, are writable for users other than root.")
-FOUND(EMPTY_DIR_IN_MEMORY, CHANGED, "These mounts become a tmpfs, because only root could write to their folders on the disk. Their files count toward the memory limit, and a restart of the container deletes them. For large files or data, use a persistentVolumeClaim.")
-FOUND(EMPTY_DIR_OWNER, SETUP, "These containers run as a user other than root, and cannot write to these mounts. If several mounts share files, only the first two emptyDir volumes of a pod, without subPath, are writable for them. Give each other folder an emptyDir of its own, or use a persistentVolumeClaim.")
+FOUND(EMPTY_DIR_IN_MEMORY, CHANGED, "These mounts become a tmpfs, because only root could write to their folders on the disk. Their files count toward the memory limit, and a restart of the container deletes them. " CLAIM_INSTEAD)
+FOUND(EMPTY_DIR_OWNER, SETUP, "These containers run as a user other than root, and cannot write to these mounts. If several mounts share files, only the first two emptyDir volumes of a pod, without subPath, are writable for them. Give each other folder an emptyDir of its own. " CLAIM_INSTEAD)
 UNREAD_RISK(JOB_AGAIN, "Job.status.*", NULL, DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Succeeded", DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Failed", DATA, STARTED)
@@ -301,7 +304,7 @@ UNREAD_RISK(ALL_NODES, "pod.affinity.*.required*", NULL, ACCESS, ANY_NODE)
 UNREAD("pod.nodeSelector|affinity|tolerations|topologySpreadConstraints|priority*|preemptionPolicy|schedulerName|os", NULL, CHANGED, NOT_PLACED)
 UNREAD("pod.hostname", NULL, SAME, "As in Kubernetes, this field has no effect on a pod with a number or with hostNetwork.")
 UNREAD("pod.imagePullSecrets", NULL, SETUP, "Give the plugin \"docker\" of the node the credentials for the registry.")
-UNREAD_RISK(NAME_SERVERS, "pod.dnsConfig.nameservers|searches.*", NULL, ACCESS, "Names would resolve as on the node, and could lead to other servers or bypass a filter. Remove the field, and set dns_servers and dns_search_domains in the job.")
+UNREAD_RISK(NAME_SERVERS, "pod.dnsConfig.nameservers|searches.*", NULL, ACCESS, "Names would resolve as on the node, and could lead to other servers or bypass a filter. " EDIT_JOB "set dns_servers and dns_search_domains in the job.")
 UNREAD("pod.dnsPolicy|dnsConfig|subdomain|shareProcessNamespace", NULL, CHANGED, NO_SETTING)
 UNREAD("pod.securityContext.fsGroupChangePolicy", NULL, CHANGED, NO_SETTING)
 UNREAD("pod|container.securityContext.runAsUser|runAsGroup|runAsNonRoot", NULL, SAME, NOT_USED)
@@ -331,6 +334,8 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 #undef UPDATED
 #undef NO_CONTROLLER
 #undef SANDBOX
+#undef EDIT_JOB
+#undef CLAIM_INSTEAD
 #undef ANY_NODE
 #undef NO_DISK_LIMIT
 #undef NOT_USED

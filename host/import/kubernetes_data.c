@@ -292,6 +292,17 @@ static void mount_convert_files(const struct kubernetes_mount *mount,
                mount->target, true);
 }
 
+/* Reads the fields of a claim that a volume fulfills. The report lists the others. */
+static void claim_use(struct input *claim)
+{
+    input_text(claim, "metadata.name");
+    input_accept(claim, "spec.volumeMode", "Filesystem");
+    INPUT_EACH (mode, input_get(claim, "spec.accessModes")) {
+        input_accept(mode, "", "ReadWriteOnce");
+        input_accept(mode, "", "ReadWriteMany");
+    }
+}
+
 /* Mounts a claim. Each subPath is a volume of its own, so the paths must not overlap. */
 static struct import_volume *mount_convert_claim(const struct kubernetes_mount *mount,
                                                  struct input *claim, const char *name)
@@ -309,12 +320,7 @@ static struct import_volume *mount_convert_claim(const struct kubernetes_mount *
         if (nm_has_prefix(path, paths->v[i]) != nm_has_prefix(paths->v[i], path))
             input_report(mount->origin, DIFFERENCE_STORAGE);
     nm_strings_push(import->arena, paths, path);
-    input_text(claim, "metadata.name");
-    input_accept(claim, "spec.volumeMode", "Filesystem");
-    INPUT_EACH (mode, input_get(claim, "spec.accessModes")) {
-        input_accept(mode, "", "ReadWriteOnce");
-        input_accept(mode, "", "ReadWriteMany");
-    }
+    claim_use(claim);
     volume->shared_gid =
         input_number(mount->pod->spec, "securityContext.fsGroup", volume->shared_gid);
     input_report(mount->origin, DIFFERENCE_VOLUME_OWNER);
@@ -339,8 +345,9 @@ static void mount_check_claim(const struct kubernetes_mount *mount, const char *
             if (input_text_matches(claim, patterns))
                 input_reject(
                     mount->origin,
-                    "Only the StatefulSet can use a claim with this name. To share data, "
-                    "replace its volumeClaimTemplates with a claim.");
+                    "Only the StatefulSet can use a claim with this name. If it has one "
+                    "replica, replace its volumeClaimTemplates with a claim. Several "
+                    "replicas would write to the same files.");
         }
 }
 
@@ -491,6 +498,19 @@ static void mount_convert_volume(const struct kubernetes_mount *mount,
     }
 }
 
+/* Uses the claims of the file that a StatefulSet takes instead of creating them from the
+ * template of a mount. Such a claim can name a snapshot or existing storage. */
+static void mount_adopt_claims(const struct kubernetes_mount *mount, int64_t count)
+{
+    struct kubernetes_pod *pod = mount->pod;
+
+    for (int index = 0; index < NM_MIN(count, VOLUME_COPIES_MAX); index++)
+        claim_use(kubernetes_find(
+            pod->kubernetes, "PersistentVolumeClaim",
+            nm_arena_printf(pod->import->arena, "%s-%s-%d", mount->name,
+                            input_peek(pod->workload, "metadata.name"), index)));
+}
+
 static void mount_convert(const struct kubernetes_mount *mount)
 {
     struct kubernetes_pod *pod = mount->pod;
@@ -505,6 +525,7 @@ static void mount_convert(const struct kubernetes_mount *mount)
             mount, claim,
             nm_arena_printf(pod->import->arena, "%s-%s", mount->name, pod->group->name));
         volume_set_copies(volume, claim, pod->group->count);
+        mount_adopt_claims(mount, volume->copy_count);
         task_mount_volume(mount->task, volume, mount->target, mount->is_read_only);
         return;
     }

@@ -254,6 +254,9 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
             task_join_network(task, pod->owner);
         else if (node != node->parent->first)
             input_report(node->parent, DIFFERENCE_INIT_ORDER);
+        /* The end of a sidecar must not fail the work, or count toward backoffLimit. */
+        if (is_sidecar && pod->group->restart_count != RESTART_ALWAYS)
+            restart_write_always(task->block, 0);
         if (is_sidecar)
             input_report(input_get(node, "startupProbe"), DIFFERENCE_SIDECAR_ORDER);
         if (!is_sidecar && !pod->group->has_host_network)

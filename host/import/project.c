@@ -4,7 +4,6 @@
 #include "import/project.h"
 
 #define HEALTHY_DEADLINE_S 300 /* the default; it includes the download of the image */
-#define VOLUME_COPIES_MAX 100
 #define YEAR_S (365 * 24 * 3600)
 
 char *project_make_name(struct import *import, const char *text)

@@ -11,6 +11,7 @@
 
 #define PORT_MAX 65535
 #define RESTART_ALWAYS (-1)
+#define VOLUME_COPIES_MAX 100
 /* Separates the networks of a project from those of a Compose project with its name. */
 #define OWN_NETWORK_SUFFIX ".nomad"
 /* The folders of a task that contain all its templates. The container cannot see them. */

@@ -96,6 +96,11 @@
     POD("securityContext: {runAsUser: 1}, volumes: [name: v]",                           \
         "volumeMounts: [{name: v, mountPath: /v, subPath: s}, "                          \
         "{name: v, mountPath: /w, subPath: '" other "'}]")
+#define ADOPTED(name, spec)                                                              \
+    WORKLOAD("StatefulSet", "", "volumeClaimTemplates: [metadata: {name: d}]",           \
+             "initContainers: [{name: i, image: i, "                                     \
+             "volumeMounts: [{name: d, mountPath: /d}]}]")                               \
+    "---\n{kind: PersistentVolumeClaim, metadata: {name: " name "}, spec: {" spec "}}"
 #define MERGED(fields) POD("", "securityContext: {" fields "}")
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
@@ -107,6 +112,21 @@ static const struct {
     { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
     { SERVICE(""), IMPORT_CHANGED, { "not the ID of the container" } },
     { SERVICE(""), IMPORT_CHANGED, { "!-detach" } },
+    { ADOPTED("d-w-0", "volumeName: old"), IMPORT_DATA, { "[new-storage]" } },
+    { ADOPTED("d-w-0", "accessModes: [ReadWriteOnce]"), IMPORT_CHANGED, { NULL } },
+    { ADOPTED("d-w-1", "volumeName: old"), IMPORT_CHANGED, { "uses these values" } },
+    { WORKLOAD("Job", "", "backoffLimit: 0",
+               "initContainers: [{name: i, image: i, restartPolicy: Always}]"),
+      IMPORT_DATA,
+      { "mode = \"delay\"", "reschedule { attempts = 0" } },
+    { WORKLOAD("DaemonSet", "", "", "nodeName: n, dnsConfig: {searches: [a]}"),
+      IMPORT_ACCESS,
+      { "After each import, add", "After each import, set", "!Remove the field" } },
+    { POD("volumes: [name: v]", "volumeMounts: [{name: v, mountPath: /v, readOnly: y}]"),
+      IMPORT_ACCESS,
+      { "all instances share them" } },
+    { SERVICE("volumes_from: [b]"), IMPORT_DATA, { "anonymous volume a name" } },
+    { SERVICE("extends: b"), IMPORT_INVALID, { "-f FILE" } },
     { SERVICE("ports: !reset []"), IMPORT_INVALID, { "compose config", "!Remove the" } },
     { SERVICE("ports: !override [80]"), IMPORT_INVALID, { "Do not remove the tag" } },
     { SERVICE("label_file: [/labels]"), IMPORT_INVALID, { "compose config" } },
