@@ -875,11 +875,43 @@ static void audit_warn_filter(const struct nm_agent_audit_filter *filter,
                          filter->name, filter->endpoints.v[i]);
 }
 
+static bool audit_sink_is_journal(const struct nm_agent_audit_sink *sink)
+{
+    return nm_streq(sink->type, "syslog") &&
+           (nm_empty(sink->path) || nm_streq(sink->path, "/dev/log") ||
+            nm_has_prefix(sink->path, "/run/systemd/journal/"));
+}
+
+/* Warns if only the journal enforces delivery. The journal accepts each message, and then
+ * drops those above the rate limit of the agent's unit (journald.conf(5)). */
+static void audit_warn_journal(const struct nm_agent_audit *audit,
+                               const struct agent_flags *flags)
+{
+    const struct nm_agent_audit_sink *journal = NULL;
+
+    for (uint32_t i = 0; audit->enabled && i < audit->sink.n; i++) {
+        const struct nm_agent_audit_sink *sink = audit->sink.v[i];
+
+        if (nm_streq(sink->delivery_guarantee, "best-effort"))
+            continue;
+        if (!audit_sink_is_journal(sink))
+            return;
+        journal = sink;
+    }
+    if (journal)
+        config_warnf(flags,
+                     "audit.sink \"%s\": the journal of systemd drops events without an "
+                     "error during a flood of requests or log lines. To enforce "
+                     "delivery, add a sink of the type \"file\".",
+                     journal->name);
+}
+
 static void config_warn_audit(const struct nm_agent_audit *audit,
                               const struct agent_flags *flags)
 {
     for (uint32_t i = 0; i < audit->sink.n; i++)
         audit_warn_sink(audit->sink.v[i], flags);
+    audit_warn_journal(audit, flags);
     for (uint32_t i = 0; i < audit->filter.n; i++)
         audit_warn_filter(audit->filter.v[i], flags);
 }

@@ -191,6 +191,23 @@ def test_settings_of_the_agent_with_a_condition():
     agent.close()
 
 
+def test_journal_cannot_enforce_audit_events():
+    agent = Agent()
+    path = agent.dir / 'journal.hcl'
+    sink = 'audit { sink "%s" { type = "%s", %s } }\n'
+    journal, optional = sink % ('a', 'syslog', ''), 'delivery_guarantee = "best-effort"'
+    for text, warns in ((journal, True),
+                        (sink % ('a', 'syslog', 'path = "/dev/log"'), True),
+                        (journal + sink % ('b', 'file', optional), True),
+                        (journal + sink % ('b', 'file', ''), False),
+                        (journal + 'audit { enabled = false }', False),
+                        (sink % ('a', 'syslog', optional), False),
+                        (sink % ('a', 'syslog', 'path = "/run/rsyslog.sock"'), False)):
+        path.write_text('data_dir = "/a"\n' + AUDITED + text)
+        assert ('audit.sink "a": the journal' in agent.cli('config', 'validate', str(path))) == warns, text
+    agent.close()
+
+
 def test_keys_of_each_row():
     """Walks the tables of the blocks, so that a new key is covered."""
     agent = Agent()
