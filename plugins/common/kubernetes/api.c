@@ -158,6 +158,51 @@ static bool api_should_retry(const char *method, const struct nomad_http_respons
     return true;
 }
 
+/* Returns the length of the UTF-8 character at `text` if YAML 1.1 refuses it or reads it
+ * as a line break (sections 5.1 and 5.4), and stores its code. Otherwise returns 0. */
+static size_t character_needs_escape(const char *text, unsigned *ret_code)
+{
+    const unsigned char *bytes = (const unsigned char *)text;
+
+    if (bytes[0] == 0x7f || (bytes[0] == 0xc2 && bytes[1] <= 0x9f)) {
+        *ret_code = bytes[bytes[0] == 0xc2];
+        return bytes[0] == 0xc2 ? 2 : 1;
+    }
+    if ((bytes[0] & 0xf0) != 0xe0)
+        return 0;
+    *ret_code = (bytes[0] & 0x0fu) << 12 | (bytes[1] & 0x3fu) << 6 | (bytes[2] & 0x3fu);
+    return *ret_code == 0x2028 || *ret_code == 0x2029 || *ret_code >= 0xfffe ? 3 : 0;
+}
+
+/* Returns JSON that has the same meaning as YAML, which a server-side apply expects.
+ * JSON_ENSURE_ASCII would write surrogate pairs, which YAML refuses. */
+static char *api_encode_body(const json_t *body)
+{
+    char *text = json_dumps(body, JSON_COMPACT), *escaped, *end;
+    size_t escape_count = 0;
+    unsigned code;
+
+    for (const char *at = text; at && *at; at++)
+        escape_count += character_needs_escape(at, &code) > 0;
+    if (!escape_count)
+        return text;
+    end = escaped = malloc(strlen(text) + escape_count * strlen("\\u0000") + 1);
+    if (!escaped)
+        abort();
+    for (const char *at = text; *at;) {
+        size_t length = character_needs_escape(at, &code);
+
+        if (length)
+            end += snprintf(end, sizeof "\\u0000", "\\u%04x", code & 0xffff);
+        else
+            *end++ = *at++;
+        at += length;
+    }
+    *end = '\0';
+    access_token_free(text);
+    return escaped;
+}
+
 int kube_request(const void *ref, struct nomad_instance *in, const char *method,
                  json_t *body, struct http_answer *ret, const char *fmt, ...)
 {
@@ -173,7 +218,7 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
         .max = is_page ? PAGE_BYTES_MAX : 256u << 20,
     };
     struct nomad_http_response rs = { 0 };
-    char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
+    char *text = body ? api_encode_body(body) : NULL;
     int r;
 
     *ret = (struct http_answer){ 0 };

@@ -707,6 +707,33 @@ static void objects_of_other_nomad_namespaces_are_not_replaced(void **state)
     nomad_mock_free(mock);
 }
 
+static int cluster_check_escapes(void *arg, const struct nomad_http_request *request,
+                                 struct nomad_http_response *response)
+{
+    static const char expected[] =
+        "\"a\\u007f\\u0085 \\u2028\\uffff\xc2\xa0\xe2\x82\xac\xf0\x9f\x98\x80\"";
+
+    (void)arg;
+    assert_non_null(memmem(request->body, request->body_n, expected, strlen(expected)));
+    response->status = 200;
+    return 0;
+}
+
+static void applied_json_is_also_yaml(void **state)
+{
+    static const char text[] =
+        "a\x7f\xc2\x85 \xe2\x80\xa8\xef\xbf\xbf\xc2\xa0\xe2\x82\xac\xf0\x9f\x98\x80";
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+
+    (void)state;
+    task->ns = "default";
+    nomad_mock_http(mock, cluster_check_escapes, NULL);
+    assert_int_equal(
+        secret_apply(task, "jobs", "pod", "-env", json_pack("{s:s}", "key", text)), 0);
+    nomad_mock_free(mock);
+}
+
 static void stop_does_not_wait_for_the_manifest(void **state)
 {
     static const char manifest[] = "{apiVersion: v1, kind: Service, metadata: {name: a}}";
@@ -1113,6 +1140,7 @@ int main(void)
         cmocka_unit_test(unlisted_fields_are_rejected),
         cmocka_unit_test(manifest_with_a_foreign_object_creates_nothing),
         cmocka_unit_test(objects_of_other_nomad_namespaces_are_not_replaced),
+        cmocka_unit_test(applied_json_is_also_yaml),
         cmocka_unit_test(stop_does_not_wait_for_the_manifest),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
         cmocka_unit_test_teardown(only_listed_namespaces_are_privileged, settings_reset),
