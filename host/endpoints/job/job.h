@@ -54,7 +54,8 @@ struct job_admission {
     struct admit_request request; /* only the flags are set by the caller */
     bool is_patched;              /* policy plugins have changed the job */
     struct job_checked result;
-    nomad_strings warnings; /* of the validation and of the policies */
+    nomad_strings warnings;      /* of the validation and of the policies */
+    const struct nm_job *stable; /* the earlier version that the admission examines */
     /* For each group, the reason why all nodes refuse its static ports, or NULL. The
      * array is NULL unless job_check_ports() has asked the nodes. */
     const char **port_rejections;

@@ -639,39 +639,78 @@ const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
     return NULL;
 }
 
+static void job_admit_rollback(struct endpoint_call *call);
+
+static bool admission_needs_rollback(const struct job_admission *admission)
+{
+    return job_has_auto_revert(admission->result.job) && !admission->request.from_region;
+}
+
+static void job_on_stability_cleared(struct endpoint_call *call, uint64_t index,
+                                     const struct fsm_result *res)
+{
+    (void)index;
+    (void)res;
+    job_admit_rollback(call); /* An older version can be stable, too. */
+}
+
+static void job_clear_stability(struct endpoint_call *call, const char *reason)
+{
+    struct job_admission *admission = call->job_admission;
+    struct nm_job_stability_request *req = NM_NEW(call->arena, nm_job_stability_request);
+
+    req->opt.namespace = admission->stable->namespace;
+    req->job_id = admission->stable->id;
+    req->job_version = admission->stable->version;
+    nm_strings_push(call->arena, &admission->warnings,
+                    nm_arena_printf(call->arena,
+                                    "Version %llu is no longer marked as stable, because "
+                                    "it would be refused now: %s",
+                                    (unsigned long long)req->job_version, reason));
+    endpoint_propose(call, FSM_job_stability, req, job_on_stability_cleared);
+}
+
 static void job_on_rollback_admitted(void *arg, const struct nm_error *error,
                                      struct nm_job *patched)
 {
     struct endpoint_call *call = arg;
 
     assert(!patched);
-    if (error)
+    if (!error)
+        call->job_admission->done(call);
+    else if (admission_needs_rollback(call->job_admission))
         endpoint_fail_http(
             call, 403,
             "auto_revert would start the latest stable version of the job, "
             "which is refused; remove auto_revert for this update: %s",
             error->what);
     else
-        call->job_admission->done(call);
+        job_clear_stability(call, error->what);
 }
 
-/* Admits the version that auto_revert would start, because an update that fails on
- * purpose has the effect of `nomad job revert`. A version that still runs is exempt: the
- * caller gains nothing, and must be able to replace it safely after a new policy. */
+/* Admits the latest stable version, because an update that fails or is held on purpose
+ * starts it: by auto_revert, or in the scheduler (sched/reconcile/held.c). A version that
+ * still runs is exempt: the caller must be able to replace it safely after a new policy.
+ */
 static void job_admit_rollback(struct endpoint_call *call)
 {
     struct job_admission *admission = call->job_admission;
     const struct nm_job *job = admission->result.job, *stable = NULL;
+    const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
 
-    if (job_has_auto_revert(job) && !admission->request.from_region)
+    if (old && (admission_needs_rollback(admission) || !admission->request.dry_run))
         stable = job_find_rollback_version(call, job, NULL);
-    if (!stable || job_version_runs(call, stable)) {
+    if (!stable || (!old->stop && job_version_runs(call, stable))) {
         admission->done(call);
         return;
     }
-    admit_object(
-        call, &(struct admit_request){ .job = stable, .origin = stable, .dry_run = true },
-        job_on_rollback_admitted, call);
+    admission->stable = stable;
+    admit_object(call,
+                 &(struct admit_request){ .job = stable,
+                                          .origin = stable,
+                                          .dry_run = true,
+                                          .from_region = admission->request.from_region },
+                 job_on_rollback_admitted, call);
 }
 
 static void job_on_validated(struct endpoint_call *call);

@@ -206,6 +206,10 @@ def test_old_versions_need_rights():
         dev.cli('job', 'revert', '-detach', 'app', '0', token=agent.token)
         dev.cli('job', 'scale', '-detach', 'app', '1')  # The count needs no right for the volume.
 
+        agent.cli('job', 'stop', '-namespace=dev', '-detach', 'app')
+        check_contains(dev.run('app'), 'no longer marked as stable', 'Permission denied')
+        assert not [job for job in dev.get('/v1/job/app/versions')['Versions'] if job['Stable'] and not job['Stop']]
+
 
 def test_volumes_are_judged_where_they_are_stored():
     """Policies see the namespace of the volume and the pool of its node, whatever the request claims."""
