@@ -1036,6 +1036,36 @@ static void all_tasks_restart_on_request(void **state)
                                              "Restart Signaled,Started,Terminated"));
 }
 
+static void poststart_task_restarts_after_the_main_task(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *first = nm_strdup(task_json("main", "{\"stubborn\":true}", ""));
+    _cleanup_free_ char *all =
+        nm_asprintf("%s,%s", first, task_json("side", "{}", LIFE("poststart", "true")));
+    struct task_runner *owner, *side;
+    int64_t later_ns;
+
+    world_start_client(world);
+    world_put_tasks(world, ALLOC_1, "service", all);
+    UNTIL(world, fake_task_find("side"));
+    owner = alloc_runner_task(client_alloc(world->client, ALLOC_1), "main");
+    side = alloc_runner_task(owner->alloc, "side");
+    UNTIL(world, side->st == TASK_RUNNING);
+    assert_int_equal(task_runner_restart(owner, "why", false, NM_UNREAD), 0);
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    UNTIL(world, side->restarts == 1 && fake_task_find("main")->stopping);
+    later_ns = env_mono(world->client->env) + NM_SECOND / 2;
+    UNTIL(world, env_mono(world->client->env) > later_ns);
+    assert_int_equal(fake_started, 2);
+    fake_task_end(fake_task_find("main"), 0, 0);
+    UNTIL(world, side->st == TASK_RUNNING);
+    assert_int_equal(fake_started, 4);
+    /* A restart of only this task waits for nothing. */
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    UNTIL(world, fake_started == 5);
+    fake_task_end(fake_task_find("main"), 0, 0);
+}
+
 static void unknown_alloc_is_reported_again(void **state)
 {
     struct world *world = *state;
@@ -1184,6 +1214,7 @@ int main(void)
         WORLD_TEST(task_restarts_on_request),
         WORLD_TEST(restart_can_render_templates_again),
         WORLD_TEST(all_tasks_restart_on_request),
+        WORLD_TEST(poststart_task_restarts_after_the_main_task),
         WORLD_TEST(unknown_alloc_is_reported_again),
         WORLD_TEST(old_allocations_are_collected),
         WORLD_TEST(newest_failure_is_collected_last),
