@@ -214,7 +214,7 @@ static void service_add_dependency(struct compose_service *service, struct input
     }
     if (input_accept(origin, "condition", "service_healthy")) {
         dependency.condition = "healthy";
-        if (!input_get(dependency.target->node, "healthcheck.test"))
+        if (!compose_has_check(dependency.target))
             input_report(origin, DIFFERENCE_HEALTH_OF_IMAGE);
         if (!dependency.is_required)
             input_report(origin, DIFFERENCE_OPTIONAL_HEALTH);
@@ -255,7 +255,7 @@ static void service_read_dependencies(struct compose_service *service)
 static bool service_is_server(struct compose_service *service)
 {
     return input_get(service->node, "ports") || input_get(service->node, "expose") ||
-           input_get(service->node, "healthcheck.test");
+           compose_has_check(service);
 }
 
 /* Returns true if a service is expected to end, and nothing shows that it has clients. */

@@ -64,6 +64,8 @@ const char *compose_read_name(struct compose *compose, struct input *definition,
                               const char *key, bool *ret_is_external);
 
 /* ---- the parts of a service -------------------------------------------------------- */
+/* Returns true if the file gives a service a health check, and does not disable it. */
+bool compose_has_check(struct compose_service *service);
 void compose_convert_container(struct compose_service *service);
 void compose_convert_network(struct compose_service *service);
 /* Reports the aliases that would lead to several services, after all are converted. */

@@ -451,6 +451,19 @@ static void service_convert_security(struct compose_service *service)
     output_texts(service->task->config, "security_opt", options);
 }
 
+static bool healthcheck_is_disabled(struct input *node)
+{
+    return input_flag(node, "disable", false) ||
+           input_accept(input_first(input_get(node, "test")), "", "NONE");
+}
+
+bool compose_has_check(struct compose_service *service)
+{
+    struct input *node = input_get(service->node, "healthcheck");
+
+    return input_get(node, "test") && !healthcheck_is_disabled(node);
+}
+
 static void service_convert_check(struct compose_service *service)
 {
     struct input *node = input_get(service->node, "healthcheck"),
@@ -460,7 +473,7 @@ static void service_convert_check(struct compose_service *service)
     struct import_check *check;
     int64_t start_s;
 
-    if (input_flag(node, "disable", false) || input_accept(word, "", "NONE"))
+    if (healthcheck_is_disabled(node))
         input_consume(node);
     else if (!test)
         return;

@@ -127,8 +127,6 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
     input_report(input_get(spec, "activeDeadlineSeconds"), DIFFERENCE_JOB_DEADLINE);
     if (group->count > 1)
         input_report(spec, DIFFERENCE_JOB_LIMITS);
-    if (group->restart_count && input_accept(pod->spec, "restartPolicy", "Never"))
-        input_report(spec, DIFFERENCE_JOB_RETRY);
     input_accept(spec, "completionMode", "NonIndexed");
     pod->is_indexed = input_accept(spec, "completionMode", "Indexed");
 }
@@ -258,6 +256,9 @@ static void kubernetes_add_pod(struct kubernetes *kubernetes, struct input *obje
         pod_check_placement(pod, DIFFERENCE_ALL_NODES);
     object_check_mesh(template);
     kubernetes_convert_pod(pod);
+    if (pod->group->restart_count > 0 && nm_streq(policy, "Never") &&
+        !group_shares_network(pod->group))
+        input_report(template->parent, DIFFERENCE_JOB_RETRY);
     pod_check_node_data(pod);
     nm_list_push(import->arena, &kubernetes->pods, pod);
 }

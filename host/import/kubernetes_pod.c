@@ -231,6 +231,29 @@ static struct import_task *pod_add_container(struct kubernetes_pod *pod,
     return task;
 }
 
+/* Publishes the ports of a container. An init container has ended before the owner of the
+ * network starts, so its ports would lead to another program. */
+static void task_convert_ports(struct kubernetes_pod *pod, struct import_task *task)
+{
+    bool is_init = task->network_owner != pod->owner;
+
+    INPUT_EACH (port, input_get(task->origin, "ports")) {
+        /* With hostNetwork, Kubernetes reserves each containerPort on the node. */
+        if (!input_number(port, "hostPort", 0) && !pod->group->has_host_network)
+            continue;
+        if (!is_init) {
+            task_publish(pod->owner, port, input_text(port, "hostIP"),
+                         input_number(port, "hostPort", 0),
+                         input_number(port, "containerPort", 0),
+                         input_text(port, "protocol"));
+            continue;
+        }
+        input_consume(input_get(port, "hostIP"));
+        if (!pod->group->has_host_network)
+            input_report(port, DIFFERENCE_INIT_PORT);
+    }
+}
+
 void kubernetes_convert_pod(struct kubernetes_pod *pod)
 {
     pod->group->has_host_network = input_flag(pod->spec, "hostNetwork", false);
@@ -267,13 +290,7 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
         task_set_lifecycle(task, is_sidecar ? "poststart" : "prestart", is_sidecar);
     }
     IMPORT_EACH (struct import_task, task, pod->group->tasks) {
-        /* With hostNetwork, Kubernetes reserves each containerPort on the node. */
-        INPUT_EACH (port, input_get(task->origin, "ports"))
-            if (input_number(port, "hostPort", 0) || pod->group->has_host_network)
-                task_publish(pod->owner, port, input_text(port, "hostIP"),
-                             input_number(port, "hostPort", 0),
-                             input_number(port, "containerPort", 0),
-                             input_text(port, "protocol"));
+        task_convert_ports(pod, task);
         task_convert_sysctls(pod, task);
         task_convert_probe(pod, task, "readinessProbe");
         task_convert_probe(pod, task, "livenessProbe");

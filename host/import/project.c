@@ -100,14 +100,20 @@ void restart_write_always(struct output *parent, int64_t delay_ns)
     output_text(restart, "mode", "delay");
 }
 
+bool group_shares_network(const struct import_group *group)
+{
+    IMPORT_EACH (struct import_task, task, group->tasks)
+        if (task->network_owner != task)
+            return true;
+    return false;
+}
+
 static void group_write_restart(struct import_group *group)
 {
     struct output *restart = output_block(group->block, "restart", NULL),
                   *reschedule = output_block(group->block, "reschedule", NULL);
-    bool is_shared = false;
+    bool is_shared = group_shares_network(group);
 
-    IMPORT_EACH (struct import_task, task, group->tasks)
-        is_shared |= task->network_owner != task;
     if (group->restart_count == RESTART_ALWAYS) {
         restart_write_always(group->block, group->restart_delay_ns);
         /* The owner of a shared network restarts only through a replacement. By default,

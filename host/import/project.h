@@ -97,6 +97,9 @@ struct import_group *job_add_group(struct import_job *job, struct input *origin,
                                    const char *name);
 /* Makes the block of a group or task restart without end. A delay of 0 is the default. */
 void restart_write_always(struct output *parent, int64_t delay_ns);
+/* Returns true if a task uses the network of another one. A retry then replaces the
+ * allocation. */
+bool group_shares_network(const struct import_group *group);
 /* Writes the policies and services of a group, after its tasks are complete. */
 void group_finish(struct import_group *group);
 struct import_volume *project_get_volume(struct input *origin, const char *name,

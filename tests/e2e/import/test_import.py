@@ -349,7 +349,9 @@ def test_risks_are_accepted_by_name():
 def test_second_import_does_not_repeat_a_kubernetes_job():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('{apiVersion: batch/v1, kind: Job, metadata: {name: j}, spec: {template: {spec: {containers: [{name: c, image: c}]}}}}')
-    check_contains(checkout.run('nomad job import compose.yaml && ! nomad job import -force compose.yaml'), '[job-again]')
+    checkout.run('nomad job import compose.yaml')
+    check_contains(checkout.run('! nomad job import -force compose.yaml'),
+                   '[job-again]', 'If the work has already run')
 
 
 def test_lost_values_are_restored_from_the_cluster():

@@ -101,6 +101,13 @@
              "initContainers: [{name: i, image: i, "                                     \
              "volumeMounts: [{name: d, mountPath: /d}]}]")                               \
     "---\n{kind: PersistentVolumeClaim, metadata: {name: " name "}, spec: {" spec "}}"
+#define AWAITED(check)                                                                   \
+    SERVICE("depends_on: {b: {condition: service_healthy}}}, b: {image: b:1, "           \
+            "healthcheck: {" check "}")
+#define RETRIED(init)                                                                    \
+    WORKLOAD("Job", "", "",                                                              \
+             "restartPolicy: Never, initContainers: [{name: i, image: i, " init "}]")
+#define HOST_PORT "ports: [{containerPort: 80, hostPort: 81, hostIP: 10.0.0.1}]"
 #define MERGED(fields) POD("", "securityContext: {" fields "}")
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
@@ -125,6 +132,18 @@ static const struct {
     { POD("volumes: [name: v]", "volumeMounts: [{name: v, mountPath: /v, readOnly: y}]"),
       IMPORT_ACCESS,
       { "all instances share them" } },
+    { AWAITED("test: [NONE]"), IMPORT_DATA, { "[health-of-image]" } },
+    { AWAITED("test: t, disable: true"), IMPORT_DATA, { "[health-of-image]" } },
+    { AWAITED("test: t, disable: false"), IMPORT_CHANGED, { "check {" } },
+    { SERVICE("restart: on-failure, healthcheck: {test: [NONE]}"),
+      IMPORT_DATA,
+      { "[endless-work]" } },
+    { RETRIED(""), IMPORT_CHANGED, { "restarts only the failed" } },
+    { RETRIED("restartPolicy: Always"),
+      IMPORT_DATA,
+      { "!restarts only the failed", "repeats the work of all containers" } },
+    { RETRIED(HOST_PORT), IMPORT_CHANGED, { "are not published", "!static" } },
+    { RETRIED("restartPolicy: Always, " HOST_PORT), IMPORT_DATA, { "static = 81" } },
     { SERVICE("volumes_from: [b]"), IMPORT_DATA, { "anonymous volume a name" } },
     { SERVICE("extends: b"), IMPORT_INVALID, { "-f FILE" } },
     { SERVICE("ports: !reset []"), IMPORT_INVALID, { "compose config", "!Remove the" } },
