@@ -63,6 +63,7 @@ static int azure_blob_init(struct nomad_instance *in)
     const struct azure_blob_settings *settings = in->config;
     struct azure_blob_state *st = in->state;
 
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&st->tokens);
     setting_warn_if(in, *settings->account_key && *settings->azure.client_id, "client_id",
                     "beside account_key");

@@ -238,7 +238,9 @@ static int discovery_azure_find(struct nomad_instance *in,
 
 static int discovery_azure_init(struct nomad_instance *in)
 {
-    (void)in;
+    const struct azure_settings *settings = in->config;
+
+    azure_identity_warn_ignored(in, &settings->azure);
     secret_json_init();
     return 0;
 }

@@ -65,6 +65,7 @@ static int azure_dns_init(struct nomad_instance *in)
     secret_json_init();
     pthread_mutex_init(&state->writer_lock, NULL);
     pthread_mutex_init(&state->sets_lock, NULL);
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&state->tokens);
     for (uint32_t i = 0; i < settings->owners.n; i++) {
         const char *pattern = settings->owners.k[i];

@@ -252,6 +252,8 @@ static int docker_init(struct nomad_instance *in)
     if (settings->pull_activity_timeout.ns < 60000000000LL)
         return nomad_fail(in, -EINVAL,
                           "pull_activity_timeout is less than minimum, 1m0s");
+    if (settings->container_exists_attempts < 0)
+        return nomad_fail(in, -EINVAL, "container_exists_attempts must not be negative");
     setting_warn_if(in, settings->tls && !strncmp(endpoint, "unix://", 7), "tls",
                     "with an endpoint that begins with unix://");
     setting_warn_if(

@@ -52,6 +52,9 @@ static const struct nomad_schema settings_schema =
 
 static int fetch_init(struct nomad_instance *in)
 {
+    const struct fetch_azure_blob_settings *settings = in->config;
+
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(in->state);
     return 0;
 }

@@ -61,6 +61,7 @@ static int azure_monitor_init(struct nomad_instance *in)
     size_t n = strlen(settings->endpoint);
     char base[512];
 
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&sink->tokens);
     if (strncmp(settings->endpoint, "https://", 8) != 0)
         return nomad_fail(in, -EINVAL, "endpoint must begin with https://, not '%s'",

@@ -168,6 +168,7 @@ static int otlp_init(struct nomad_instance *in)
     struct otlp_exporter *exporter = in->state;
     int r;
 
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&exporter->tokens);
     setting_warn_if(in, *settings->key_file && !*settings->cert_file, "key_file",
                     "without cert_file");

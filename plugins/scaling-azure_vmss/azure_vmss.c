@@ -50,9 +50,11 @@ struct azure_vmss_cloud {
 
 static int azure_vmss_init(struct nomad_instance *in)
 {
+    const struct azure_vmss_settings *settings = in->config;
     struct azure_vmss_cloud *cloud = in->state;
 
     secret_json_init();
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&cloud->tokens);
     return 0;
 }

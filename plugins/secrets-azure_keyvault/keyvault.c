@@ -64,7 +64,10 @@ struct azure_keyvault_state {
 
 static int keyvault_init(struct nomad_instance *in)
 {
+    const struct azure_keyvault_settings *settings = in->config;
+
     secret_json_init();
+    azure_identity_warn_ignored(in, &settings->azure);
     azure_tokens_init(&((struct azure_keyvault_state *)in->state)->tokens);
     return 0;
 }

@@ -87,6 +87,34 @@ static bool value_is_string_list(const struct nm_value *value)
     return value->type == NM_LIST;
 }
 
+/* Rejects empty required texts and negative durations, also inside blocks. A duration
+ * whose default is negative can be negative. */
+static int settings_check_values(const struct nomad_schema *schema, const void *settings,
+                                 struct nm_error *error)
+{
+    for (uint32_t i = 0; settings && i < schema->n; i++) {
+        const struct nomad_field *field =
+            (const void *)((const char *)schema->fields + (size_t)i * schema->field_size);
+        const void *member = (const char *)settings + field->offset;
+        const nomad_blocks *blocks = member;
+        int r = 0;
+
+        if (field->kind == NOMAD_STRING && field->flags & NOMAD_REQUIRED &&
+            nm_empty(*(const char *const *)member))
+            return nm_fail(error, -EINVAL, "%s must not be empty", field->name);
+        if (field->kind == NOMAD_DURATION && ((const nomad_duration *)member)->ns < 0 &&
+            !strchr(nm_s(field->dflt), '-'))
+            return nm_fail(error, -EINVAL, "%s must not be negative", field->name);
+        if (field->kind == NOMAD_BLOCK)
+            r = settings_check_values(field->sub, *(const void *const *)member, error);
+        for (uint32_t k = 0; field->kind == NOMAD_BLOCKS && r == 0 && k < blocks->n; k++)
+            r = settings_check_values(field->sub, blocks->v[k], error);
+        if (r < 0)
+            return nm_error_prepend(error, field->name);
+    }
+    return 0;
+}
+
 /* Decodes the settings of the plugin, without the setting that is for the host. */
 static int worker_decode_settings(struct worker *worker, const nm_bytes *encoded,
                                   void **ret, struct nm_error *error)
@@ -107,7 +135,8 @@ static int worker_decode_settings(struct worker *worker, const nm_bytes *encoded
             nm_value_put(worker->arena, own, given->k[i], given->v[i]);
     if (!worker->plugin.config)
         return 0;
-    return pw_config_decode(worker->plugin.config, own, worker->arena, ret, error);
+    r = pw_config_decode(worker->plugin.config, own, worker->arena, ret, error);
+    return r < 0 ? r : settings_check_values(worker->plugin.config, *ret, error);
 }
 
 static void call_init(struct worker_job *job)

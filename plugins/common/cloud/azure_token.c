@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/text/ignored.h"
 #include "common/text/secret_json.h"
 #include "common/text/text.h"
 #include "nomad/http.h"
@@ -35,6 +36,16 @@ static const char *setting_or_env(const char *given, const char *name,
     const char *env = getenv(name);
 
     return given && *given ? given : env && *env ? env : otherwise;
+}
+
+void azure_identity_warn_ignored(struct nomad_instance *in,
+                                 const struct azure_identity *identity)
+{
+    setting_warn_if(
+        in,
+        identity->federated_token_file && *identity->federated_token_file &&
+            *setting_or_env(identity->client_secret, "AZURE_CLIENT_SECRET", ""),
+        "federated_token_file", "beside client_secret or AZURE_CLIENT_SECRET");
 }
 
 /* ---- the request ------------------------------------------------------------------- */

@@ -49,6 +49,10 @@ struct azure_identity {
                     .doc =                                                               \
                         "PEM file with CA certificates. Empty: the CAs of the system.")
 
+/* Warns about credentials that other credentials replace. Call it from init. */
+void azure_identity_warn_ignored(struct nomad_instance *in,
+                                 const struct azure_identity *identity);
+
 #define AZURE_TOKENS 64
 struct azure_tokens {
     pthread_mutex_t lock;
