@@ -39,6 +39,10 @@
 #define OVERHEAD_TCG_BYTES (INT64_C(1) << 30)
 #define MONITOR "qm.sock" /* socket in the task's folder */
 #define AGENT "qa.sock"
+#define DEFAULT_ACCELERATOR "tcg"
+#define DEFAULT_MACHINE_TYPE "pc"
+#define DEFAULT_DRIVE_INTERFACE "ide"
+#define DEFAULT_EMULATOR "qemu-system-x86_64"
 
 struct qemu_config {
     const char *image_path, *drive_interface, *accelerator, *emulator, *machine_type;
@@ -69,14 +73,14 @@ static const struct nomad_field config_rows[] = {
     NOMAD_FIELD(struct qemu_config, image_path, .flags = NOMAD_REQUIRED,
                 .doc = "Disk image in the task's folder, or in one of image_paths."),
     NOMAD_FIELD(
-        struct qemu_config, drive_interface, .dflt = "\"ide\"",
+        struct qemu_config, drive_interface, .dflt = "\"" DEFAULT_DRIVE_INTERFACE "\"",
         .doc =
             "Interface of the disk: ide, scsi, sd, mtd, floppy, pflash, virtio or none."),
-    NOMAD_FIELD(struct qemu_config, accelerator, .dflt = "\"tcg\"",
+    NOMAD_FIELD(struct qemu_config, accelerator, .dflt = "\"" DEFAULT_ACCELERATOR "\"",
                 .doc = "Accelerator, such as \"kvm\" for hardware virtualization."),
-    NOMAD_FIELD(struct qemu_config, emulator, .dflt = "\"qemu-system-x86_64\"",
+    NOMAD_FIELD(struct qemu_config, emulator, .dflt = "\"" DEFAULT_EMULATOR "\"",
                 .doc = "Program of QEMU, or only its architecture, such as \"aarch64\"."),
-    NOMAD_FIELD(struct qemu_config, machine_type, .dflt = "\"pc\"",
+    NOMAD_FIELD(struct qemu_config, machine_type, .dflt = "\"" DEFAULT_MACHINE_TYPE "\"",
                 .doc = "Machine type of the guest."),
     NOMAD_FIELD(struct qemu_config, args, .doc = "Additional options of QEMU."),
     NOMAD_FIELD(struct qemu_config, graceful_shutdown, .dflt = "false",
@@ -97,6 +101,27 @@ static const struct nomad_schema config_schema =
     NOMAD_SCHEMA(struct qemu_config, config_rows);
 static const struct nomad_schema state_schema =
     NOMAD_SCHEMA(struct qemu_state, state_rows);
+
+/* As in Nomad, an empty text selects the default of these options. */
+static const char *config_get_accelerator(const struct qemu_config *config)
+{
+    return *config->accelerator ? config->accelerator : DEFAULT_ACCELERATOR;
+}
+
+static const char *config_get_machine_type(const struct qemu_config *config)
+{
+    return *config->machine_type ? config->machine_type : DEFAULT_MACHINE_TYPE;
+}
+
+static const char *config_get_drive_interface(const struct qemu_config *config)
+{
+    return *config->drive_interface ? config->drive_interface : DEFAULT_DRIVE_INTERFACE;
+}
+
+static const char *config_get_emulator(const struct qemu_config *config)
+{
+    return *config->emulator ? config->emulator : DEFAULT_EMULATOR;
+}
 
 /* ---- fingerprint ------------------------------------------------------------------- */
 struct qemu_installation {
@@ -248,16 +273,17 @@ static int settings_check_lists(struct nomad_instance *in,
 {
     const struct qemu_settings *settings = in->config;
     /* emulator_find() refuses an unknown emulator at the start. */
-    bool ok = !settings->emulators_allowlist.n || option_is_unknown(config->emulator);
+    bool ok = !settings->emulators_allowlist.n ||
+              option_is_unknown(config_get_emulator(config));
 
     for (uint32_t i = 0; i < settings->emulators_allowlist.n; i++)
         ok = ok || !strcmp(emulator_architecture(settings->emulators_allowlist.v[i]),
-                           emulator_architecture(config->emulator));
+                           emulator_architecture(config_get_emulator(config)));
     if (!ok)
         return nomad_fail(in, -EACCES,
                           "'%s' is not an allowed emulator: it is not in "
                           "emulators_allowlist of the agent's plugin \"qemu\"",
-                          config->emulator);
+                          config_get_emulator(config));
     if (!settings->args_allowlist.n)
         return 0;
     for (uint32_t i = 0; i < config->args.n; i++) {
@@ -269,11 +295,11 @@ static int settings_check_lists(struct nomad_instance *in,
                               "\"qemu\"",
                               a);
     }
-    if (strchr(config->machine_type, ','))
+    if (strchr(config_get_machine_type(config), ','))
         return nomad_fail(in, -EACCES,
                           "machine_type \"%s\" cannot contain options if args_allowlist "
                           "is set",
-                          config->machine_type);
+                          config_get_machine_type(config));
     return 0;
 }
 
@@ -287,17 +313,18 @@ static int qemu_validate(struct nomad_instance *in, const void *task_config)
     if (!*config->image_path)
         return nomad_fail(in, -EINVAL, "image_path must be set");
     for (size_t i = 0; i < sizeof drives / sizeof *drives; i++)
-        known = known || !strcmp(config->drive_interface, drives[i]);
+        known = known || !strcmp(config_get_drive_interface(config), drives[i]);
     if (!known)
         return nomad_fail(in, -EINVAL, "Unsupported drive_interface");
-    if (strchr(config->accelerator, ','))
+    if (strchr(config_get_accelerator(config), ','))
         return nomad_fail(in, -EINVAL,
                           "accelerator \"%s\" cannot contain options; write "
                           "them into args",
-                          config->accelerator);
-    if (!*emulator_architecture(config->emulator) || strchr(config->emulator, '/'))
+                          config_get_accelerator(config));
+    if (!*emulator_architecture(config_get_emulator(config)) ||
+        strchr(config_get_emulator(config), '/'))
         return nomad_fail(in, -EINVAL, "emulator \"%s\" is not the name of a program",
-                          config->emulator);
+                          config_get_emulator(config));
     return settings_check_lists(in, config);
 }
 
@@ -420,8 +447,8 @@ static void line_add_machine(const struct nomad_task *task, const char *image,
     const char *name = strrchr(config->image_path, '/');
 
     line_add_argument(line, "-machine");
-    line_add_argument(line, "type=%s,accel=%s", config->machine_type,
-                      config->accelerator);
+    line_add_argument(line, "type=%s,accel=%s", config_get_machine_type(config),
+                      config_get_accelerator(config));
     line_add_argument(line, "-name");
     line_add_value(line, "", name ? name + 1 : config->image_path, "");
     line_add_argument(line, "-m");
@@ -432,7 +459,8 @@ static void line_add_machine(const struct nomad_task *task, const char *image,
     if (!line->failed) {
         char *drive = (char *)line->args.v[--line->args.n];
 
-        line_add_argument(line, "%s,if=%s,id=image0", drive, config->drive_interface);
+        line_add_argument(line, "%s,if=%s,id=image0", drive,
+                          config_get_drive_interface(config));
         free(drive);
     }
     line_add_argument(line, "-nographic");
@@ -461,7 +489,7 @@ static int line_add_all(struct nomad_task *task, const char *image,
                           "virtserialport,chardev=qga0,name=org.qemu.guest_agent.0");
     }
     r = line_add_ports(task, line);
-    if (!strcmp(config->accelerator, "kvm")) {
+    if (!strcmp(config_get_accelerator(config), "kvm")) {
         line_add_argument(line, "-enable-kvm");
         if (task->resources->cores) {
             line_add_argument(line, "-smp");
@@ -576,9 +604,9 @@ static int isolation_set_root(struct qemu_isolation *isolation, struct nomad_tas
         spec->flags |= NOMAD_EMPTY_ROOT;
     spec->memory_overhead_bytes =
         OVERHEAD_BYTES + task->resources->memory_bytes / OVERHEAD_DIVISOR;
-    if (strcmp(config->accelerator, "kvm") != 0)
+    if (strcmp(config_get_accelerator(config), "kvm") != 0)
         spec->memory_overhead_bytes += OVERHEAD_TCG_BYTES;
-    if (strstr(config->accelerator, "kvm") && !kvm_missing())
+    if (strstr(config_get_accelerator(config), "kvm") && !kvm_missing())
         spec->flags |= NOMAD_DEV_KVM;
     spec->capabilities.v = no_capabilities;
     if (geteuid() == 0)
@@ -626,8 +654,9 @@ static int emulator_find(struct nomad_task *task, char path[QEMU_PATH_MAX])
     char name[256];
     struct stat st;
 
-    snprintf(name, sizeof name, EMULATOR "%s", emulator_architecture(config->emulator));
-    if (!option_is_unknown(config->emulator) && program_find(name, path, &st))
+    snprintf(name, sizeof name, EMULATOR "%s",
+             emulator_architecture(config_get_emulator(config)));
+    if (!option_is_unknown(config_get_emulator(config)) && program_find(name, path, &st))
         return 0;
     return nomad_fail(task, -ENOENT,
                       "failed to resolve path to \"%s\" executable: it was not found in "
@@ -648,7 +677,7 @@ static int qemu_check_task(struct nomad_task *task, char *program)
                           "QEMU memory assignment out of bounds: %lld MB is not between "
                           "%d and %d",
                           (long long)memory, MEMORY_MIN_MB, MEMORY_MAX_MB);
-    if (!strcmp(config->accelerator, "kvm") && (reason = kvm_missing()))
+    if (!strcmp(config_get_accelerator(config), "kvm") && (reason = kvm_missing()))
         return nomad_fail(task, -ENODEV,
                           "accelerator \"kvm\" does not work on this node: %s", reason);
     return program ? emulator_find(task, program) : 0;
@@ -685,7 +714,8 @@ static int qemu_prefetch(struct nomad_task *task)
     const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
     char program[QEMU_PATH_MAX] = "${unknown}";
-    int r = qemu_check_task(task, option_is_unknown(config->emulator) ? NULL : program);
+    int r = qemu_check_task(
+        task, option_is_unknown(config_get_emulator(config)) ? NULL : program);
 
     if (r < 0)
         return -EINVAL;

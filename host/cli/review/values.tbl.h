@@ -321,6 +321,12 @@ V(WARNING, "task.config.isolation", "^docker$", "!^(default|)$|\\$", ALWAYS,
   "This setting exists only for Windows. Remove it.")
 V(WARNING, "task.config.init_path", "^podman$", ".", "init", "^(false)?$",
   "No init process runs. Add init = true, or remove this setting.")
+V(WARNING, "task.config.tmpfs", "^podman$", "^[^$]*:", ALWAYS,
+  "The options after the colon become a part of the path. Write only the path.")
+V(WARNING, "task.config.memory_swappiness", "^podman$", "^(-([2-9]|\\d\\d+)|10[1-9]|1[1-9]\\d|[2-9]\\d\\d|\\d{4,})$", ALWAYS,
+  "The value is out of range. Write a number from 0 to 100.")
+V(WARNING, "task.config.image_pull_timeout", CONTAINER, "^-", ALWAYS,
+  "A negative time limit has no effect. Write a duration such as \"30m\".")
 V(WARNING, "task.config.class", "^java$", ".", "jar_path", ".",
   "With jar_path, the program receives this name as an argument. Name the JAR file in class_path instead.")
 V(WARNING, "task.config.class_path", "^java$", ".", "jar_path", ".",

@@ -212,6 +212,10 @@ static void invalid_config_is_rejected(void **state)
         "image_path is not in the allowed paths: these are the allocation's folder and "
         "image_paths of the agent's plugin \"qemu\"");
     c = config(image_path("disk,1.img"));
+    c.drive_interface = c.accelerator = c.emulator = c.machine_type = "";
+    check_contains(task_run(&c, 200, NULL), "type=pc,accel=tcg");
+    check_contains(task_run(&c, 200, NULL), "if=ide");
+    c = config(image_path("disk,1.img"));
     check_contains(task_run(&c, 127, NULL), "QEMU memory assignment out of bounds");
     c.drive_interface = "ide,readonly=on";
     check_contains(task_run(&c, 200, NULL), "Unsupported drive_interface");
