@@ -99,6 +99,12 @@ void endpoints_set_gateways(struct server *server,
  * cert_holder), and the machine is not banned. */
 bool endpoints_machine_has_node(struct server *server, const char *machine_id);
 
+/* Adds a message to `invalid` for each claim with an unknown attribute. The identity of a
+ * secret store has further attributes. */
+void endpoints_check_claims(struct nm_arena *arena, const char *block,
+                            const nomad_map *claims, bool is_for_store,
+                            nomad_strings *invalid);
+
 /* ---- objects outside of the cluster (rpc_external.c) ------------------------------- */
 struct endpoints_external {
     /* Reports that a lost node can have left objects. 0: there is no work here. */

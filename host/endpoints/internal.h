@@ -471,10 +471,6 @@ bool forward_is_marked(const struct endpoint_call *call);
 void claims_fill(struct endpoint_call *call, const struct nm_alloc *alloc,
                  const struct nm_workload_identity *id, const char *workload,
                  bool service, struct keyring_claims *claims);
-/* Adds an error message to `invalid` for each claim of a namespace that uses an unknown
- * attribute. */
-void claims_check(struct nm_arena *arena, const char *block, const nomad_map *claims,
-                  nomad_strings *invalid);
 /* Adds a warning for each claim that the job requests and its namespace does not define.
  */
 void claims_warn(struct endpoint_call *call, const struct nm_job *job,

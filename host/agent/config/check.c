@@ -13,6 +13,7 @@
 #include "base/ip.h"
 #include "base/text/strings.h"
 #include "jobspec/jobspec.h"
+#include "plugin/facts.h"
 #include "sched/sched.h"
 #include "base/text/join.h"
 
@@ -906,11 +907,46 @@ static void audit_warn_journal(const struct nm_agent_audit *audit,
                      journal->name);
 }
 
-static void config_warn_audit(const struct nm_agent_audit *audit,
+/* Returns the path of the sink's file, or NULL if the sink has another type. */
+static const char *audit_sink_get_file(const struct nm_agent_config *cfg,
+                                       const struct nm_agent_audit_sink *sink,
+                                       struct nm_arena *arena)
+{
+    if (!nm_empty(sink->type) && !nm_streq(sink->type, "file"))
+        return NULL;
+    return !nm_empty(sink->path)
+               ? sink->path
+               : nm_arena_printf(arena, "%s/audit/audit.log", cfg->data_dir);
+}
+
+static void audit_warn_shared_file(const struct nm_agent_config *cfg, uint32_t index,
+                                   const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct nm_agent_audit_sink *sink = cfg->audit->sink.v[index];
+    const char *file = audit_sink_get_file(cfg, sink, arena);
+
+    for (uint32_t i = 0; file && i < index; i++) {
+        const struct nm_agent_audit_sink *other = cfg->audit->sink.v[i];
+
+        if (nm_streq(file, nm_s(audit_sink_get_file(cfg, other, arena))))
+            config_warnf(
+                flags,
+                "audit.sink \"%s\" writes to the file of the sink \"%s\": events "
+                "appear twice, and both sinks rotate the file. Set another path.",
+                sink->name, other->name);
+    }
+}
+
+static void config_warn_audit(const struct nm_agent_config *cfg,
                               const struct agent_flags *flags)
 {
-    for (uint32_t i = 0; i < audit->sink.n; i++)
+    const struct nm_agent_audit *audit = cfg->audit;
+
+    for (uint32_t i = 0; i < audit->sink.n; i++) {
         audit_warn_sink(audit->sink.v[i], flags);
+        audit_warn_shared_file(cfg, i, flags);
+    }
     audit_warn_journal(audit, flags);
     for (uint32_t i = 0; i < audit->filter.n; i++)
         audit_warn_filter(audit->filter.v[i], flags);
@@ -1011,6 +1047,105 @@ static int config_check_counts(const struct nm_agent_config *cfg, struct nm_erro
     for (uint32_t i = 0; r == 0 && i < cfg->consul.n; i++)
         r = block_check_counts(&nm_agent_consul_schema, cfg->consul.v[i], error);
     return r;
+}
+
+static void identity_warn_claims(const struct nm_agent_identity *identity,
+                                 bool is_for_store, const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings invalid = { 0 };
+
+    if (identity)
+        endpoints_check_claims(arena, "extra_claims", &identity->extra_claims,
+                               is_for_store, &invalid);
+    for (uint32_t i = 0; i < invalid.n; i++)
+        config_warn(flags, invalid.v[i]);
+}
+
+/* Warns about unknown attributes, which give the claim one value in all tokens. */
+static void config_warn_claims(const struct nm_agent_config *cfg,
+                               const struct agent_flags *flags)
+{
+    for (uint32_t i = 0; i < cfg->vault.n; i++)
+        identity_warn_claims(NM_AT(nm_agent_vault, cfg->vault, i)->default_identity, true,
+                             flags);
+    for (uint32_t i = 0; i < cfg->consul.n; i++) {
+        const struct nm_agent_consul *consul = cfg->consul.v[i];
+
+        identity_warn_claims(consul->service_identity, false, flags);
+        identity_warn_claims(consul->task_identity, false, flags);
+    }
+}
+
+/* Returns the value of a number or a duration, and 0 for members of other kinds. */
+static double field_read_number(const struct nomad_field *field, const void *block)
+{
+    const void *member = (const char *)block + field->offset;
+
+    if (field->kind == NOMAD_INT)
+        return (double)*(const int64_t *)member;
+    if (field->kind == NOMAD_DURATION)
+        return (double)((const nomad_duration *)member)->ns;
+    return field->kind == NOMAD_FLOAT ? *(const double *)member : 0;
+}
+
+/* Warns about numbers of the client block that the default replaces. The parser skips the
+ * number 0, so the member then keeps its default. */
+static void config_warn_client_numbers(const struct nm_agent_config *cfg,
+                                       const struct agent_flags *flags)
+{
+    for (uint32_t i = 0; i < nm_agent_client_schema.n; i++) {
+        const struct nomad_field *field = &nm_agent_client_schema.fields[i];
+        double value = field_read_number(field, cfg->client);
+        bool is_zero_duration = field->kind == NOMAD_DURATION && value == 0;
+        char key[128];
+
+        snprintf(key, sizeof key, "client.%s", nm_s(field->name));
+        if ((value < 0 && !nm_streq(field->name, "task_pids_limit")) ||
+            (is_zero_duration && flags_given(flags, key)) ||
+            (value > 0 && flags_mention(flags, key) && !flags_given(flags, key)))
+            config_warnf(flags,
+                         "%s has no effect unless it is above 0: the agent uses the "
+                         "default.",
+                         key);
+    }
+}
+
+static bool plugin_block_is_for_store(const struct nm_agent_config *cfg, const char *name,
+                                      struct nm_arena *arena)
+{
+    nm_list files = plugin_files_list(cfg->plugin_dir, arena);
+
+    for (uint32_t i = 0; i < files.n; i++) {
+        const struct installed_plugin *plugin = files.v[i];
+
+        if (plugin->kind == NOMAD_SECRETS &&
+            plugin_settings_are_for(name, plugin->kind, plugin->name))
+            return true;
+    }
+    return false;
+}
+
+/* Warns about a secret store whose `refresh` is longer than the client's limit. */
+static void config_warn_refresh(const struct nm_agent_config *cfg,
+                                const struct agent_flags *flags)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    int64_t limit_ns = cfg->client->template->vault_default_lease_duration.ns, refresh_ns;
+
+    for (uint32_t i = 0; cfg->client->enabled && limit_ns > 0 && i < cfg->plugin.n; i++) {
+        const struct nm_agent_plugin *block = cfg->plugin.v[i];
+        const char *text =
+            block->config ? nm_value_get_str(block->config, "refresh", "") : "";
+
+        if (nm_duration_parse(text, &refresh_ns) == 0 && refresh_ns > limit_ns &&
+            plugin_block_is_for_store(cfg, block->name, arena))
+            config_warnf(flags,
+                         "plugin \"%s\": refresh has no effect above "
+                         "client.template.vault_default_lease_duration. Raise that limit "
+                         "to \"%s\".",
+                         block->name, text);
+    }
 }
 
 static void config_warn_prefix_filter(const nomad_strings *rules,
@@ -1149,7 +1284,10 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
     config_warn_replaced_keys(cfg, flags);
     config_warn_ignored_options(cfg, flags);
     config_warn_prefix_filter(&cfg->telemetry->prefix_filter, flags);
-    config_warn_audit(cfg->audit, flags);
+    config_warn_audit(cfg, flags);
+    config_warn_claims(cfg, flags);
+    config_warn_client_numbers(cfg, flags);
+    config_warn_refresh(cfg, flags);
     for (uint32_t i = 1; i < cfg->consul.n; i++)
         catalog_warn_announcement(cfg->consul.v[i], flags);
     config_warn_locked_out(cfg, flags);

@@ -66,6 +66,8 @@ C("-consul.task_identity.extra_claims consul.task_identity",
 C("client.drain_on_shutdown.deadline",
   cfg->client->drain_on_shutdown && cfg->client->drain_on_shutdown->force,
   "beside force = true")
+C("client.max_kill_timeout", duration_is_below(cfg->client->max_kill_timeout, 1),
+  "if it is 0: the agent uses 30s")
 C("server.retry_interval", flags_given(flags, "server.server_join.retry_interval"),
   "beside server.server_join.retry_interval")
 C("server.retry_max", cfg->server->server_join->retry_max,

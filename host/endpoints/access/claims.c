@@ -207,25 +207,38 @@ static bool attribute_exists(const char *name)
 
 #define ATTRIBUTE_MAX 128
 
-/* Copies `name` to the buffer in `arg` if it is the first unknown attribute. Always
- * returns "". */
+struct attribute_search {
+    bool is_for_store; /* the identity is that of a secret store */
+    char *unknown;     /* buffer for the first unknown name */
+};
+
+static bool attribute_is_of_store(const char *name)
+{
+    return !strcmp(name, "vault.cluster") || !strcmp(name, "vault.namespace") ||
+           !strcmp(name, "vault.role");
+}
+
+/* Records `name` if it is the first unknown attribute. Always returns "". */
 static const char *attribute_check(const void *arg, const char *name)
 {
-    char *const *unknown = arg;
+    const struct attribute_search *search = arg;
 
-    if (!**unknown && !attribute_exists(name))
-        snprintf(*unknown, ATTRIBUTE_MAX, "%s", name);
+    if (!*search->unknown && !attribute_exists(name) &&
+        !(search->is_for_store && attribute_is_of_store(name)))
+        snprintf(search->unknown, ATTRIBUTE_MAX, "%s", name);
     return "";
 }
 
-void claims_check(struct nm_arena *arena, const char *block, const nomad_map *claims,
-                  nomad_strings *invalid)
+void endpoints_check_claims(struct nm_arena *arena, const char *block,
+                            const nomad_map *claims, bool is_for_store,
+                            nomad_strings *invalid)
 {
     for (uint32_t i = 0; i < claims->n; i++) {
-        char text[ATTRIBUTE_MAX] = "", *unknown = text;
+        char unknown[ATTRIBUTE_MAX] = "";
+        const struct attribute_search search = { is_for_store, unknown };
         struct nm_buf buffer = { 0 };
 
-        nm_buf_expand(&buffer, nm_s(claims->v[i]), attribute_check, &unknown);
+        nm_buf_expand(&buffer, nm_s(claims->v[i]), attribute_check, &search);
         nm_buf_done(&buffer);
         if (!*unknown)
             continue;

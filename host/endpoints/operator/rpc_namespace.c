@@ -315,10 +315,10 @@ static int namespace_validate(struct endpoint_call *call,
                             nm_arena_printf(arena,
                                             "%s can have allowed or denied, not both",
                                             rows[i].block));
-    claims_check(arena, "required_extra_claims", &namespace->required_extra_claims,
-                 &invalid);
-    claims_check(arena, "optional_extra_claims", &namespace->optional_extra_claims,
-                 &invalid);
+    endpoints_check_claims(arena, "required_extra_claims",
+                           &namespace->required_extra_claims, false, &invalid);
+    endpoints_check_claims(arena, "optional_extra_claims",
+                           &namespace->optional_extra_claims, false, &invalid);
     if (similar)
         nm_strings_push(arena, &invalid,
                         nm_arena_printf(arena,

@@ -114,11 +114,23 @@ static int config_load_path(struct nm_agent_config *cfg, const char *path,
     return worst;
 }
 
+/* Gives the default address to all clusters, because a file can add named ones. */
+static void vaults_set_address(struct nm_agent_config *cfg, const char *address)
+{
+    for (uint32_t i = 0; i < cfg->vault.n; i++) {
+        struct nm_agent_vault *vault = cfg->vault.v[i];
+
+        if (nm_empty(vault->address))
+            vault->address = address;
+    }
+}
+
 int hcl_agent_config_load(const nomad_strings *paths, bool dev, const struct hcl_io *io,
                           struct nm_arena *arena, struct nm_agent_config **ret,
                           struct hcl_diags *diags)
 {
     struct nm_agent_config *cfg = hcl_agent_config_default(dev, arena);
+    const char *vault_address = NM_AT(nm_agent_vault, cfg->vault, 0)->address;
     int r, worst = 0;
 
     for (uint32_t i = 0; i < paths->n; i++) {
@@ -126,6 +138,7 @@ int hcl_agent_config_load(const nomad_strings *paths, bool dev, const struct hcl
         r = config_load_path(cfg, paths->v[i], io, arena, diags);
         worst = r < 0 ? -EINVAL : worst;
     }
+    vaults_set_address(cfg, vault_address);
     if (worst == 0)
         *ret = cfg;
     return worst;

@@ -154,6 +154,13 @@ CONDITIONS = [
     (SERVER, 'consul { service_identity { ttl = "1h" } }', 'consul.service_identity.ttl', 'consul { service_identity { aud = ["a"] } }'),
     (SERVER, 'consul { task_identity { ttl = "1h" } }', 'consul.task_identity.ttl', 'consul { task_identity { aud = ["a"] } }'),
     (SERVER, 'consul { service_identity { env = true } }', 'consul.service_identity.env'),
+    (CLIENT, 'client { max_kill_timeout = "0s" }', 'client.max_kill_timeout', 'client { max_kill_timeout = "1s" }'),
+    (CLIENT, 'client { gc_max_allocs = 0 }', 'client.gc_max_allocs', 'client { gc_max_allocs = 50 }'),
+    (CLIENT, 'client { gc_interval = "0s" }', 'client.gc_interval', 'client { gc_interval = "1m" }'),
+    (CLIENT, 'client { gc_disk_usage_threshold = 0 }', 'client.gc_disk_usage_threshold', 'client { gc_disk_usage_threshold = 0.5 }'),
+    (CLIENT + 'client { task_pids_limit = -1, node_max_allocs = 0 }', 'client { memory_total_mb = -1 }', 'client.memory_total_mb'),
+    (CLIENT, 'plugin "file" { config { dir = "/a", refresh = "1h" } }', 'plugin "file": refresh',
+     'client { template { vault_default_lease_duration = "1h" } }'),
     (CLIENT, 'client { drain_on_shutdown {} }', 'client.drain_on_shutdown', 'leave_on_terminate = true'),
     (CLIENT + 'leave_on_interrupt = true', 'client { drain_on_shutdown { deadline = "1h", force = true } }', 'client.drain_on_shutdown.deadline'),
     (SERVER + 'server { retry_interval = "1s" }', 'server { server_join { retry_interval = "2s" } }', 'server.retry_interval'),
@@ -225,6 +232,34 @@ def test_keys_of_each_row():
     for key, kind in re.findall(r'^F\(nm_agent_audit_sink, (?=\w+, \w+, "\w+", "(mode|rotate_\w+)")(\w+)', table, re.M):
         value = '"1h"' if kind == 'DURATION' else 600
         check_contains(validate(f'audit {{ sink "a" {{ type = "syslog", {key} = {value} }} }}', 0), 'have no effect')
+    agent.close()
+
+
+def test_values_that_are_never_intended():
+    agent = Agent()
+    path = agent.dir / 'values.hcl'
+
+    def validate(text, code=0):
+        path.write_text('data_dir = "/a"\n' + CLIENT + AUDITED + text)
+        return agent.cli('config', 'validate', str(path), code=code)
+
+    for name, settings, message in (('fetch-http', 'connect_timeout = "-1s"', 'connect_timeout must not be negative'),
+                                    ('docker', 'gc { image_delay = "-1s" }', 'image_delay must not be negative'),
+                                    ('docker', 'container_exists_attempts = -1', 'attempts must not be negative'),
+                                    ('consul', 'cluster "a" { timeout = "-1s" }', 'timeout must not be negative'),
+                                    ('blob-s3', 'bucket = ""', 'bucket must not be empty')):
+        check_contains(validate(f'plugin "{name}" {{\nconfig {{\n{settings}\n}}\n}}', 1), message)
+    validate('plugin "docker" {\nconfig {\noom_score_adj = -1\npids_limit = -1\ngc { image_delay = "0s" }\n}\n}')
+    sinks = 'audit {\nsink "a" {}\nsink "b" { path = "%s" }\n}'
+    check_contains(validate(sinks % '/a/audit/audit.log'), 'audit.sink "b" writes to the file of the sink "a"')
+    assert 'audit.sink' not in validate(sinks % '/b')
+    claims = '%s {\naud = ["a"]\nextra_claims { a = "${job.id}${%s}" }\n}\n}'
+    vault, consul = 'vault {\nenabled = true\ndefault_identity', 'consul {\nservice_identity'
+    for block, name in (vault, 'job.name'), (consul, 'vault.role'):
+        check_contains(validate(claims % (block, name)), f'claim "a" has the unknown attribute ${{{name}}}')
+    assert 'extra_claims' not in validate(claims % (vault, 'vault.role')) + validate(claims % (consul, 'job.meta.a'))
+    # The default address has https://, so the CA file has an effect.
+    assert 'no effect' not in validate('vault { name = "b", enabled = true, ca_file = "/a" }')
     agent.close()
 
 
@@ -337,6 +372,8 @@ PLUGIN_CONDITIONS = [
     ('vault', '', 'cluster "a" { ca_file = "/a" }', 'ca_file'),
     ('vault', 'cluster "a" {\naddress = "https://a"\nca_file = "/a"\n}', 'cluster "b" { key_file = "/a" }', 'key_file'),
     ('consul', '', 'cluster "a" { key_file = "/a" }', 'key_file'),
+    *((name, f'{settings}\nclient_secret = "a"', 'federated_token_file = "/a"', 'federated_token_file') for name, settings in (
+        ('azure_keyvault', 'vault = "a"'), ('fetch-azure_blob', ''), ('blob-azure_blob', 'account_name = "a"\ncontainer = "a"'))),
     ('fetch-http', '', 'key_file = "/a"', 'key_file'),
 ]
 
