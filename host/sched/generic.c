@@ -552,19 +552,17 @@ static void placement_record_failure(struct sched_context *context,
 }
 
 /* Chooses a node. The last resort is the node of a replaced allocation that has not
- * started: it and its predecessors there keep their resources until it is replaced. */
+ * started: its predecessors there keep their resources until it is replaced. */
 static bool placement_choose_node(struct sched_context *context,
                                   const struct reconcile_placement *placement,
                                   const struct nm_task_group *group,
                                   struct choice_options *options, struct node_choice *ret)
 {
     const struct nm_job *job = placement->job ? placement->job : context->job;
-    const struct nm_alloc *replaced = placement->prev;
-    bool has_last_resort =
-        replaced && !nm_streq(nm_s(options->preferred), replaced->node_id) &&
-        (placement->stop
-             ? alloc_can_hold_predecessor(context, replaced)
-             : replaced->awaits_successor && !sched_alloc_client_terminal(replaced));
+    const struct nm_alloc *replaced = placement->stop;
+    bool has_last_resort = replaced &&
+                           !nm_streq(nm_s(options->preferred), replaced->node_id) &&
+                           alloc_can_hold_predecessor(context, replaced);
 
     if (selector_choose(selector_get(context, job, group), options, ret))
         return true;

@@ -587,11 +587,24 @@ static void view_replace_record(struct cluster_view *view, const struct store_al
     store_alloc_unref(was);
 }
 
+/* Returns false if the allocation has ended, or can never start [V7]. */
+static bool record_holds_resources(const struct store_alloc *row)
+{
+    const struct nm_alloc *alloc;
+
+    if (!row->is_terminal || row->is_client_terminal)
+        return !row->is_terminal;
+    alloc = store_alloc_open(row);
+    return !nm_state_is(alloc->client_status, NM_ALLOC_PENDING) ||
+           !(alloc->is_prefetching || alloc->awaits_successor);
+}
+
 void view_set_record(struct cluster_view *view, const struct store_alloc *alloc)
 {
     const struct store_alloc *was = view_find_alloc(view, alloc->id);
+    bool holds_resources = record_holds_resources(alloc);
 
-    if (was == alloc || (!was && alloc->is_client_terminal))
+    if (was == alloc || (!was && !holds_resources))
         return;
     /* The usual case: a plan is applied, or a client reports that a task runs. */
     if (was && !view->journal && records_use_the_same(view, was, alloc)) {
@@ -602,7 +615,7 @@ void view_set_record(struct cluster_view *view, const struct store_alloc *alloc)
     store_alloc_ref(alloc);
     if (was)
         view_unlink_alloc(view, was);
-    if (!alloc->is_client_terminal)
+    if (holds_resources)
         view_link_alloc(view, alloc);
     store_alloc_unref(alloc);
 }

@@ -15,6 +15,8 @@
  *       of node i: a request that does not fit here cannot be served by any choice.
  *  [V6] A stopping allocation and its successor on the same node never run together.
  *       When both are stored, only the larger amount of CPU, memory and devices counts.
+ *  [V7] An allocation that was stopped while it waited for kept work is not in the view.
+ *       It never starts, but it ends only after that work (reconcile/kept.c).
  *
  * Integers decide whether an allocation fits; floating-point numbers only rank
  * (performance 7.1). */

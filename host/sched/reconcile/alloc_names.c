@@ -20,7 +20,8 @@ void names_init(struct reconcile_names *names, struct nm_arena *arena, const cha
         .arena = arena, .job = job, .group = group, .count = count
     };
     for (size_t i = 0; i < reconcile_group->n; i++) {
-        if ((reconcile_group->v[i].marks & marks) &&
+        if (((reconcile_group->v[i].marks & marks) ||
+             reconcile_group->v[i].alloc->awaits_successor) &&
             reconcile_group->v[i].index < NAME_INDEX_MAX)
             size = NM_MAX(size, reconcile_group->v[i].index + 1);
     }

@@ -17,8 +17,9 @@ bool alloc_awaits_placement(const struct nm_alloc *alloc)
 static bool group_replaces_later(const struct reconcile_group *group,
                                  const struct group_alloc *item)
 {
-    return !(item->marks & RA_GONE) && item->index < group->tg->count &&
-           alloc_waits_for_client_stop(group->reconciler->context, item->alloc);
+    return !(item->marks & RA_GONE) &&
+           alloc_waits_for_client_stop(group->reconciler->context, item->alloc) &&
+           (item->index < group->tg->count || group_count_kept(group) < group->tg->count);
 }
 
 void group_decide_kept_work(struct reconcile_group *group, size_t first_stop,

@@ -178,7 +178,8 @@ bool job_was_stopped_since(const struct reconciler *reconciler,
     if (group && group->ephemeral_disk && group->ephemeral_disk->sticky &&
         !sched_alloc_has_failed(alloc))
         return false;
-    return !known && sched_alloc_server_terminal(alloc);
+    /* A stop of the job would have cleared awaits_successor. */
+    return !known && sched_alloc_server_terminal(alloc) && !alloc->awaits_successor;
 }
 
 static unsigned alloc_next_attempt(const struct reconciler *reconciler,

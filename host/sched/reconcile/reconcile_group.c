@@ -594,9 +594,11 @@ static void group_find_placements(struct reconcile_group *group,
         existing++;
     }
     for (size_t i = 0; i < group->n && existing < group->tg->count; i++) {
+        /* After a reduction of the count, a service can have kept a higher index. */
+        bool keeps_work = !reconciler->batch && group->v[i].alloc->awaits_successor;
         struct reconcile_placement *placement;
 
-        if (group->v[i].index >= group->tg->count ||
+        if ((group->v[i].index >= group->tg->count && !keeps_work) ||
             !alloc_replacement_is_pending(group, &group->v[i]) ||
             !names_reserve(names, group->v[i].index))
             continue;

@@ -411,6 +411,19 @@ static void replacement_uses_the_node_of_a_preempted_successor(void **state)
     assert_false(alloc_is_kept(world, first));
 }
 
+/* The first successor ends only after the kept work, and fills the only disk. */
+static void update_returns_to_the_node_of_an_earlier_successor(void **state)
+{
+    const char *large = IN_CLASS("new") "\"EphemeralDisk\":{\"SizeMB\":60000},";
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, large);
+
+    job_run(world, SERVICE, IN_CLASS("old"));
+    job_run(world, SERVICE, large);
+    assert_string_equal(alloc_find_live(world)->node_id, world->toy[1].id);
+    assert_true(alloc_is_kept(world, first));
+}
+
 /* An older server ignores awaits_successor in a stop, so its state would differ. */
 static void kept_work_without_a_successor_needs_upgraded_servers(void **state)
 {
@@ -459,6 +472,16 @@ static void kept_work_without_a_successor_survives_a_new_leader(void **state)
 
     leader_restart_duties(world->server);
     world_advance(world, 2 * NM_SECOND);
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_without_a_successor_survives_many_versions(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_successor_is_lost(world);
+
+    for (int i = 0; i < 8; i++)
+        job_run(world, i % 2 ? SERVICE : SERVICE "\"Priority\":51,", IN_CLASS("new"));
     assert_kept_until_a_new_node_is_prepared(world, first);
 }
 
@@ -654,9 +677,11 @@ int main(void)
         WORLD_TEST(kept_work_survives_a_disconnected_successor),
         WORLD_TEST(kept_work_survives_an_update_after_a_drained_successor),
         WORLD_TEST(replacement_uses_the_node_of_a_preempted_successor),
+        WORLD_TEST(update_returns_to_the_node_of_an_earlier_successor),
         WORLD_TEST(kept_work_without_a_successor_needs_upgraded_servers),
         WORLD_TEST(kept_batch_work_without_a_successor_survives_an_update),
         WORLD_TEST(kept_work_without_a_successor_survives_a_new_leader),
+        WORLD_TEST(kept_work_without_a_successor_survives_many_versions),
         WORLD_TEST(kept_work_without_a_successor_ends_with_a_purge),
         WORLD_TEST(kept_work_without_a_successor_ends_with_a_lower_count),
         WORLD_TEST(kept_work_without_a_successor_ends_for_an_update_without_prefetch),
