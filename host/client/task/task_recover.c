@@ -183,6 +183,8 @@ void task_action_recovered(struct task_runner *task)
     task_note_supervision(task); /* Earlier versions have not saved it. */
     if (!task->started_ns)
         task->started_ns = env_now(task_client(task)->env);
+    else if (!task_start_is_reported(task))
+        task_restart_guests(task);
     if (!task_start_is_reported(task))
         task_runner_emit(task, task_event_new("Started"));
     if (task_is_batch_work(task) && !task->run->may_be_signaled)

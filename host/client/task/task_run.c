@@ -39,7 +39,6 @@
  * tasks in WAITING. A task in BACKOFF or PAUSED polls instead, because its own delay may
  * not be over when the event occurs. */
 #define SERVERS_CHECK_INTERVAL NM_SECOND
-#define MAIN_CHECK_INTERVAL_NS (250 * NM_MILLISECOND) /* see task_awaits_main() */
 #define EXIT_TIMEOUT (5 * NM_SECOND) /* from a successful stop to the exit event */
 
 struct client *task_client(const struct task_runner *task)
@@ -95,14 +94,14 @@ void task_finish_killed(struct task_runner *task)
 
 void task_action_prepare(struct task_runner *task)
 {
-    if (task_pause_before_start(task))
+    if (task_pause_before_start(task) || task_wait_for_owner(task))
         return;
     task->st = TASK_PRESTART;
     task->run->start_failed = task->start_retry = task->failure_reported =
         task->run->early_exit = false;
     task->restarting = task->run->restart_counts = task->run->pausing = false;
     task->stop_tries = 0;
-    task->run->may_be_signaled = false;
+    task->run->may_be_signaled = task->run->wait_is_reported = false;
     task->run->earliest_stop_ns = 0;
     task->wait_until_ns = 0;
     task_hooks_run(task);
@@ -128,33 +127,6 @@ static bool task_awaits_prestart(const struct task_runner *task)
     return false;
 }
 
-/* Returns true if a task is about to start, or is being stopped for a start at once. */
-static bool task_starts_soon(const struct task_runner *task)
-{
-    if (task->st == TASK_BACKOFF)
-        return task->wait_until_ns <= env_now(task_client(task)->env);
-    return task->st == TASK_WAITING || task->st == TASK_PRESTART ||
-           task->st == TASK_STARTING ||
-           (!task_runner_is_dead(task) && task_runner_restarts_at_once(task));
-}
-
-/* Returns true for a poststart task whose restart must follow that of a main task. It can
- * use the network of that task, and would otherwise join the container that is ending. */
-static bool task_awaits_main(const struct task_runner *task)
-{
-    const struct nm_task_lifecycle_config *lifecycle = task->task->lifecycle;
-
-    if (task->st != TASK_BACKOFF || !lifecycle || !nm_streq(lifecycle->hook, "poststart"))
-        return false;
-    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
-        const struct task_runner *other = task->alloc->tasks[i];
-
-        if (!other->task->lifecycle && task_starts_soon(other))
-            return true;
-    }
-    return false;
-}
-
 /* After a restart of the agent, no task starts before the servers have sent their list of
  * allocations. */
 void task_action_prepare_again(struct task_runner *task)
@@ -162,8 +134,6 @@ void task_action_prepare_again(struct task_runner *task)
     if (task->alloc->is_mounting ||
         (task->alloc->restored && !task_client(task)->synced.contacted)) {
         task_set_timer(task, SERVERS_CHECK_INTERVAL);
-    } else if (task_awaits_main(task)) {
-        task_set_timer(task, MAIN_CHECK_INTERVAL_NS);
     } else if (task_awaits_prestart(task)) {
         task->st = TASK_WAITING;
         task->wait_until_ns = 0;
@@ -437,6 +407,8 @@ void task_enter_running(struct task_runner *task)
 void task_action_started(struct task_runner *task)
 {
     task_note_supervision(task); /* The driver may have been loaded only meanwhile. */
+    if (task->started_ns)
+        task_restart_guests(task);
     task->started_ns = env_now(task_client(task)->env);
     task->hooks->started(task);
     task_logs_follow(task);

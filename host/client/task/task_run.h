@@ -58,6 +58,12 @@ void task_stop_for_restart(struct task_runner *task);
 bool task_pause_before_start(struct task_runner *task);
 bool task_pause_after_end(struct task_runner *task);
 
+/* Returns true, and polls in BACKOFF, if the task must not start yet because the
+ * container that it joins does not run. (task_guests.c) */
+bool task_wait_for_owner(struct task_runner *task);
+/* Restarts the tasks that have joined the previous container of `owner`. */
+void task_restart_guests(struct task_runner *owner);
+
 /* Records what ends the attempt if a later run of the agent lacks its driver. */
 void task_note_supervision(struct task_runner *task);
 /* Makes a task that could not be recovered wait for the servers' list of allocations

@@ -43,6 +43,7 @@ struct task_run_state {
     int64_t last_restart_ns; /* wall clock; 0: never */
     bool restart_counts;     /* the restart uses up an attempt */
     bool pausing;            /* the task is being stopped for a pause */
+    bool wait_is_reported;   /* an event names the owner for which the task waits */
     enum task_override override;
 };
 

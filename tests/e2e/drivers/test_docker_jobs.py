@@ -218,6 +218,33 @@ ONE = '''job "one" {
 }'''
 
 
+def test_task_follows_the_network_that_it_joins(agent, engine):
+    def task_new(name, mode):
+        script = 'trap exit INT TERM; sleep 600 & wait'
+        config = {'image': 'web:1', 'command': 'sh', 'args': ['-c', script],
+                  'network_mode': mode}
+        return {'Name': name, 'Driver': 'docker', 'Config': config,
+                'Resources': {'CPU': 50, 'MemoryMB': 32}}
+
+    def both_run(restarts):
+        states = (agent.allocs('pair')[0]['TaskStates'] or {}).values()
+        return [(s['State'], s['Restarts']) for s in states] == [('running', restarts)] * 2
+
+    guest = task_new('guest', 'container:owner-${NOMAD_ALLOC_ID}')
+    guest['Lifecycle'] = {'Hook': 'poststart', 'Sidecar': True}
+    group = {'Name': 'g', 'Tasks': [task_new('owner', 'none'), guest]}
+    agent.put('/v1/jobs', {'Job': {'ID': 'pair', 'TaskGroups': [group]}})
+    alloc = agent.wait_for_alloc('pair', 'running')['ID']
+    agent.until(lambda: both_run(0), 'both tasks')
+    for restarts, options in ((1, ['-task', 'owner']), (2, [])):
+        agent.cli('alloc', 'restart', *options, alloc)
+        agent.until(lambda: both_run(restarts), 'the restart of both tasks')
+        owner, guest = (agent.cli('alloc', 'exec', '-task', name, alloc,
+                                  'busybox', 'readlink', '/proc/self/ns/net')
+                        for name in ('owner', 'guest'))
+        assert 'net:' in owner and owner == guest, (owner, guest)
+
+
 def test_image_settings(agent, engine):
     """The driver uses the stop signal and the entrypoint of the image. A task can override the entrypoint."""
     engine.build_image('stop:1', 'STOPSIGNAL SIGRTMIN+3', """CMD ["/bin/sh", "-c", """

@@ -1036,12 +1036,14 @@ static void all_tasks_restart_on_request(void **state)
                                              "Restart Signaled,Started,Terminated"));
 }
 
+#define GUEST "{\"network_mode\":\"container:main-${NOMAD_ALLOC_ID}\"}"
+
 static void poststart_task_restarts_after_the_main_task(void **state)
 {
     struct world *world = *state;
     _cleanup_free_ char *first = nm_strdup(task_json("main", "{\"stubborn\":true}", ""));
     _cleanup_free_ char *all =
-        nm_asprintf("%s,%s", first, task_json("side", "{}", LIFE("poststart", "true")));
+        nm_asprintf("%s,%s", first, task_json("side", GUEST, LIFE("poststart", "true")));
     struct task_runner *owner, *side;
     int64_t later_ns;
 
@@ -1064,6 +1066,46 @@ static void poststart_task_restarts_after_the_main_task(void **state)
     assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
     UNTIL(world, fake_started == 5);
     fake_task_end(fake_task_find("main"), 0, 0);
+}
+
+static void only_guests_follow_their_owner(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *first = nm_strdup(task_json("main", "{}", "")),
+                        *second = nm_strdup(
+                            task_json("side", GUEST, LIFE("poststart", "true"))),
+                        *third = nm_strdup(
+                            task_json("work", GUEST, LIFE("poststart", "false")));
+    _cleanup_free_ char *all =
+        nm_asprintf("%s,%s,%s,%s", first, second, third,
+                    task_json("other", "{}", LIFE("poststart", "true")));
+    struct task_runner *owner, *side, *work, *other;
+
+    world_start_client(world);
+    world_put_tasks(world, ALLOC_1, "service", all);
+    UNTIL(world, fake_started == 4);
+    owner = alloc_runner_task(client_alloc(world->client, ALLOC_1), "main");
+    side = alloc_runner_task(owner->alloc, "side");
+    work = alloc_runner_task(owner->alloc, "work");
+    other = alloc_runner_task(owner->alloc, "other");
+    UNTIL(world, side->st == TASK_RUNNING && work->st == TASK_RUNNING &&
+                     other->st == TASK_RUNNING);
+    assert_int_equal(task_runner_restart(owner, "why", false, NM_UNREAD), 0);
+    UNTIL(world, side->restarts == 1 && side->st == TASK_RUNNING);
+    assert_true(work->st == TASK_RUNNING && other->st == TASK_RUNNING);
+    assert_int_equal(fake_started, 6);
+
+    assert_int_equal(task_runner_override(owner, TASK_FORCE_PAUSE, NM_UNREAD), 0);
+    UNTIL(world, owner->st == TASK_PAUSED);
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    assert_int_equal(task_runner_restart(other, "why", false, NM_UNREAD), 0);
+    UNTIL(world, nm_streq(side->events[side->events_n - 1]->type, "Waiting") &&
+                     other->restarts == 1 && other->st == TASK_RUNNING);
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    assert_int_equal(side->st, TASK_BACKOFF);
+    assert_int_equal(task_runner_override(owner, TASK_BY_SCHEDULE, NM_UNREAD), 0);
+    UNTIL(world, side->st == TASK_RUNNING);
+    assert_int_equal(fake_started, 9);
 }
 
 static void unknown_alloc_is_reported_again(void **state)
@@ -1215,6 +1257,7 @@ int main(void)
         WORLD_TEST(restart_can_render_templates_again),
         WORLD_TEST(all_tasks_restart_on_request),
         WORLD_TEST(poststart_task_restarts_after_the_main_task),
+        WORLD_TEST(only_guests_follow_their_owner),
         WORLD_TEST(unknown_alloc_is_reported_again),
         WORLD_TEST(old_allocations_are_collected),
         WORLD_TEST(newest_failure_is_collected_last),

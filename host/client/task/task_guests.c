@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Orders the restarts of tasks that share a container's namespaces. A guest is a task
+ * whose network_mode, pid_mode or ipc_mode names the container of another task, its
+ * owner.
+ *
+ * Each start of the owner creates new namespaces. So a guest starts again only while its
+ * owner runs, and restarts when its owner has started again. */
+#include "client/task/task_run.h"
+#include "client/task/task_run_state.h"
+
+#define OWNER_CHECK_INTERVAL_NS (250 * NM_MILLISECOND)
+
+static bool task_is_guest_of(struct task_runner *task, const struct task_runner *owner)
+{
+    static const char *const options[] = { "network_mode", "pid_mode", "ipc_mode" };
+    const char *name = owner->task->name;
+
+    for (size_t i = 0; task != owner && i < NM_COUNT(options); i++) {
+        const char *mode = nm_value_get_str(task->task->config, options[i], "");
+        _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+
+        if (!nm_has_prefix(mode, "container:") && !nm_has_prefix(mode, "task:"))
+            continue;
+        if (!strstr(mode, name))
+            continue; /* The environment is too expensive to build for each task. */
+        arena = nm_arena_new();
+        mode = task_env_replace(task_runner_env(task, arena), arena, mode);
+        if (nm_streq(mode, nm_arena_printf(arena, "task:%s", name)) ||
+            nm_streq(mode,
+                     nm_arena_printf(arena, "container:%s-%s", name, task->alloc->id)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns an owner that does not run now, but can run again, or NULL. One of the two
+ * tasks must have run: otherwise their order can be impossible, and the driver must
+ * report that.
+ */
+static const struct task_runner *task_find_absent_owner(struct task_runner *task)
+{
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct task_runner *owner = task->alloc->tasks[i];
+
+        if (owner->st != TASK_RUNNING && owner->st != TASK_DEAD &&
+            (task->started_ns || owner->started_ns) && task_is_guest_of(task, owner))
+            return owner;
+    }
+    return NULL;
+}
+
+bool task_wait_for_owner(struct task_runner *task)
+{
+    const struct task_runner *owner = task_find_absent_owner(task);
+    int64_t now_ns = env_now(task_client(task)->env);
+    _cleanup_free_ char *text = NULL;
+    bool is_delayed;
+
+    if (!owner)
+        return false;
+    /* A request for a restart is answered when the task is in a delay. */
+    is_delayed = owner->st == TASK_PAUSED ||
+                 (owner->st == TASK_BACKOFF && owner->wait_until_ns > now_ns);
+    task->wait_until_ns = is_delayed ? now_ns + NM_SECOND : now_ns;
+    task->st = TASK_BACKOFF;
+    task_set_timer(task, OWNER_CHECK_INTERVAL_NS);
+    if (is_delayed && !task->run->wait_is_reported) {
+        task->run->wait_is_reported = true;
+        text = nm_asprintf("Waiting for the task \"%s\", whose container this task joins",
+                           owner->task->name);
+        task_runner_message(task, "Waiting", text);
+    }
+    return true;
+}
+
+void task_restart_guests(struct task_runner *owner)
+{
+    for (size_t i = 0; i < owner->alloc->tasks_n; i++) {
+        struct task_runner *task = owner->alloc->tasks[i];
+
+        /* A restart would repeat the work of a task that is expected to end. */
+        if (!task->run->tracker.on_success || !task_is_guest_of(task, owner))
+            continue;
+        if (task->st != TASK_RECOVERING) {
+            task_notify(task, "restart", NULL,
+                        "The container that this task joins has restarted");
+        } else if (!task->restarting) { /* task_enter_running() begins the restart */
+            task->restarting = true;
+            task->run->restart_counts = false;
+            task_runner_save(task);
+        }
+    }
+}
