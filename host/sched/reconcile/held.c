@@ -42,8 +42,12 @@ const struct nm_job *group_find_released_version(const struct sched_context *con
             return NULL;
         has_started = started && ((!version->depends_on.n && !earlier->depends_on.n) ||
                                   started->version == version->version);
-        if (version->stable || (has_started && !task_group_uses_deployments(earlier)))
-            return version;
+        /* No admission examines a replaced version that is not stable. */
+        if (has_started && !task_group_uses_deployments(earlier) && !version->stable)
+            return version->version < started->version ? NULL : version;
+        /* The admission examines only the newest stable version. */
+        if (version->stable)
+            return job->stable ? NULL : version;
     }
     return NULL;
 }
