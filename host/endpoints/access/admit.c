@@ -42,16 +42,21 @@ static void admit_fail(struct admit_call *admit, const struct nm_error *error)
 }
 
 /* ---- rights and rules of the namespace --------------------------------------------- */
+static const struct acl *admit_get_acl(const struct admit_call *admit)
+{
+    return admit->request.acl ? admit->request.acl : admit->call->caller.acl;
+}
+
 static bool caller_may_mount(const struct admit_call *admit,
                              const struct nm_volume_request *volume)
 {
-    const struct acl *acl = admit->call->caller.acl;
+    const struct acl *acl = admit_get_acl(admit);
     enum acl_volume cap = volume->read_only ? ACL_VOLUME_READONLY : ACL_VOLUME_READWRITE;
 
     if (nm_streq(volume->type, "csi"))
         return acl_meets_need(acl, acl_need_find("PLUGIN_READ"), NULL) &&
-               endpoint_may(admit->call, admit->namespace,
-                            ACL_BIT(ACL_NS_CSI_MOUNT_VOLUME));
+               acl_allows_namespace(acl, admit->namespace,
+                                    ACL_BIT(ACL_NS_CSI_MOUNT_VOLUME));
     if (volume->per_alloc)
         return acl_allows_indexed_volumes(acl, volume->source, cap);
     return acl_allows_volume(acl, volume->source, cap);
@@ -65,8 +70,8 @@ static bool caller_may_run_group(const struct admit_call *admit,
             return false;
     for (uint32_t i = 0; i < group->tasks.n; i++)
         if (NM_AT(nm_task, group->tasks, i)->csi_plugin_config &&
-            !endpoint_may(admit->call, admit->namespace,
-                          ACL_BIT(ACL_NS_CSI_REGISTER_PLUGIN)))
+            !acl_allows_namespace(admit_get_acl(admit), admit->namespace,
+                                  ACL_BIT(ACL_NS_CSI_REGISTER_PLUGIN)))
             return false;
     return true;
 }
@@ -75,7 +80,8 @@ static int admit_check_rights(const struct admit_call *admit, struct nm_error *r
 {
     const struct nm_job *job = admit->request.job;
 
-    if (!job || admit->request.keeps_volumes || admit->request.from_region)
+    if (!job || admit->request.keeps_volumes ||
+        (admit->request.from_region && !admit->request.acl))
         return 0;
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         if (!caller_may_run_group(admit, job->task_groups.v[i]))

@@ -39,6 +39,9 @@ struct admit_request {
     bool from_region, override;
     /* A controller scales the job. The policies see the token that the job names. */
     bool from_controller;
+    /* Checks these rights for volumes instead of the caller's, even with `from_region`.
+     * Can be NULL. */
+    const struct acl *acl;
 };
 
 /* Receives the decision; `error` is NULL unless the object is refused. If `patched` is

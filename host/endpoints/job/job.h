@@ -50,6 +50,7 @@ struct job_admission {
     void (*done)(struct endpoint_call *call);
     /* The job is a version from the state, and keeps the members that the servers own. */
     bool is_stored_version;
+    bool is_scaling;              /* the request cannot remove auto_revert */
     bool is_regional_copy;        /* see job_is_regional_copy() */
     struct admit_request request; /* only the flags are set by the caller */
     bool is_patched;              /* policy plugins have changed the job */
@@ -65,6 +66,9 @@ struct job_admission {
  * the call's memory. */
 void job_admit(struct endpoint_call *call, const struct nm_job *in,
                struct job_admission *admission);
+/* Admits the latest stable version, which can return while result.job is deployed. Then
+ * calls `done` of the call's job_admission, or fails the call. job_admit() does this. */
+void job_admit_rollback(struct endpoint_call *call);
 /* Returns the version that auto_revert restores if the version `except` (NULL: none) is
  * not stable, or NULL. */
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,

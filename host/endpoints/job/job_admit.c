@@ -639,11 +639,10 @@ const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
     return NULL;
 }
 
-static void job_admit_rollback(struct endpoint_call *call);
-
 static bool admission_needs_rollback(const struct job_admission *admission)
 {
-    return job_has_auto_revert(admission->result.job) && !admission->request.from_region;
+    return job_has_auto_revert(admission->result.job) &&
+           !admission->request.from_region && !admission->is_scaling;
 }
 
 static void job_on_stability_cleared(struct endpoint_call *call, uint64_t index,
@@ -688,29 +687,62 @@ static void job_on_rollback_admitted(void *arg, const struct nm_error *error,
         job_clear_stability(call, error->what);
 }
 
-/* Admits the latest stable version, because an update that fails or is held on purpose
- * starts it: by auto_revert, or in the scheduler (sched/reconcile/held.c). A version that
- * still runs is exempt: the caller must be able to replace it safely after a new policy.
+/* Returns the rights of the token that has submitted the job in another region, or NULL
+ * if this region has no such token. */
+static const struct acl *job_find_submitter_acl(struct endpoint_call *call,
+                                                const struct nm_job *job)
+{
+    const struct nm_acl_token *token =
+        store_acl_token(endpoint_store(call), nm_s(job->nomad_token_id));
+    struct endpoint_who submitter;
+
+    if (!token || endpoint_resolve_token(call->server, token->secret_id, call->arena,
+                                         &submitter, NM_UNREAD) < 0)
+        return NULL;
+    return submitter.acl;
+}
+
+/* Returns the request that examines `stable` as if the author of the write submitted it.
  */
-static void job_admit_rollback(struct endpoint_call *call)
+static struct admit_request admission_make_stable_request(struct endpoint_call *call,
+                                                          const struct nm_job *stable)
+{
+    const struct job_admission *admission = call->job_admission;
+    struct admit_request request = admission->request;
+    struct nm_job *copy = NM_SHALLOW(call->arena, nm_job, stable);
+
+    copy->nomad_token_id = admission->result.job->nomad_token_id;
+    request.job = copy;
+    request.origin = stable;
+    request.dry_run = true;
+    request.accepts_patch = false;
+    request.warnings = NULL;
+    if (request.from_region)
+        request.acl = job_find_submitter_acl(call, copy);
+    return request;
+}
+
+/* An update that fails or is held on purpose starts the latest stable version: by
+ * auto_revert, or in the scheduler (sched/reconcile/held.c). A version that still runs is
+ * exempt: the caller must be able to replace it safely after a new policy. A job that is
+ * stable itself becomes the latest stable version. */
+void job_admit_rollback(struct endpoint_call *call)
 {
     struct job_admission *admission = call->job_admission;
     const struct nm_job *job = admission->result.job, *stable = NULL;
     const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
+    struct admit_request request;
 
-    if (old && (admission_needs_rollback(admission) || !admission->request.dry_run))
+    if (old && !job->stable &&
+        (admission_needs_rollback(admission) || !admission->request.dry_run))
         stable = job_find_rollback_version(call, job, NULL);
     if (!stable || (!old->stop && job_version_runs(call, stable))) {
         admission->done(call);
         return;
     }
     admission->stable = stable;
-    admit_object(call,
-                 &(struct admit_request){ .job = stable,
-                                          .origin = stable,
-                                          .dry_run = true,
-                                          .from_region = admission->request.from_region },
-                 job_on_rollback_admitted, call);
+    request = admission_make_stable_request(call, stable);
+    admit_object(call, &request, job_on_rollback_admitted, call);
 }
 
 static void job_on_validated(struct endpoint_call *call);

@@ -13,6 +13,7 @@ struct scale_request {
     struct nm_scaling_event_request *event;
     struct nm_job_register_request *req; /* the job with its new count */
     struct nm_eval *eval;                /* NULL: no evaluation is needed */
+    struct job_admission admission;
 };
 
 static int scale_check_request(struct endpoint_call *call,
@@ -158,6 +159,15 @@ static struct nm_task_group *job_find_group(const struct nm_job *job, const char
     return (struct nm_task_group *)(uintptr_t)sched_group(job, name);
 }
 
+static void scale_on_rollback_admitted(struct endpoint_call *call)
+{
+    struct scale_request *request = call->state;
+
+    request->resp->warnings =
+        job_format_warnings(call->arena, &request->admission.warnings);
+    endpoint_propose(call, FSM_job_register, request->req, scale_on_job_applied);
+}
+
 static void scale_on_admitted(void *arg, const struct nm_error *error,
                               struct nm_job *patched)
 {
@@ -169,8 +179,12 @@ static void scale_on_admitted(void *arg, const struct nm_error *error,
         endpoint_fail(call, error);
         return;
     }
-    request->resp->warnings = job_format_warnings(call->arena, &call->warnings);
-    endpoint_propose(call, FSM_job_register, request->req, scale_on_job_applied);
+    request->admission.is_scaling = true;
+    request->admission.result.job = request->req->job;
+    request->admission.warnings = call->warnings;
+    request->admission.done = scale_on_rollback_admitted;
+    call->job_admission = &request->admission;
+    job_admit_rollback(call);
 }
 
 /* Returns true if a job without a start order keeps its finished work. With a scaling
@@ -222,6 +236,7 @@ static void scale_propose_job(struct endpoint_call *call, const struct nm_job *o
         admission.from_controller = true;
         admission.origin = old;
     }
+    request->admission.request = admission;
     admit_object(call, &admission, scale_on_admitted, call);
 }
 

@@ -187,6 +187,28 @@ def test_each_region_judges_its_job():
     run(2, code=0)
     east.until(lambda: east.get('/v1/job/both?namespace=dev')['TaskGroups'][0]['Count'] == 2, 'the job in east')
 
+    # East judges its stable version with the token of the update, not with the one that has submitted that version.
+    def update_keeps_stability(token, group):
+        version = east.get('/v1/job/both?namespace=dev')['Version']
+        east.put('/v1/job/both/stable?namespace=dev', {'JobID': 'both', 'JobVersion': version, 'Stable': True})
+        regions = 'multiregion {\n region "west" { count = 1 }\n region "east" { count = 1 }\n }'
+        text = JOB % {'name': 'both', 'job': regions, 'group': group, 'task': '', 'count': 0, 'seconds': 2 + version}
+        west.cli('job', 'run', '-detach', '-', stdin=text, NOMAD_TOKEN=token['SecretID'])
+        east.until(lambda: east.get('/v1/job/both?namespace=dev')['Version'] > version, 'the update in east')
+        return east.get('/v1/job/both/versions?namespace=dev')['Versions'][1]['Stable']
+
+    west.put('/v1/acl/policy/dev', {'Name': 'dev', 'Rules': 'namespace "dev" { policy = "write" }'})
+    former, admin, user = (west.put('/v1/acl/token', {'Global': True, **token}) for token in (
+        {'Type': 'management'}, {'Type': 'management'}, {'Type': 'client', 'Policies': ['dev']}))
+    east.until(lambda: user['AccessorID'] in str(east.get('/v1/acl/tokens')) and east.get('/v1/acl/policies'), 'the rights in east')
+    assert update_keeps_stability(former, MOUNT)
+    west.cli('acl', 'token', 'delete', former['AccessorID'])
+    east.until(lambda: former['AccessorID'] not in str(east.get('/v1/acl/tokens')), 'the deletion in east')
+    assert update_keeps_stability(admin, MOUNT)
+    west.cli('sentinel', 'delete', 'rules')
+    east.until(lambda: not east.get('/v1/sentinel/policies'), 'no policy in east')
+    assert not update_keeps_stability(user, '')
+
 
 def test_old_versions_need_rights():
     """A version with a host volume does not come back by a revert, or by an update that fails on purpose."""
