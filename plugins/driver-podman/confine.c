@@ -55,6 +55,19 @@ static int request_check_terminal(struct nomad_task *task, const json_t *request
                       task_describe_gap(task));
 }
 
+static bool mount_has_target(const json_t *mount, const char *path)
+{
+    char *target;
+    bool is_equal;
+
+    if (asprintf(&target, "/%s", json_text(mount, "destination")) < 0)
+        abort();
+    engine_normalize_path(target);
+    is_equal = !strcmp(target, path);
+    free(target);
+    return is_equal;
+}
+
 /* Refuses a bind mount at /etc: the users of a container must come from its image. */
 static int request_check_mounts(struct nomad_task *task, const json_t *request)
 {
@@ -62,15 +75,7 @@ static int request_check_mounts(struct nomad_task *task, const json_t *request)
     size_t i;
 
     json_array_foreach (json_object_get(request, "mounts"), i, mount) {
-        char *target;
-        bool is_etc;
-
-        if (asprintf(&target, "/%s", json_text(mount, "destination")) < 0)
-            abort();
-        engine_normalize_path(target);
-        is_etc = !strcmp(target, "/etc");
-        free(target);
-        if (is_etc && !strcmp(json_text(mount, "type"), "bind"))
+        if (mount_has_target(mount, "/etc") && !strcmp(json_text(mount, "type"), "bind"))
             return nomad_fail(task, -EPERM,
                               "a mount at /etc is not allowed: "
                               "mount single files, or set "
@@ -214,9 +219,6 @@ static int request_restrict_calls(struct nomad_task *task, json_t *request)
     const char *source;
     int code = 0;
 
-    /* Podman itself creates such a mount for a command with a name such as "systemd". */
-    if (!can_mount)
-        json_put_text(request, "systemd", "false");
     if (*json_text(request, "seccomp_profile_path") ||
         capabilities_contain(&config->cap_add, "sys_admin"))
         return 0; /* The operator has allowed these options. */
@@ -230,6 +232,24 @@ static int request_restrict_calls(struct nomad_task *task, json_t *request)
                                    can_mount);
     json_decref(info);
     return code;
+}
+
+/* Lets each tmpfs start empty. The runtime must not read folders that tasks write. */
+static void request_deny_copies(json_t *request)
+{
+    json_t *mount;
+    size_t i;
+
+    /* Podman requests no copy for /dev, and does not accept the option there. */
+    json_array_foreach (json_object_get(request, "mounts"), i, mount)
+        if (!strcmp(json_text(mount, "type"), "tmpfs") &&
+            !mount_has_target(mount, "/dev"))
+            json_object_set_new(mount, "options", json_pack("[s]", "notmpcopyup"));
+    /* With each of these defaults, Podman can add a tmpfs with a copy. The mode for
+     * systemd also mounts writable control groups. */
+    json_put_text(request, "systemd", "false");
+    json_put_text(request, "image_volume_mode", "anonymous");
+    json_object_set_new(request, "read_write_tmpfs", json_false());
 }
 
 int request_check_confinement(struct nomad_task *task, json_t *request)
@@ -256,6 +276,7 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     json_object_set_new(request, "healthconfig", json_pack("{s:[s]}", "Test", "NONE"));
     /* The engine runs as root, so it must not edit the files of a job. */
     json_object_set_new(request, "manage_password", json_false());
+    request_deny_copies(request);
     if (code == 0)
         code = request_check_confinement(task, request);
     if (code == 0 && !engine_is_dry_run(task))

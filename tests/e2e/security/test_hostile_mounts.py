@@ -192,6 +192,16 @@ def test_podman_refuses_a_mount_at_etc():
     check_contains(failure_read(agent, 'etc'), 'a mount at /etc')
 
 
+def test_podman_copies_nothing_into_a_tmpfs():
+    """The runtime must not read folders that tasks write. Podman has other rules for the options of /dev."""
+    engine_start('podman')
+    agent = agent_create(False).start()
+    prepare = task_text('prepare', 'exec', 'touch /alloc/data/file', settings='lifecycle {\n hook = "prestart"\n}')
+    script = 'test -e /alloc/data/file && exit 8; echo > /alloc/data/own && exit 7'
+    job_submit(agent, 'copy', prepare, task_text('t', 'podman', script, IMAGE + 'tmpfs = ["/alloc/data", "/dev/"]'))
+    check_contains(failure_read(agent, 'copy'), 'Exit Code: 7')
+
+
 def test_podman_creates_the_user_namespace():
     for name in 'subuid', 'subgid':
         pathlib.Path('/etc', name).write_text('containers:500000:100000\n')
