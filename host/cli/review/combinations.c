@@ -583,6 +583,14 @@ static void volume_check_use(struct job_review *review, const struct job_setting
 {
     const nm_dict *volumes = &volume->group->volumes;
 
+    if (nm_streq(block_get_text(volume, "type"), "bind")) {
+        review_report(
+            review, HCL_WARNING, volume,
+            "The servers ignore a volume without a known type. Create a host "
+            "volume with 'nomad volume create', and write type = \"host\" and "
+            "its name in source. For a path, docker has a mount block in config.");
+        return;
+    }
     if (!review_pattern_matches("^(host|csi)$", block_get_text(volume, "type"))) {
         review_report(review, HCL_WARNING, volume,
                       "The servers ignore a volume without a known type. Write type = "

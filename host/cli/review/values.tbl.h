@@ -294,6 +294,8 @@ GROUP_HAS("dns_search_domains")
 GROUP_HAS("mac_address")
 ADDRESS("ipv4_address")
 ADDRESS("ipv6_address")
+V(WARNING, "task.config.network_aliases", "^docker$", ".", "@network", "^host$",
+  "With network_mode = \"host\", the container has no names of its own. Remove this setting, and add a service block.")
 ADDRESS("network_aliases")
 NAMED_NETWORK("^(" GROUP_NETWORK "|host|none|container:.*)$", "extra_networks")
 IN_GROUP_NETWORK("task.config.advertise_ipv6_address", "true", ", and write address_mode = \"alloc_ipv6\" in a service of the group.")
