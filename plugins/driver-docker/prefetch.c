@@ -283,43 +283,48 @@ static bool container_has_plain_root(struct nomad_task *task)
     return is_plain;
 }
 
-/* Fails if the image lacks the program with this absolute path.
+/* Returns true if the image lacks the program with this absolute path.
  *
  * The probe asks the runtime for "PROGRAM/.", which is never an executable file. It has
  * /dev/null at the target of each mount. A path that reaches a mount, also through links,
  * therefore has another error than a missing file. */
-static int image_check_program(struct nomad_task *task, const json_t *image,
-                               const json_t *request, json_t *targets,
-                               const char *program)
+static bool image_lacks_program(struct nomad_task *task, const json_t *image,
+                                const json_t *request, json_t *targets,
+                                const char *program)
 {
     json_t *host = helper_host_config(request), *unused;
     json_t *path = json_sprintf("%s/.", program);
     struct http_answer answer = { 0 };
     const char *target;
-    int code;
+    bool is_missing;
 
     json_object_foreach (targets, target, unused)
         json_array_append_new(json_object_get(host, "Mounts"),
                               json_pack("{s:s,s:s,s:s,s:b}", "Type", "bind", "Source",
                                         "/dev/null", "Target", target, "ReadOnly", true));
     image_probe(task, image, json_string_value(path), "0", host, &answer);
-    code = process_check_program(task, program, answer.message);
+    is_missing = probe_found_no_file(answer.message);
     answer_done(&answer);
     json_decref(path);
-    return code;
+    return is_missing;
 }
 
 /* Fails if the container has no command, or if the image certainly lacks its program. */
 static int image_check_command(struct nomad_task *task, const json_t *image,
                                const json_t *request, json_t *targets)
 {
-    const char *program;
+    struct process_program program;
     int code = process_find_program(task, image, json_object_get(request, "Entrypoint"),
-                                    json_object_get(request, "Cmd"), &program);
+                                    json_object_get(request, "Cmd"),
+                                    json_text(request, "WorkingDir"), &program);
+    bool is_missing = program.paths && container_has_plain_root(task);
 
-    if (!program || !container_has_plain_root(task))
-        return code;
-    return image_check_program(task, image, request, targets, program);
+    for (size_t i = 0; is_missing && i < json_array_size(program.paths); i++)
+        is_missing =
+            image_lacks_program(task, image, request, targets,
+                                json_string_value(json_array_get(program.paths, i)));
+    json_decref(program.paths);
+    return is_missing ? process_fail_program(task, &program) : code;
 }
 
 /* Fails if the image cannot run the process of the task. */

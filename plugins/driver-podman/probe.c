@@ -88,23 +88,30 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
     /* The mode keep-id adds a user. */
     bool needs_account = account_has_name(task->user) && !*config->userns &&
                          !targets_cover_accounts(targets);
-    struct http_answer answer = { 0 };
-    const char *program;
+    struct process_program program;
     int code = process_find_program(task, image, json_object_get(request, "entrypoint"),
-                                    json_object_get(request, "command"), &program);
+                                    json_object_get(request, "command"),
+                                    json_text(request, "work_dir"), &program);
+    bool is_missing = program.paths && !container_can_get_programs(request, image);
 
-    if (container_can_get_programs(request, image))
-        program = NULL;
-    if (code < 0 || (!program && !needs_account))
-        return code;
-    probe_run(task, request, image, program ? program : "",
-              needs_account ? task->user : "0", targets, &answer);
-    if (needs_account)
-        code = process_check_accounts(task, answer.message);
-    if (code == 0 && program)
-        code = process_check_program(task, program, answer.message);
-    answer_done(&answer);
-    return code;
+    /* The first probe also searches the user. */
+    for (size_t i = 0; code == 0 && (needs_account ||
+                                     (is_missing && i < json_array_size(program.paths)));
+         i++) {
+        const char *path =
+            is_missing ? json_string_value(json_array_get(program.paths, i)) : "";
+        struct http_answer answer = { 0 };
+
+        probe_run(task, request, image, path, needs_account ? task->user : "0", targets,
+                  &answer);
+        if (needs_account)
+            code = process_check_accounts(task, answer.message);
+        needs_account = false;
+        is_missing &= probe_found_no_file(answer.message);
+        answer_done(&answer);
+    }
+    json_decref(program.paths);
+    return code == 0 && is_missing ? process_fail_program(task, &program) : code;
 }
 
 int request_check_process(struct nomad_task *task, const json_t *request,

@@ -208,34 +208,49 @@ static const char *task_predict_text(struct task_runner *task, const char *text,
     return task_env_replace(task_runner_env(task, arena), arena, text);
 }
 
+static bool task_is_local_container(const struct task_runner *task)
+{
+    return plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE &&
+           !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE);
+}
+
+/* Returns true if a template or a plugin can define variables with any name. */
+static bool task_can_get_any_variable(const struct task_runner *task)
+{
+    const struct nm_task *spec = task->task;
+
+    return task_lacks_template_env(task) || !nm_empty(spec->kind) || spec->vault ||
+           spec->ingress_plugin || (spec->resources && spec->resources->devices.n);
+}
+
 /* Returns `env` with only SMALL_ENV_BYTES of the variables that a hook or an unknown
- * option can shorten or remove. Their length must not reject the update. */
+ * option can shorten or remove. Their length must not reject the update. For a container,
+ * appends an unknown PATH if the start can have a value that the result lacks. */
 static const char *const *task_predict_env(struct task_runner *task,
                                            const char *const *env, struct nm_arena *arena)
 {
     bool is_final =
         !task_lacks_template_env(task) && task_value_is_known(task, task->task->config);
+    bool can_get_path = task_can_get_any_variable(task);
     size_t count = 0, space = SMALL_ENV_BYTES;
     const char **kept;
 
     while (env[count])
         count++;
-    kept = NM_GET_N(arena, count + 1, const char *);
+    kept = NM_GET_N(arena, count + 2, const char *);
     for (count = 0; *env; env++) {
         size_t uncertain = is_final && !strstr(*env, "${") ? 0 : strlen(*env);
 
+        /* The name of a variable can also contain a reference. */
+        can_get_path |= uncertain >= space || (*env)[strcspn(*env, "$=")] == '$';
         if (uncertain >= space)
             continue;
         space -= uncertain;
         kept[count++] = *env;
     }
+    if (can_get_path && task_is_local_container(task))
+        kept[count] = "PATH=" UNKNOWN_VALUE;
     return kept;
-}
-
-static bool task_is_local_container(const struct task_runner *task)
-{
-    return plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE &&
-           !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE);
 }
 
 /* Returns the mounts of volumes. Only the host volumes of containers have a source. The
@@ -671,15 +686,6 @@ static bool value_uses_undefined_variable(const struct task_runner *task,
             return true;
     }
     return false;
-}
-
-/* Returns true if a template or a plugin can define variables with any name. */
-static bool task_can_get_any_variable(const struct task_runner *task)
-{
-    const struct nm_task *spec = task->task;
-
-    return task_lacks_template_env(task) || !nm_empty(spec->kind) || spec->vault ||
-           spec->ingress_plugin || (spec->resources && spec->resources->devices.n);
 }
 
 /* Returns true if the configuration uses a variable that no hook can define. */

@@ -2,6 +2,7 @@
 #include "common/engine/process.h"
 
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
+#define PATH_FOLDERS_MAX 16 /* each folder costs the start of a probe */
 
 int container_check_name(struct nomad_task *task)
 {
@@ -29,8 +30,8 @@ static bool program_can_be_probed(const char *program)
 {
     char path[PATH_MAX];
 
-    /* A template can still change PATH, in which the runtime searches other names. ".."
-     * can leave the working directory, which the engine creates only for the task. */
+    /* ".." can leave the working directory, which the engine creates only for the task.
+     */
     if (*program != '/' || strstr(program, "/.."))
         return false;
     snprintf(path, sizeof path, "%s", program);
@@ -40,14 +41,85 @@ static bool program_can_be_probed(const char *program)
            !strstr(path, "/docker-init") && !strstr(path, "/podman-init");
 }
 
+/* Returns the value of PATH in the container, or NULL if it is uncertain. Without the
+ * variable, the engine chooses a value. */
+static const char *process_get_search_path(const struct nomad_task *task,
+                                           const json_t *defaults)
+{
+    const char *found = NULL;
+    const json_t *item;
+    size_t i, count = 0;
+
+    /* The host appends PATH=${unknown} if a template can still set the variable. */
+    for (const char *const *variable = task->env; variable && *variable; variable++)
+        if (!strncmp(*variable, "PATH=", strlen("PATH=")))
+            found = *variable;
+    if (found)
+        return strstr(found, "${") ? NULL : found + strlen("PATH=");
+    json_array_foreach (json_object_get(defaults, "Env"), i, item) {
+        const char *variable = json_string_value(item);
+
+        if (variable && !strncmp(variable, "PATH=", strlen("PATH="))) {
+            found = variable + strlen("PATH=");
+            count++;
+        }
+    }
+    return count == 1 ? found : NULL;
+}
+
+/* Adds the path of `name` in each folder of `search`, which has the format of PATH.
+ * Returns false if there are too many. The order saves probes for common programs. */
+static bool paths_add_folders(json_t *paths, const char *search, const char *name)
+{
+    for (const char *folder = search; json_array_size(paths) < PATH_FOLDERS_MAX;) {
+        size_t length = strcspn(folder, ":");
+        json_t *path = json_sprintf("%.*s/%s", (int)length, folder, name);
+
+        if (!path)
+            return false;
+        json_array_insert_new(
+            paths, strstr(json_string_value(path), "sbin/") ? json_array_size(paths) : 0,
+            path);
+        if (!length) /* This entry means the working directory. */
+            return false;
+        if (!folder[length])
+            return true;
+        folder += length + 1;
+    }
+    return false;
+}
+
+/* Returns each absolute path at which the runtime searches the program, or NULL if a
+ * probe cannot decide about one of them. */
+static json_t *program_list_paths(const struct nomad_task *task, const json_t *defaults,
+                                  const char *work_dir, const char *name)
+{
+    const char *search = process_get_search_path(task, defaults);
+    json_auto_t *paths = json_array();
+    const json_t *path;
+    size_t i;
+
+    if (!*work_dir)
+        work_dir = json_text(defaults, "WorkingDir");
+    if (*name == '/')
+        json_array_append_new(paths, json_string(name));
+    else if (strchr(name, '/'))
+        json_array_append_new(paths, json_sprintf("%s/%s", work_dir, name));
+    else if (!search || !paths_add_folders(paths, search, name))
+        return NULL;
+    json_array_foreach (paths, i, path)
+        if (!program_can_be_probed(json_string_value(path)))
+            return NULL;
+    return json_array_size(paths) ? json_incref(paths) : NULL;
+}
+
 int process_find_program(struct nomad_task *task, const json_t *image,
                          const json_t *entrypoint, const json_t *command,
-                         const char **ret_program)
+                         const char *work_dir, struct process_program *ret)
 {
     const json_t *defaults = json_object_get(image, "Config");
-    const char *program;
 
-    *ret_program = NULL;
+    *ret = (struct process_program){ 0 };
     if (!json_is_object(defaults))
         return 0;
     if (!json_array_size(entrypoint) &&
@@ -59,22 +131,33 @@ int process_find_program(struct nomad_task *task, const json_t *image,
         return nomad_fail(task, -ENOENT,
                           "the image has no default command; set command in the config "
                           "block");
-    program = json_string_value(json_array_get(command, 0));
-    if (program && program_can_be_probed(program) &&
+    ret->name = json_string_value(json_array_get(command, 0));
+    /* The entrypoint "" only removes the entrypoint of the image. */
+    if (ret->name && *ret->name &&
         !json_object_size(json_object_get(defaults, "Volumes")))
-        *ret_program = program;
+        ret->paths = program_list_paths(task, defaults, work_dir, ret->name);
     return 0;
 }
 
-int process_check_program(struct nomad_task *task, const char *program,
-                          const char *message)
+bool probe_found_no_file(const char *message)
 {
-    if (!strstr(message, "/.: no such file or directory"))
-        return 0;
-    return nomad_fail(task, -ENOENT,
-                      "the image does not have the program %s; correct command, "
-                      "entrypoint or image",
-                      program);
+    return strstr(message, "/.: no such file or directory");
+}
+
+int process_fail_program(struct nomad_task *task, const struct process_program *program)
+{
+    const char *place = "";
+
+    if (!strchr(program->name, '/'))
+        place = " in a folder of PATH";
+    else if (*program->name != '/')
+        place = " in its working directory";
+    return nomad_fail(
+        task, -ENOENT, "the image does not have the program %s%s; %s", program->name,
+        place,
+        strchr(program->name, ' ')
+            ? "write only the program in command or entrypoint, and its arguments in args"
+            : "correct command, entrypoint or image");
 }
 
 int process_check_accounts(struct nomad_task *task, const char *message)

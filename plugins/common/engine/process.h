@@ -6,21 +6,28 @@
 
 #include "common/engine/engine.h"
 
+struct process_program {
+    const char *name; /* as in the request */
+    /* The absolute paths at which the runtime searches the program, or NULL if probes
+     * cannot find out whether it is missing. The caller frees the array. */
+    json_t *paths;
+};
+
 /* Fails if the name of the task cannot begin the name of a container. */
 int container_check_name(struct nomad_task *task);
 /* Returns true if the engine must search the image for a user or group. */
 bool account_has_name(const char *account);
 /* Returns true if a mount can define users and groups. */
 bool targets_cover_accounts(const json_t *targets);
-/* Fails if neither the request nor the image has a command. *ret_program is the absolute
- * path that a probe can search in the image, or NULL. */
+/* Fails if neither the request nor the image has a command. `entrypoint`, `command` and
+ * `work_dir` are those of the request. */
 int process_find_program(struct nomad_task *task, const json_t *image,
                          const json_t *entrypoint, const json_t *command,
-                         const char **ret_program);
-/* Fails if `message`, the error of a probe that ran "PROGRAM/.", reports a missing file.
- */
-int process_check_program(struct nomad_task *task, const char *program,
-                          const char *message);
+                         const char *work_dir, struct process_program *ret);
+/* Returns true if the error of a probe that ran "PROGRAM/." reports a missing file. */
+bool probe_found_no_file(const char *message);
+/* Reports that the image has none of the paths of the program. */
+int process_fail_program(struct nomad_task *task, const struct process_program *program);
 /* Fails if the error of a probe reports a missing user or group. */
 int process_check_accounts(struct nomad_task *task, const char *message);
 

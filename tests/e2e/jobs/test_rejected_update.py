@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import resource
+import shutil
 import socket
 import subprocess
 
@@ -861,6 +862,41 @@ def test_podman_checks_users_and_programs_before_the_stop():
     agent.wait_for_log(submit('77', command='/app/run'), 'up')
     agent.wait_for_log(submit('app', command='/bin/sh', args=['/local/run'], volumes=['local/passwd:/etc/passwd']), 'up')
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_engine_searches_path_and_working_directory_before_the_stop(driver):
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    root = engine.dir / 'tree'
+    for folder in 'usr/bin', 'srv', 'etc':
+        (root / folder).mkdir(parents=True)
+    shutil.copy(shutil.which('busybox'), root / 'usr/bin')
+    for link, target in {'bin': 'usr/bin', 'usr/bin/sh': 'busybox', 'srv/sh': '/bin/sh', 'usr/bin/linked': '/local/run'}.items():
+        (root / link).symlink_to(target)
+    subprocess.run(['tar', '-C', root, '-cf', engine.dir / 'tree.tar', '.'], check=True)
+    engine.run_client('import', '--change=ENV PATH=/opt/bin:/bin:/sbin', '--change=WORKDIR /srv', str(engine.dir / 'tree.tar'), 'localhost/web:1')
+    agent = Agent().start()
+    script = {'EmbeddedTmpl': '#!/bin/sh\nexec /bin/busybox sleep 600', 'DestPath': 'local/run', 'Perms': '755'}
+    variables = {'Templates': [script, TEMPLATE | {'EmbeddedTmpl': 'PATH=/local\nfolder=/local'}]}
+    work_dir = 'work_dir' if driver == 'docker' else 'working_dir'
+
+    def submit(config, task={}):
+        config = {'image': 'localhost/web:1', 'network_mode': 'none', 'args': ['/local/run']} | config
+        return update_submit(agent, {'Driver': driver, 'Config': config, 'Templates': [script]} | task)
+
+    old = submit({'command': 'sh'})
+    wait_for_event(agent, old, 'Started')
+    for config, task, reason in (({'command': 'bash'}, {}, 'program bash in a folder of PATH'),
+                                 ({'command': 'sh -c'}, {'Env': {'PATH': '/bin'}}, 'arguments in args'),
+                                 ({'entrypoint': ['./start.sh']}, variables, 'program ./start.sh in its working directory')):
+        check_contains(wait_for_event(agent, submit(config, task), 'Prefetch Failed'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', ':')
+    for config, task in (({'command': 'linked'}, {}), ({'command': './sh'}, {}), ({'command': 'sh', 'entrypoint': ['']}, {}),
+                         ({'command': 'run', 'volumes': ['local:/opt/bin']}, {}), ({'command': 'run'}, variables),
+                         ({'command': 'run'}, {'Env': {'PATH': '/bin:${NOMAD_TASK_DIR}'}}),
+                         ({'command': './run', work_dir: '/local'}, {}),
+                         ({'command': './run', work_dir: '${folder}'}, variables)):
+        wait_for_event(agent, submit(config, task), 'Started')
 
 
 def test_probe_gets_no_init_program():
