@@ -115,10 +115,12 @@ int64_t input_signed(struct input *node, const char *path, int64_t fallback)
     int64_t number;
 
     node = input_get(node, path);
-    if (nm_parse_i64(input_text(node, ""), &number) == 0 && number >= INT32_MIN &&
-        number <= INT32_MAX)
+    if (nm_parse_i64(input_text(node, ""), &number) != 0)
+        input_reject(node, "Write a whole number.");
+    else if (number < INT32_MIN || number > INT32_MAX)
+        input_reject(node, "The import supports only numbers up to 2147483647.");
+    else
         return number;
-    input_reject(node, "Write a whole number.");
     return fallback;
 }
 

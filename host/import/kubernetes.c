@@ -108,7 +108,7 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
 {
     struct import_group *group = pod->group;
     int64_t parallelism = input_number(spec, "parallelism", 1),
-            deadline_s = input_number(spec, "activeDeadlineSeconds", 0);
+            deadline_s = input_signed(spec, "activeDeadlineSeconds", 0);
 
     spec->parent->scope = "Job";
     group->count = input_number(spec, "completions", parallelism);
@@ -118,9 +118,11 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
         group->count = 0;
     if (parallelism < group->count)
         output_number(group->block, "max_running", parallelism);
-    if (deadline_s)
+    if (deadline_s > 0)
         output_duration(group->block, "max_run_duration", deadline_s * NM_SECOND);
-    else if (input_number(spec, "activeDeadlineSeconds", 1) == 0)
+    else if (deadline_s < 0)
+        input_reject(input_get(spec, "activeDeadlineSeconds"), "Write a number above 0.");
+    else if (input_signed(spec, "activeDeadlineSeconds", 1) == 0)
         input_reject(input_get(spec, "activeDeadlineSeconds"),
                      "Kubernetes ends this Job at once, but here it would run without a "
                      "limit. Write a number above 0.");
