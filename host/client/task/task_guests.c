@@ -10,40 +10,52 @@
 
 #define OWNER_CHECK_INTERVAL_NS (250 * NM_MILLISECOND)
 
-static bool task_is_guest_of(struct task_runner *task, const struct task_runner *owner)
+static const char *const join_options[] = { "network_mode", "pid_mode", "ipc_mode" };
+
+/* Returns the task whose container this option names, or NULL. */
+static const struct task_runner *task_find_owner(struct task_runner *task,
+                                                 const char *option)
 {
-    static const char *const options[] = { "network_mode", "pid_mode", "ipc_mode" };
-    const char *name = owner->task->name;
+    const char *mode = nm_value_get_str(task->task->config, option, "");
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
 
-    for (size_t i = 0; task != owner && i < NM_COUNT(options); i++) {
-        const char *mode = nm_value_get_str(task->task->config, options[i], "");
-        _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    if (!nm_has_prefix(mode, "container:") && !nm_has_prefix(mode, "task:"))
+        return NULL;
+    arena = nm_arena_new();
+    mode = task_env_replace(task_runner_env(task, arena), arena, mode);
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct task_runner *owner = task->alloc->tasks[i];
+        const char *name = owner->task->name;
 
-        if (!nm_has_prefix(mode, "container:") && !nm_has_prefix(mode, "task:"))
-            continue;
-        if (!strstr(mode, name))
-            continue; /* The environment is too expensive to build for each task. */
-        arena = nm_arena_new();
-        mode = task_env_replace(task_runner_env(task, arena), arena, mode);
         if (nm_streq(mode, nm_arena_printf(arena, "task:%s", name)) ||
             nm_streq(mode,
                      nm_arena_printf(arena, "container:%s-%s", name, task->alloc->id)))
-            return true;
+            return owner == task ? NULL : owner;
     }
+    return NULL;
+}
+
+static bool task_is_guest_of(struct task_runner *task, const struct task_runner *owner)
+{
+    for (size_t i = 0; i < NM_COUNT(join_options); i++)
+        if (task_find_owner(task, join_options[i]) == owner)
+            return true;
     return false;
 }
 
-/* Returns an owner that does not run now, but can run again, or NULL. One of the two
- * tasks must have run: otherwise their order can be impossible, and the driver must
- * report that.
- */
-static const struct task_runner *task_find_absent_owner(struct task_runner *task)
+const struct task_runner *task_find_absent_owner(struct task_runner *task)
 {
-    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
-        const struct task_runner *owner = task->alloc->tasks[i];
+    /* Such a task is killed soon. A failed start would make the allocation fail. */
+    bool awaits_kill = task->alloc->ending && task->run->tracker.on_success;
 
-        if (owner->st != TASK_RUNNING && owner->st != TASK_DEAD &&
-            (task->started_ns || owner->started_ns) && task_is_guest_of(task, owner))
+    for (size_t i = 0; i < NM_COUNT(join_options); i++) {
+        const struct task_runner *owner = task_find_owner(task, join_options[i]);
+
+        /* If neither task has run, their order can be impossible, and the driver must
+         * report that. */
+        if (!owner || (!task->started_ns && !owner->started_ns))
+            continue;
+        if (owner->st != TASK_RUNNING && (owner->st != TASK_DEAD || awaits_kill))
             return owner;
     }
     return NULL;

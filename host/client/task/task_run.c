@@ -673,12 +673,15 @@ void task_action_restart(struct task_runner *task)
 
 /* ---- after the end ----------------------------------------------------------------- */
 
-static enum restart_end task_end_kind(const struct task_runner *task)
+static enum restart_end task_end_kind(struct task_runner *task)
 {
     if (task->killing)
         return RESTART_KILLED;
     if (task->restarting)
         return task->run->restart_counts ? RESTART_CHECK : RESTART_REQUEST;
+    /* The driver could not join a container that has ended during the start. */
+    if (task->run->start_failed && task->run->ended && task_find_absent_owner(task))
+        return RESTART_REQUEST;
     if (task->run->start_failed)
         return task->start_retry ? RESTART_START_RETRY : RESTART_START_ERROR;
     if (task->run->exit.interrupted)

@@ -58,8 +58,11 @@ void task_stop_for_restart(struct task_runner *task);
 bool task_pause_before_start(struct task_runner *task);
 bool task_pause_after_end(struct task_runner *task);
 
+/* Returns a task whose container `task` joins and must wait for, or NULL.
+ * (task_guests.c) */
+const struct task_runner *task_find_absent_owner(struct task_runner *task);
 /* Returns true, and polls in BACKOFF, if the task must not start yet because the
- * container that it joins does not run. (task_guests.c) */
+ * container that it joins does not run. */
 bool task_wait_for_owner(struct task_runner *task);
 /* Restarts the tasks that have joined the previous container of `owner`. */
 void task_restart_guests(struct task_runner *owner);

@@ -1108,6 +1108,102 @@ static void only_guests_follow_their_owner(void **state)
     assert_int_equal(fake_started, 9);
 }
 
+/* Starts the main task "web", the sidecar "side" and the task "last". */
+static struct alloc_runner *world_start_guests(struct world *world, const char *side,
+                                               const char *last, const char *last_more)
+{
+    _cleanup_free_ char *all =
+        nm_asprintf("%s,%s,%s", task_json("web", "{}", ""),
+                    task_json("side", side, LIFE("poststart", "true")),
+                    task_json("last", last, last_more));
+
+    world_start_client(world);
+    world_put_tasks(world, ALLOC_1, "service", all);
+    UNTIL(world, fake_started == 3);
+    return client_alloc(world->client, ALLOC_1);
+}
+
+#define WEB_GUEST "{\"network_mode\":\"task:web\"}"
+
+static void chain_of_guests_restarts_once(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_start_guests(
+        world, "{\"network_mode\":\"container:${NOMAD_JOB_NAME}-${NOMAD_ALLOC_ID}\"}",
+        "{\"ipc_mode\":\"container:side-${NOMAD_ALLOC_ID}\"}", LIFE("poststart", "true"));
+    struct task_runner *owner = alloc_runner_task(alloc, "web"),
+                       *last = alloc_runner_task(alloc, "last");
+
+    assert_int_equal(task_runner_restart(owner, "why", false, NM_UNREAD), 0);
+    UNTIL(world, owner->restarts == 1 && owner->st == TASK_RUNNING);
+    assert_int_not_equal(alloc_runner_task(alloc, "side")->st, TASK_RUNNING);
+    UNTIL(world, last->restarts == 1 && last->st == TASK_RUNNING);
+    /* A restart of the agent restarts no guest. */
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, fake_recovered == 3);
+    alloc = client_alloc(world->client, ALLOC_1);
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        assert_true(alloc->tasks[i]->st == TASK_RUNNING && !alloc->tasks[i]->restarting);
+    assert_int_equal(fake_started, 6);
+}
+
+/* Restarts a task, and makes its start fail. If `owner` is not NULL, it stops before. */
+static void guest_fail_start(struct world *world, struct task_runner *guest,
+                             struct task_runner *owner)
+{
+    struct driver_task *start;
+
+    fake_start_held = true;
+    assert_int_equal(task_runner_restart(guest, "why", false, NM_UNREAD), 0);
+    UNTIL(world, fake_starting);
+    start = nm_take(&fake_starting);
+    fake_start_held = false;
+    if (owner) {
+        assert_int_equal(task_runner_override(owner, TASK_FORCE_PAUSE, NM_UNREAD), 0);
+        UNTIL(world, owner->st == TASK_PAUSED);
+    }
+    nm_fail(&start->call.e, -EIO, "cannot join the network");
+    start->call.start(&start->call.e, NULL, start->call.start_arg);
+    UNTIL(world, guest->st != TASK_CLEANING);
+}
+
+static void guest_survives_a_start_without_its_owner(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_start_guests(world, WEB_GUEST, "{}", "");
+    struct task_runner *owner = alloc_runner_task(alloc, "web"),
+                       *side = alloc_runner_task(alloc, "side");
+
+    guest_fail_start(world, side, owner);
+    assert_false(side->failed);
+    assert_int_equal(task_runner_override(owner, TASK_BY_SCHEDULE, NM_UNREAD), 0);
+    UNTIL(world, side->st == TASK_RUNNING);
+    guest_fail_start(world, side, NULL);
+    assert_true(side->failed);
+}
+
+static void waiting_guest_does_not_start_during_a_stop(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc =
+        world_start_guests(world, WEB_GUEST, "{\"stubborn\":true}", "");
+    struct task_runner *owner = alloc_runner_task(alloc, "web"),
+                       *side = alloc_runner_task(alloc, "side");
+
+    assert_int_equal(task_runner_override(owner, TASK_FORCE_PAUSE, NM_UNREAD), 0);
+    UNTIL(world, owner->st == TASK_PAUSED);
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    UNTIL(world, side->st == TASK_BACKOFF);
+    world_set_desired_status(world, ALLOC_1, "stop");
+    UNTIL(world, owner->st == TASK_DEAD && fake_task_find("last")->stopping);
+    task_runner_event(side, TASK_EV_RESTART); /* the same as the end of its delay */
+    assert_int_equal(side->st, TASK_BACKOFF);
+    fake_task_end(fake_task_find("last"), 0, 0);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
+    assert_int_equal(fake_started, 3);
+}
+
 static void unknown_alloc_is_reported_again(void **state)
 {
     struct world *world = *state;
@@ -1258,6 +1354,9 @@ int main(void)
         WORLD_TEST(all_tasks_restart_on_request),
         WORLD_TEST(poststart_task_restarts_after_the_main_task),
         WORLD_TEST(only_guests_follow_their_owner),
+        WORLD_TEST(chain_of_guests_restarts_once),
+        WORLD_TEST(guest_survives_a_start_without_its_owner),
+        WORLD_TEST(waiting_guest_does_not_start_during_a_stop),
         WORLD_TEST(unknown_alloc_is_reported_again),
         WORLD_TEST(old_allocations_are_collected),
         WORLD_TEST(newest_failure_is_collected_last),
