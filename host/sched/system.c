@@ -386,7 +386,7 @@ static const struct nm_job *job_choose_newer(const struct nm_job *left,
 
 /* Returns the job version for an empty node while the update is held: the released one.
  * `replaced` is the allocation that the node has lost, or NULL. */
-static const struct nm_job *group_choose_held_version(const struct sched_context *context,
+static const struct nm_job *group_choose_held_version(struct sched_context *context,
                                                       const struct system_group *group,
                                                       const struct nm_alloc *replaced)
 {

@@ -20,7 +20,7 @@ static const struct nm_job *job_find_stable_version(const struct store *store,
     return version;
 }
 
-const struct nm_job *group_find_released_version(const struct sched_context *context,
+const struct nm_job *group_find_released_version(struct sched_context *context,
                                                  const struct nm_task_group *group,
                                                  const struct nm_group_order *order,
                                                  const struct nm_job *started)
@@ -45,9 +45,14 @@ const struct nm_job *group_find_released_version(const struct sched_context *con
         /* No admission examines a replaced version that is not stable. */
         if (has_started && !task_group_uses_deployments(earlier) && !version->stable)
             return version->version < started->version ? NULL : version;
-        /* The admission examines only the newest stable version. */
-        if (version->stable)
-            return job->stable ? NULL : version;
+        if (!version->stable)
+            continue;
+        if (!job->stable)
+            return version;
+        /* The admission examines only the newest stable version. After a rollback, this
+         * is the job itself, which repeats an earlier release. */
+        ctx_count_work(context, WORK_DECODE * job->task_groups.n);
+        return jobspec_is_same_release(version, job) ? version : NULL;
     }
     return NULL;
 }

@@ -90,9 +90,9 @@ void dependency_free_all(struct sched_context *context);
 /* Returns the released version of a group: the newest job version that is stable, or that
  * has started without a deployment. Returns NULL if none exists since the group was added
  * or stopped. `started` is a version that is known to have met its dependencies. If it
- * is NULL, only stable versions count. An earlier version is returned only if it is the
- * newest stable one, or is not older than `started`. */
-const struct nm_job *group_find_released_version(const struct sched_context *context,
+ * is NULL, only stable versions count. An earlier version is returned only if it has the
+ * release of the newest stable one, or is not older than `started`. */
+const struct nm_job *group_find_released_version(struct sched_context *context,
                                                  const struct nm_task_group *group,
                                                  const struct nm_group_order *order,
                                                  const struct nm_job *started);

@@ -220,8 +220,7 @@ static const char *deployment_find_cancellation(struct sched_context *ctx,
 }
 
 /* Returns true if a failover in a standby region runs an earlier release of the group. */
-static bool group_keeps_release(const struct sched_context *ctx,
-                                const struct nm_task_group *tg,
+static bool group_keeps_release(struct sched_context *ctx, const struct nm_task_group *tg,
                                 const struct nm_group_order *order)
 {
     const struct nm_job *released;
