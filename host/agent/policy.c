@@ -76,6 +76,7 @@ static void policy_on_answer(const struct nm_error *error,
         log_error("server", "a policy plugin does not respond: requests are rejected",
                   "policy", plugin_name(query->plugin), "reason", error->what, NULL);
         policy_query->v.may_override = false;
+        policy_query->v.is_incomplete = true;
         nm_strings_push(policy_query->arena, &policy_query->v.refusals,
                         nm_arena_printf(policy_query->arena,
                                         "the policy '%s' does not respond: %s",
@@ -148,8 +149,11 @@ static void stored_on_answer(const struct nm_error *error,
                              const struct policy_answer *answer, void *arg)
 {
     struct policy_query *query = arg;
+    const struct nm_sentinel_policy *policy = query->stored.v[query->v.failures.n];
     struct nm_buf why = { 0 };
 
+    if (error && !nm_streq(policy->enforcement_level, "advisory"))
+        query->v.is_incomplete = true;
     for (uint32_t i = 0; answer && i < answer->refusals.n; i++)
         nm_buf_printf(&why, "%s%s", i ? "\n" : "", answer->refusals.v[i]);
     if (answer)

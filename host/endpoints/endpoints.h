@@ -53,7 +53,8 @@ struct policy_verdict { /* valid only in the callback */
     nomad_strings refusals, warnings, patches;
     /* for each stored policy the reason why it has failed; "": it has passed */
     nomad_strings failures;
-    bool may_override; /* a caller with the right to override can ignore the refusals */
+    bool may_override;  /* a caller with the right to override can ignore the refusals */
+    bool is_incomplete; /* a policy that can refuse the request has given no answer */
 };
 typedef void policy_verdict_cb(const struct policy_verdict *verdict, void *arg);
 struct endpoints_policy {

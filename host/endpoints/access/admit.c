@@ -363,6 +363,8 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
     struct admit_call *admit = arg;
     struct nm_error error = { 0 };
 
+    if (admit->request.ret_is_undecided)
+        *admit->request.ret_is_undecided = verdict->is_incomplete;
     if (policy_check_verdict(admit->arena, verdict, admit->override, &admit->warnings,
                              &error) < 0 ||
         (!admit->request.job && policy_refuse_patches(verdict, &error) < 0)) {

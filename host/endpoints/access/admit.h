@@ -42,6 +42,9 @@ struct admit_request {
     /* Checks these rights for volumes instead of the caller's, even with `from_region`.
      * Can be NULL. */
     const struct acl *acl;
+    /* Set to true if a policy has given no answer, so that an error does not prove that
+     * the object is forbidden. Can be NULL. */
+    bool *ret_is_undecided;
 };
 
 /* Receives the decision; `error` is NULL unless the object is refused. If `patched` is

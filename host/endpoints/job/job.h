@@ -57,6 +57,9 @@ struct job_admission {
     struct job_checked result;
     nomad_strings warnings;      /* of the validation and of the policies */
     const struct nm_job *stable; /* the earlier version that the admission examines */
+    bool is_stable_undecided;    /* a policy has given no answer about `stable` */
+    nm_list refused; /* struct nm_job: stable versions to clear, the newest first */
+    void (*on_cleared)(struct endpoint_call *call);
     /* For each group, the reason why all nodes refuse its static ports, or NULL. The
      * array is NULL unless job_check_ports() has asked the nodes. */
     const char **port_rejections;
@@ -69,11 +72,18 @@ void job_admit(struct endpoint_call *call, const struct nm_job *in,
 /* Admits the latest stable version, which can return while result.job is deployed. Then
  * calls `done` of the call's job_admission, or fails the call. job_admit() does this. */
 void job_admit_rollback(struct endpoint_call *call);
-/* Returns the version that auto_revert restores if the version `except` (NULL: none) is
- * not stable, or NULL. */
+/* Clears the stability of the versions that the admission has refused, and calls `done`,
+ * possibly before it returns. Call it after all other checks of the write. */
+void job_clear_refused_versions(struct endpoint_call *call,
+                                void (*done)(struct endpoint_call *call));
+/* Returns the newest stable version that is older than `limit` (NULL: no limit), or NULL.
+ */
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
-                                               const struct nm_job *except);
+                                               const struct nm_job *limit);
+/* Fails if `old` (NULL: no job) does not have the job modify index `expected`. */
+int job_check_modify_index(const struct nm_job *old, uint64_t expected,
+                           struct nm_error *error);
 /* Compares a job with the stored one and sets *ret_same. Returns true if *ret_same is
  * already set. For a large job, returns false; a worker thread then does the work, and
  * `done` is called afterward. `ret_same` must be valid as long as the call. */

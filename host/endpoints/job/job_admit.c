@@ -627,14 +627,15 @@ static bool job_version_runs(struct endpoint_call *call, const struct nm_job *ve
 
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
-                                               const struct nm_job *except)
+                                               const struct nm_job *limit)
 {
     struct store_iter versions =
         store_job_versions(endpoint_store(call), job->namespace, job->id);
     const struct nm_job *version;
 
     while ((version = store_next(&versions)) != NULL)
-        if (version != except && version->stable && !version->stop)
+        if (version->stable && !version->stop &&
+            (!limit || version->version < limit->version))
             return endpoint_keep(call, version);
     return NULL;
 }
@@ -650,41 +651,66 @@ static void job_on_stability_cleared(struct endpoint_call *call, uint64_t index,
 {
     (void)index;
     (void)res;
-    job_admit_rollback(call); /* An older version can be stable, too. */
+    job_clear_refused_versions(call, call->job_admission->on_cleared);
 }
 
-static void job_clear_stability(struct endpoint_call *call, const char *reason)
+/* Begins with the oldest version: a write that fails midway must expose none of them. */
+void job_clear_refused_versions(struct endpoint_call *call,
+                                void (*done)(struct endpoint_call *call))
 {
     struct job_admission *admission = call->job_admission;
-    struct nm_job_stability_request *req = NM_NEW(call->arena, nm_job_stability_request);
+    struct nm_job_stability_request *req;
+    const struct nm_job *version;
 
-    req->opt.namespace = admission->stable->namespace;
-    req->job_id = admission->stable->id;
-    req->job_version = admission->stable->version;
+    if (!admission->refused.n) {
+        done(call);
+        return;
+    }
+    version = admission->refused.v[--admission->refused.n];
+    req = NM_NEW(call->arena, nm_job_stability_request);
+    req->opt.namespace = version->namespace;
+    req->job_id = version->id;
+    req->job_version = version->version;
+    admission->on_cleared = done;
+    endpoint_propose(call, FSM_job_stability, req, job_on_stability_cleared);
+}
+
+static void job_refuse_stable_version(struct endpoint_call *call, const char *reason)
+{
+    struct job_admission *admission = call->job_admission;
+
+    nm_list_push(call->arena, &admission->refused, (void *)(uintptr_t)admission->stable);
     nm_strings_push(call->arena, &admission->warnings,
                     nm_arena_printf(call->arena,
                                     "Version %llu is no longer marked as stable, because "
                                     "it would be refused now: %s",
-                                    (unsigned long long)req->job_version, reason));
-    endpoint_propose(call, FSM_job_stability, req, job_on_stability_cleared);
+                                    (unsigned long long)admission->stable->version,
+                                    reason));
+    job_admit_rollback(call); /* An older version can be stable, too. */
 }
 
 static void job_on_rollback_admitted(void *arg, const struct nm_error *error,
                                      struct nm_job *patched)
 {
     struct endpoint_call *call = arg;
+    const struct job_admission *admission = call->job_admission;
 
     assert(!patched);
     if (!error)
-        call->job_admission->done(call);
-    else if (admission_needs_rollback(call->job_admission))
+        admission->done(call);
+    else if (admission->is_stable_undecided)
+        endpoint_fail_http(call, 403,
+                           "the stable version %llu of the job cannot be checked; try "
+                           "again, or clear its stability: %s",
+                           (unsigned long long)admission->stable->version, error->what);
+    else if (admission_needs_rollback(admission))
         endpoint_fail_http(
             call, 403,
             "auto_revert would start the latest stable version of the job, "
             "which is refused; remove auto_revert for this update: %s",
             error->what);
     else
-        job_clear_stability(call, error->what);
+        job_refuse_stable_version(call, error->what);
 }
 
 /* Returns the rights of the token that has submitted the job in another region, or NULL
@@ -735,13 +761,15 @@ void job_admit_rollback(struct endpoint_call *call)
 
     if (old && !job->stable &&
         (admission_needs_rollback(admission) || !admission->request.dry_run))
-        stable = job_find_rollback_version(call, job, NULL);
+        stable = job_find_rollback_version(call, job, admission->stable);
     if (!stable || (!old->stop && job_version_runs(call, stable))) {
         admission->done(call);
         return;
     }
     admission->stable = stable;
     request = admission_make_stable_request(call, stable);
+    admission->is_stable_undecided = false;
+    request.ret_is_undecided = &admission->is_stable_undecided;
     admit_object(call, &request, job_on_rollback_admitted, call);
 }
 

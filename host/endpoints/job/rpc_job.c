@@ -81,13 +81,9 @@ static void registration_on_eval_applied(struct endpoint_call *call, uint64_t in
     endpoint_reply(call);
 }
 
-static int registration_check_index(const struct nm_job_register_request *in,
-                                    const struct nm_job *old, struct nm_error *error)
+int job_check_modify_index(const struct nm_job *old, uint64_t expected,
+                           struct nm_error *error)
 {
-    uint64_t expected = in->job_modify_index;
-
-    if (!in->enforce_index)
-        return 0;
     if (!old && expected)
         return nm_fail(error, NM_EVALIDATION,
                        "Enforcing job modify index %llu: job does not exist",
@@ -258,7 +254,8 @@ int job_prepare_update(struct endpoint_call *call,
 {
     const struct nm_job *old =
         endpoint_keep(call, store_job(endpoint_store(call), job->namespace, job->id));
-    int r = registration_check_index(in, old, error);
+    int r =
+        in->enforce_index ? job_check_modify_index(old, in->job_modify_index, error) : 0;
 
     if (r == 0 && call->rpc->method->id != RPC_job_plan) /* A plan only warns. */
         r = job_check_update(old, job, error);
@@ -436,6 +433,12 @@ static bool registration_compare(struct endpoint_call *call)
                              registration_continue);
 }
 
+static bool registration_clear_stability(struct endpoint_call *call)
+{
+    job_clear_refused_versions(call, registration_continue);
+    return false;
+}
+
 static bool registration_propose(struct endpoint_call *call)
 {
     struct job_registration *registration = call->state;
@@ -471,7 +474,8 @@ static bool registration_propose(struct endpoint_call *call)
  * arranges a call of registration_continue(). */
 static bool (*const register_steps[])(struct endpoint_call *call) = {
     registration_admit,          registration_build_request, registration_ask_nodes,
-    registration_write_gateways, registration_compare,       registration_propose,
+    registration_write_gateways, registration_compare,       registration_clear_stability,
+    registration_propose,
 };
 
 static void registration_continue(struct endpoint_call *call)

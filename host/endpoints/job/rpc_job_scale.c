@@ -159,13 +159,18 @@ static struct nm_task_group *job_find_group(const struct nm_job *job, const char
     return (struct nm_task_group *)(uintptr_t)sched_group(job, name);
 }
 
-static void scale_on_rollback_admitted(struct endpoint_call *call)
+static void scale_on_stability_cleared(struct endpoint_call *call)
 {
     struct scale_request *request = call->state;
 
     request->resp->warnings =
         job_format_warnings(call->arena, &request->admission.warnings);
     endpoint_propose(call, FSM_job_register, request->req, scale_on_job_applied);
+}
+
+static void scale_on_rollback_admitted(struct endpoint_call *call)
+{
+    job_clear_refused_versions(call, scale_on_stability_cleared);
 }
 
 static void scale_on_admitted(void *arg, const struct nm_error *error,
@@ -215,7 +220,9 @@ static void scale_propose_job(struct endpoint_call *call, const struct nm_job *o
 
     admission.scales_down = in->count < sched_group(old, group)->count;
     job_find_group(job, group)->count = in->count;
-    if (deploy_check_not_held(endpoint_store(call), job, false, &error) < 0) {
+    if (deploy_check_not_held(endpoint_store(call), job, false, &error) < 0 ||
+        (in->enforce_index &&
+         job_check_modify_index(old, in->job_modify_index, &error) < 0)) {
         endpoint_fail(call, &error);
         return;
     }

@@ -141,6 +141,53 @@ static void method_that_forgets_the_admission_fails(void **state)
     assert_int_equal(store_count(server_store(world->server), STORE_JOBS), 0);
 }
 
+/* A policy plugin that accepts the first questions, and then gives no answer. */
+static bool plugin_applies(const char *operation, void *arg)
+{
+    (void)arg;
+    return nm_streq(operation, "job.register");
+}
+
+static void plugin_decide(const struct policy_question *question, policy_verdict_cb *cb,
+                          void *cb_arg, void *arg)
+{
+    const char *reason = "no answer";
+    struct policy_verdict verdict = { 0 };
+    int *answers_left = arg;
+
+    (void)question;
+    if ((*answers_left)-- <= 0) {
+        verdict.refusals = (nomad_strings){ 1, &reason };
+        verdict.is_incomplete = true;
+    }
+    cb(&verdict, cb_arg);
+}
+
+static void policy_without_an_answer_keeps_the_stability(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_stability_request *stability = REQ(world, nm_job_stability_request);
+    struct nm_job_register_request *update = REQ(world, nm_job_register_request);
+    const struct store *store = server_store(world->server);
+    int answers_left = 1;
+
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    stability->job_id = "web";
+    stability->stable = true;
+    world_call(world, RPC_job_stable, stability);
+    endpoints_set_policy(
+        world->server,
+        &(struct endpoints_policy){ plugin_applies, plugin_decide, &answers_left });
+    update->job = job_new_service(world, "web", 1, "b", "null");
+    call_fails(world, RPC_job_register, update, 403,
+               "the stable version 0 of the job cannot be checked; try again, or clear "
+               "its stability: refused by policy: no answer");
+    answers_left = 2;
+    world_call(world, RPC_job_register, update);
+    assert_int_equal(store_job(store, "default", "web")->version, 1);
+    assert_true(store_job_version(store, "default", "web", 0)->stable);
+}
+
 static void patch_does_not_restore_a_removed_list(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -195,6 +242,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_command_with_a_job_or_volume_is_checked),
         WORLD_TEST(method_that_forgets_the_admission_fails),
+        WORLD_TEST(policy_without_an_answer_keeps_the_stability),
         cmocka_unit_test(patch_does_not_restore_a_removed_list),
         cmocka_unit_test(failover_counts_follow_reordered_groups),
     };
