@@ -264,6 +264,8 @@ char *sched_state_class(const struct nm_node *node, struct nm_arena *arena);
 
 /* Returns true if the node has status ready, is eligible, and is not draining. */
 bool sched_node_ready(const struct nm_node *node);
+/* Returns true if the scheduler counts the allocation for its node and its quota. */
+bool sched_alloc_holds_resources(const struct nm_alloc *alloc);
 
 /* Returns the name of the driver that runs the task on the node, if this driver is
  * missing or unhealthy there. Otherwise returns NULL. `state` is NULL for a new task; the

@@ -2,6 +2,7 @@
 /* Maintains the node view: see view.h for its invariants. */
 #include "sched/node/view.h"
 
+#include "jobspec/jobspec.h"
 #include "sched/sched.h"
 
 /* ---- texts as numbers -------------------------------------------------------------- */
@@ -587,16 +588,24 @@ static void view_replace_record(struct cluster_view *view, const struct store_al
     store_alloc_unref(was);
 }
 
-/* Returns false if the allocation has ended, or can never start [V7]. */
+bool sched_alloc_holds_resources(const struct nm_alloc *alloc)
+{
+    if (sched_alloc_client_terminal(alloc))
+        return false;
+    if (!sched_alloc_server_terminal(alloc) ||
+        !(alloc->is_prefetching || alloc->awaits_successor))
+        return true;
+    /* [V7] Kept work is also pending while its tasks restart or pause. */
+    return !nm_state_is(alloc->client_status, NM_ALLOC_PENDING) ||
+           jobspec_alloc_has_started(alloc);
+}
+
+/* Decodes only the records of stopping allocations. */
 static bool record_holds_resources(const struct store_alloc *row)
 {
-    const struct nm_alloc *alloc;
-
     if (!row->is_terminal || row->is_client_terminal)
         return !row->is_terminal;
-    alloc = store_alloc_open(row);
-    return !nm_state_is(alloc->client_status, NM_ALLOC_PENDING) ||
-           !(alloc->is_prefetching || alloc->awaits_successor);
+    return sched_alloc_holds_resources(store_alloc_open(row));
 }
 
 void view_set_record(struct cluster_view *view, const struct store_alloc *alloc)

@@ -8,6 +8,7 @@
  *    FACT_NODE           ready again, or new -> its class and node are unblocked
  *    FACT_CSI_VOLUME     a claim released -> unblocked
  *    FACT_CSI_PLUGIN     healthy again -> unblocked
+ *    FACT_ALLOC          holds no resources anymore -> unblocks class, node and quota
  *    FACT_ALLOC_CLIENT   terminal, or deleted while live -> unblocks class and node
  *
  *    every 5 s   superseded evaluations are marked canceled        (broker [B3])
@@ -200,22 +201,25 @@ static bool alloc_begins_handover(const struct store *store, const struct nm_all
     return next && nm_streq(next->node_id, alloc->node_id);
 }
 
-/* Unblocks the evaluations that wait for the quota or the node of a terminated
- * allocation. */
+/* Unblocks the evaluations that wait for the quota or the node of an allocation that has
+ * terminated, or holds no resources anymore. */
 static void evals_on_alloc(struct server *server, uint64_t index,
                            const struct fsm_fact *fact)
 {
     const struct nm_alloc *alloc = fact->obj, *old = fact->old;
     bool deleted = fact->kind == FACT_ALLOC_DELETED;
+    bool frees_resources =
+        old && sched_alloc_holds_resources(old) && !sched_alloc_holds_resources(alloc);
     const struct nm_node *node;
 
     if (store_count(server->store, STORE_QUOTAS) &&
-        (deleted ? alloc_uses_quota(alloc)
-                 : alloc_uses_quota(old) && !alloc_uses_quota(alloc)))
+        (frees_resources ||
+         (deleted ? alloc_uses_quota(alloc)
+                  : alloc_uses_quota(old) && !alloc_uses_quota(alloc))))
         evals_unblock_namespace_quota(server, alloc->namespace, index);
     if (old && fsm_alloc_is_client_terminal(old))
         return;
-    if (fsm_alloc_is_client_terminal(alloc) == deleted &&
+    if (!frees_resources && fsm_alloc_is_client_terminal(alloc) == deleted &&
         !alloc_begins_handover(server->store, alloc, old))
         return;
     node = store_node(server->store, alloc->node_id);

@@ -424,6 +424,104 @@ static void update_returns_to_the_node_of_an_earlier_successor(void **state)
     assert_true(alloc_is_kept(world, first));
 }
 
+#define LARGE_DISK "\"EphemeralDisk\":{\"SizeMB\":60000},"
+
+static void job_run_other(struct world *world, const char *group)
+{
+    _cleanup_free_ char *text = nm_asprintf(
+        "{" SERVICE "\"ID\":\"other\",\"Datacenters\":[\"dc1\"],\"TaskGroups\":[{%s"
+        "\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+        group);
+
+    job_submit(world, job_from_json(world, text));
+    world_advance(world, 2 * NM_SECOND);
+}
+
+static bool job_other_is_placed(struct world *world)
+{
+    struct store_iter it = store_allocs_by_job(world->server->store, "default", "other");
+
+    return store_next(&it) != NULL;
+}
+
+static void stopped_successor_wakes_a_job_that_needs_its_node(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new") LARGE_DISK);
+
+    job_run_other(world, NEEDS_CLASS("new") LARGE_DISK);
+    assert_false(job_other_is_placed(world));
+    job_run(world, SERVICE, IN_CLASS("old"));
+    assert_true(alloc_is_kept(world, first));
+    assert_true(job_other_is_placed(world));
+}
+
+/* Limits the CPU of the default namespace. */
+static void quota_limit_cpu(struct world *world, int cpu)
+{
+    _cleanup_free_ char *quota =
+        nm_asprintf("{\"Name\":\"q\",\"Limits\":[{\"Region\":\"global\","
+                    "\"RegionLimit\":{\"CPU\":%d}}]}",
+                    cpu);
+    struct nm_quota_upsert_request *limit = REQ(world, nm_quota_upsert_request);
+    struct nm_namespace_upsert_request *assign = REQ(world, nm_namespace_upsert_request);
+    struct nm_quota_spec *spec = NM_NEW(nm_arena_of(limit), nm_quota_spec);
+    struct nm_namespace *ns = NM_NEW(nm_arena_of(assign), nm_namespace);
+    struct nm_error error = { 0 };
+
+    assert_int_equal(nm_json_decode(&nm_quota_spec_schema, spec, quota, strlen(quota),
+                                    NM_JSON_FULL, nm_arena_of(limit), &error),
+                     0);
+    nm_list_push(nm_arena_of(limit), &limit->quotas, spec);
+    world_call(world, RPC_quota_upsert, limit);
+    ns->name = "default";
+    ns->quota = "q";
+    nm_list_push(nm_arena_of(assign), &assign->namespaces, ns);
+    world_call(world, RPC_namespace_upsert, assign);
+}
+
+static void stopped_successor_wakes_a_job_that_needs_its_quota(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept(world, IN_CLASS("new"));
+
+    quota_limit_cpu(world, 200);
+    job_run_other(world, NEEDS_CLASS("old"));
+    assert_false(job_other_is_placed(world));
+    node_drain_now(world, world->toy[1].id);
+    assert_true(alloc_is_kept(world, first));
+    assert_true(job_other_is_placed(world));
+}
+
+/* An allocation is pending while its only task waits for a restart. */
+static void kept_work_holds_its_resources_during_a_restart(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc_update_request *request = REQ(world, nm_alloc_update_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_alloc *report = NM_NEW(arena, nm_alloc);
+    struct nm_task_state *task = NM_NEW(arena, nm_task_state);
+    const struct nm_alloc *first;
+
+    toy_new_in_class(world, "old");
+    job_run(world, SERVICE, IN_CLASS("old") LARGE_DISK);
+    first = alloc_find_live(world);
+    world->toy[0].up = false;
+    toy_new_in_class(world, "new")->up = false;
+    job_run(world, SERVICE, IN_CLASS("new"));
+    task->state = report->client_status = "pending";
+    task->started_at = nm_time_from_ns(first->create_time);
+    report->id = first->id;
+    report->node_id = first->node_id;
+    nm_dict_put(arena, &report->task_states, "t", task);
+    request->opt.auth_token = world->toy[0].secret;
+    nm_list_push(arena, &request->alloc, report);
+    world_call(world, RPC_node_update_alloc, request);
+    job_run_other(world, NEEDS_CLASS("old") LARGE_DISK);
+    assert_true(alloc_is_kept(world, first));
+    assert_false(job_other_is_placed(world));
+}
+
 /* An older server ignores awaits_successor in a stop, so its state would differ. */
 static void kept_work_without_a_successor_needs_upgraded_servers(void **state)
 {
@@ -550,25 +648,10 @@ kept_work_without_a_successor_ends_for_an_update_without_prefetch(void **state)
 /* The kept allocation fills its node and the quota. */
 static void failed_update_without_a_successor_returns_to_the_stable_version(void **state)
 {
-    static const char quota[] = "{\"Name\":\"q\",\"Limits\":[{\"Region\":\"global\","
-                                "\"RegionLimit\":{\"CPU\":3000}}]}";
     struct world *world = *state;
-    struct nm_quota_upsert_request *limit = REQ(world, nm_quota_upsert_request);
-    struct nm_namespace_upsert_request *assign = REQ(world, nm_namespace_upsert_request);
-    struct nm_quota_spec *spec = NM_NEW(nm_arena_of(limit), nm_quota_spec);
-    struct nm_namespace *ns = NM_NEW(nm_arena_of(assign), nm_namespace);
     const struct nm_alloc *first = NULL, *next;
-    struct nm_error error = { 0 };
 
-    assert_int_equal(nm_json_decode(&nm_quota_spec_schema, spec, quota, strlen(quota),
-                                    NM_JSON_FULL, nm_arena_of(limit), &error),
-                     0);
-    nm_list_push(nm_arena_of(limit), &limit->quotas, spec);
-    world_call(world, RPC_quota_upsert, limit);
-    ns->name = "default";
-    ns->quota = "q";
-    nm_list_push(nm_arena_of(assign), &assign->namespaces, ns);
-    world_call(world, RPC_namespace_upsert, assign);
+    quota_limit_cpu(world, 3000);
     for (int version = 0; version < 2; version++) {
         struct nm_job *job = job_new_service(world, "j", 1, version ? "new" : "old",
                                              "{\"MaxParallel\":1}");
@@ -678,6 +761,9 @@ int main(void)
         WORLD_TEST(kept_work_survives_an_update_after_a_drained_successor),
         WORLD_TEST(replacement_uses_the_node_of_a_preempted_successor),
         WORLD_TEST(update_returns_to_the_node_of_an_earlier_successor),
+        WORLD_TEST(stopped_successor_wakes_a_job_that_needs_its_node),
+        WORLD_TEST(stopped_successor_wakes_a_job_that_needs_its_quota),
+        WORLD_TEST(kept_work_holds_its_resources_during_a_restart),
         WORLD_TEST(kept_work_without_a_successor_needs_upgraded_servers),
         WORLD_TEST(kept_batch_work_without_a_successor_survives_an_update),
         WORLD_TEST(kept_work_without_a_successor_survives_a_new_leader),
