@@ -4,6 +4,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/engine/runtime.h"
 #include "common/text/ignored.h"
 #include "docker.h"
 
@@ -26,6 +27,7 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
                           const json_t *version)
 {
     const struct settings *settings = in->config;
+    struct plugin_state *plugin = in->state;
     const struct nomad_http_request request = { .method = "GET",
                                                 .timeout = { REPORT_REQUEST_NS },
                                                 .poll = engine_poll_frozen,
@@ -65,8 +67,6 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
         return false;
     }
     if (answer.status < 300) {
-        struct plugin_state *plugin = in->state;
-
         plugin->cgroup_manager = cgroup_manager_parse(answer.json);
         json_object_foreach (json_object_get(answer.json, "Runtimes"), name, value) {
             size_t n = strlen(list);
@@ -82,7 +82,8 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
         out->health(out->ref, NOMAD_UNHEALTHY, refusal);
     else if (engine_lacks_search(in, answer.json))
         out->health(out->ref, NOMAD_UNHEALTHY, NO_SEARCH_ERROR);
-    else
+    else if (!settings->hardened ||
+             !runtime_report_if_old(in, version, &plugin->has_runtime_warning, out))
         out->health(out->ref, NOMAD_HEALTHY, "Healthy");
     answer_done(&answer);
     return true;

@@ -192,6 +192,8 @@ struct plugin_state {
     struct docker_shims shims;
     char api_version[16];  /* "1.44"; "": not selected yet; protected by lock */
     bool engine_responded; /* the engine has responded since the plugin started */
+    /* The log already has the warning about an old runtime. */
+    bool has_runtime_warning;
     _Atomic enum cgroup_manager cgroup_manager; /* from the last fingerprint */
     struct docker_container *list;
     /* time of the last collection of unknown containers, monotonic */

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "common/engine/metadata.h"
+#include "common/engine/runtime.h"
 
 #define API "/v4.0.0/libpod"
 /* Maximum number of polls until Podman responds again, at two per second. Podman does not
@@ -23,6 +24,8 @@
 struct plugin_state {
     _Atomic enum cgroup_manager cgroup_manager; /* from the last fingerprint */
     bool engine_responded;
+    /* The log already has the warning about an old runtime. */
+    bool has_runtime_warning;
 };
 
 /* Returns the path of the socket from "unix:///run/podman/podman.sock". Nomad's
@@ -120,6 +123,7 @@ static json_t *info_read(struct nomad_instance *instance, int *ret_code)
 
 static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprint *out)
 {
+    const struct settings *settings = in->config;
     struct plugin_state *state = in->state;
     char socket[256], text[400];
     int r;
@@ -142,7 +146,9 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             json_is_true(json_object_get(json_object_get(host, "security"), "rootless"))
                 ? "true"
                 : "false");
-        out->health(out->ref, NOMAD_HEALTHY, "ready");
+        if (!settings->hardened ||
+            !runtime_report_if_old(in, info, &state->has_runtime_warning, out))
+            out->health(out->ref, NOMAD_HEALTHY, "ready");
     } else {
         snprintf(text, sizeof text,
                  r == -EACCES

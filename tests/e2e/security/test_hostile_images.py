@@ -253,6 +253,8 @@ def test_volumes_of_an_image_end_with_the_container(driver):
     node.engine.run_client('volume', 'create', 'named')
     check_contains(node.run(Registry().add_image('data', {'Volumes': {'/data': {}}})), SUCCESS)
     node.agent.until(lambda: node.engine.run_client('volume', 'ls', '-q').split() == ['named'], 'the removal of the volume')
+    if subprocess.check_output(['runc', '--version'], text=True).startswith('runc version 1.1.'):  # as in Debian 12
+        check_contains(node.agent.cli('node', 'status', '-self', '-verbose'), 'CVE-2025-31133')
 
 
 def test_engine_adds_no_user():
