@@ -6,6 +6,7 @@
 #include "agent/cluster/agent_discovery.h"
 #include "agent/cluster/gossip.h"
 #include "agent/config/claimed_settings.h"
+#include "agent/controllers/controllers.h"
 #include "agent/modules.h"
 #include "agent/internal.h"
 #include "endpoints/endpoints.h"
@@ -350,6 +351,14 @@ int agent_start_server(struct agent *ag, struct nm_error *error)
 }
 
 /* ---- http -------------------------------------------------------------------------- */
+static bool http_on_response(struct http_request *request, int status, const char *text,
+                             void *arg)
+{
+    if (controllers_request_is_lookup(request))
+        controllers_on_lookup(arg, status);
+    return audit_on_response(request, status, text, arg);
+}
+
 static void http_on_request_done(const char *method, const char *path, int64_t ns,
                                  void *arg)
 {
@@ -391,7 +400,7 @@ int agent_start_http(struct agent *ag, struct nm_error *error)
     options.admit = http_on_long_body;
     options.reads_pieces = api_reads_pieces;
     options.received = audit_on_request;
-    options.answered = audit_on_response;
+    options.answered = http_on_response;
     options.arg = ag;
     rpc_set_observer(ag->rpc,
                      &(struct rpc_observer){ audit_on_call, audit_on_call_end, ag });

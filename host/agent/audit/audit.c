@@ -19,6 +19,7 @@
 #include "agent/audit/audit.h"
 #include "agent/audit/event.h"
 #include "agent/audit/sink.h"
+#include "agent/controllers/controllers.h"
 #include "base/logging/log.h"
 
 #define REFUSAL                                                                          \
@@ -404,20 +405,13 @@ static void request_on_disconnect(void *arg)
         request_continue(NULL, rec);
 }
 
-/* Returns true if a controller looks up a service, which any DNS query can cause. */
-static bool request_is_controller_lookup(const struct http_request *request)
-{
-    return http_peer_is_trusted(request) && nm_streq(http_method(request), "GET") &&
-           nm_has_prefix(http_path(request), "/v1/service/");
-}
-
 bool audit_on_request(struct http_request *request, void *arg)
 {
     struct agent *ag = arg;
     struct audit_record *rec;
 
     if (!nm_has_prefix(http_path(request), "/v1/") ||
-        request_is_controller_lookup(request) ||
+        controllers_request_is_lookup(request) ||
         audit_omits_request(ag->audit, http_method(request), http_path(request)))
         return false;
     rec = record_new(ag, http_path(request), http_query(request, "namespace"),

@@ -60,6 +60,7 @@ static int blocks_add_dns(nm_list *blocks, const struct nm_agent_dns *config,
     nm_value_put(arena, settings, "token", nm_value_str(arena, nm_s(config->token)));
     nm_value_put(arena, settings, "ttl_ns", nm_value_int(arena, config->ttl.ns));
     block = blocks_add(blocks, "dns", settings, arena);
+    block->token = nm_arena_str(arena, nm_s(config->token));
     for (const char *host; code == 0 && (host = strtok_r(rest, " ", &rest));)
         code = block_listen(block, host, (int)config->port, reterr);
     return code < 0 ? nm_error_prepend(reterr, "dns.address") : 0;

@@ -8,6 +8,7 @@
 
 struct served_block {
     const char *name, *json;
+    const char *token; /* for reading services; "": anonymous; NULL: the block has none */
     /* The block has no effect unless its controller has a `plugin` block. */
     bool is_optional;
     /* The agent binds the sockets, because workers lack the capability for low ports. */

@@ -26,6 +26,9 @@ struct agent_controller {
     int64_t retry_at_ns;  /* monotonic */
     unsigned checks_left; /* until the session is reported as running */
     bool has_outage;      /* the last node event has reported a stop */
+    /* The state of the block's token in this session. */
+    bool is_token_refused, needs_token_check;
+    struct rpc_pending *token_check;
 };
 
 /* All memory is in the agent's arena. */
@@ -51,6 +54,56 @@ static void controller_add_node_event(const struct agent_controller *controller,
         client_report_plugin(controller->agent->client, "Controller", name, text);
 }
 
+static void controller_on_token_checked(const struct nm_error *error, void *resp,
+                                        void *arg)
+{
+    struct agent_controller *controller = arg;
+    bool has_expired = error && strstr(error->what, "ACL token expired");
+    bool is_refused = has_expired || (error && rpc_error_reason(error) == RPC_WHY_DENIED);
+    _cleanup_free_ char *text = NULL;
+
+    (void)resp;
+    controller->token_check = NULL;
+    /* Other errors, such as a missing leader, are independent of the token. */
+    if ((error && !is_refused) || is_refused == controller->is_token_refused)
+        return;
+    controller->is_token_refused = is_refused;
+    if (!is_refused) {
+        controller_add_node_event(controller, "can read services again", "");
+        return;
+    }
+    text =
+        nm_asprintf("%s.token %s; use a token with read-job", controller->block->name,
+                    has_expired ? "has expired" : "is missing, unknown or has no access");
+    log_error("agent", "a controller cannot read services", "name",
+              plugin_name(controller->plugin), "reason", text, NULL);
+    controller_add_node_event(controller, "cannot read services: ", text);
+}
+
+/* Asks the leader whether the token can read any namespace. A refused lookup does not
+ * show that, because the sender of a query chooses the namespace. */
+static void controller_check_token(struct agent_controller *controller)
+{
+    struct nm_acl_allows_request *request = NM_MAKE(nm_acl_allows_request);
+
+    request->need = "READ_JOB";
+    request->opt.region = controller->agent->set.region;
+    request->opt.namespace = "*";
+    request->opt.auth_token = controller->block->token;
+    controller->needs_token_check = false;
+    controller->token_check = rpc_call(controller->agent->caller, RPC_acl_allows, request,
+                                       controller_on_token_checked, controller);
+    nm_unref(request);
+}
+
+static void controller_free_tokens(struct agent_controller *controller)
+{
+    leader_token_free(nm_take(&controller->token));
+    if (controller->token_check)
+        rpc_call_cancel(nm_take(&controller->token_check));
+    controller->is_token_refused = controller->needs_token_check = false;
+}
+
 static void controller_on_connected(int fd, void *arg)
 {
     struct agent_controller *controller = arg;
@@ -63,7 +116,7 @@ static void controller_on_ended(const struct nm_error *error, void *arg)
     struct agent_controller *controller = arg;
     int64_t now_ns = env_mono(controller->agent->env);
 
-    leader_token_free(nm_take(&controller->token));
+    controller_free_tokens(controller);
     if (controller->state == CONTROLLER_RUNNING) {
         const char *reason = error ? error->what : "its function has returned";
 
@@ -115,7 +168,7 @@ static void controller_stop(struct agent_controller *controller)
     if (controller->state != CONTROLLER_RUNNING)
         return;
     controller->state = CONTROLLER_STOPPING;
-    leader_token_free(nm_take(&controller->token));
+    controller_free_tokens(controller);
     controller_session_stop(controller->plugin);
 }
 
@@ -150,6 +203,9 @@ static void controller_check(struct agent_controller *controller)
         /* Also after the start of the agent, whose last run can have reported a stop. */
         controller_add_node_event(controller, "is running", "");
         controller->has_outage = false;
+    } else if (controller->needs_token_check && !controller->checks_left &&
+               !controller->token_check) {
+        controller_check_token(controller);
     }
 }
 
@@ -264,6 +320,25 @@ int controllers_open(struct agent *agent, struct nm_error *reterr)
     if (code == 0)
         controllers_reload(agent);
     return code;
+}
+
+bool controllers_request_is_lookup(const struct http_request *request)
+{
+    return http_peer_is_trusted(request) && nm_streq(http_method(request), "GET") &&
+           nm_has_prefix(http_path(request), "/v1/service/");
+}
+
+void controllers_on_lookup(struct agent *agent, int status)
+{
+    const nm_list *controllers = &agent->controllers->controllers;
+
+    for (uint32_t i = 0; i < controllers->n; i++) {
+        struct agent_controller *controller = controllers->v[i];
+
+        if (controller->state == CONTROLLER_RUNNING && controller->block &&
+            controller->block->token && (status == 200) == controller->is_token_refused)
+            controller->needs_token_check = true;
+    }
 }
 
 void controllers_stop(struct agent *agent)

@@ -176,3 +176,31 @@ def test_outage_is_an_event_of_the_node():
     os.kill(*agent.plugin_workers('dns'), signal.SIGKILL)
     agent.until(lambda: messages()[1:] == ['Plugin "dns" has stopped', 'Plugin "dns" is running'], 'both events')
     check_contains(agent.cli('node', 'status', node), 'Plugin "dns" has stopped: ')
+
+
+def test_refused_token_is_an_event_of_the_node():
+    agent = Agent(config='acl {\n  token_min_expiration_ttl = "1ms"\n}\n').start()
+    node = agent.get('/v1/nodes')[0]['ID']
+    policy = {'Name': 'dns', 'Rules': 'namespace "dev" {\n  capabilities = ["read-job"]\n}'}
+    token = {'Type': 'client', 'Policies': ['dns']}
+
+    def wait_for_event(text, status):
+        def is_last():
+            events = [event for event in agent.get(f'/v1/node/{node}')['Events'] if event['Subsystem'] == 'Controller']
+            names.send_query('api.service.nomad')  # No token can read this namespace.
+            return names.send_query('api.service.dev.ns.nomad')[0] == status and events and text in events[-1]['Message']
+        agent.until(is_last, text)
+
+    client = Agent(name='client', join=agent)
+    names = dns_enable(client, agent.put('/v1/acl/token', token)['SecretID'])
+    client.start()
+    node, = agent.until(lambda: [item['ID'] for item in agent.get('/v1/nodes') if item['ID'] != node], 'the second node')
+    wait_for_event('cannot read services: dns.token is missing, unknown or has no access', 'REFUSED')
+    agent.put('/v1/acl/policy/dns', policy)
+    wait_for_event('can read services again', 'NXDOMAIN')
+    client.stop()
+    names = dns_enable(client, agent.put('/v1/acl/token', token | {'ExpirationTTL': '1ms'})['SecretID'])
+    client.start()
+    reason = 'dns.token ' if agent.is_aged else 'dns.token has expired'  # The garbage collection deletes the token.
+    wait_for_event(f'cannot read services: {reason}', 'REFUSED')
+    check_contains(client.log.read_text(), 'a controller cannot read services')
