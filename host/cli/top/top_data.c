@@ -235,7 +235,8 @@ static void top_on_nodes(struct cli *cli, int result, const json_t *answer, void
     size_t i;
 
     /* a token without access to nodes can have access to jobs */
-    if (result < 0 && (cli->status != 403 || top->view == TOP_NODES)) {
+    top->lacks_nodes = result < 0 && cli->status == 403;
+    if (result < 0 && (!top->lacks_nodes || top->view == TOP_NODES)) {
         top_set_error(top, cli);
         return;
     }

@@ -286,7 +286,7 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
         waiting += nm_state_is(row->status, NM_ALLOC_PENDING);
         unknown += nm_state_is(row->status, NM_ALLOC_UNKNOWN);
     }
-    for (int v = TOP_VIEWS; v-- > 0;)
+    for (int v = top->lacks_nodes ? TOP_JOBS : TOP_NODES; v >= 0; v--)
         count_draw(&line, nm_map_count(top->rows[v]), things[v], v ? ", " : "");
     if (waiting)
         nm_buf_printf(&line, ", %zu pending", waiting);
@@ -306,6 +306,10 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
     tty_append_text(out, nm_buf_cstr(&line), NM_MAX(1, cols - 10));
     nm_buf_printf(out, "\033[0m %s\n", clock);
     nm_buf_done(&line);
+    if (top->lacks_nodes) {
+        nm_buf_puts(out, "reserved: unknown without node:read\n");
+        return;
+    }
     pos = (size_t)NM_MAX(4, NM_MIN(40, (cols - 36) / 2));
     nm_buf_puts(out, "reserved: ");
     bar_draw(out, "CPU", all.cpu, all.cpu_want, (int)pos);
@@ -379,8 +383,12 @@ static void empty_list_draw(const struct top *top, struct nm_buf *out)
             return;
         }
     }
-    nm_buf_puts(out, *top->filter ? "No row matches; Esc removes the filter."
-                                  : "Nothing runs.");
+    if (*top->filter)
+        nm_buf_puts(out, "No row matches; Esc removes the filter.");
+    else if (*top->error || (top->view == TOP_NODES && top->lacks_nodes))
+        nm_buf_puts(out, "The list cannot be read.");
+    else
+        nm_buf_puts(out, "Nothing runs.");
 }
 
 static void list_draw(struct top *top, int cols, int rows, struct nm_buf *out)

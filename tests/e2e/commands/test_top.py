@@ -220,6 +220,23 @@ def test_failures_open_with_logs():
     agent.close()
 
 
+def test_unreadable_lists_are_not_empty():
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "default" {\n  policy = "read"\n}'})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team']})
+    t = Terminal([agent.bin, 'top'], agent.cli_env | {'NOMAD_TOKEN': token['SecretID']})
+    for row in '^0 jobs, 0 allocations', '^reserved: unknown', '^Nothing runs':
+        t.wait_for_row(row)
+    t.send_keys('3')
+    t.wait_for_row('^The list cannot be read')
+    agent.cli('acl', 'policy', 'delete', 'team')
+    t.send_keys('2')
+    for row in '^JOB ', 'Permission denied', '^The list cannot be read':
+        t.wait_for_row(row)
+    t.send_keys('q')
+    t.expect_end(0, 'q')
+
+
 def test_ways_out():
     """The program restores the terminal when a signal ends or stops it."""
     agent = Agent(jobs=False).start(node=False)
