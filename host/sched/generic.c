@@ -318,12 +318,20 @@ static bool alloc_can_hold_predecessor(const struct sched_context *context,
     return !previous || nm_streq(previous->node_id, alloc->node_id);
 }
 
+/* Kept work is pending while its tasks restart or pause, and must stay kept. */
+static bool alloc_is_working(const struct nm_alloc *alloc)
+{
+    if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
+        return alloc->awaits_successor && jobspec_alloc_has_started(alloc);
+    return nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
+}
+
 /* Returns the allocation that does the work of `alloc` now: `alloc` itself, or the
  * predecessor for which it waits. Returns NULL if none runs, or if `alloc` is NULL. */
 static const struct nm_alloc *alloc_find_working(const struct sched_context *context,
                                                  const struct nm_alloc *alloc)
 {
-    while (alloc && !nm_state_is(alloc->client_status, NM_ALLOC_RUNNING)) {
+    while (alloc && !alloc_is_working(alloc)) {
         if (!nm_state_is(alloc->client_status, NM_ALLOC_PENDING) &&
             !alloc->is_prefetching && !alloc->awaits_successor)
             return NULL;

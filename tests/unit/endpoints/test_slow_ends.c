@@ -494,9 +494,8 @@ static void stopped_successor_wakes_a_job_that_needs_its_quota(void **state)
 }
 
 /* An allocation is pending while its only task waits for a restart. */
-static void kept_work_holds_its_resources_during_a_restart(void **state)
+static const struct nm_alloc *job_run_until_kept_work_restarts(struct world *world)
 {
-    struct world *world = *state;
     struct nm_alloc_update_request *request = REQ(world, nm_alloc_update_request);
     struct nm_arena *arena = nm_arena_of(request);
     struct nm_alloc *report = NM_NEW(arena, nm_alloc);
@@ -517,9 +516,38 @@ static void kept_work_holds_its_resources_during_a_restart(void **state)
     request->opt.auth_token = world->toy[0].secret;
     nm_list_push(arena, &request->alloc, report);
     world_call(world, RPC_node_update_alloc, request);
+    return first;
+}
+
+static void kept_work_holds_its_resources_during_a_restart(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept_work_restarts(world);
+
     job_run_other(world, NEEDS_CLASS("old") LARGE_DISK);
     assert_true(alloc_is_kept(world, first));
     assert_false(job_other_is_placed(world));
+}
+
+static void kept_work_survives_a_lost_successor_during_a_restart(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept_work_restarts(world);
+
+    node_purge(world, world->toy[1].id);
+    assert_kept_until_a_new_node_is_prepared(world, first);
+}
+
+static void kept_work_survives_an_update_during_a_restart(void **state)
+{
+    struct world *world = *state;
+    const struct nm_alloc *first = job_run_until_kept_work_restarts(world);
+
+    job_run(world, SERVICE, IN_CLASS("new") LARGE_DISK);
+    assert_true(alloc_is_kept(world, first));
+    world->toy[1].up = true;
+    world_advance(world, 2 * NM_SECOND);
+    assert_false(alloc_is_kept(world, first));
 }
 
 /* An older server ignores awaits_successor in a stop, so its state would differ. */
@@ -764,6 +792,8 @@ int main(void)
         WORLD_TEST(stopped_successor_wakes_a_job_that_needs_its_node),
         WORLD_TEST(stopped_successor_wakes_a_job_that_needs_its_quota),
         WORLD_TEST(kept_work_holds_its_resources_during_a_restart),
+        WORLD_TEST(kept_work_survives_a_lost_successor_during_a_restart),
+        WORLD_TEST(kept_work_survives_an_update_during_a_restart),
         WORLD_TEST(kept_work_without_a_successor_needs_upgraded_servers),
         WORLD_TEST(kept_batch_work_without_a_successor_survives_an_update),
         WORLD_TEST(kept_work_without_a_successor_survives_a_new_leader),
