@@ -55,11 +55,16 @@ static void autopilot_warn_ignored(struct server *server)
                  NULL);
 }
 
+/* The history needs the current and the latest stable version. Otherwise a rollback could
+ * start an older tagged version, which no admission has examined. */
+#define JOB_VERSIONS_MIN 2
+
 static uint64_t options_get_job_versions(const struct server *server)
 {
     int kept = server_get_options(server)->job_versions;
 
-    return kept > 0 ? (uint64_t)kept : STORE_JOB_VERSIONS_DEFAULT;
+    return kept > 0 ? (uint64_t)NM_MAX(kept, JOB_VERSIONS_MIN)
+                    : STORE_JOB_VERSIONS_DEFAULT;
 }
 
 void cluster_meta_propose(struct server *server, struct nm_cluster_metadata *cluster)
@@ -97,6 +102,11 @@ static void configuration_write_missing(struct server *server, void *arg)
         autopilot_warn_ignored(server);
     if (!store_scheduler_config(server_store(server))->modify_index)
         scheduler_write_default(server, arena);
+    if (server_get_options(server)->job_versions == 1)
+        log_warn("server",
+                 "job_tracked_versions is raised to 2, because a rollback needs the "
+                 "latest stable version",
+                 NULL);
     if (!store_cluster_meta(server_store(server)) ||
         store_job_version_limit(server_store(server)) != options_get_job_versions(server))
         cluster_meta_write(server, arena);

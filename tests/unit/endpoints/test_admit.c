@@ -6,6 +6,7 @@
 
 #include "endpoints/access/admit.h"
 #include "endpoints/access/policy.h"
+#include "endpoints/internal.h"
 #include "jobspec/jobspec.h"
 
 #define DEPTH_MAX 12 /* of nested objects; the schemas contain cycles */
@@ -188,6 +189,27 @@ static void policy_without_an_answer_keeps_the_stability(void **state)
     assert_true(store_job_version(store, "default", "web", 0)->stable);
 }
 
+/* Otherwise a rollback would start an older tagged version, which no admission has
+ * examined. */
+static void shortest_history_keeps_the_latest_stable_version(void **state)
+{
+    struct world *world = *state;
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+    struct nm_job_stability_request *stability = REQ(world, nm_job_stability_request);
+    const struct store *store = server_store(world->server);
+
+    options->job_versions = 1;
+    cluster_meta_propose(world->server, REQ(world, nm_cluster_metadata));
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    stability->job_id = "web";
+    stability->stable = true;
+    world_call(world, RPC_job_stable, stability);
+    job_submit(world, job_new_service(world, "web", 1, "b", "null"));
+    job_submit(world, job_new_service(world, "web", 1, "c", "null"));
+    assert_null(store_job_version(store, "default", "web", 1));
+    assert_non_null(store_job_version(store, "default", "web", 0));
+}
+
 static void patch_does_not_restore_a_removed_list(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -243,6 +265,7 @@ int main(void)
         cmocka_unit_test(each_command_with_a_job_or_volume_is_checked),
         WORLD_TEST(method_that_forgets_the_admission_fails),
         WORLD_TEST(policy_without_an_answer_keeps_the_stability),
+        WORLD_TEST(shortest_history_keeps_the_latest_stable_version),
         cmocka_unit_test(patch_does_not_restore_a_removed_list),
         cmocka_unit_test(failover_counts_follow_reordered_groups),
     };
