@@ -80,19 +80,46 @@ static void controller_on_token_checked(const struct nm_error *error, void *resp
     controller_add_node_event(controller, "cannot read services: ", text);
 }
 
-/* Asks the leader whether the token can read any namespace. A refused lookup does not
- * show that, because the sender of a query chooses the namespace. */
-static void controller_check_token(struct agent_controller *controller)
+static void controller_set_query_options(const struct agent_controller *controller,
+                                         struct nm_query_options *options)
 {
-    struct nm_acl_allows_request *request = NM_MAKE(nm_acl_allows_request);
+    options->region = controller->agent->set.region;
+    options->namespace = "*";
+    options->auth_token = controller->block->token;
+}
 
+/* Confirms a changed state of the token with ACL.Allows, which returns the reason. */
+static void controller_on_token_tried(const struct nm_error *error, void *resp, void *arg)
+{
+    struct agent_controller *controller = arg;
+    bool is_refused = error && rpc_error_reason(error) == RPC_WHY_DENIED;
+    struct nm_acl_allows_request *request;
+
+    (void)resp;
+    controller->token_check = NULL;
+    if ((error && !is_refused) || is_refused == controller->is_token_refused)
+        return;
+    request = NM_MAKE(nm_acl_allows_request);
     request->need = "READ_JOB";
-    request->opt.region = controller->agent->set.region;
-    request->opt.namespace = "*";
-    request->opt.auth_token = controller->block->token;
-    controller->needs_token_check = false;
+    controller_set_query_options(controller, &request->opt);
     controller->token_check = rpc_call(controller->agent->caller, RPC_acl_allows, request,
                                        controller_on_token_checked, controller);
+    nm_unref(request);
+}
+
+/* Asks the leader whether the token can read any namespace. A refused lookup does not
+ * show that, because the sender of a query chooses the namespace. Any sender can cause
+ * this call, so it is a lookup, which the audit log omits. */
+static void controller_check_token(struct agent_controller *controller)
+{
+    struct nm_service_registration_by_name_request *request =
+        NM_MAKE(nm_service_registration_by_name_request);
+
+    request->service_name = controller->block->name; /* The name has no effect. */
+    controller_set_query_options(controller, &request->opt);
+    controller->needs_token_check = false;
+    controller->token_check = rpc_call(controller->agent->caller, RPC_service_get,
+                                       request, controller_on_token_tried, controller);
     nm_unref(request);
 }
 

@@ -179,7 +179,7 @@ def test_outage_is_an_event_of_the_node():
 
 
 def test_refused_token_is_an_event_of_the_node():
-    agent = Agent(config='acl {\n  token_min_expiration_ttl = "1ms"\n}\n').start()
+    agent = Agent(config='acl {\n  token_min_expiration_ttl = "1ms"\n}\naudit {\n  enabled = true\n}\n').start()
     node = agent.get('/v1/nodes')[0]['ID']
     policy = {'Name': 'dns', 'Rules': 'namespace "dev" {\n  capabilities = ["read-job"]\n}'}
     token = {'Type': 'client', 'Policies': ['dns']}
@@ -204,3 +204,7 @@ def test_refused_token_is_an_event_of_the_node():
     reason = 'dns.token ' if agent.is_aged else 'dns.token has expired'  # The garbage collection deletes the token.
     wait_for_event(f'cannot read services: {reason}', 'REFUSED')
     check_contains(client.log.read_text(), 'a controller cannot read services')
+    # The audit log records only the three changes, not the checks that any sender of queries can cause.
+    events = (agent.data / 'audit' / 'audit.log').read_text().splitlines()
+    checks = [line for line in events if 'READ_JOB' in line and 'OperationReceived' in line]
+    assert 1 <= len(checks) <= 3, checks
