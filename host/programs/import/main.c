@@ -89,7 +89,7 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
                 "replaces nothing.\n"
     };
     nomad_strings paths = { 0 };
-    bool is_setup = true;
+    bool is_setup = true, is_update = false;
     struct stat status;
 
     IMPORT_EACH (struct import_file, file, import->files) {
@@ -108,9 +108,12 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
         if (file_write(file, paths.v[i]))
             return 1;
         printf("Wrote %s\n", paths.v[i]);
+        is_update |= file->is_job && !file->fetch_command;
     }
     if (import->node_commands.n || import->volumes.n)
-        printf("\nRun once, on the node %s:\n", import->host);
+        printf("\nRun once, on the node %s:\n%s", import->host,
+               is_update ? "  # Skip the networks and volumes that already exist.\n"
+                         : "");
     for (uint32_t i = 0; i < import->node_commands.n; i++)
         printf("  %s\n", import->node_commands.v[i]);
     for (uint32_t i = 0; i < paths.n; i++) {

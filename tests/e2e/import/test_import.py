@@ -227,6 +227,17 @@ def test_second_import_keeps_a_supplied_secret():
     check_contains(checkout.run('nomad job import -force compose.yaml && sha256sum -c sums && cat *.nv.hcl'), '"hunter"')
 
 
+def test_steps_of_an_update_fit_an_existing_network():
+    checkout = Checkout('separate-networks', None)
+    checkout.set_release('1')
+    for is_sent in False, False, True:
+        command = 'rm *.unsent; ' * is_sent + 'nomad job import -force compose.yaml'
+        check_equal('Skip the networks' in checkout.run(command), is_sent)
+    checkout.run('sed -i "s/front: ,/front: {internal: true},/" compose.yaml')
+    check_contains(checkout.run('! nomad job import -force compose.yaml'),
+                   'wait until their containers have ended, remove the network')
+
+
 def test_full_variable_drops_the_oldest_values():
     checkout = Checkout('same-port', None)
     for letter in 'abcd':
