@@ -79,9 +79,29 @@ static void only_an_old_runc_is_reported(void **state)
     }
 }
 
+static void only_an_old_go_is_reported(void **state)
+{
+    static const struct runtime_case builds[] = {
+        { "Go", "go1.19.8", true },  { "Go", "go1.20", true },
+        { "Go", "go1.21.10", true }, { "Go", "go1.21.11", false },
+        { "Go", "go1.22.3", true },  { "Go", "go1.22.4", false },
+        { "Go", "go1.23.0", false }, { "Go", "go1.24.4 X:boringcrypto", false },
+        { "Go", "devel", false },    { "Go", "", false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof builds / sizeof *builds; i++) {
+        const struct runtime_case *row = &builds[i];
+
+        answer_check(row, json_pack("{s:s}", "GoVersion", row->version));
+        answer_check(row, json_pack("{s:{s:s}}", "version", "GoVersion", row->version));
+    }
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(only_an_old_runc_is_reported) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(only_an_old_runc_is_reported),
+                                        cmocka_unit_test(only_an_old_go_is_reported) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the version of runc with its repaired releases. A distribution can add the
- * repairs to an older version, so the result is only a warning. */
+/* Compares the versions of runc and of the engine's Go with their repaired releases. A
+ * distribution can add the repairs to an older version, so the result is only a warning.
+ */
 #include "runtime.h"
 
 #include <stdio.h>
@@ -39,19 +40,45 @@ static bool runc_version_is_old(const char *version)
     return minor < 2 || (minor == 2 && patch < 8) || (minor == 3 && patch < 3);
 }
 
+/* Returns the version of Go with which the engine was built, or "". */
+static const char *go_find_version(const json_t *answer)
+{
+    const json_t *of_podman = json_object_get(answer, "version");
+
+    return json_text(of_podman ? of_podman : answer, "GoVersion");
+}
+
+/* The first releases with the repair for go.dev/issue/52745 are 1.21.11 and 1.22.4.
+ * Returns false for a version in an unknown format. */
+static bool go_version_is_old(const char *version)
+{
+    unsigned minor, patch = 0;
+
+    if (sscanf(version, "go1.%4u.%4u", &minor, &patch) < 1)
+        return false;
+    return minor < 21 || (minor == 21 && patch < 11) || (minor == 22 && patch < 4);
+}
+
 bool runtime_report_if_old(struct nomad_instance *instance, const json_t *answer,
                            bool *has_warned, struct nomad_fingerprint *out)
 {
-    const char *version = runc_find_version(answer);
-    char warning[320], word[41];
+    char warning[512] = "", word[41];
+    size_t length;
 
-    if (sscanf(version, "%40s", word) != 1 || !runc_version_is_old(word))
+    if (sscanf(runc_find_version(answer), "%40s", word) == 1 && runc_version_is_old(word))
+        snprintf(warning, sizeof warning,
+                 "runc %s does not isolate untrusted jobs, unless your distribution has "
+                 "repaired CVE-2025-31133, CVE-2025-52565 and CVE-2025-52881 in it; "
+                 "install a current runc (repaired in 1.2.8, 1.3.3 and 1.4.0)",
+                 word);
+    length = strlen(warning);
+    if (sscanf(go_find_version(answer), "%40s", word) == 1 && go_version_is_old(word))
+        snprintf(warning + length, sizeof warning - length,
+                 "%sThe engine was built with %s, which is too old for untrusted jobs; "
+                 "install an engine built with a current Go (at least 1.21.11 or 1.22.4)",
+                 length ? ". " : "", word);
+    if (!*warning)
         return false;
-    snprintf(warning, sizeof warning,
-             "runc %s does not isolate untrusted jobs, unless your distribution has "
-             "repaired CVE-2025-31133, CVE-2025-52565 and CVE-2025-52881 in it; install "
-             "a current runc (repaired in 1.2.8, 1.3.3 and 1.4.0)",
-             word);
     if (!*has_warned)
         nomad_warn(instance, "%s", warning);
     *has_warned = true;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reports a default OCI runtime that is too old for a hardened driver. */
+/* Reports a default OCI runtime or an engine that is too old for a hardened driver. */
 #ifndef ENGINE_RUNTIME_H
 #define ENGINE_RUNTIME_H
 
@@ -8,7 +8,7 @@
 
 #include "nomad/driver.h"
 
-/* If the default runtime is a runc that is older than the repaired releases, reports a
+/* If the default runc or the engine's Go is older than the repaired releases, reports a
  * healthy driver with a warning as its description, and returns true. `answer` is
  * Docker's response to /version, or Podman's response to /info. Also logs the warning,
  * unless *has_warned is set, and then sets it. */

@@ -255,6 +255,8 @@ def test_volumes_of_an_image_end_with_the_container(driver):
     node.agent.until(lambda: node.engine.run_client('volume', 'ls', '-q').split() == ['named'], 'the removal of the volume')
     if subprocess.check_output(['runc', '--version'], text=True).startswith('runc version 1.1.'):  # as in Debian 12
         check_contains(node.agent.cli('node', 'status', '-self', '-verbose'), 'CVE-2025-31133')
+    if node.engine.run_client('version', '-f', '{{.Server.GoVersion}}' if driver == 'docker' else '{{.Client.GoVersion}}').startswith('go1.19.'):
+        check_contains(node.agent.cli('node', 'status', '-self', '-verbose'), 'at least 1.21.11 or 1.22.4')
 
 
 def test_engine_adds_no_user():
