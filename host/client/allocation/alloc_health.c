@@ -131,25 +131,17 @@ static void alloc_health_report_late_task(struct alloc_health *health,
         task_runner_message(task, "Alloc Unhealthy", text);
 }
 
-static bool alloc_has_paused_task(const struct alloc_runner *alloc)
-{
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->st == TASK_PAUSED)
-            return true;
-    return false;
-}
-
-/* Returns true if the services and their checks are healthy, or need not be. They are
- * ignored while a task is paused, because its services are not registered. */
+/* Returns true if the services and their checks are healthy, or need not be. A service
+ * can be missing while a task is paused, because the task can provide its address. */
 static bool alloc_health_services_pass(const struct alloc_health *health,
                                        int64_t *ret_since)
 {
     const char *reason;
 
-    return !health->checks || alloc_has_paused_task(health->alloc) ||
-           (!alloc_service_missing(health->alloc, &reason) &&
-            !alloc_find_unconfirmed_check(health->alloc) &&
-            alloc_checks_pass(health->alloc, ret_since));
+    return !health->checks || ((alloc_has_paused_task(health->alloc) ||
+                                !alloc_service_missing(health->alloc, &reason)) &&
+                               !alloc_find_unconfirmed_check(health->alloc) &&
+                               alloc_checks_pass(health->alloc, ret_since));
 }
 
 static void alloc_health_check(struct alloc_health *health)
@@ -253,8 +245,7 @@ static bool alloc_health_ignores_checks(const struct alloc_runner *alloc)
 {
     const struct nm_update_strategy *update = alloc->tg->update;
 
-    return alloc_has_paused_task(alloc) ||
-           (update && nm_streq(update->health_check, "task_states"));
+    return update && nm_streq(update->health_check, "task_states");
 }
 
 static void alloc_health_update_readiness(struct alloc_runner *alloc)
@@ -298,7 +289,9 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
 
     if (!fault)
         fault = alloc_find_storage_fault(alloc);
-    if (!fault && (is_batch || alloc_health_ignores_checks(alloc)) &&
+    if (!fault &&
+        (is_batch || alloc_has_paused_task(alloc) ||
+         alloc_health_ignores_checks(alloc)) &&
         alloc_has_due_check(alloc))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&

@@ -3,6 +3,7 @@
  * tasks run again, so that the user's next command finds them running. */
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
+#include "client/services/services.h"
 #include "client/task/task.h"
 
 struct restarted_task {
@@ -60,14 +61,6 @@ static struct restart_request *restarts_new(struct rpc_call *call,
     alloc->answer_restarts = alloc_restarts_answer;
     alloc_runner_changed(alloc);
     return request;
-}
-
-static bool alloc_has_paused_task(const struct alloc_runner *alloc)
-{
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->st == TASK_PAUSED)
-            return true;
-    return false;
 }
 
 void serve_alloc_restart(struct rpc_call *call, void *arg)

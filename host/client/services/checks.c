@@ -918,11 +918,28 @@ bool alloc_has_due_check(struct alloc_runner *alloc)
     return is_due;
 }
 
+bool alloc_has_paused_task(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_PAUSED)
+            return true;
+    return false;
+}
+
+/* Returns true if the health of the allocation waits for the check. A pause excuses only
+ * a check whose task does not run. */
+static bool check_decides_health(const struct services_check *check)
+{
+    return !nm_streq(check->spec->on_update, "ignore") &&
+           !(alloc_has_paused_task(check->registration->services->alloc) &&
+             check_lacks_task(check));
+}
+
 static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if (check_is_external(check) && !nm_streq(check->spec->on_update, "ignore") &&
+    if (check_is_external(check) && check_decides_health(check) &&
         !check->catalog_confirms && (!*found || check->status == CHECK_FAILURE))
         *found = check;
 }
@@ -993,7 +1010,7 @@ static void check_add_result(struct services_check *check, void *arg)
 {
     struct pass_arg *pass_arg = arg;
 
-    if (nm_streq(check->spec->on_update, "ignore"))
+    if (!check_decides_health(check))
         return;
     pass_arg->pass &= check->status == CHECK_SUCCESS;
     pass_arg->since_ns = NM_MAX(pass_arg->since_ns, check->since_ns);

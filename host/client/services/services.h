@@ -272,6 +272,7 @@ char *alloc_find_service_fault(struct alloc_runner *alloc);
 nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *arena);
 /* Returns true if a check that is not ignored does not pass although its task runs. */
 bool alloc_has_due_check(struct alloc_runner *alloc);
+bool alloc_has_paused_task(const struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
 /* Returns a check that is not ignored, and for which the catalog that runs it reports no
  * current success, or NULL. Prefers a failing one; the status can be an old success. */

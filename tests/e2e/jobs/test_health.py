@@ -375,6 +375,27 @@ def test_paused_task_hides_no_waiting_task():
     health_wait(agent, 'web', 'healthy', 'Task "other" is paused')
 
 
+def test_paused_task_excuses_only_its_own_checks():
+    agent = Agent().start()
+    os.mkdir('/srv/site')
+    other = '''task "other" {\n driver = "raw_exec"\n config {\n command = "/bin/sleep"\n args = ["900"]\n}
+        schedule {\n cron {\n start = "0 %d * * * *"\n end = "1 %d"\n timezone = "UTC"\n}\n}\n}
+        task "t" {''' % (((time.gmtime().tm_hour + 12) % 24,) * 2)
+    for name, owner in ('web', ''), ('own', 'task = "other"\n'):
+        text = JOB % dict(name=name, node=agent.name, service=owner + CHECK % name, script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http')
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', other).replace('min_healthy_time = "1s"', 'min_healthy_time = "0s"'))
+    agent.until(lambda: agent.get('/v1/job/own/deployment')['Status'] == 'successful', 'the deployment of the paused service')
+    agent.until(lambda: 'Check "alive"' in agent.get('/v1/jobs/health?job=web')[0]['Reason'], 'the failing check')
+    check_equal(agent.get('/v1/job/web/deployment')['TaskGroups']['g']['HealthyAllocs'], 0)
+    os.mknod('/srv/site/web', 0o644)
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['Status'] == 'successful', 'the deployment')
+    os.remove('/srv/site/web')
+    health_wait(agent, 'web', 'down')
+    text = JOB % dict(name='next', node=agent.name, service='', script='exec sleep 900')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('update {', 'depends_on {\n job = "web"\n}\n update {'))
+    health_wait(agent, 'next', 'progressing', 'Group "g" waits: job web is not healthy')
+
+
 def test_other_tasks_neither_hide_nor_cause_an_outage():
     agent = Agent().start()
     os.mkdir('/srv/site')
