@@ -13,6 +13,7 @@
 struct group_progress {
     const struct nm_task_group *tg;
     int64_t live, running, healthy, complete;
+    int64_t failing;       /* the part of `running` that has a failed task */
     int64_t exited;        /* services that have ended with the code 0, and stay so */
     int64_t stopping;      /* stopped batch work whose tasks still run */
     int64_t finishing;     /* the part of `complete` that is stopping */
@@ -95,6 +96,18 @@ static bool alloc_has_exited_cleanly(const struct nm_alloc *alloc)
         has_exited = true;
     }
     return has_exited;
+}
+
+/* The status stays "running" until the other tasks have ended, such as poststop tasks. */
+static bool alloc_has_failed_task(const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *state = alloc->task_states.v[i];
+
+        if (state && state->failed)
+            return true;
+    }
+    return false;
 }
 
 /* Limits the work for an item that has failed again and again. */
@@ -275,6 +288,7 @@ static void progress_count_alloc(struct sched_context *context,
                               alloc_has_exited_cleanly(alloc);
     if (!sched_alloc_terminal(alloc)) {
         bool running = nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
+        bool is_failing = running && alloc_has_failed_task(alloc);
 
         group_progress->live++;
         group_progress->outdated += !current;
@@ -287,8 +301,9 @@ static void progress_count_alloc(struct sched_context *context,
             alloc->deployment_status && alloc->deployment_status->canary)
             return;
         group_progress->running += running;
-        group_progress->healthy +=
-            running && (progress->batch || sched_alloc_is_healthy_now(alloc));
+        group_progress->failing += is_failing;
+        group_progress->healthy += running && !is_failing &&
+                                   (progress->batch || sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */
         if (!sysbatch && nm_map_put(progress->succeeded, alloc->name, group_progress))
@@ -595,7 +610,8 @@ static void verdict_add_group(const struct job_progress *progress,
     if (group_progress->failover_index)
         wanted = NM_MAX(group_progress->live, 1);
     if (nm_streq(condition, "started"))
-        reached += group_progress->running + group_progress->exited;
+        reached +=
+            group_progress->running - group_progress->failing + group_progress->exited;
     else if (nm_streq(condition, "healthy"))
         reached += group_progress->healthy;
     else /* The replacement of work that has succeeded late must end, too. */
