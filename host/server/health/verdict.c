@@ -1144,17 +1144,17 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     if (nm_streq(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
         alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
-    /* A pause, or the end of the first batch task, also makes an allocation unready. */
-    if (!tasks.reason &&
-        (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
-         (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
-        return alloc_judge_start(tally, alloc);
     abandoned = alloc_find_abandoned_service(tally, alloc);
     if (abandoned)
         return VERDICT(tally, DOWN,
                        "Service \"%.100s\" gets no requests, because its task \"%s\" has "
                        "ended",
                        abandoned->name, abandoned->task_name);
+    /* A pause, or the end of the first batch task, also makes an allocation unready. */
+    if (!tasks.reason &&
+        (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
+         (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
+        return alloc_judge_start(tally, alloc);
     service = alloc_find_unregistered(tally->store, alloc);
     if (service)
         return alloc_judge_unregistered(
