@@ -888,8 +888,59 @@ static bool alloc_lacks_instance(const struct store *store, const struct nm_allo
     return count > 0 && alloc_runs_steadily(alloc, group);
 }
 
-/* Returns a service of the group that DNS and routes omit because the task that it names
- * has ended, or NULL. Only batch work can finish in this way. */
+static bool task_has_ended(const struct nm_alloc *alloc, const char *name)
+{
+    const struct nm_task_state *task = nm_dict_get(&alloc->task_states, nm_s(name));
+
+    return task && nm_state_is(task->state, NM_TASK_DEAD);
+}
+
+/* Returns the name of an ended task that the service or one of its checks names, or NULL.
+ * The node reports no fault for a check whose task does not run. */
+static const char *service_find_ended_task(const struct nm_alloc *alloc,
+                                           const struct nm_service *service)
+{
+    if (task_has_ended(alloc, service->task_name))
+        return service->task_name;
+    for (uint32_t i = 0; i < service->checks.n; i++) {
+        const struct nm_service_check *check = service->checks.v[i];
+
+        if (!nm_streq(check->on_update, "ignore") &&
+            task_has_ended(alloc, check->task_name))
+            return check->task_name;
+    }
+    return NULL;
+}
+
+/* Returns true if a service whose task has ended does not work. An external catalog keeps
+ * the instance, so passing checks show that another task serves it. */
+static bool service_is_abandoned(const struct store *store, const struct nm_alloc *alloc,
+                                 const struct nm_service *service)
+{
+    struct store_iter instances = store_services_by_alloc(store, alloc->id);
+    const nomad_map *states = &alloc->service_states;
+    const struct nm_service_registration *instance;
+    _cleanup_free_ char *key = NULL;
+    size_t length;
+
+    if (nm_streq(service->provider, "nomad")) {
+        while ((instance = store_next(&instances)) != NULL)
+            if (instance->unhealthy)
+                return true;
+        return false;
+    }
+    /* Only the node knows the text from the first variable on. */
+    key = nm_asprintf("%s/%.256s", nm_s(service->provider), service->name);
+    length = strcspn(key, "$");
+    for (uint32_t i = 0; i < states->n; i++)
+        if (strncmp(states->k[i], key, length + !key[length]) == 0 &&
+            nm_streq(states->v[i], NM_SERVICE_FAILS))
+            return true;
+    return !service->checks.n;
+}
+
+/* Returns a service of the group that does not work because a task has ended, or NULL.
+ * Only batch work can finish in this way. */
 static const struct nm_service *
 alloc_find_abandoned_service(const struct health_tally *tally,
                              const struct nm_alloc *alloc)
@@ -898,18 +949,10 @@ alloc_find_abandoned_service(const struct health_tally *tally,
 
     for (uint32_t i = 0; !tally->is_batch && group && i < group->services.n; i++) {
         const struct nm_service *service = group->services.v[i];
-        const struct nm_task_state *task =
-            nm_dict_get(&alloc->task_states, nm_s(service->task_name));
-        const struct nm_service_registration *instance;
-        struct store_iter instances;
 
-        if (!task || !nm_state_is(task->state, NM_TASK_DEAD) ||
-            !nm_streq(service->provider, "nomad") || !alloc_runs_steadily(alloc, group))
-            continue;
-        instances = store_services_by_alloc(tally->store, alloc->id);
-        while ((instance = store_next(&instances)) != NULL)
-            if (instance->unhealthy)
-                return service;
+        if (service_find_ended_task(alloc, service) &&
+            service_is_abandoned(tally->store, alloc, service))
+            return alloc_runs_steadily(alloc, group) ? service : NULL;
     }
     return NULL;
 }
@@ -1107,6 +1150,24 @@ static enum health_state alloc_judge_omission(struct health_tally *tally,
     return alloc_is_in_grace(tally, alloc) ? PROGRESSING : DOWN;
 }
 
+static struct health_verdict alloc_judge_abandoned(struct health_tally *tally,
+                                                   const struct nm_alloc *alloc,
+                                                   const struct nm_service *service)
+{
+    const char *task = service_find_ended_task(alloc, service);
+    /* A task that is still starting can pass the checks later. */
+    bool can_pass = service->checks.n && alloc_is_in_grace(tally, alloc);
+
+    if (nm_streq(service->provider, "nomad") && task == service->task_name)
+        return VERDICT(tally, DOWN,
+                       "Service \"%.100s\" gets no requests, because its task \"%s\" has "
+                       "ended",
+                       service->name, task);
+    return VERDICT(tally, can_pass ? PROGRESSING : DOWN,
+                   "Service \"%.100s\" needs the task \"%s\", which has ended",
+                   service->name, task);
+}
+
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 {
     return !nm_empty(alloc->service_fault) &&
@@ -1146,10 +1207,7 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         return alloc_judge_start(tally, alloc);
     abandoned = alloc_find_abandoned_service(tally, alloc);
     if (abandoned)
-        return VERDICT(tally, DOWN,
-                       "Service \"%.100s\" gets no requests, because its task \"%s\" has "
-                       "ended",
-                       abandoned->name, abandoned->task_name);
+        return alloc_judge_abandoned(tally, alloc, abandoned);
     /* A pause, or the end of the first batch task, also makes an allocation unready. */
     if (!tasks.reason &&
         (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||

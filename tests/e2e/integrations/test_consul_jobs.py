@@ -183,6 +183,45 @@ def health_wait(agent, job, text):
     agent.until(lambda: fail_unless(text in (health := str(agent.get(f'/v1/jobs/health?job={job}'))), health) or True, text)
 
 
+def test_health_follows_the_end_of_a_named_task():
+    """The task "s" serves the port until its file disappears. In the job "served", the main task serves the port of the service."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    side = '''task "s" {
+      driver = "raw_exec"
+      lifecycle {
+        hook = "poststart"
+      }
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "touch local/runs; busybox httpd -f -p $NOMAD_PORT_side & while test -e local/runs; do sleep 0.2; done; kill $!"]
+      }
+      resources {
+        cpu    = 20
+        memory = 32
+      }
+    }'''
+    check = 'check {\n%s\ninterval = "1s"\ntimeout = "30s"\n}'
+    tcp, script = check % 'type = "tcp"', check % 'type = "script"\ntask = "s"\ncommand = "/bin/true"'
+    services = {'served': f'task = "s"\nport = "http"\n{tcp}', 'plain': 'task = "s"\nport = "side"',
+                'checked': f'task = "s"\nport = "side"\n{tcp}', 'script': f'port = "http"\n{script}'}
+    for name, service in services.items():
+        text = JOB % {'name': name, 'group': f'service {{\nname = "{name}"\n{service}\n}}\n{side}', 'task': ''}
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('port "http" {}', 'port "http" {}\nport "side" {}'))
+    for name in services:
+        health_wait(agent, name, "'healthy'")
+        alloc = agent.wait_for_alloc(name)['ID']
+        agent.until((agent.data / f'alloc/{alloc}/s/local/runs').exists, 'the file')
+        (agent.data / f'alloc/{alloc}/s/local/runs').unlink()
+        agent.until(lambda: agent.get(f'/v1/allocation/{alloc}')['TaskStates']['s']['State'] == 'dead', 'the end of the task')
+    for name in 'checked', 'script':
+        consul.until(lambda: not service_passes(consul, name), 'the failing check')
+    for name in 'plain', 'checked', 'script':
+        health_wait(agent, name, f"""'down', 'Reason': 'Service "{name}" needs the task "s", which has ended""")
+    fail_unless(service_passes(consul, 'served'), 'the main task does not answer')
+    health_wait(agent, 'served', "'healthy'")
+
+
 def test_health_follows_maintenance():
     """The service has no check whose result could show the outage."""
     consul = Consul().start()
