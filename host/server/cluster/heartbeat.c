@@ -33,6 +33,8 @@ struct node_heartbeat {
     struct nm_timer timer;
     char id[NM_UUID_LEN + 1];
     int64_t deaf; /* value of heartbeat.deaf when the timer was set */
+    /* Monotonic start of the failover TTL, or INT64_MAX after a heartbeat. */
+    int64_t failover_ns;
     bool expiring;
 };
 
@@ -49,8 +51,8 @@ struct heartbeat {
 
 static void heartbeat_on_expired(void *arg);
 
-static void heartbeat_start_timer(struct heartbeat *heartbeat, const char *id,
-                                  int64_t after_ns)
+static struct node_heartbeat *heartbeat_start_timer(struct heartbeat *heartbeat,
+                                                    const char *id, int64_t after_ns)
 {
     struct node_heartbeat *node_heartbeat = nm_map_get(heartbeat->beats, id);
 
@@ -64,6 +66,24 @@ static void heartbeat_start_timer(struct heartbeat *heartbeat, const char *id,
     node_heartbeat->deaf = heartbeat->deaf;
     env_timer(heartbeat->server->env, &node_heartbeat->timer, after_ns,
               heartbeat_on_expired, node_heartbeat);
+    return node_heartbeat;
+}
+
+static int64_t heartbeat_get_shortest_ttl(const struct heartbeat *heartbeat)
+{
+    const struct server_options *options = &heartbeat->server->o;
+
+    return heartbeat_ttl(nm_map_count(heartbeat->beats),
+                         options->max_heartbeats_per_second,
+                         options->min_heartbeat_ttl_ns);
+}
+
+static void heartbeat_start_failover(struct heartbeat *heartbeat, const char *id)
+{
+    struct server *server = heartbeat->server;
+
+    heartbeat_start_timer(heartbeat, id, server->o.failover_heartbeat_ttl_ns)
+        ->failover_ns = env_mono(server->env);
 }
 
 static bool node_is_alive(const struct nm_node *node)
@@ -80,8 +100,7 @@ static void heartbeat_start_all_timers(struct heartbeat *heartbeat)
 
     while ((node = store_next(&it)) != NULL)
         if (node_is_alive(node))
-            heartbeat_start_timer(heartbeat, node->id,
-                                  server->o.failover_heartbeat_ttl_ns);
+            heartbeat_start_failover(heartbeat, node->id);
 }
 
 /* Adds the delay of the pulse to heartbeat->deaf. Whichever timer fires first after a
@@ -211,13 +230,22 @@ int64_t heartbeat_reset(struct server *server, const char *node_id)
     int64_t ttl;
 
     nm_assert_loop();
-    ttl =
-        heartbeat_ttl(nm_map_count(heartbeat->beats), options->max_heartbeats_per_second,
-                      options->min_heartbeat_ttl_ns);
+    ttl = heartbeat_get_shortest_ttl(heartbeat);
     ttl += (int64_t)nm_rng_below(&heartbeat->server->rng, (uint64_t)ttl);
     if (heartbeat->enabled)
-        heartbeat_start_timer(heartbeat, node_id, ttl + options->heartbeat_grace_ns);
+        heartbeat_start_timer(heartbeat, node_id, ttl + options->heartbeat_grace_ns)
+            ->failover_ns = INT64_MAX;
     return ttl;
+}
+
+bool heartbeat_is_overdue(const struct server *server, const char *node_id)
+{
+    const struct heartbeat *heartbeat = server->heartbeat;
+    const struct node_heartbeat *node_heartbeat = nm_map_get(heartbeat->beats, node_id);
+
+    return node_heartbeat && node_heartbeat->failover_ns <=
+                                 env_mono(server->env) - server->o.heartbeat_grace_ns -
+                                     heartbeat_get_shortest_ttl(heartbeat);
 }
 
 void heartbeat_clear(struct server *server, const char *node_id)
@@ -247,8 +275,7 @@ static void heartbeat_visit_nodes(void *arg)
             return;
         }
         if (node_is_alive(node) && !nm_map_get(heartbeat->beats, node->id))
-            heartbeat_start_timer(heartbeat, node->id,
-                                  heartbeat->server->o.failover_heartbeat_ttl_ns);
+            heartbeat_start_failover(heartbeat, node->id);
     }
     env_timer(heartbeat->server->env, &heartbeat->visit, 0, heartbeat_visit_nodes,
               heartbeat);

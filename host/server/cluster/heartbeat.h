@@ -11,6 +11,9 @@ struct server;
 /* Restarts the timer of a node that has sent a heartbeat.  Returns the time to live that
  * the client receives, in nanoseconds. */
 int64_t heartbeat_reset(struct server *server, const char *node_id);
+/* Returns true if only the failover TTL keeps the node alive: the leader has waited for
+ * its heartbeat longer than the shortest ordinary TTL and the grace period. */
+bool heartbeat_is_overdue(const struct server *server, const char *node_id);
 /* Stops the timer of a node. */
 void heartbeat_clear(struct server *server, const char *node_id);
 

@@ -11,6 +11,7 @@
  * [A3] Searches share the 4,096 streams of a link with forwarded heartbeats, and a
  * restore closes all connections at once. So searches above a limit wait in a queue. */
 #include "server/health/absence.h"
+#include "server/cluster/heartbeat.h"
 #include "server/internal.h"
 
 #include "rpc/rpc.h"
@@ -53,7 +54,8 @@ struct absence_suspect {
     struct nm_list link;         /* in absences.queue, if is_queued */
     bool is_queued;
     enum suspect_state state;
-    int64_t search_ns; /* monotonic start of the last search */
+    enum node_presence presence; /* as it was last reported; never NODE_LOST */
+    int64_t search_ns;           /* monotonic start of the last search */
     /* The node is absent if a search fails that has started at this time or later. */
     int64_t deadline_ns;
     char *node_id;
@@ -75,12 +77,18 @@ static void suspect_free(struct absence_suspect *suspect)
 static void suspect_set_state(struct absence_suspect *suspect, enum suspect_state state)
 {
     struct absences *absences = suspect->absences;
-    bool has_changed = (suspect->state == SUSPECT_ABSENT) != (state == SUSPECT_ABSENT);
+    enum node_presence old = suspect->presence;
 
     absences->counts[suspect->state]--;
     absences->counts[state]++;
     suspect->state = state;
-    if (has_changed)
+    if (state != SUSPECT_ABSENT)
+        suspect->presence = NODE_PRESENT;
+    else if (heartbeat_is_overdue(absences->server, suspect->node_id))
+        suspect->presence = NODE_OVERDUE;
+    else
+        suspect->presence = NODE_ABSENT;
+    if (suspect->presence != old)
         absences->changed(absences->server, suspect->node_id);
 }
 
@@ -271,7 +279,7 @@ enum node_presence absences_get_presence(const struct absences *absences,
 
     if (node_is_lost(absences->server, nm_s(node_id)))
         return NODE_LOST;
-    return suspect && suspect->state == SUSPECT_ABSENT ? NODE_ABSENT : NODE_PRESENT;
+    return suspect ? suspect->presence : NODE_PRESENT;
 }
 
 bool absences_has_unverified(const struct absences *absences)

@@ -9,11 +9,12 @@ struct absences;
 
 enum node_presence {
     NODE_PRESENT,
-    NODE_ABSENT, /* no server has a connection to it, but its tasks can still run */
-    NODE_LOST,   /* its heartbeats have expired, or it was purged */
+    NODE_ABSENT,  /* no server has a connection to it, but its tasks can still run */
+    NODE_OVERDUE, /* absent, and would be lost without the failover TTL of heartbeats */
+    NODE_LOST,    /* its heartbeats have expired, or it was purged */
 };
 
-/* `changed` is called when the connection of a node is missed, or is found again. */
+/* `changed` is called when a node becomes absent or overdue, or is found again. */
 struct absences *absences_new(struct server *server,
                               void (*changed)(struct server *, const char *node_id));
 void absences_free(struct absences *absences);

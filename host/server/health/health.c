@@ -223,8 +223,14 @@ static void health_add_route(struct health_watcher *watcher,
         nm_streq(fault, INGRESS_PARTLY_UNREACHABLE)) {
         enum node_presence presence = route_get_proxy_presence(watcher, route);
 
-        routes->has_working |= presence != NODE_LOST;
-        if (presence != NODE_PRESENT)
+        if (presence == NODE_ABSENT &&
+            health_is_overdue(store_job_health(watcher->server->store, route->namespace,
+                                               route->job_id)))
+            presence = NODE_OVERDUE;
+        routes->has_working |= presence < NODE_OVERDUE;
+        if (presence == NODE_OVERDUE)
+            fault = "no node with a proxy is connected" HEALTH_OVERDUE_TEXT;
+        else if (presence != NODE_PRESENT)
             fault = "no node with a proxy is connected";
     }
     if (fault && !routes->fault)
@@ -399,7 +405,7 @@ static bool health_needs_verified_nodes(const struct nm_job_health *stored,
 {
     if (!health_has_fault(stored) || health->ended)
         return false;
-    return !health_has_fault(health) ||
+    return !health_has_fault(health) || health_is_overdue(stored) ||
            (nm_streq(stored->state, health->state) &&
             nm_has_suffix(nm_s(stored->reason), HEALTH_UNCONFIRMED_SUFFIX));
 }

@@ -47,6 +47,7 @@
 #define GROUP_SERVICES_MAX                                                               \
     64 /* with a fault; their names are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
+#define NODE_ABSENT_FORMAT "Node \"%s\" is not connected"
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define RECOVERING_FORMAT STARTING_FORMAT NM_HEALTH_AFTER_FAULT
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
@@ -139,6 +140,7 @@ struct health_tally {
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
     bool is_partial;            /* the pass omits live allocations */
+    bool was_overdue;           /* see health_is_overdue() */
     bool has_completed;         /* the sysbatch work of one group */
     const char *early_fault;    /* a failing check of a new task, or NULL */
     const char *launch_failure; /* of a periodic job, or NULL */
@@ -244,6 +246,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .now_ns = now_ns,
         .judged_index = last ? last->job_modify_index : job->job_modify_index,
         .start_ns = -1,
+        .was_overdue = health_is_overdue(last),
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
         .is_system = is_sysbatch || nm_streq(job->type, "system"),
         .has_ended = nm_state_is(job->status, NM_JOB_DEAD),
@@ -291,6 +294,14 @@ static bool job_had_fault(const struct health_tally *tally)
 }
 
 /* ---- allocations ------------------------------------------------------------------- */
+static enum node_presence alloc_get_presence(const struct health_tally *tally,
+                                             const struct nm_alloc *alloc)
+{
+    enum node_presence presence = absences_get_presence(tally->absences, alloc->node_id);
+
+    return presence == NODE_ABSENT && tally->was_overdue ? NODE_OVERDUE : presence;
+}
+
 /* Returns true if the task has started less than `span_ns` ago, and records when that
  * ends. The time of the report limits the error from a node whose clock is ahead. */
 static bool task_is_younger(struct health_tally *tally, const struct nm_alloc *alloc,
@@ -1178,10 +1189,17 @@ static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
+    enum node_presence presence = alloc_get_presence(tally, alloc);
     struct health_verdict tasks = { HEALTHY, NULL }, omission;
     const struct nm_service *abandoned;
     const char *failure, *service;
 
+    /* The scheduler can be paused, or can have a backlog. */
+    if (presence == NODE_LOST)
+        return VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name));
+    if (presence == NODE_OVERDUE)
+        return VERDICT(tally, DOWN, NODE_ABSENT_FORMAT HEALTH_OVERDUE_TEXT,
+                       nm_s(alloc->node_name));
     if (client_description_is_timeout(alloc->client_description))
         return (struct health_verdict){ DOWN, alloc_describe_failure(tally, alloc) };
     for (uint32_t i = 0; i < alloc->task_states.n; i++)
@@ -1368,8 +1386,7 @@ static void group_add_working(struct health_tally *tally, struct group_tally *gr
 {
     tally->has_working = true;
     group->working++;
-    group->unconfirmed +=
-        absences_get_presence(tally->absences, alloc->node_id) == NODE_ABSENT;
+    group->unconfirmed += alloc_get_presence(tally, alloc) == NODE_ABSENT;
 }
 
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
@@ -1395,7 +1412,7 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     if (next && jobspec_alloc_has_started(next))
         return;
     group_add_instances(tally, group, alloc, verdict);
-    if (absences_get_presence(tally->absences, alloc->node_id) == NODE_ABSENT)
+    if (alloc_get_presence(tally, alloc) == NODE_ABSENT)
         group_add_absence(tally, group, alloc, false);
     if (verdict.state >= DEGRADED)
         verdict_merge(&group->kept, verdict);
@@ -1664,7 +1681,7 @@ static bool alloc_has_instances(const struct health_tally *tally,
 static bool alloc_is_still_settled(const struct nm_alloc *alloc, void *arg)
 {
     struct health_tally copy = *(struct health_tally *)arg;
-    enum node_presence presence = absences_get_presence(copy.absences, alloc->node_id);
+    enum node_presence presence = alloc_get_presence(&copy, alloc);
     const char *mark = census_get_mark(copy.census, alloc->task_group);
     bool can_be_absent =
         mark && strcmp(mark, alloc->id) <= 0 && !alloc_has_instances(&copy, alloc);
@@ -1781,9 +1798,8 @@ static void group_add_absence(struct health_tally *tally, struct group_tally *gr
     if (group->unwitnessed_id && strcmp(alloc->id, group->unwitnessed_id) <= 0)
         group->unwitnessed_id = NULL;
     if (++group->absent_count == 1)
-        verdict_merge(&group->worst,
-                      VERDICT(tally, DEGRADED, "Node \"%s\" is not connected",
-                              nm_s(alloc->node_name)));
+        verdict_merge(&group->worst, VERDICT(tally, DEGRADED, NODE_ABSENT_FORMAT,
+                                             nm_s(alloc->node_name)));
     if (group->absent_count > WITNESSES_MAX && can_settle &&
         !alloc_has_instances(tally, alloc))
         census_settle_marked(tally->census, alloc);
@@ -1861,13 +1877,13 @@ static int64_t group_count_names(struct group_tally *group)
 
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc)
 {
-    enum node_presence presence = absences_get_presence(tally->absences, alloc->node_id);
+    enum node_presence presence = alloc_get_presence(tally, alloc);
     struct group_tally *group = tally_find_group(tally, alloc->task_group);
     struct health_verdict verdict = { HEALTHY, NULL };
     bool is_surplus, is_omitted = false;
 
     /* An absent node cannot remove the instances of a stopped allocation either. */
-    if (presence == NODE_ABSENT)
+    if (presence == NODE_ABSENT || presence == NODE_OVERDUE)
         tally_add_absent_node(tally, alloc);
     if (!group || !alloc->job || alloc->job->create_index != tally->job->create_index)
         return;
@@ -1883,10 +1899,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         tally->has_live = true;
         group->live++;
         group->canaries += is_canary;
-        /* The scheduler can be paused, or can have a backlog. */
-        verdict = presence == NODE_LOST
-                      ? VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name))
-                      : alloc_judge(tally, alloc);
+        verdict = alloc_judge(tally, alloc);
         if (tally->has_services) /* Limits the validity while healthy_ns matters. */
             (void)alloc_has_new_task(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
@@ -2450,6 +2463,12 @@ bool health_has_fault(const struct nm_job_health *health)
 {
     return health && (nm_streq(health->state, state_names[DOWN]) ||
                       nm_streq(health->state, state_names[DEGRADED]));
+}
+
+bool health_is_overdue(const struct nm_job_health *health)
+{
+    return health && nm_streq(health->state, state_names[DOWN]) &&
+           strstr(nm_s(health->reason), HEALTH_OVERDUE_TEXT);
 }
 
 /* Returns true if a progressing run waits for a node, its start order or its queue, or is

@@ -11,6 +11,8 @@
 
 /* Ends the reason if a group works only on absent nodes. */
 #define HEALTH_UNCONFIRMED_SUFFIX " is known to work"
+/* Is part of the reason if an allocation or a route needs an overdue node. */
+#define HEALTH_OVERDUE_TEXT ", and heartbeats are overdue"
 
 struct health_tally;
 
@@ -60,6 +62,10 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
 bool health_is_healthy(const struct nm_job_health *health);
 /* Returns true if the state is degraded or down. `health` can be NULL. */
 bool health_has_fault(const struct nm_job_health *health);
+/* Returns true if overdue nodes have taken the job down. Absent nodes then count as
+ * overdue for this job, because each election restarts their time. `health` can be NULL.
+ */
+bool health_is_overdue(const struct nm_job_health *health);
 /* Returns true if the node has reported since the registration that its task does not
  * run. The removal is lost if the agent or the servers are down when the task ends. */
 bool health_instance_outlives_task(const struct nm_service_registration *service,

@@ -249,6 +249,25 @@ def test_new_leader_keeps_the_fault_of_an_absent_node():
     health_wait(server, 'web', 'healthy')
 
 
+def test_job_is_down_if_its_node_fails_together_with_the_leader():
+    """The node keeps its allocation during the failover_heartbeat_ttl."""
+    cluster = Cluster(clients=1, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "10s"\n}').start()
+    node, = cluster.clients
+    observer = cluster.list_followers()[0]
+    observer.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=node.name, service='', script='exec sleep 900'))
+    health_wait(observer, 'web', 'healthy')
+    alloc = observer.wait_for_alloc('web')['ID']
+    leader = cluster.wait_for_leader()
+    observer = next(server for server in cluster.servers if server is not leader)
+    leader.kill()
+    node.kill()
+    health_wait(observer, 'web', 'down', f'Node "{node.name}" is not connected, and heartbeats are overdue', timeout=60)
+    check_equal([listed['Status'] for listed in observer.get('/v1/nodes')], ['ready'])
+    node.start()
+    health_wait(observer, 'web', 'healthy')
+    check_equal([(listed['ID'], listed['ClientStatus']) for listed in observer.allocs('web')], [(alloc, 'running')])
+
+
 def test_dns_omits_an_absent_node():
     cluster = Cluster(clients=2, server_config='server {\n heartbeat_grace = "1h"\n}').start()
     follower = cluster.list_followers()[0]
