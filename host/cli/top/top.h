@@ -78,6 +78,7 @@ struct top {
         events;
     struct nm_buf line; /* incomplete line of the event stream */
     char error[512];
+    bool has_lists;   /* the last reading of the nodes and allocations has succeeded */
     bool lacks_nodes; /* the token cannot read nodes */
     /* the current view */
     enum top_view view;

@@ -211,6 +211,7 @@ static void top_on_allocs(struct cli *cli, int result, const json_t *answer, voi
     size_t i;
 
     if (result < 0) {
+        top->has_lists = false;
         top_set_error(top, cli);
         return;
     }
@@ -223,6 +224,7 @@ static void top_on_allocs(struct cli *cli, int result, const json_t *answer, voi
         return;
     }
     top->loading = false;
+    top->has_lists = true;
     *top->error = '\0';
     rows_remove_missing(top, TOP_ALLOCS, top->lists);
     events_open(top);
@@ -237,6 +239,7 @@ static void top_on_nodes(struct cli *cli, int result, const json_t *answer, void
     /* a token without access to nodes can have access to jobs */
     top->lacks_nodes = result < 0 && cli->status == 403;
     if (result < 0 && (!top->lacks_nodes || top->view == TOP_NODES)) {
+        top->has_lists = false;
         top_set_error(top, cli);
         return;
     }

@@ -292,6 +292,10 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
         nm_buf_printf(&line, ", %zu pending", waiting);
     if (unknown)
         nm_buf_printf(&line, ", %zu unknown", unknown);
+    if (!top->has_lists) {
+        nm_buf_clear(&line);
+        nm_buf_puts(&line, "nodes, jobs and allocations: unknown");
+    }
     if (top->has_more_ailing)
         nm_buf_puts(&line, "; health incomplete");
     health_count_draw(top, "down", &line);
@@ -306,8 +310,9 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
     tty_append_text(out, nm_buf_cstr(&line), NM_MAX(1, cols - 10));
     nm_buf_printf(out, "\033[0m %s\n", clock);
     nm_buf_done(&line);
-    if (top->lacks_nodes) {
-        nm_buf_puts(out, "reserved: unknown without node:read\n");
+    if (top->lacks_nodes || !top->has_lists) {
+        nm_buf_printf(out, "reserved: unknown%s\n",
+                      top->lacks_nodes ? " without node:read" : "");
         return;
     }
     pos = (size_t)NM_MAX(4, NM_MIN(40, (cols - 36) / 2));

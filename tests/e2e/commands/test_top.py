@@ -237,6 +237,14 @@ def test_unreadable_lists_are_not_empty():
     t.expect_end(0, 'q')
 
 
+def test_counts_are_unknown_without_an_agent():
+    t = Terminal([PROGRAM, 'top'], {'NOMAD_ADDR': 'http://127.0.0.1:1'})
+    for row in '^The list cannot be read', '^nodes, jobs and allocations: unknown', '^reserved: unknown':
+        t.wait_for_row(row)
+    t.send_keys('q')
+    t.expect_end(0, 'q')
+
+
 def test_ways_out():
     """The program restores the terminal when a signal ends or stops it."""
     agent = Agent(jobs=False).start(node=False)
