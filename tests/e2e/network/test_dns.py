@@ -178,6 +178,35 @@ def test_outage_is_an_event_of_the_node():
     check_contains(agent.cli('node', 'status', node), 'Plugin "dns" has stopped: ')
 
 
+def test_outage_affects_only_the_health_of_jobs_that_ask_this_agent():
+    """Another agent still returns the name. The job "caller" has a check that needs the failing responder."""
+    server = Agent().start()
+    server.put('/v1/acl/policy/dns', {'Name': 'dns', 'Rules': 'namespace "*" {\n  capabilities = ["read-job"]\n}'})
+    own, other = (server.put('/v1/acl/token', {'Type': 'client', 'Policies': ['dns']}) for _ in range(2))
+    server.stop()
+    names = dns_enable(server, own['SecretID'])
+    server.start()
+    job = JOB.replace('count = 2', 'update {\n min_healthy_time = "0s"\n }')
+    script = ('busybox httpd -h local -p $NOMAD_PORT_http -f & while sleep 0.5; do '
+              f'dig @127.0.0.1 -p {names.port} +short api.service.nomad | grep -q ^127 && touch local/ok || rm -f local/ok; done')
+    caller = job.replace('"api"', '"caller"').replace('/bin/sleep', '/bin/sh').replace('"600"', f'"-c", "{script}"')
+    check = 'check {\n type = "http"\n path = "/ok"\n interval = "1s"\n timeout = "30s"\n }'
+    for text in job, caller.replace('tags     = ["v1.2"]', check):
+        server.cli('job', 'run', '-detach', '-', stdin=text)
+
+    def get_states():
+        return {health['JobID']: health['State'] for health in server.get('/v1/jobs/health')}
+
+    server.until(lambda: get_states() == {'api': 'healthy', 'caller': 'healthy'}, 'both jobs')
+    client = Agent(name='client', join=server)
+    other_names = dns_enable(client, other['SecretID'])
+    client.start()
+    server.cli('acl', 'token', 'delete', own['AccessorID'])
+    server.until(lambda: names.send_query('api.service.nomad')[0] == 'REFUSED', 'the outage')
+    server.until(lambda: get_states() == {'api': 'healthy', 'caller': 'down'}, 'the fault of the caller')
+    server.until(lambda: other_names.send_query('api.service.nomad')[1] == [['A', '127.0.0.1']], 'the answer of the other agent')
+
+
 def test_refused_token_is_an_event_of_the_node():
     agent = Agent(config='acl {\n  token_min_expiration_ttl = "1ms"\n}\naudit {\n  enabled = true\n}\n').start()
     node = agent.get('/v1/nodes')[0]['ID']
