@@ -9,6 +9,8 @@
 #include "client/task/task_run_state.h"
 
 #define OWNER_CHECK_INTERVAL_NS (250 * NM_MILLISECOND)
+/* The time that a driver can need to report the exit of an owner. */
+#define OWNER_EXIT_WAIT_NS (10 * NM_SECOND)
 
 static const char *const join_options[] = { "network_mode", "pid_mode", "ipc_mode" };
 
@@ -43,7 +45,7 @@ static bool task_is_guest_of(struct task_runner *task, const struct task_runner 
     return false;
 }
 
-const struct task_runner *task_find_absent_owner(struct task_runner *task)
+static const struct task_runner *task_find_absent_owner(struct task_runner *task)
 {
     /* Such a task is killed soon. A failed start would make the allocation fail. */
     bool awaits_kill = task->alloc->ending && task->run->tracker.on_success;
@@ -61,6 +63,37 @@ const struct task_runner *task_find_absent_owner(struct task_runner *task)
     return NULL;
 }
 
+/* Returns when the task or one of its running owners last started, or 0 if no owner runs.
+ */
+static int64_t task_get_latest_start(struct task_runner *task)
+{
+    int64_t latest_ns = 0;
+
+    for (size_t i = 0; i < NM_COUNT(join_options); i++) {
+        const struct task_runner *owner = task_find_owner(task, join_options[i]);
+
+        if (owner && owner->st == TASK_RUNNING)
+            latest_ns = NM_MAX(latest_ns, NM_MAX(owner->started_ns, task->started_ns));
+    }
+    return latest_ns;
+}
+
+bool task_excuse_failed_start(struct task_runner *task, int64_t *ret_delay_ns)
+{
+    int64_t latest_ns = task_get_latest_start(task);
+    bool is_repeated = latest_ns == task->run->failed_epoch_ns;
+
+    task->run->failed_epoch_ns = task->run->attempt_epoch_ns;
+    if (task_find_absent_owner(task))
+        return true;
+    /* An owner that seems to run can have ended. The error counts only if the same run of
+     * the owner has seen it twice. */
+    if (!latest_ns || is_repeated)
+        return false;
+    *ret_delay_ns = OWNER_EXIT_WAIT_NS;
+    return true;
+}
+
 bool task_wait_for_owner(struct task_runner *task)
 {
     const struct task_runner *owner = task_find_absent_owner(task);
@@ -68,8 +101,10 @@ bool task_wait_for_owner(struct task_runner *task)
     _cleanup_free_ char *text = NULL;
     bool is_delayed;
 
-    if (!owner)
+    if (!owner) {
+        task->run->attempt_epoch_ns = task_get_latest_start(task);
         return false;
+    }
     /* A request for a restart is answered when the task is in a delay. */
     is_delayed = owner->st == TASK_PAUSED ||
                  (owner->st == TASK_BACKOFF && owner->wait_until_ns > now_ns);

@@ -673,14 +673,14 @@ void task_action_restart(struct task_runner *task)
 
 /* ---- after the end ----------------------------------------------------------------- */
 
-static enum restart_end task_end_kind(struct task_runner *task)
+static enum restart_end task_end_kind(struct task_runner *task, int64_t *ret_wait_ns)
 {
     if (task->killing)
         return RESTART_KILLED;
     if (task->restarting)
         return task->run->restart_counts ? RESTART_CHECK : RESTART_REQUEST;
-    /* The driver could not join a container that has ended during the start. */
-    if (task->run->start_failed && task->run->ended && task_find_absent_owner(task))
+    if (task->run->start_failed && task->run->ended &&
+        task_excuse_failed_start(task, ret_wait_ns))
         return RESTART_REQUEST;
     if (task->run->start_failed)
         return task->start_retry ? RESTART_START_RETRY : RESTART_START_ERROR;
@@ -762,7 +762,7 @@ void task_action_decide_restart(struct task_runner *task)
     struct client *client = task_client(task);
     bool success = task_result_is_success(task);
     char reason[128];
-    int64_t delay;
+    int64_t delay, wait_ns = 0;
 
     if (task->run->lost) {
         task_wait_for_servers(task);
@@ -773,10 +773,10 @@ void task_action_decide_restart(struct task_runner *task)
     if (alloc_awaits_only_poststop(
             task->alloc)) /* the replacement must not wait for ever */
         task->run->tracker.mode_delay = false;
-    switch (restart_decide(&task->run->tracker, task_end_kind(task), success,
+    switch (restart_decide(&task->run->tracker, task_end_kind(task, &wait_ns), success,
                            env_now(client->env), &client->rng, &delay, reason)) {
     case RESTART_AGAIN:
-        task_schedule_restart(task, delay, reason);
+        task_schedule_restart(task, NM_MAX(delay, wait_ns), reason);
         break;
     case RESTART_NEVER:
         task_fail_permanently(task, reason);

@@ -58,9 +58,9 @@ void task_stop_for_restart(struct task_runner *task);
 bool task_pause_before_start(struct task_runner *task);
 bool task_pause_after_end(struct task_runner *task);
 
-/* Returns a task whose container `task` joins and must wait for, or NULL.
- * (task_guests.c) */
-const struct task_runner *task_find_absent_owner(struct task_runner *task);
+/* Returns true if the end of a container that the task joins can explain its failed
+ * start. Sets *ret_delay_ns if the next start must wait. (task_guests.c) */
+bool task_excuse_failed_start(struct task_runner *task, int64_t *ret_delay_ns);
 /* Returns true, and polls in BACKOFF, if the task must not start yet because the
  * container that it joins does not run. */
 bool task_wait_for_owner(struct task_runner *task);

@@ -44,6 +44,9 @@ struct task_run_state {
     bool restart_counts;     /* the restart uses up an attempt */
     bool pausing;            /* the task is being stopped for a pause */
     bool wait_is_reported;   /* an event names the owner for which the task waits */
+    /* The result of task_get_latest_start() at the beginning of this attempt, and at the
+     * beginning of the last attempt that failed (task_guests.c). */
+    int64_t attempt_epoch_ns, failed_epoch_ns;
     enum task_override override;
 };
 

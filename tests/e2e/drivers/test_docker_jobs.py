@@ -4,6 +4,7 @@ import http.server
 import os
 import pathlib
 import re
+import signal
 import socket
 import subprocess
 import threading
@@ -221,7 +222,7 @@ ONE = '''job "one" {
 def test_task_follows_the_network_that_it_joins(agent, engine):
     def task_new(name, mode):
         script = 'trap exit INT TERM; sleep 600 & wait'
-        config = {'image': 'web:1', 'command': 'sh', 'args': ['-c', script],
+        config = {'image': 'web:1', 'command': 'sh', 'args': ['-c', script, name],
                   'network_mode': mode}
         return {'Name': name, 'Driver': 'docker', 'Config': config,
                 'Resources': {'CPU': 50, 'MemoryMB': 32}}
@@ -232,7 +233,7 @@ def test_task_follows_the_network_that_it_joins(agent, engine):
 
     guest = task_new('guest', 'container:owner-${NOMAD_ALLOC_ID}')
     guest['Lifecycle'] = {'Hook': 'poststart', 'Sidecar': True}
-    group = {'Name': 'g', 'Tasks': [task_new('owner', 'none'), guest]}
+    group = {'Name': 'g', 'Tasks': [task_new('owner', 'none'), guest], 'RestartPolicy': {'Delay': 10**9}}
     agent.put('/v1/jobs', {'Job': {'ID': 'pair', 'TaskGroups': [group]}})
     alloc = agent.wait_for_alloc('pair', 'running')['ID']
     agent.until(lambda: both_run(0), 'both tasks')
@@ -243,6 +244,18 @@ def test_task_follows_the_network_that_it_joins(agent, engine):
                                   'busybox', 'readlink', '/proc/self/ns/net')
                         for name in ('owner', 'guest'))
         assert 'net:' in owner and owner == guest, (owner, guest)
+
+    # The frozen parent reports the exit of the owner only after the guest's start error.
+    pid = int(subprocess.check_output(['pgrep', '-of', '^sh -c .* owner$']))
+    parent = int(subprocess.check_output(['ps', '-o', 'ppid=', str(pid)]))
+    os.kill(parent, signal.SIGSTOP)
+    os.kill(pid, signal.SIGKILL)
+    agent.until(lambda: not os.path.exists(f'/proc/{pid}/ns/net'), 'the end of the owner')
+    agent.cli('alloc', 'restart', '-task', 'guest', alloc)
+    agent.until(lambda: 'Driver Failure' in str(agent.allocs('pair')), 'the start error')
+    os.kill(parent, signal.SIGCONT)
+    agent.until(lambda: len({agent.cli('alloc', 'exec', '-task', name, alloc, 'busybox', 'readlink', '/proc/self/ns/net')
+                             for name in ('owner', 'guest')}) == 1, 'the shared network')
 
 
 def test_image_settings(agent, engine):

@@ -1179,6 +1179,22 @@ static void guest_survives_a_start_without_its_owner(void **state)
     assert_false(side->failed);
     assert_int_equal(task_runner_override(owner, TASK_BY_SCHEDULE, NM_UNREAD), 0);
     UNTIL(world, side->st == TASK_RUNNING);
+}
+
+static void guest_survives_a_start_error_before_the_exit_of_its_owner(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_start_guests(world, WEB_GUEST, "{}", "");
+    struct task_runner *owner = alloc_runner_task(alloc, "web"),
+                       *side = alloc_runner_task(alloc, "side");
+
+    guest_fail_start(world, side, NULL);
+    assert_false(side->failed);
+    assert_int_equal(task_runner_restart(owner, "why", false, NM_UNREAD), 0);
+    UNTIL(world, owner->restarts == 1 && owner->st == TASK_RUNNING);
+    guest_fail_start(world, side, NULL);
+    assert_false(side->failed);
+    /* The owner has outlived the previous error, so the cause is another one. */
     guest_fail_start(world, side, NULL);
     assert_true(side->failed);
 }
@@ -1356,6 +1372,7 @@ int main(void)
         WORLD_TEST(only_guests_follow_their_owner),
         WORLD_TEST(chain_of_guests_restarts_once),
         WORLD_TEST(guest_survives_a_start_without_its_owner),
+        WORLD_TEST(guest_survives_a_start_error_before_the_exit_of_its_owner),
         WORLD_TEST(waiting_guest_does_not_start_during_a_stop),
         WORLD_TEST(unknown_alloc_is_reported_again),
         WORLD_TEST(old_allocations_are_collected),
