@@ -156,6 +156,22 @@ static void alloc_order_kill_tasks(struct alloc_runner *alloc,
     }
 }
 
+/* Ends the paused poststop tasks of a stopped or failed allocation. A pause can last for
+ * days, and the replacement waits for these tasks. */
+static void alloc_order_kill_paused_tasks(struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct nm_task_event *event;
+
+        if (alloc->tasks[i]->st != TASK_PAUSED || !alloc_awaits_only_poststop(alloc))
+            continue;
+        event = task_event_new("Killing");
+        event->kill_reason =
+            "Skipped, because the task is paused and its allocation ends";
+        task_runner_kill(alloc->tasks[i], event);
+    }
+}
+
 static void alloc_order_add_events(struct alloc_runner *alloc, const char *type,
                                    const char *sibling)
 {
@@ -268,6 +284,7 @@ void alloc_order_apply(struct alloc_runner *alloc)
         if (alloc->tasks[i]->st == TASK_WAITING &&
             task_may_start(alloc->tasks[i], &summary, alloc->ending))
             task_runner_event(alloc->tasks[i], TASK_EV_GO);
+    alloc_order_kill_paused_tasks(alloc);
     /* Poststop tasks do not run if no other task has run, after max_run_duration, or
      * after an eviction. */
     if (alloc->ending && !summary.others_alive &&
