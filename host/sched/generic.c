@@ -709,6 +709,8 @@ static void queued_add_placements(struct sched_context *context,
 {
     for (size_t i = 0; i < n; i++) {
         assert(v[i].tg); /* only groups of the job have placements */
+        if (v[i].needs_unplaced)
+            continue;
         queued_set(context, v[i].tg->name,
                    queued_get(context, v[i].tg->name) + 1 + v[i].more);
         ctx_count_work(context, WORK_VISIT);
@@ -755,6 +757,25 @@ static bool reconciler_awaits_attempt(const struct reconciler *reconciler)
     return false;
 }
 
+/* Adds the updates that get the slots of instances without a node. */
+static void plan_add_unblocked_updates(struct sched_context *context,
+                                       const struct reconciler *reconciler)
+{
+    /* An update frees resources, so it can find a node although its version has not. */
+    context->failed_versions = (nm_dict){ 0 };
+    for (size_t i = 0; i < reconciler->n_destroy && !ctx_is_canceled(context); i++) {
+        const struct reconcile_placement *update = &reconciler->destroy[i];
+        struct reconcile_group *group = update->slot_owner;
+
+        if (!update->needs_unplaced || update->needs_unplaced > group->unplaced)
+            continue;
+        group->desired->ignore--;
+        group->desired->destructive_update++;
+        queued_set(context, group->name, queued_get(context, group->name) + 1);
+        placement_try(context, update);
+    }
+}
+
 static void plan_build(struct sched_context *context, struct reconciler *reconciler)
 {
     bool attempts_wait;
@@ -793,19 +814,23 @@ static void plan_build(struct sched_context *context, struct reconciler *reconci
     for (size_t i = 0; i < reconciler->n_destroy && !ctx_is_canceled(context); i++) {
         const struct reconcile_placement *update = &reconciler->destroy[i];
 
+        if (update->needs_unplaced)
+            continue;
         /* The record of a later attempt would undo the stop of a failed allocation. */
         if (placement_try(context, update) && sched_alloc_terminal(update->stop))
             reconciler_remove_attempt(reconciler, update->stop);
     }
     plan_add_with_own_job(context, &reconciler->attributes);
     for (size_t i = 0; i < reconciler->n_place && !ctx_is_canceled(context); i++) {
-        if (attempts_wait && reconciler->place[i].reschedule &&
-            !reconciler->place[i].forced)
-            placement_postpone(context, &reconciler->place[i]);
-        else
-            placement_try(context, &reconciler->place[i]);
-        placement_defer_rest(context, &reconciler->place[i]);
+        const struct reconcile_placement *placement = &reconciler->place[i];
+
+        if (attempts_wait && placement->reschedule && !placement->forced)
+            placement_postpone(context, placement);
+        else if (!placement_try(context, placement) && placement->slot_owner)
+            placement->slot_owner->unplaced += 1 + placement->more;
+        placement_defer_rest(context, placement);
     }
+    plan_add_unblocked_updates(context, reconciler);
 }
 
 int generic_process(struct sched_context *context, struct nm_error *reterr)

@@ -2,8 +2,9 @@
 /* Compares the decision of the reference with the plan of the scheduler.
  *
  * A plan does not say in which order its allocations were placed, and the rules only
- * demand that destructive updates are first. So this file searches for an order in which
- * each allocation gets a node with the best score, and each missing one finds no node. */
+ * demand that destructive updates are first, or last if they have no slot. So this file
+ * searches for an order in which each allocation gets a node with the best score, and
+ * each missing one finds no node. */
 #include "reference.h"
 
 #include <math.h>
@@ -283,6 +284,13 @@ static bool group_has_volume_per_alloc(const struct nm_task_group *group)
     return false;
 }
 
+static int step_get_phase(const struct step *step)
+{
+    if (step->p.needs_unplaced)
+        return 2;
+    return step->p.is_update ? 0 : 1;
+}
+
 /* Returns the steps that are done after step `next`, or 0 if it cannot follow `done`.
  * After a placement without a node, the scheduler tries no other one of its group and
  * version, unless each has its own volume. */
@@ -296,8 +304,10 @@ static uint32_t search_advance(const struct search *search, uint32_t done, uint3
 
         if (search_is_done(after, i))
             continue;
-        if (other->p.is_update && !step->p.is_update)
+        if (step_get_phase(other) < step_get_phase(step))
             return 0;
+        if (other->p.needs_unplaced && !step->p.needs_unplaced)
+            continue;
         if (step->alloc || group_has_volume_per_alloc(step->p.group) ||
             other->p.job->version != step->p.job->version ||
             !nm_streq(other->p.group->name, step->p.group->name))
@@ -434,6 +444,25 @@ static const char *steps_match(const struct cluster *cluster,
     return NULL;
 }
 
+/* Removes the updates that get no slot, unless the plan has them nevertheless. */
+static const char *steps_remove_slotless(struct step *steps, uint32_t *count)
+{
+    for (uint32_t i = *count; i-- > 0;) {
+        int64_t unplaced = 0;
+
+        for (uint32_t k = 0; k < *count; k++)
+            unplaced += steps[k].p.is_missing && !steps[k].alloc &&
+                        nm_streq(steps[k].p.group->name, steps[i].p.group->name);
+        if (!steps[i].p.needs_unplaced ||
+            APPLIES(SLOT_LENT, unplaced >= steps[i].p.needs_unplaced))
+            continue;
+        if (steps[i].alloc)
+            return difference_format("%s exceeds max_parallel", steps[i].alloc->name);
+        steps[i] = steps[--*count];
+    }
+    return NULL;
+}
+
 /* ---- existing allocations ---------------------------------------------------------- */
 
 static int64_t followup_time_ns(const struct nm_alloc *update, const nm_list *evals)
@@ -520,6 +549,8 @@ const char *decision_compare(const struct cluster *cluster,
     const char *fault = steps_match(cluster, decision, steps);
     struct allocs base;
 
+    if (!fault)
+        fault = steps_remove_slotless(steps, &n);
     if (fault)
         return fault;
     FOR_EACH (nm_alloc, alloc, cluster->own) {

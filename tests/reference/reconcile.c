@@ -567,6 +567,18 @@ int64_t group_update_limit(const struct nm_task_group *group,
     return limit;
 }
 
+/* Added instances can lend their slots to any update of a live allocation. Other missing
+ * instances do so only if the allocation has not started. */
+static bool pass_can_lend_slots(const struct pass *pass, const struct nm_alloc *alloc,
+                                int64_t needed)
+{
+    int64_t old_count = job_find_group(alloc->job, alloc->task_group)->count;
+
+    return alloc_is_live(alloc) && needed <= pass->n_missing &&
+           (nm_streq(alloc->client_status, "pending") ||
+            needed <= pass->group->count - old_count);
+}
+
 static void pass_replace_outdated(struct pass *pass)
 {
     struct allocs left;
@@ -574,17 +586,23 @@ static void pass_replace_outdated(struct pass *pass)
 
     if (!pass->outdated.n || pass->is_canarying)
         return;
+    limit = group_update_limit(pass->group, pass->deployment, &pass->staying);
     /* New allocations of this evaluation are not healthy yet either. */
-    limit = group_update_limit(pass->group, pass->deployment, &pass->staying) -
-            pass->n_missing;
+    limit = (limit > 0 ? limit : 0) - pass->n_missing;
     APPLIES(MAX_PARALLEL, limit > 0 && limit < pass->outdated.n);
     allocs_copy(&left, &pass->outdated);
-    for (; limit > 0 && left.n; limit--) {
+    while (left.n) {
         const struct nm_alloc *alloc = allocs_first(&left);
+        int64_t needed = limit > 0 ? 0 : 1 - limit;
 
-        EXERCISE(DESTRUCTIVE);
-        pass_place(pass, (struct placement){ .previous = alloc, .is_update = true });
         allocs_remove(&left, alloc);
+        if (needed && !pass_can_lend_slots(pass, alloc, needed))
+            continue;
+        EXERCISE(DESTRUCTIVE);
+        pass_place(pass, (struct placement){ .previous = alloc,
+                                             .is_update = true,
+                                             .needs_unplaced = needed });
+        limit--;
     }
 }
 
@@ -680,6 +698,7 @@ static bool group_reconcile(const struct cluster *cluster,
                             struct decision *decision)
 {
     struct pass pass = { .cluster = cluster, .decision = decision, .group = group };
+    uint32_t first_missing;
 
     pass.deployment = deployment;
     pass.state = deployment ? nm_dict_get(&deployment->task_groups, group->name) : NULL;
@@ -705,7 +724,10 @@ static bool group_reconcile(const struct cluster *cluster,
         if (!pass.is_halted)
             pass_place_canaries(&pass);
     }
+    first_missing = decision->n_placements;
     pass_place_missing(&pass);
+    for (uint32_t i = first_missing; i < decision->n_placements; i++)
+        decision->placements[i].is_missing = true;
     pass_replace_outdated(&pass);
     FOR_EACH (nm_alloc, alloc, pass.migrating) {
         EXERCISE(MIGRATE);

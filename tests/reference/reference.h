@@ -165,7 +165,10 @@ struct placement {
     const struct nm_alloc *previous; /* or NULL */
     const struct nm_node *node;      /* system jobs: the only possible node */
     bool is_canary, is_reschedule;
-    bool is_update; /* `previous` stops only if the placement finds a node */
+    bool is_update;  /* `previous` stops only if the placement finds a node */
+    bool is_missing; /* it counts for max_parallel, but is no update */
+    /* An update without a slot needs this many missing instances without a node. */
+    int64_t needs_unplaced;
 };
 
 /* All that an evaluation must do. */

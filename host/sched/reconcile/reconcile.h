@@ -62,6 +62,11 @@ struct reconcile_placement {
     const char *why; /* DesiredDescription of the new allocation; NULL: none */
     /* number of further allocations like this one, which are counted but not listed */
     int64_t more;
+    /* The group whose max_parallel this placement counts for, or NULL. */
+    struct reconcile_group *slot_owner;
+    /* If positive, this update has no slot. It takes place only if at least this many
+     * missing instances of its group find no node. */
+    int64_t needs_unplaced;
 };
 
 /* The maximum number of new allocations that one evaluation lists individually. A job can
@@ -120,6 +125,8 @@ struct reconcile_group {
     struct nm_desired_updates *desired;
     struct nm_deployment_state *ds;
     bool existing; /* the deployment already had the group */
+    /* The missing instances that this evaluation places, and those without a node. */
+    int64_t missing, unplaced;
     /* Set while other regions are unreachable. `own_count` is the group's count without
      * failover. `failover` is the description for the allocations beyond that count, or
      * NULL if there are none. */

@@ -672,7 +672,7 @@ static bool alloc_ended_unproven(const struct nm_alloc *alloc,
 }
 
 /* Adds the placements that the deployment allows now. Returns how many updates are still
- * possible. */
+ * possible; the result is negative if the placements exceed the slots. */
 static int64_t group_add_placements(struct reconcile_group *group,
                                     const struct placement_list *list, bool ready,
                                     int64_t slots)
@@ -683,11 +683,13 @@ static int64_t group_add_placements(struct reconcile_group *group,
     assert(!ready || (!reconciler->paused && !reconciler->failed));
     if (ready) {
         for (i = 0; i < list->n; i++) {
+            list->v[i].slot_owner = group;
             group_add_placement(group, &list->v[i]);
             if (list->v[i].reschedule && !list->v[i].prev_stopped)
                 alloc_stop_failed(group, list->v[i].prev);
         }
-        return slots - NM_MIN((int64_t)list->n + list->more, slots);
+        group->missing = (int64_t)list->n + list->more;
+        return slots - group->missing;
     }
     /* The deployment allows no new work now, but interrupted and failed allocations are
      * replaced. */
@@ -711,6 +713,23 @@ static int64_t group_add_placements(struct reconcile_group *group,
     return slots;
 }
 
+/* Returns how many missing instances leave their slots to the update of `alloc` if they
+ * find no node. These instances can need the resources that only this update frees. An
+ * instance within the old count is an outage, so it still protects started work. */
+static int64_t group_count_lenders(const struct reconcile_group *group,
+                                   const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *old;
+
+    if (!group->missing || sched_alloc_terminal(alloc))
+        return 0;
+    if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING) &&
+        !jobspec_alloc_has_started(alloc))
+        return group->missing;
+    old = sched_alloc_group(alloc);
+    return old ? NM_MIN(NM_MAX(group->tg->count - old->count, 0), group->missing) : 0;
+}
+
 /* Replaces the outdated allocations for which reconciler_inherits_outage() returns
  * `is_down`. Returns how many updates are still possible. */
 static int64_t group_add_destructive_updates(struct reconcile_group *group, int64_t slots,
@@ -725,16 +744,19 @@ static int64_t group_add_destructive_updates(struct reconcile_group *group, int6
         if (!(alloc->marks & RA_DESTRUCTIVE) || (alloc->marks & RA_STOP) ||
             reconciler_inherits_outage(reconciler, alloc->alloc) != is_down)
             continue;
-        if (slots <= 0) {
+        if (slots > 0)
+            group->desired->destructive_update++;
+        else
             group->desired->ignore++;
+        if (slots <= 0 && slots + group_count_lenders(group, alloc->alloc) <= 0)
             continue;
-        }
         slots--;
-        group->desired->destructive_update++;
         placement = (struct reconcile_placement){ .name = alloc->alloc->name,
                                                   .tg = group->tg,
                                                   .prev = alloc->alloc,
-                                                  .stop = alloc->alloc };
+                                                  .stop = alloc->alloc,
+                                                  .slot_owner = group,
+                                                  .needs_unplaced = NM_MAX(-slots, 0) };
         placement.why = group_explain_alloc(group, placement.name);
         *placements_add(reconciler, &reconciler->destroy, &reconciler->n_destroy,
                         &reconciler->cap_destroy) = placement;

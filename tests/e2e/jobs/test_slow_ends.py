@@ -111,3 +111,41 @@ def test_failed_download_is_a_fault_until_it_succeeds():
     (site / 'file').write_text('x')
     agent.until(lambda: 'Killing' in agent.cli('alloc', 'status', first['ID']), 'the stop of the old allocation')
     agent.until(lambda: agent.get('/v1/jobs/health')[0]['State'] == 'progressing', 'the end of the fault')
+
+
+@pytest.mark.parametrize('end', ['update', 'failure'])
+def test_paused_poststop_task_does_not_hold_the_successor(end):
+    def task_new(name, script):
+        return {'Name': name, 'Driver': 'raw_exec', 'Config': {'command': '/bin/sh', 'args': ['-c', script]}}
+
+    agent = Agent().start()
+    main = task_new('t', 'echo up; until [ -e local/end ]; do sleep 0.1; done; exit 1')
+    last = task_new('last', 'true') | {'Lifecycle': {'Hook': 'poststop'}}
+    group = {'Name': 'g', 'Tasks': [main, last], 'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'},
+             'Update': {'MinHealthyTime': 0}}
+    job = {'Job': {'ID': 'web', 'TaskGroups': [group]}}
+    agent.put('/v1/jobs', job)
+    first = agent.wait_for_alloc('web')
+    agent.wait_for_log(first['ID'], 'up', '-task=t')
+    agent.cli('alloc', 'pause', '-state=pause', first['ID'], 'last')
+    if end == 'failure':
+        alloc_end(agent, first)
+        agent.wait_for_alloc('web', 'failed')
+    else:
+        main['Env'] = {'V': '2'}
+        agent.put('/v1/jobs', job)
+        successor = agent.until(lambda: agent.get(f'/v1/allocation/{first["ID"]}')['NextAllocation'], 'a successor')
+        agent.wait_for_log(successor, 'up', '-task=t')
+    agent.until(lambda: 'is paused' in agent.cli('alloc', 'status', first['ID']), 'the reason')
+
+
+def test_update_makes_room_for_its_added_instance():
+    agent = Agent(config=CLIENT).start()
+    for count, memory in (1, 700), (2, 400):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Resources': {'MemoryMB': memory},
+                'Config': {'command': '/bin/sh', 'args': ['-c', f'echo has {memory}; exec sleep 900']}}
+        group = {'Name': 'g', 'Count': count, 'Tasks': [task], 'Update': {'MinHealthyTime': 0}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
+        agent.until(lambda: sum(alloc['ClientStatus'] == 'running' for alloc in agent.allocs('web')) == count, 'all instances')
+    for alloc in agent.allocs('web'):
+        agent.wait_for_log(alloc['ID'], 'has 400' if alloc['JobVersion'] else 'has 700')

@@ -239,8 +239,9 @@ static void trial_send(struct trial *trial, enum rpc_method_id method,
         TRACE("  refused: %s\n", trial->world->e.what);
 }
 
-static void job_update(struct trial *trial, bool is_good, int half)
+static void job_update(struct trial *trial, bool is_good, int pair)
 {
+    static const char *const pairs[] = { "[01]", "[23]", "[02]", "[03]", "[12]", "[13]" };
     const char *delay =
         trial->seed % 5 ? "" : "\"Disconnect\":{\"StopOnClientAfter\":5000000000},";
     _cleanup_free_ char *update =
@@ -253,10 +254,9 @@ static void job_update(struct trial *trial, bool is_good, int half)
         "\"LTarget\":\"${node.class}\",\"Operand\":\"regexp\",\"RTarget\":\"%s\"}],"
         "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\",\"Resources\":{\"CPU\":%d}}]}]}",
         trial->is_batch ? "batch" : "service", is_good ? "good" : "bad", trial->updates++,
-        trial->count, trial->is_batch ? "" : update, delay, half ? "[23]" : "[01]",
-        trial->cpu);
+        trial->count, trial->is_batch ? "" : update, delay, pairs[pair], trial->cpu);
 
-    TRACE("update: good %d, half %d, count %d\n", is_good, half, trial->count);
+    TRACE("update: good %d, nodes %s, count %d\n", is_good, pairs[pair], trial->count);
     job_submit(trial->world, job_from_json(trial->world, text));
 }
 
@@ -473,9 +473,9 @@ static void trial_run(uint64_t seed, void *arg)
         trial_advance(&trial, trial_pick(&trial, 4), NM_SECOND);
     }
     trial_end_faults(&trial);
-    if (trial.cpu > 2000)
-        trial.parallel = trial.count; /* else an instance without a node takes the slot */
-    job_update(&trial, true, trial_pick(&trial, 2));
+    if (trial_pick(&trial, 2))
+        trial.count = 2; /* The added instance can need the node of older work. */
+    job_update(&trial, true, trial_pick(&trial, 6));
     trial_excuse(&trial);
     world_advance(world, NM_SECOND);
     trial_advance(&trial, 40, 2 * NM_SECOND);
