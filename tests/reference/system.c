@@ -120,22 +120,33 @@ static const struct nm_job *placement_halted_job(const struct cluster *cluster,
 {
     const struct nm_job *released = group_released_job(cluster, placement->group->name);
     const struct nm_alloc *last = placement->previous;
-    const struct nm_job *oldest = cluster->job;
+    const struct nm_job *own = NULL, *oldest = NULL;
+    bool has_crashed = false;
 
     if (last && !alloc_precedes_job_stop(cluster, last)) {
         if (alloc_was_interrupted(last) || nm_streq(last->client_status, "lost"))
-            oldest = last->job;
-        else if (nm_streq(last->desired_status, "run") &&
-                 (!released || released->version < last->job->version))
-            return last->job;
+            own = last->job;
+        else
+            has_crashed = nm_streq(last->desired_status, "run");
     }
-    if (deployment_has_stopped(cluster, deployment, last))
-        oldest = last->job;
+    if (has_crashed || deployment_has_stopped(cluster, deployment, last))
+        own = last->job;
     FOR_EACH (nm_alloc, alloc, cluster->own)
         if (alloc_is_live(alloc) && nm_streq(alloc->task_group, placement->group->name) &&
-            alloc->job->version < oldest->version)
+            (!oldest || alloc->job->version < oldest->version))
             oldest = alloc->job;
-    return released ? released : oldest;
+    /* A version that is not stable does not return after it was replaced. */
+    if (released && !released->stable &&
+        ((own && own->version > released->version) ||
+         (oldest && oldest->version > released->version)))
+        released = NULL;
+    if (has_crashed && (!released || released->version < own->version))
+        return own;
+    if (released)
+        return released;
+    if (own && (!oldest || own->version < oldest->version))
+        return own;
+    return oldest ? oldest : cluster->job;
 }
 
 /* Returns true if the update is meant for a node that runs the group, but no node can run
