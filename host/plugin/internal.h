@@ -311,6 +311,8 @@ struct driver_task {
     struct pw_task m;
     bool are_files_known; /* driver_task_options has provided_paths */
     nomad_strings provided_paths;
+    nomad_map scripts; /* see program_set_scripts() */
+    bool is_path_known;
     struct nm_buf state; /* latest state of the driver */
     struct driver_task_events ev;
     bool running;      /* started or recovered: the next worker recovers it */

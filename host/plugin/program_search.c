@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Predicts, before the folder of a task exists, that executor/child.c will not find the
- * task's program. In every doubtful case, the program counts as present. */
+ * task's program or its interpreter. In every doubtful case, the program counts as
+ * present. */
+#include "plugin/program_search.h"
+
 #include <sys/stat.h>
 
 #include "base/text/strings.h"
 #include "executor/executor.h"
 #include "plugin/supervise.h"
+#include "plugin/task_memory.h"
 
 struct program_search {
     const struct exec_spec *spec;
@@ -149,19 +153,119 @@ static bool name_can_be_found(const struct program_search *search, const char *n
     return false;
 }
 
-/* Returns true if a path of the node below the allocation's folder can exist. This folder
- * does not exist yet. */
-static bool alloc_can_have(const struct program_search *search,
-                           const struct pw_task *task, const char *path)
+/* Returns a path of the node relative to the task's folder, or NULL. */
+static const char *path_in_task_folder(const struct program_search *search,
+                                       const struct pw_task *task, const char *path)
 {
     const char *folder =
         nm_arena_printf(search->arena, "/%s/%s/", task->alloc_id, task->name);
     const char *inside = strstr(path, folder);
 
     if (!inside || !nm_empty(search->spec->root))
-        return true;
-    inside = path_simplify(inside + strlen(folder), search->arena);
+        return NULL;
+    return path_simplify(inside + strlen(folder), search->arena);
+}
+
+/* Returns true if a path of the node below the allocation's folder can exist. This folder
+ * does not exist yet. */
+static bool alloc_can_have(const struct program_search *search,
+                           const struct pw_task *task, const char *path)
+{
+    const char *inside = path_in_task_folder(search, task, path);
+
     return !inside || task_folder_can_have(search, inside);
+}
+
+void program_set_scripts(struct driver_task *task, const nomad_map *scripts,
+                         bool is_path_known)
+{
+    struct nm_arena *arena = driver_task_get_arena(task);
+
+    for (uint32_t i = 0; i < scripts->n; i++)
+        nm_map_add(arena, &task->scripts, scripts->k[i], scripts->v[i]);
+    task->is_path_known = is_path_known;
+}
+
+/* Returns the first path in the task's folder that can be the program, or NULL. */
+static const char *command_find_own_file(const struct program_search *search,
+                                         const struct pw_task *task)
+{
+    const char *command = search->spec->command, *path;
+
+    if (strstr(command, task->alloc_id))
+        return path_in_task_folder(search, task, command);
+    if (*command == '/' && task_can_see(search, command))
+        return nm_empty(search->spec->root) ? NULL
+                                            : path_simplify(command, search->arena);
+    path = path_simplify(nm_arena_printf(search->arena, "/local/%s", command),
+                         search->arena);
+    if (!path || task_folder_can_have(search, path))
+        return path;
+    return path_simplify(command, search->arena);
+}
+
+/* Returns the text after "#!" of the program, or "" if this text is unknown. */
+static const char *command_get_script_line(const struct program_search *search,
+                                           const struct driver_task *task)
+{
+    const char *path = command_find_own_file(search, &task->m), *line = NULL;
+    const nomad_blocks *mounts = &search->spec->mounts;
+
+    /* A mount can cover the script, or add a program that is found first. */
+    if (!path || !nm_has_prefix(path, "/local/"))
+        return "";
+    for (uint32_t i = 0; i < mounts->n; i++) {
+        const char *target =
+            path_simplify(nm_s(NM_AT(nomad_mount, *mounts, i)->task_path), search->arena);
+
+        if (!target || !*target || path_can_be_in(target, "/local", search->arena))
+            return "";
+    }
+    for (uint32_t i = 0; i < task->scripts.n; i++)
+        if (nm_streq(task->scripts.k[i], path))
+            line = line ? "" : task->scripts.v[i];
+    return nm_s(line);
+}
+
+/* Returns false if env(1) will not find `name` in the PATH of the task. */
+static bool env_can_find(const struct program_search *search,
+                         const struct driver_task *task, const char *name)
+{
+    const nomad_strings *env = &search->spec->env;
+    char *folders = NULL;
+
+    for (uint32_t i = 0; i < env->n; i++)
+        if (nm_has_prefix(env->v[i], "PATH="))
+            folders = nm_arena_str(search->arena, env->v[i] + strlen("PATH="));
+    if (!folders || !task->is_path_known || strstr(folders, task->m.alloc_id) ||
+        strlen(folders) >= PATH_MAX || !*name || *name == '-' || strpbrk(name, "/= \t"))
+        return true;
+    for (const char *folder; (folder = strsep(&folders, ":")) != NULL;)
+        if (!*folder ||
+            task_can_see(search, nm_arena_printf(search->arena, "%s/%s", folder, name)))
+            return true;
+    return false;
+}
+
+static int program_check_interpreter(const struct program_search *search,
+                                     const struct driver_task *task,
+                                     struct nm_error *reterr)
+{
+    const char *line = command_get_script_line(search, task), *name, *argument;
+
+    line += strspn(line, " \t");
+    name = nm_arena_strn(search->arena, line, strcspn(line, " \t"));
+    argument = line + strlen(name) + strspn(line + strlen(name), " \t");
+    if (task_can_see(search, name)) {
+        if (!nm_streq(name, "/usr/bin/env") || env_can_find(search, task, argument))
+            return 0;
+        name = argument;
+    }
+    return nm_fail(reterr, -ENOENT,
+                   "the task will not find the interpreter \"%s\" of the script "
+                   "\"%.200s\"; correct its first line, or install the interpreter; if a "
+                   "task of the group creates it, set update.prefetch = false",
+                   name, search->spec->command);
 }
 
 static const char *command_get_remedy(const char *command, bool is_own, bool has_root)
@@ -191,7 +295,7 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
         return 0;
     if (is_in_alloc ? alloc_can_have(&search, &task->m, command)
                     : name_can_be_found(&search, command))
-        return 0;
+        return program_check_interpreter(&search, task, reterr);
     return nm_fail(
         reterr, -ENOENT,
         "the task will not find the program \"%.200s\"; correct command, or %s; if a "

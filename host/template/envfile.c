@@ -12,7 +12,7 @@
  * Spaces at both ends of a value are removed, unless they are in quotes. */
 #include <ctype.h>
 
-#include "template/template.h"
+#include "template/internal.h"
 
 #define KEY_MAX 1024
 
@@ -257,4 +257,56 @@ int envfile_parse(const char *text, size_t length, struct nm_arena *arena, nomad
     variable_store(&last, arena, ret);
     nm_buf_done(&last.value);
     return r;
+}
+
+/* ---- predictions ------------------------------------------------------------------- */
+
+/* Returns true if a word of the text is `name`, or if later output can complete it. */
+static bool text_can_begin_key(const char *text, size_t size, const char *name)
+{
+    size_t length = strlen(name);
+
+    for (size_t i = 0; i < size; i++)
+        if ((!i || isspace((unsigned char)text[i - 1])) &&
+            !memcmp(text + i, name, NM_MIN(length, size - i)) &&
+            (size - i <= length || text[i + length] == '=' ||
+             isspace((unsigned char)text[i + length])))
+            return true;
+    return false;
+}
+
+/* Any other value can contain a line break, and then a further assignment. */
+static bool pipe_prints_one_line(const struct template_node *pipe)
+{
+    const struct template_node *last = pipe->kids[pipe->kids_n - 1]->kids[0];
+
+    return last->type == NODE_IDENT && nm_streq(last->func->name, "toJSON");
+}
+
+static bool node_can_set(const struct template_node *node, const char *name)
+{
+    if (!node)
+        return false;
+    switch (node->type) {
+    case NODE_TEXT:
+        return text_can_begin_key(node->s, node->n, name);
+    case NODE_ACTION: /* An assignment prints nothing. */
+        return !node->pipe->ident_n && !pipe_prints_one_line(node->pipe);
+    case NODE_IF:
+    case NODE_RANGE:
+    case NODE_WITH:
+        return node_can_set(node->list, name) || node_can_set(node->other, name);
+    case NODE_LIST:
+        for (size_t i = 0; i < node->kids_n; i++)
+            if (node_can_set(node->kids[i], name))
+                return true;
+        return false;
+    default:
+        return true;
+    }
+}
+
+bool envfile_can_set(const struct template_set *set, const char *name)
+{
+    return node_can_set(set->main->root, name);
 }

@@ -296,5 +296,8 @@ int template_json_write(struct nm_buf *out, const struct template_value *value,
  * Returns 0, or -EINVAL and the line of the error. */
 int envfile_parse(const char *text, size_t length, struct nm_arena *arena, nomad_map *ret,
                   struct nm_error *reterr);
+/* Returns false if no output of the template can set the variable `name`, whatever data
+ * the template reads. */
+bool envfile_can_set(const struct template_set *set, const char *name);
 
 #endif

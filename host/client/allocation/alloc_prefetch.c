@@ -20,13 +20,17 @@
  * requests the credentials of the task: the identities, a temporary token of the secret
  * store, and the secret blocks. Provider programs run only for a download.
  *
+ * A template that would wait for a denied variable or an absent catalog counts as a
+ * failed download (template/template_probe.c).
+ *
  * The state of the downloads is not saved: after a restart of the agent the successor
  * starts its downloads again.
  *
  * A validation runs the checks once for an allocation that is only planned. It has no
- * events, credentials, artifacts or devices. A failed download is a rejection if it would
- * keep a predecessor, unless the driver reports a temporary failure. If the allocation
- * lacks is_prefetching, the driver does not receive the image, and so downloads nothing.
+ * events, credentials, artifacts, devices or probes. A failed download is a rejection if
+ * it would keep a predecessor, unless the driver reports a temporary failure. If the
+ * allocation lacks is_prefetching, the driver does not receive the image, and so
+ * downloads nothing.
  *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor reports the end of is_prefetching, or is stopped and needs no
@@ -50,6 +54,7 @@
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
 #include "plugin/kinds/device.h"
+#include "plugin/program_search.h"
 #include "plugin/task_memory.h"
 
 #define RETRY_MIN (2 * NM_SECOND)
@@ -57,6 +62,7 @@
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 /* Limits the options of a task in a validation, which has no assured memory. */
 #define VALIDATED_BYTES_MAX (512u << 10)
+#define SCRIPT_LINE_MAX 127 /* bytes; every kernel reads the whole of a shorter line */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
@@ -72,6 +78,7 @@ struct alloc_prefetch_download {
     struct plugin_request *connect_request; /* precedes delegation_request */
     struct policy_request *delegation_request;
     struct plugin_request *device_request;
+    struct template_probe *probe;
     nomad_map device_env;    /* valid only during download_on_container_device() */
     uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
@@ -223,6 +230,18 @@ static bool task_can_get_any_variable(const struct task_runner *task)
            spec->ingress_plugin || (spec->resources && spec->resources->devices.n);
 }
 
+/* Returns true if a template or a plugin can change PATH. A secret store sets only the
+ * variables for its token and its namespace. */
+static bool task_can_get_path(const struct task_runner *task)
+{
+    const struct nm_task *spec = task->task;
+
+    if (!nm_empty(spec->kind) || spec->ingress_plugin ||
+        (spec->resources && spec->resources->devices.n))
+        return true;
+    return hook_template_can_set(task, "PATH");
+}
+
 /* Returns `env` with only SMALL_ENV_BYTES of the variables that a hook or an unknown
  * option can shorten or remove. Their length must not reject the update. For a container,
  * appends an unknown PATH if the start can have a value that the result lacks. */
@@ -231,7 +250,7 @@ static const char *const *task_predict_env(struct task_runner *task,
 {
     bool is_final =
         !task_lacks_template_env(task) && task_value_is_known(task, task->task->config);
-    bool can_get_path = task_can_get_any_variable(task);
+    bool can_get_path = task_can_get_path(task);
     size_t count = 0, space = SMALL_ENV_BYTES;
     const char **kept;
 
@@ -453,6 +472,48 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
             nm_strings_push(arena, paths, path + strlen(folder));
     }
     return paths;
+}
+
+/* Returns the text after "#!" in the first line that a template writes, or NULL if this
+ * line is uncertain. */
+static const char *template_get_script_line(const struct nm_template *template,
+                                            struct nm_arena *arena)
+{
+    const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
+    const char *text = nm_s(template->embedded_tmpl), *end = strchr(text, '\n'), *action;
+
+    if (!nm_has_prefix(text, "#!") || !end || end - text > SCRIPT_LINE_MAX)
+        return NULL;
+    action = strstr(text, left);
+    /* An action with "-" removes the line break before it. */
+    if (action && (action <= end || (action <= end + strspn(end, " \t\r\n") &&
+                                     action[strlen(left)] == '-')))
+        return NULL;
+    return nm_arena_strn(arena, text + 2, (size_t)(end - text) - 2);
+}
+
+/* Passes the scripts that templates write to the search of the program. Each destination
+ * must be known, because a later template can replace a script. */
+static void task_predict_scripts(struct task_runner *task, struct driver_task *handle,
+                                 struct nm_arena *arena)
+{
+    const char *folder =
+        nm_arena_printf(arena, "%s/%s/", task->alloc->id, task->task->name);
+    const nm_list *templates = &task->task->templates;
+    const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
+    nomad_map scripts = { 0 };
+
+    for (uint32_t i = 0; i < templates->n; i++) {
+        const struct nm_template *template = templates->v[i];
+        const char *path =
+            hook_path(task, env, arena, nm_s(template->dest_path), true, NM_UNREAD);
+
+        if (path && nm_has_prefix(path, folder))
+            nm_map_add(arena, &scripts, path + strlen(folder) - 1,
+                       nm_s(template_get_script_line(template, arena)));
+    }
+    if (scripts.n)
+        program_set_scripts(handle, &scripts, !task_can_get_path(task));
 }
 
 /* Returns false if `path` is in the task's folder, and nothing writes it before the
@@ -910,7 +971,8 @@ static struct policy_request *policy_request_new(struct alloc_prefetch_download 
     return request;
 }
 
-/* Cancels the requests to the launcher and to plugins. Returns their number. */
+/* Cancels the probe, and the requests to the launcher and to plugins. Returns their
+ * number. */
 static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
     struct policy_request *requests[] = {
@@ -921,6 +983,10 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 
     if (download->connect_request) {
         plugin_request_cancel(nm_take(&download->connect_request));
+        count++;
+    }
+    if (download->probe) {
+        template_probe_cancel(nm_take(&download->probe));
         count++;
     }
     if (download->device_request)
@@ -1309,6 +1375,8 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (plugin_driver_isolation(task->plugin) != NOMAD_FS_IMAGE)
         options.provided_paths = task_list_provided_paths(task, true, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
+    if (options.provided_paths)
+        task_predict_scripts(task, download->handle, arena);
     if (download_charge_memory(download, &error) < 0) {
         driver_task_free(nm_take(&download->handle));
         download_fail(download, &error, false);
@@ -1381,11 +1449,45 @@ static void download_check_metadata(struct alloc_prefetch_download *download)
                                 download->metadata_request);
 }
 
+static void download_on_probe(const struct nm_error *error, void *arg)
+{
+    struct alloc_prefetch_download *download = arg;
+
+    download->probe = NULL;
+    if (error)
+        download_fail(download, error, true);
+    download_finish(download);
+}
+
+/* Returns true if the group has another task that is no proxy of the service mesh. */
+static bool task_has_neighbor(const struct task_runner *task)
+{
+    for (size_t i = 0; i < task->alloc->tasks_n; i++)
+        if (task->alloc->tasks[i] != task && nm_empty(task->alloc->tasks[i]->task->kind))
+            return true;
+    return false;
+}
+
+/* An earlier task can create a policy, and any other task can run the catalog. */
+static void download_probe_templates(struct alloc_prefetch_download *download)
+{
+    struct task_runner *task = download->task;
+
+    if (!download->is_faultless || task_follows_another(task) ||
+        task_has_prestart_neighbor(task))
+        return;
+    download->probe =
+        template_probe_start(task, task_has_neighbor(task), download_on_probe, download);
+    if (download->probe)
+        task->alloc->prefetch->running++;
+}
+
 static void download_start(struct alloc_prefetch_download *download)
 {
     download->next_device = 0;
     download_start_image(download);
     download_check_metadata(download);
+    download_probe_templates(download);
     download_start_artifacts(download);
 }
 

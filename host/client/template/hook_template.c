@@ -963,9 +963,9 @@ static int template_io_check_secret(void *arg, const char *path, struct nm_error
     return store_check_path(arg, path, reterr);
 }
 
-int hook_template_check(struct task_runner *task, struct nm_error *reterr)
+int template_check_all(const struct task_runner *task, const struct renderer_io *io,
+                       struct nm_error *reterr)
 {
-    struct renderer_io io = { .check_secret = template_io_check_secret, .arg = task };
     const nomad_strings *denied = task->alloc->client->o.template_deny;
     size_t space = CHECKED_BYTES_MAX / task->alloc->tasks_n;
 
@@ -979,12 +979,38 @@ int hook_template_check(struct task_runner *task, struct nm_error *reterr)
         if (strlen(text) > space)
             continue;
         space -= strlen(text);
-        if (renderer_check(text, &options, &io, reterr) < 0) {
+        if (renderer_check(text, &options, io, reterr) < 0) {
             nm_error_prepend_index(reterr, "template", i);
             return reterr->code;
         }
     }
     return 0;
+}
+
+int hook_template_check(struct task_runner *task, struct nm_error *reterr)
+{
+    struct renderer_io io = { .check_secret = template_io_check_secret, .arg = task };
+
+    return template_check_all(task, &io, reterr);
+}
+
+bool hook_template_can_set(const struct task_runner *task, const char *name)
+{
+    size_t space = CHECKED_BYTES_MAX / task->alloc->tasks_n;
+
+    for (uint32_t i = 0; i < task->task->templates.n; i++) {
+        const struct nm_template *template = task->task->templates.v[i];
+        const char *text = nm_s(template->embedded_tmpl);
+        struct renderer_options options = { .left = template->left_delim,
+                                            .right = template->right_delim };
+
+        if (!template->envvars)
+            continue;
+        if (!*text || strlen(text) > space || renderer_can_set(text, &options, name))
+            return true;
+        space -= strlen(text);
+    }
+    return false;
 }
 
 void hook_template_start(struct task_runner *task)

@@ -575,6 +575,18 @@ static int renderer_parse(struct template_read *read, const char *source,
     return template_parse(source, strlen(source), &read->opt, arena, ret, reterr);
 }
 
+static void renderer_note_read(const struct renderer_io *io,
+                               const struct template_func *func, const char *text)
+{
+    _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
+
+    if ((func->fn == fn_nomad_var || func->fn == fn_nomad_var_exists) &&
+        *var_plain_path(text))
+        io->note_read(io->arg, RENDERER_VAR, var_plain_path(text));
+    else if (renderer_make_probe_key(func, text, &key))
+        io->note_read(io->arg, RENDERER_CATALOG, nm_buf_cstr(&key));
+}
+
 static int renderer_check_literal(const struct template_func *func, const char *text,
                                   void *ctx, struct nm_error *reterr)
 {
@@ -582,6 +594,10 @@ static int renderer_check_literal(const struct template_func *func, const char *
     bool reads_secret = func->fn == renderer_secret || func->fn == renderer_secrets ||
                         func->fn == renderer_pki_cert;
 
+    if (!context) /* Only the functions of this module have a context, and read data. */
+        return 0;
+    if (context->io->note_read)
+        renderer_note_read(context->io, func, text);
     if (!reads_secret || !*text || !context->io->check_secret)
         return 0;
     return context->io->check_secret(context->io->arg, text + (*text == '/'), reterr);
@@ -596,6 +612,18 @@ int renderer_check(const char *source, const struct renderer_options *options,
     int code = renderer_parse(&with, source, options, io, arena, &set, reterr);
 
     return code < 0 ? code : template_check_calls(set, renderer_check_literal, reterr);
+}
+
+bool renderer_can_set(const char *source, const struct renderer_options *options,
+                      const char *name)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct renderer_io io = { 0 };
+    struct template_read with;
+    struct template_set *set;
+
+    return renderer_parse(&with, source, options, &io, arena, &set, NM_UNREAD) < 0 ||
+           envfile_can_set(set, name);
 }
 
 /* Removes the reason from the two errors of template/exec.c that quote values. A search

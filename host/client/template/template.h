@@ -49,6 +49,9 @@ struct renderer_io {
     void (*random)(void *data, size_t size);
     /* Fails if the task can never read the secret. Only renderer_check() calls this. */
     int (*check_secret)(void *arg, const char *path, struct nm_error *reterr);
+    /* Receives a variable (RENDERER_VAR) that every rendering reads, or a key of a
+     * catalog that it needs (RENDERER_CATALOG). Only renderer_check() calls this. */
+    void (*note_read)(void *arg, enum renderer_source kind, const char *key);
     int64_t now_ns;
     void *arg;
 };
@@ -77,5 +80,8 @@ int64_t template_read_thread_cpu_ns(void);
  * -EINVAL and the error as in Go: "template: NAME:2: unexpected EOF". */
 int renderer_check(const char *text, const struct renderer_options *options,
                    const struct renderer_io *io, struct nm_error *reterr);
+/* Returns false if a template with env = true cannot set the variable `name`. */
+bool renderer_can_set(const char *text, const struct renderer_options *options,
+                      const char *name);
 
 #endif

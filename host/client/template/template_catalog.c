@@ -247,7 +247,9 @@ static void lookup_on_response(const struct net_response *response, void *arg)
         return;
     }
     if (response->error) {
-        nm_fail(&error, -EIO, "%s: %s", lookup->catalog,
+        int code = response->error->code == -ECONNREFUSED ? -ECONNREFUSED : -EIO;
+
+        nm_fail(&error, code, "%s: %s", lookup->catalog,
                 response->error->code == -ETIME ? "the catalog did not respond in time"
                                                 : response->error->what);
     } else if (response->status == 200) {

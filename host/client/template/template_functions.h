@@ -22,6 +22,10 @@ void renderer_sort_by(struct template_value *list, const char *by);
 /* Returns the strings in the member Tags of `value`, sorted. */
 struct template_value *renderer_tags(struct nm_arena *arena,
                                      const struct nm_value *value);
+/* Writes a key whose lookup uses the same catalog as a call with the argument `text`.
+ * Returns false unless the function reads keys or instances of a service. */
+bool renderer_make_probe_key(const struct template_func *func, const char *text,
+                             struct nm_buf *out);
 
 #define X(fn) const struct template_value *renderer_##fn(struct template_call *c);
 /* template_lookups.c */

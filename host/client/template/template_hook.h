@@ -159,6 +159,21 @@ void template_schedule_missing_report(struct task_templates *templates);
 void template_set_query_options(const struct task_runner *task, uint64_t index,
                                 struct nm_query_options *options, struct nm_arena *arena);
 
+/* Splits "path@namespace": returns the path, and sets the namespace in the options. */
+const char *template_split_namespace(const char *key, struct nm_query_options *options,
+                                     struct nm_arena *arena);
+
+/* ---- template_probe.c -------------------------------------------------------------- */
+struct template_probe;
+typedef void template_probe_cb(const struct nm_error *error, void *arg);
+/* Reports an error if the templates of a task that has not started would wait for a
+ * denied variable, or for an absent catalog, unless `skips_catalogs` is true. Returns
+ * NULL and does not call `done` if there is nothing to check. The result is valid until
+ * that call or its cancellation. */
+struct template_probe *template_probe_start(struct task_runner *task, bool skips_catalogs,
+                                            template_probe_cb *done, void *arg);
+void template_probe_cancel(struct template_probe *probe);
+
 /* ---- template_source.c ------------------------------------------------------------- */
 /* Reads a file in the allocation's folder. `rel` is relative to alloc_dir. */
 int template_read_alloc_file(struct task_runner *task, const char *rel,
@@ -187,6 +202,11 @@ int template_sources_refresh(struct alloc_runner *alloc, const char *folder,
 void template_sources_remove(struct task_runner *task);
 
 /* ---- hook_template.c --------------------------------------------------------------- */
+/* Calls renderer_check() for the embedded templates, up to a limit of their size. */
+int template_check_all(const struct task_runner *task, const struct renderer_io *io,
+                       struct nm_error *reterr);
+/* Returns false if no template with env = true can set the variable `name`. */
+bool hook_template_can_set(const struct task_runner *task, const char *name);
 /* Fails if an embedded template of the task can never be rendered on this node. */
 int hook_template_check(struct task_runner *task, struct nm_error *reterr);
 /* Works like hook_path(), and also rejects the folders that each allocation has. */

@@ -6,6 +6,7 @@
  * the object does not exist. Lists are sorted, independent of the catalog's order. */
 #include <ctype.h>
 
+#include "base/text/strings.h"
 #include "base/text/url.h"
 #include "client/client.h"
 #include "client/template/template_functions.h"
@@ -864,4 +865,26 @@ const struct template_value *renderer_plugin_function(struct template_call *call
         return template_from_value(call->arena, value, false);
     renderer_set_missing(call);
     return &template_empty;
+}
+
+/* ---- checks without a rendering ---------------------------------------------------- */
+
+bool renderer_make_probe_key(const struct template_func *func, const char *text,
+                             struct nm_buf *out)
+{
+    static const char *const key_readers[] = { "key",     "keyExists", "keyOrDefault",
+                                               "ls",      "safeLs",    "tree",
+                                               "safeTree" };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    bool is_service = func->fn == renderer_service;
+    struct service_query query;
+
+    if ((!is_service && !nm_is_one_of(func->name, key_readers, NM_COUNT(key_readers))) ||
+        !question_parse(arena, text + (*text == '/'), is_service, &query))
+        return false;
+    nm_buf_puts(out, is_service ? "health.service:" : "kv.block:");
+    nm_url_put_path(out, query.name);
+    if (*query.tag)
+        url_add_parameter(out, "tag", query.tag);
+    return true;
 }

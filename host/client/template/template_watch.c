@@ -439,9 +439,8 @@ static void dep_set_options(const struct template_dep *dep,
     template_set_query_options(dep->templates->task, dep_get_index(dep), options, arena);
 }
 
-/* Splits "path@namespace": returns the path, and sets the namespace in the options. */
-static const char *dep_split_namespace(const char *key, struct nm_query_options *options,
-                                       struct nm_arena *arena)
+const char *template_split_namespace(const char *key, struct nm_query_options *options,
+                                     struct nm_arena *arena)
 {
     const char *at = strchr(key, '@'), *dot = at ? strchr(at, '.') : NULL;
 
@@ -480,14 +479,14 @@ static void dep_request(void *arg)
         struct nm_variables_read_request *rq = NM_MAKE(nm_variables_read_request);
 
         dep_set_options(dep, &rq->opt, nm_arena_of(rq));
-        rq->path = dep_split_namespace(dep->key, &rq->opt, nm_arena_of(rq));
+        rq->path = template_split_namespace(dep->key, &rq->opt, nm_arena_of(rq));
         dep->call = rpc_call(servers, RPC_variables_read, rq, dep_on_answer, dep);
         nm_unref(rq);
     } else if (dep->kind == RENDERER_VAR_LIST) {
         struct nm_variables_list_request *rq = NM_MAKE(nm_variables_list_request);
 
         dep_set_options(dep, &rq->opt, nm_arena_of(rq));
-        rq->opt.prefix = dep_split_namespace(dep->key, &rq->opt, nm_arena_of(rq));
+        rq->opt.prefix = template_split_namespace(dep->key, &rq->opt, nm_arena_of(rq));
         dep->call = rpc_call(servers, RPC_variables_list, rq, dep_on_answer, dep);
         nm_unref(rq);
     } else {

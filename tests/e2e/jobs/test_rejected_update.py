@@ -12,12 +12,14 @@ import subprocess
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, cluster_start
+from lib.consul import Consul
 from lib.engine import Engine
 from lib.installed import launcher_allow
 from lib.kube import Kube
 from lib.podman import Podman
 from lib.sandbox import mount
 from lib.script_jobs import NO_RESTART, QUICK_UPDATE, folder_serve, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
+from lib.vault import Vault
 
 SLEEP = {'command': '/bin/sh', 'args': ['-c', 'echo $$ > local/pid; exec sleep 600']}
 TEMPLATE = {'EmbeddedTmpl': 'folder=/tmp', 'DestPath': 'local/env', 'Envvars': True}
@@ -1176,3 +1178,98 @@ def test_kept_instance_returns_to_its_version():
     server.cli('node', 'drain', '-disable', '-yes', old['drained']['NodeID'])
     check_old_version_returns('drained')
     check_old_version_returns('paused')
+
+
+def test_engine_searches_path_if_no_template_can_set_it():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    engine.build_image('web:2', 'ENV PATH=/bin')
+    vault = Vault().start()
+    agent = Agent(config=f'vault {{\n enabled = true\n address = "{vault.addr}"\n default_identity {{\n aud = ["vault.io"]\n ttl = "1h"\n }}\n}}').start()
+    agent.until(lambda: 'vault.version' in agent.cli('node', 'status', '-self', '-verbose'), 'Vault')
+    agent.put('/v1/var/nomad/jobs/j', {'Items': {'lines': 'a\nPATH=/local', 'PATH': '/local'}})
+    script = {'EmbeddedTmpl': '#!/bin/sh\nexec /bin/sleep 600', 'DestPath': 'local/run', 'Perms': '755'}
+
+    def submit(text, **members):
+        template = TEMPLATE | {'EmbeddedTmpl': '{{ with nomadVar "nomad/jobs/j" }}%s{{ end }}' % text}
+        config = {'image': 'web:2', 'network_mode': 'none', 'command': 'run'}
+        return update_submit(agent, {'Driver': 'docker', 'Config': config, 'Templates': [script, template]} | members)
+
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    for text, members in (('', {'Templates': [script], 'Vault': {'Env': True}}), ('DB_PATH=/a\nPATHS=/b', {}),
+                          ('{{ $a := .lines.Value }}A={{ $a | toJSON }}', {})):
+        check_contains(wait_for_event(agent, submit(text, **members), 'Prefetch Failed'), 'program run in a folder of PATH')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for text in 'A={{ .lines }}', '{{ if 0 }}{{ else }}export PA{{ end }}TH={{ .PATH.Value | toJSON }}':
+        wait_for_event(agent, submit(text), 'Started')
+
+
+def test_update_waits_for_the_sources_of_its_templates():
+    agent = Agent().start()
+    agent.put('/v1/var/other', {'Items': {'key': 'swordfish'}})
+    shell = {'command': '/bin/sh', 'args': ['-c', 'cat local/a; sleep 600']}
+
+    def make_task(text):
+        return {'Name': 't', 'Driver': 'exec', 'Config': shell, 'KillTimeout': 10**8,
+                'Templates': [{'EmbeddedTmpl': text, 'DestPath': 'local/a'}]}
+
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    for text, reason in (('{{ key "a" }}', 'connection refused'), ('{{ range service "db" }}{{ end }}', 'connection refused'),
+                         ('{{ nomadVarExists "nomad/jobs/j@other" }}', 'cannot read the variable'),
+                         ('{{ nomadVarExists "nomad/jobs/j" }}{{ with nomadVar "/other" }}{{ .key }}{{ end }}', 'variable "other"')):
+        new = update_submit(agent, make_task(text))
+        check_contains(wait_for_event(agent, new, 'Prefetch Failed'), reason, 'prefetch = false')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.cli('acl', 'policy', 'apply', '-namespace', 'default', '-job', 'j', 'reader', '-',
+              stdin='namespace "default" {\n variables {\n path "other" { capabilities = ["read"] }\n }\n}\n')
+    agent.wait_for_log(new, 'swordfish')
+    agent.wait_for_log(update_submit(agent, make_task('up{{ if 0 }}{{ key "a" }}{{ nomadVar "denied" }}{{ end }}')), 'up')
+
+    # Another task of the group can write a variable, or be the catalog.
+    for text in '{{ nomadVar "nomad/jobs/j" }}', '{{ key "a" }}':
+        other = make_task('other') | {'Name': 'other'}
+        new = update_submit(agent, {}, Tasks=[make_task(text), other])
+        agent.until(lambda: 'other' in agent.cli('alloc', 'logs', new, 'other'), 'the other task')
+
+
+def test_node_checks_literal_calls_of_each_library():
+    agent = Agent().start()
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    text = '{{ printf "%s-" "a" }}{{ toUpper "b" }}{{ sprig_repeat 1 "-" }}{{ sprig_upper "c" }}{{ env "NOMAD_TASK_NAME" }}'
+    task = {'Config': {'command': '/bin/sh', 'args': ['-c', 'cat local/a; sleep 600']},
+            'Templates': [{'EmbeddedTmpl': text, 'DestPath': 'local/a'}]}
+    agent.wait_for_log(update_submit(agent, task), 'a-B-Ct')
+
+
+def test_update_continues_if_the_catalog_answers():
+    consul = Consul().start()
+    agent = Agent(config=f'consul {{\n address = "{consul.addr}"\n}}').start()
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    template = {'EmbeddedTmpl': '{{ keyOrDefault "a" "b" }}{{ service "v1.db" }}{{ ls "c" }}', 'DestPath': 'local/a'}
+    new = update_submit(agent, {'Templates': [template]})
+    wait_for_event(agent, new, 'Started')
+    assert 'Prefetch Failed' not in str(agent.get(f'/v1/allocation/{new}')['TaskStates'])
+
+
+@pytest.mark.parametrize('driver', ['exec', 'raw_exec'])
+def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
+    agent = Agent().start()
+
+    def submit(line, command='local/run', others=[], **members):
+        script = {'EmbeddedTmpl': line + '\necho up; exec /bin/sleep 600', 'DestPath': 'local/run', 'Perms': '755'}
+        return update_submit(agent, {'Driver': driver, 'Config': {'command': command}, 'Templates': [script, *others]} | members)
+
+    old = submit('#!/bin/sh')
+    agent.wait_for_log(old, 'up')
+    for line, command in ('#!/bin/missing', 'local/run'), ('#! /bin/missing -e', '${NOMAD_TASK_DIR}/run'), ('#!/usr/bin/env missing', 'run'):
+        check_contains(wait_for_event(agent, submit(line, command), 'Prefetch Failed'), 'will not find the interpreter', 'missing"')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for line in '#!/usr/bin/env sh', '#!/usr/bin/env -S sh -e', '#!/bin/{{ "sh" }}', '#!/bin/s\n{{- "h" }}':
+        agent.wait_for_log(submit(line), 'up')
+    own = {'EmbeddedTmpl': '#!/bin/sh\necho up; exec /bin/sleep 600', 'DestPath': 'local/own', 'Perms': '755'}
+    path = TEMPLATE | {'EmbeddedTmpl': 'PATH={{ env "NOMAD_TASK_DIR" }}'}
+    agent.wait_for_log(submit('#!/bin/missing', 'own', [own]), 'up')
+    agent.wait_for_log(submit('#!/usr/bin/env own', others=[own, path]), 'up')
+    agent.wait_for_log(submit('#!/usr/bin/env own', others=[own], Env={'PATH': '${NOMAD_TASK_DIR}'}), 'up')
