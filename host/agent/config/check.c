@@ -1111,6 +1111,39 @@ static void config_warn_client_numbers(const struct nm_agent_config *cfg,
     }
 }
 
+static void wait_warn_order(const struct nm_agent_wait *wait, const char *name,
+                            const struct agent_flags *flags)
+{
+    _cleanup_free_ char *key = nm_asprintf("client.template.%s.min", name);
+
+    if (wait && wait->max.ns > 0 && wait->min.ns > wait->max.ns &&
+        flags_given(flags, key))
+        config_warnf(flags, "%s has no effect above max. Lower min, or raise max.", key);
+}
+
+/* Warns about values that cannot be intended. Nomad starts with them, so they are no
+ * errors. */
+static void config_warn_client_ranges(const struct nm_agent_client *client,
+                                      const struct agent_flags *flags)
+{
+    static const char percent[] =
+        "client.%s has no effect above 100. Write a percentage.";
+
+    for (uint32_t i = 0; client->reserved && i < nm_agent_reserved_schema.n; i++)
+        if (field_read_number(&nm_agent_reserved_schema.fields[i], client->reserved) < 0)
+            config_warnf(
+                flags,
+                "client.reserved.%s is negative, so the node offers more than it "
+                "has. Write the amount that tasks must not use.",
+                nm_agent_reserved_schema.fields[i].name);
+    if (client->gc_disk_usage_threshold > 100)
+        config_warnf(flags, percent, "gc_disk_usage_threshold");
+    if (client->gc_inode_usage_threshold > 100)
+        config_warnf(flags, percent, "gc_inode_usage_threshold");
+    wait_warn_order(client->template->wait, "wait", flags);
+    wait_warn_order(client->template->wait_bounds, "wait_bounds", flags);
+}
+
 static bool plugin_block_is_for_store(const struct nm_agent_config *cfg, const char *name,
                                       struct nm_arena *arena)
 {
@@ -1287,6 +1320,7 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *fl
     config_warn_audit(cfg, flags);
     config_warn_claims(cfg, flags);
     config_warn_client_numbers(cfg, flags);
+    config_warn_client_ranges(cfg->client, flags);
     config_warn_refresh(cfg, flags);
     for (uint32_t i = 1; i < cfg->consul.n; i++)
         catalog_warn_announcement(cfg->consul.v[i], flags);

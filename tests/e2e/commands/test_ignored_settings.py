@@ -158,6 +158,10 @@ CONDITIONS = [
     (CLIENT, 'client { gc_max_allocs = 0 }', 'client.gc_max_allocs', 'client { gc_max_allocs = 50 }'),
     (CLIENT, 'client { gc_interval = "0s" }', 'client.gc_interval', 'client { gc_interval = "1m" }'),
     (CLIENT, 'client { gc_disk_usage_threshold = 0 }', 'client.gc_disk_usage_threshold', 'client { gc_disk_usage_threshold = 0.5 }'),
+    *((CLIENT, f'client {{ {key} = 101 }}', f'client.{key}', f'client {{ {key} = 100 }}')
+      for key in ('gc_disk_usage_threshold', 'gc_inode_usage_threshold')),
+    *((CLIENT, 'client { template { %s { min = "9s", max = "1s" } } }' % key, f'client.template.{key}.min',
+       'client { template { %s { min = "9s", max = "9s" } } }' % key) for key in ('wait', 'wait_bounds')),
     (CLIENT + 'client { task_pids_limit = -1, node_max_allocs = 0 }', 'client { memory_total_mb = -1 }', 'client.memory_total_mb'),
     (CLIENT, 'plugin "file" { config { dir = "/a", refresh = "1h" } }', 'plugin "file": refresh',
      'client { template { vault_default_lease_duration = "1h" } }'),
@@ -193,6 +197,7 @@ def test_settings_of_the_agent_with_a_condition():
         check_contains(output, f'WARNING: {subject} has no effect')
         for output in validate(role), *(validate(role, setting, remedy) for remedy in remedies):
             assert 'no effect' not in output, setting
+    check_contains(validate(CLIENT, 'client { reserved { memory = -1 } }'), 'client.reserved.memory is negative', 'is valid')
     for reason in re.findall(r'"([^"\n]*)"\)$', (ROOT / 'host/agent/config/conditional_keys.tbl.h').read_text(), re.M):
         check_contains(printed, f'no effect {reason}.')
     agent.close()
