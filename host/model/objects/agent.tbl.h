@@ -570,7 +570,7 @@ F(nm_agent_server, INT, job_max_priority, "JobMaxPriority", "job_max_priority", 
 F(nm_agent_server, STRING, job_max_source_size, "JobMaxSourceSize", "job_max_source_size", PTR,
   "Maximum size of a stored job file.")
 F(nm_agent_server, INT, job_tracked_versions, "JobTrackedVersions", "job_tracked_versions", PTR,
-  "Versions of a job that are kept. The setting of the leader counts for all servers.")
+  "Versions of a job that are kept; at least 2. The value 1 counts as 2, and lower values are refused. The setting of the leader counts for all servers.")
 F(nm_agent_server, STRING, license_env, "LicenseEnv", NULL, HTTP_ONLY, "")
 F(nm_agent_server, STRING, license_path, "LicensePath", "license_path", 0, "Ignored: all features are always available.")
 F(nm_agent_server, STRING, log_file, "LogFile", "log_file", 0, "Log file of the server.")
