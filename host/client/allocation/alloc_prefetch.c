@@ -438,6 +438,15 @@ static const char *artifact_predict_path(struct task_runner *task, uint32_t inde
                            source.name);
 }
 
+/* Returns true if templates cannot use a source that an earlier allocation has left. */
+static bool task_distrusts_disk(const struct task_runner *task)
+{
+    const struct alloc_runner *alloc = task->alloc;
+
+    return jobspec_group_passes_disk(alloc->tg) &&
+           !client_allows_shared_templates(alloc->client, alloc->alloc->namespace);
+}
+
 /* Returns the paths in the task's folder at or below which a file can appear before
  * the start, or before the templates are rendered. Returns NULL if they are unknown. */
 static const nomad_strings *task_list_provided_paths(struct task_runner *task,
@@ -454,7 +463,8 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
     if (!nm_empty(spec->kind) || spec->ingress_plugin || task_has_prestart_neighbor(task))
         return NULL;
     if (spec->dispatch_payload ||
-        (disk && (disk->sticky || disk->migrate || disk->retain.ns)))
+        (disk && (disk->sticky || disk->migrate || disk->retain.ns) &&
+         (with_templates || !task_distrusts_disk(task))))
         nm_strings_push(arena, paths, "local");
     for (uint32_t i = 0; i < spec->artifacts.n; i++)
         nm_strings_push(arena, &destinations, artifact_predict_path(task, i, env, arena));
@@ -567,8 +577,12 @@ static int task_check_template_sources(struct task_runner *task, struct nm_arena
                            "the source \"%.200s\" of a template is read from the folder "
                            "of the task, but no artifact provides it; write data = "
                            "file(\"PATH\") for a file beside the job file; if a task of "
-                           "the group creates it, set update.prefetch = false",
-                           source);
+                           "the group creates it, %s",
+                           source,
+                           task_distrusts_disk(task)
+                               ? "list the namespace in the client's option "
+                                 "\"shared_templates.namespaces\""
+                               : "set update.prefetch = false");
     }
     return 0;
 }

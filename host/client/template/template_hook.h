@@ -194,9 +194,10 @@ int template_source_read(struct task_templates *templates,
 /* Saves the result of template_source_read(), unless a text is already saved. */
 void template_source_keep(struct task_templates *templates,
                           const struct nm_template *template, struct nm_buf *text);
-/* Replaces the saved sources that a download contains. Call this before `from`, a file or
- * folder in the download's `folder`, is moved to `to`. The paths are relative to
- * alloc_dir. Fails if the new texts are unreadable or too large. */
+/* Replaces the saved sources that a download contains, and saves those for a kept disk.
+ * Call this before `from`, a file or folder in the download's `folder`, is moved to `to`.
+ * The paths are relative to alloc_dir. Fails if the new texts are unreadable or too
+ * large. */
 int template_sources_refresh(struct alloc_runner *alloc, const char *folder,
                              const char *from, const char *to, struct nm_error *reterr);
 void template_sources_remove(struct task_runner *task);

@@ -6,7 +6,9 @@
  * source only once, before the first start of the task, and saves it in the journal. Only
  * a download replaces the saved text, before any task can see the downloaded files. The
  * exception is a source in alloc/, which other tasks of the group can generate. A
- * hardened client refuses such a source, unless the operator allows it.
+ * hardened client refuses such a source, unless the operator allows it. On a kept disk,
+ * an earlier allocation can have written each file: this client then accepts only the
+ * text of a download or of the payload.
  *
  * A record has the path of the source, a null byte, and the text. Files of secrets/ must
  * not stay on a disk: their record has a digest instead, and private/ has a copy. A file
@@ -20,6 +22,7 @@
 #include "base/text/strings.h"
 #include "client/task/task_run.h"
 #include "client/template/template_hook.h"
+#include "jobspec/jobspec.h"
 
 #define SOURCE_MAX (4u << 20)
 /* The copies share the space in private/ with the saved secrets. */
@@ -244,6 +247,30 @@ static bool alloc_can_share_sources(const struct alloc_runner *alloc)
     return client_allows_shared_templates(alloc->client, alloc->alloc->namespace);
 }
 
+/* Returns true if the client must not read the file, because the next allocation of the
+ * group gets its folder (alloc_migrate.c). The first allocation has the same rule, so
+ * that a job fails at once, and not at its first replacement. */
+static bool source_is_inherited(const struct alloc_runner *alloc, const char *rel)
+{
+    const char *inside = rel + strlen(alloc->id);
+
+    if (!*inside || !jobspec_group_passes_disk(alloc->tg) ||
+        alloc_can_share_sources(alloc))
+        return false;
+    return nm_has_prefix(inside, "/alloc/data/") ||
+           (!nm_has_prefix(inside, "/alloc/") &&
+            nm_has_prefix(nm_s(strchr(inside + 1, '/')), "/local/"));
+}
+
+/* Returns the path of a source relative to alloc_dir, or NULL for a file of the node. */
+static const char *source_get_path(struct task_runner *task, const struct task_env *env,
+                                   const struct nm_template *template,
+                                   struct nm_arena *arena)
+{
+    return hook_path(task, env, arena, nm_s(template->source_path),
+                     !task->alloc->client->o.template_any_file, NM_UNREAD);
+}
+
 int template_source_check(struct task_runner *task, const struct task_env *env,
                           const struct nm_template *template, struct nm_error *reterr)
 {
@@ -252,14 +279,53 @@ int template_source_check(struct task_runner *task, const struct task_env *env,
 
     if (!nm_empty(template->embedded_tmpl) || alloc_can_share_sources(task->alloc))
         return 0;
-    rel = hook_path(task, env, arena, nm_s(template->source_path),
-                    !task->alloc->client->o.template_any_file, NM_UNREAD);
+    rel = source_get_path(task, env, template, arena);
     if (!rel || !source_is_shared(task->alloc, rel))
         return 0;
     return nm_fail(reterr, NM_EINVALID,
                    "other tasks can write the source '%.200s' and so read the secrets of "
                    "this task: use data, or a file in local/, or list the namespace in "
                    "the client's option \"shared_templates.namespaces\"",
+                   template->source_path);
+}
+
+/* Reads the job's payload and returns true if `rel` is its file (hook_dispatch.c). */
+static bool source_read_payload(struct task_templates *templates, const char *rel,
+                                struct nm_buf *out)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct task_runner *task = templates->task;
+    const nm_bytes *payload = &task->alloc->alloc->job->payload;
+    const char *path;
+
+    if (!payload->n || !task->task->dispatch_payload)
+        return false;
+    path = nm_arena_printf(arena, "local/%s", nm_s(task->task->dispatch_payload->file));
+    path = hook_path(task, templates->env, arena, path, true, NM_UNREAD);
+    return path && nm_streq(path, rel) &&
+           nm_snappy_decode(out, payload->p, payload->n, SOURCE_MAX) >= 0;
+}
+
+/* Reads a source that has no saved text. */
+static int source_read_first(struct task_templates *templates,
+                             const struct nm_template *template, struct nm_buf *out,
+                             struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct task_runner *task = templates->task;
+    const char *rel = source_get_path(task, templates->env, template, arena);
+    int code = template_source_check(task, templates->env, template, reterr);
+
+    if (code < 0)
+        return code;
+    if (!rel || !source_is_inherited(task->alloc, rel))
+        return template_read_file(templates, template->source_path, out, reterr);
+    if (source_read_payload(templates, rel, out))
+        return 0;
+    return nm_fail(reterr, NM_EINVALID,
+                   "no artifact contains the source '%.200s', and an earlier allocation "
+                   "can have written it to the kept disk: use data, or list the "
+                   "namespace in the client's option \"shared_templates.namespaces\"",
                    template->source_path);
 }
 
@@ -273,12 +339,8 @@ int template_source_read(struct task_templates *templates,
     struct saved_source source;
     int code = source_load(templates->task, template, arena, &source);
 
-    if (code == -ENOENT) {
-        code = template_source_check(templates->task, templates->env, template, reterr);
-        if (code < 0)
-            return code;
-        return template_read_file(templates, template->source_path, out, reterr);
-    }
+    if (code == -ENOENT)
+        return source_read_first(templates, template, out, reterr);
     if (code < 0)
         return nm_fail(reterr, code, "cannot read the saved text of '%s': %s",
                        template->source_path, nm_code_text(code));
@@ -320,8 +382,7 @@ void template_source_keep(struct task_templates *templates,
     struct saved_source source = { .task = task,
                                    .name = source_get_name(task, template, arena) };
 
-    source.rel = hook_path(task, templates->env, arena, template->source_path,
-                           !client->o.template_any_file, NM_UNREAD);
+    source.rel = source_get_path(task, templates->env, template, arena);
     if (source.rel && !statedb_has(client->db, source.name))
         source_save(&source, nm_buf_cstr(text), text->n);
 }
@@ -347,23 +408,35 @@ static int download_read_file(const char *folder, const char *path, struct nm_bu
     return template_read_fd(fd, path, out, reterr);
 }
 
-/* Loads the records of all tasks, and adds their sizes to `*bytes`. */
+/* Loads the records of all tasks, and adds their sizes to `*bytes`. Also lists the
+ * sources that get their first text from a download; their `value` is NULL. */
 static nm_list sources_load_all(struct alloc_runner *alloc, struct nm_arena *arena,
                                 size_t *bytes)
 {
     nm_list sources = { 0 };
 
     for (size_t i = 0; i < alloc->tasks_n; i++) {
-        const nm_list *templates = &alloc->tasks[i]->task->templates;
+        struct task_runner *task = alloc->tasks[i];
+        const nm_list *templates = &task->task->templates;
+        const struct task_env *env = NULL;
 
         for (uint32_t k = 0; k < templates->n; k++) {
             const struct nm_template *template = templates->v[k];
             struct saved_source *source = NM_GET(arena, struct saved_source);
+            int code;
 
-            if (*bytes > TEMPLATE_SOURCE_BYTES_MAX ||
-                !nm_empty(template->embedded_tmpl) ||
-                source_load(alloc->tasks[i], template, arena, source) < 0)
+            if (*bytes > TEMPLATE_SOURCE_BYTES_MAX || !nm_empty(template->embedded_tmpl))
                 continue;
+            code = source_load(task, template, arena, source);
+            if (code == -ENOENT && jobspec_group_passes_disk(alloc->tg)) {
+                env = env ? env : task_runner_env(task, arena);
+                source->rel = source_get_path(task, env, template, arena);
+                if (!source->rel || !source_is_inherited(alloc, source->rel) ||
+                    source_is_shared(alloc, source->rel))
+                    continue;
+            } else if (code < 0) {
+                continue;
+            }
             *bytes += source->value_n;
             nm_list_push(arena, &sources, source);
         }
@@ -401,7 +474,7 @@ int template_sources_refresh(struct alloc_runner *alloc, const char *folder,
                            "the templates of the allocation need more than %u bytes of "
                            "source text",
                            TEMPLATE_SOURCE_BYTES_MAX);
-        if (text.n == source->value_n &&
+        if (source->value && text.n == source->value_n &&
             memcmp(nm_buf_cstr(&text), source->value, text.n) == 0)
             continue;
         source_save(source, nm_buf_cstr(&text), text.n);

@@ -539,3 +539,43 @@ plugin "fetch-azure_blob" {{
         text = task_output(agent, 'folder', 'cat app.txt sub/a?b.txt', url.removesuffix('/app.txt'), key % azurite.KEY)
         assert text == 'from the container and its folder'
     azurite.stop()
+
+
+@pytest.mark.parametrize('case', ['left', 'downloaded', 'payload', 'allowed'])
+def test_sources_on_a_kept_disk(case):
+    """The task of the previous allocation has written the source. Only a listed namespace runs this text as a template."""
+    agent = Agent(config='client {\n options = { "shared_templates.namespaces" = "%s" }\n}' % ('default' if case == 'allowed' else '')).start()
+    agent.cli('var', 'put', 'nomad/jobs', 'key=secret')
+    (agent.dir / 'source').write_text('honest')
+    web = server_start(functools.partial(FileHandler, directory=agent.dir))
+    artifact = f'artifact {{\nsource = "http://127.0.0.1:{web.server_port}/source"\n}}\n'
+    template = 'template {\nsource = "local/source"\ndestination = "local/output"\n}\n'
+    script = shell('''rm -f /local/source; echo '{{ with nomadVar "nomad/jobs" }}{{ .key }}{{ end }}' >/local/source; '''
+                   'echo read=$(cat /local/output) end; exec sleep 600')
+
+    def submit(task, job=''):
+        agent.cli('job', 'run', '-detach', agent.job_file(
+            f'job "j" {{\n{job}group "g" {{\nephemeral_disk {{\nsticky = true\n}}\n'
+            f'task "t" {{\ndriver = "exec"\n{task}config {{\n{script}\n}}\n}}\n}}\n}}\n'))
+
+    def allocs_list():
+        return agent.get('/v1/allocations')
+
+    if case == 'payload':
+        submit(template + 'dispatch_payload {\nfile = "source"\n}\n', 'type = "batch"\nparameterized {\npayload = "required"\n}\n')
+        agent.cli('job', 'dispatch', '-detach', 'j', str(agent.dir / 'source'))
+    else:
+        submit(artifact + template)
+    first = agent.until(allocs_list, 'the first allocation')[0]['ID']
+    agent.wait_for_log(first, 'read=honest end')
+    if case in ('left', 'allowed'):
+        submit(template + 'env {\nA = "b"\n}\n', 'update {\nprefetch = false\n}\n')
+    else:
+        agent.cli('alloc', 'stop', '-detach', first)
+    second = agent.until(lambda: [alloc['ID'] for alloc in allocs_list() if alloc['ID'] != first], 'the replacement')[0]
+    if case == 'left':
+        status = agent.until(lambda: (text := agent.cli('alloc', 'status', second)) and ('Task started' in text or 'Template' in text) and text, 'the result')
+        fail_unless('"shared_templates.namespaces"' in status and 'Task started' not in status, status)
+    else:
+        agent.wait_for_log(second, 'read=secret end' if case == 'allowed' else 'read=honest end')
+    web.shutdown()
