@@ -18,8 +18,6 @@
 #define REFUSAL_FORMAT "running as user \"%s\" is disallowed for driver \"%s\": %s"
 #define USER_IS_LISTED "the user is in the client's option \"user.denylist\""
 #define GROUPS_MAX 256
-#define SERVICE_ID_MAX 999 /* the default of SYS_UID_MAX and SYS_GID_MAX in login.defs   \
-                            */
 
 struct user_check {
     struct task_runner *task;
@@ -29,8 +27,9 @@ struct user_check {
     const char *refusal;  /* reason why the task cannot have this user, or NULL */
     /* False for an agent of root that is not hardened: its tasks can read each file. */
     bool protects_agent;
-    /* True for a hardened agent of root, whose launcher has no list of allowed users. */
-    bool protects_services;
+    /* The accounts that a hardened agent of root allows, because its launcher has no such
+     * list. NULL for other agents. */
+    const char *allowlist;
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
     void *arg;
@@ -106,34 +105,12 @@ static bool account_borrows_group(const struct user_account *account, const char
            found || gid == getegid() || group_member((gid_t)gid);
 }
 
-static bool id_is_for_services(int64_t id)
+/* Returns true if the node has this account, whose files a task could read in chroot_env.
+ * The ID does not show whether the account belongs to a service or a person. */
+static bool account_belongs_to_node(const struct user_account *account)
 {
-    return id > 0 && id <= SERVICE_ID_MAX;
-}
-
-/* Returns true if a task of the user `text` gets the user ID or the group of a service of
- * the node, and so reads its files in chroot_env. Some systems also give such IDs to the
- * user "nobody" and the group "users". */
-static bool account_has_service_rights(const struct user_account *account,
-                                       const char *text)
-{
-    const char *colon = strrchr(text, ':');
-    struct user_account nobody;
-    struct group entry, *found = NULL;
-    char buffer[16384];
-    int64_t gid;
-
-    if (account->gid < 0)
-        return false; /* account_borrows_group() refuses each group of the node */
-    account_find(LAUNCHER_NOBODY, strlen(LAUNCHER_NOBODY), &nobody);
-    if (id_is_for_services(account->uid) && account->uid != nobody.uid)
-        return true;
-    if (!colon || nm_parse_i64(colon + 1, &gid) < 0)
-        gid = account->gid;
-    if (!id_is_for_services(gid) || gid == nobody.gid)
-        return false;
-    return getgrgid_r((gid_t)gid, &entry, buffer, sizeof buffer, &found) == ERANGE ||
-           (found && !nm_streq(entry.gr_name, "users"));
+    /* For other IDs, account_borrows_group() refuses each group of the node. */
+    return account->gid >= 0 && !account_is_listed(account, LAUNCHER_NOBODY);
 }
 
 static void user_check_run(void *arg)
@@ -150,11 +127,11 @@ static void user_check_run(void *arg)
              account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
                          "or set the client's option \"user.denylist\"";
-    else if (!check->denylist && check->protects_services &&
-             account_has_service_rights(&account, check->user))
-        check->refusal = "the node reserves this user or group for a service (ID below "
-                         "1000); use another user, or set the client's option "
-                         "\"user.denylist\"";
+    else if (!check->denylist && check->allowlist && account_belongs_to_node(&account) &&
+             !account_is_listed(&account, check->allowlist))
+        check->refusal = "the task could read the files of this account of the node; use "
+                         "\"nobody\", or add the user to the client's option "
+                         "\"user.allowlist\"";
     else if (account_borrows_group(&account, check->user))
         check->refusal = "the user does not belong to this group; use another group, or "
                          "change the client's option \"user.checked_drivers\"";
@@ -203,7 +180,9 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
-    check->protects_services = geteuid() == 0 && client_is_hardened(client);
+    if (geteuid() == 0 && client_is_hardened(client))
+        check->allowlist =
+            nm_arena_str(arena, client_option(client, "user.allowlist", NULL, ""));
     check->work = (struct nm_work){ .run = user_check_run,
                                     .done = user_check_on_done,
                                     .arg = check };

@@ -221,18 +221,22 @@ def test_task_cannot_choose_privileged_user(as_root):
 
 
 def test_task_cannot_choose_account_of_service():
-    """The launcher of the package allows only listed users. An agent of root has no such list."""
+    """The launcher of the package allows only listed users. So does a hardened agent of root, for the accounts of the node."""
     subprocess.run(['sh', '-ec', f'''groupadd --gid 871 store; useradd --uid 871 --gid store store
         useradd --uid 872 --gid 65534 loner; useradd --groups store keeper; useradd --gid store heir; useradd --gid users person
+        useradd --uid 1871 late; groupadd --gid 1872 lonely; echo {MARK} > /etc/late.conf; chown late:lonely /etc/late.conf; chmod 640 /etc/late.conf
         echo {MARK} > /etc/store.conf; chown store:store /etc/store.conf; chmod 640 /etc/store.conf
         sed -i s/^nobody:x:65534:65534/nobody:x:873:873/ /etc/passwd; groupadd --gid 873 guests'''], check=True)  # RHEL 7 has 99:99
-    agent = agent_create(True).start()
-    attacks = 'store', '871:54321', 'loner', f'{pwd.getpwnam("keeper").pw_uid}:871', 'heir'
-    honest = 'keeper', 'person', 'nobody', '874:874'
+    agent = agent_create(True, 'client {\n options {\n "user.allowlist" = "person"\n}\n}').start()
+    attacks = 'late', '1871', '1871:54321', 'store', '871:54321', 'loner', f'{pwd.getpwnam("keeper").pw_uid}:871', 'heir', 'keeper'
+    honest = 'person', 'nobody', '874:874'
     for number, user in enumerate(attacks + honest):
-        job_submit(agent, f'j{number}', shell('cat /etc/store.conf || exit 7'), task=f'user = "{user}"')
+        job_submit(agent, f'j{number}', shell('cat /etc/store.conf || cat /etc/late.conf || exit 7'), task=f'user = "{user}"')
     for number, user in enumerate(attacks + honest):
-        check_contains(job_events(agent, f'j{number}'), 'Exit Code: 7' if user in honest else 'the client\'s option "user.denylist"')
+        check_contains(job_events(agent, f'j{number}'), 'Exit Code: 7' if user in honest else 'the client\'s option "user.allowlist"')
+    for number, user in enumerate(('1872', '1872:1872')):  # Only a group has this ID.
+        job_submit(agent, f'g{number}', shell('cat /etc/late.conf || exit 7'), task=f'user = "{user}"')
+        assert 'Exit Code: 0' not in job_events(agent, f'g{number}')
 
 
 def test_task_cannot_share_group_of_agent():
