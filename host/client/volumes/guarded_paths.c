@@ -4,6 +4,7 @@
  * Executors, container engines and the agent open such a path by its name, and follow
  * links. A task that can write to a folder on the way could replace the rest of the path.
  * A check for links at each use would be a race, so a hardened client refuses the writer.
+ * Bind mounts give a folder further names, which each search takes from the mount table.
  *
  * A lookup in a network file system without a server blocks the agent. The client
  * therefore resolves a path only when it gets the path, and enters such a file system
@@ -21,7 +22,7 @@ struct guarded_path {
     char *path; /* as the operator has written it */
     char *real; /* without links, "." and ".."; "" for the root folder */
     /* The real paths of its end, of each link on the way, and of each folder that ".."
-     * leaves. A line break precedes each of them. */
+     * leaves. Line breaks surround each of them. */
     char *stops;
     bool is_writable_volume;
 };
@@ -53,15 +54,21 @@ nomad_strings guarded_paths_list_remote(struct nm_arena *arena)
     return remote;
 }
 
+/* Returns the part of `path` after `folder`, or NULL if the path is outside of it. */
+static const char *path_skip_folder(const char *path, const char *folder)
+{
+    size_t length = strlen(folder);
+
+    if (strncmp(path, folder, length) != 0 || (path[length] && path[length] != '/'))
+        return NULL;
+    return path + length;
+}
+
 static bool path_is_remote(const char *real, const nomad_strings *remote)
 {
-    for (uint32_t i = 0; remote && i < remote->n; i++) {
-        size_t length = strlen(remote->v[i]);
-
-        if (!strncmp(real, remote->v[i], length) &&
-            (!real[length] || real[length] == '/'))
+    for (uint32_t i = 0; remote && i < remote->n; i++)
+        if (path_skip_folder(real, remote->v[i]))
             return true;
-    }
     return false;
 }
 
@@ -117,17 +124,129 @@ static struct guarded_path *guarded_path_new(const char *path,
     path_walk_follow(&walk, path);
     guarded->path = nm_strdup(path);
     guarded->real = nm_buf_steal(&walk.real);
-    nm_buf_printf(&walk.stops, "\n%s", guarded->real);
+    nm_buf_printf(&walk.stops, "\n%s\n", guarded->real);
     guarded->stops = nm_buf_steal(&walk.stops);
     return guarded;
 }
 
-static bool guarded_path_leads_through(const struct guarded_path *guarded,
-                                       const struct guarded_path *volume)
-{
-    _cleanup_free_ char *start = nm_asprintf("\n%s/", volume->real);
+/* Neither member ends with "/". */
+struct mount_entry {
+    const char *origin; /* the file system, and the path of the mounted folder in it */
+    const char *point;
+};
 
-    return strstr(guarded->stops, start);
+/* Replaces octal escapes such as \040, and removes a final "/". */
+static const char *mount_field_decode(char *field)
+{
+    char *out = field;
+
+    for (const char *in = field; *in; in++) {
+        if (in[0] == '\\' && in[1] && in[2] && in[3]) {
+            *out++ = (char)((in[1] & 3) << 6 | (in[2] & 7) << 3 | (in[3] & 7));
+            in += 3;
+        } else if (in[0] != '/' || in[1]) {
+            *out++ = *in;
+        }
+    }
+    *out = '\0';
+    return field;
+}
+
+/* Reads the mount table (proc_pid_mountinfo(5)), which enters no file system. */
+static nm_list mounts_list(struct nm_arena *arena)
+{
+    enum { FIELD_DEVICE = 2, FIELD_ROOT, FIELD_POINT, FIELD_COUNT };
+    _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mountinfo", "re");
+    _cleanup_free_ char *line = NULL;
+    nm_list mounts = { 0 };
+
+    for (size_t size = 0; file && getline(&line, &size, file) > 0;) {
+        char *type = strstr(line, " - "), *rest = line, *fields[FIELD_COUNT], *origin;
+        struct mount_entry *mount = NM_GET(arena, struct mount_entry);
+
+        for (size_t i = 0; i < FIELD_COUNT; i++)
+            fields[i] = strsep(&rest, " ");
+        if (!type || !rest)
+            continue;
+        origin = nm_arena_printf(arena, "%s%s", fields[FIELD_DEVICE], fields[FIELD_ROOT]);
+        /* Mounts of NFS can share a device, and all show the root "/". */
+        if (nm_has_prefix(type, " - nfs ") || nm_has_prefix(type, " - nfs4 ")) {
+            const char *source = strchr(type + strlen(" - "), ' ') + 1;
+
+            origin = nm_arena_printf(arena, "%.*s", (int)strcspn(source, " "), source);
+        }
+        mount->origin = mount_field_decode(origin);
+        mount->point =
+            mount_field_decode(nm_arena_printf(arena, "%s", fields[FIELD_POINT]));
+        nm_list_push(arena, &mounts, mount);
+    }
+    return mounts;
+}
+
+/* The texts in `stops` that show that a path leads through a volume. */
+struct volume_marks {
+    struct nm_arena *arena;
+    nomad_strings texts;
+};
+
+static void marks_add(struct volume_marks *marks, const char *point, const char *rest,
+                      char end)
+{
+    nm_strings_push(marks->arena, &marks->texts,
+                    nm_arena_printf(marks->arena, "\n%s%s%c", point, rest, end));
+}
+
+/* Adds each path at which a mount shows the folder `origin`, or a part of it. A mount of
+ * a part counts itself: after a reboot, it follows a link that has replaced its source.
+ */
+static void marks_add_origin(struct volume_marks *marks, const nm_list *mounts,
+                             const char *origin)
+{
+    for (uint32_t i = 0; i < mounts->n; i++) {
+        const struct mount_entry *mount = mounts->v[i];
+        const char *rest = path_skip_folder(origin, mount->origin);
+
+        if (rest) {
+            marks_add(marks, mount->point, rest, '/');
+        } else if (path_skip_folder(mount->origin, origin)) {
+            marks_add(marks, mount->point, "", '/');
+            marks_add(marks, mount->point, "", '\n');
+        }
+    }
+}
+
+/* Lists the marks for all names of a volume, and of the mounts below it. */
+static nomad_strings volume_list_marks(const struct guarded_path *volume,
+                                       const nm_list *mounts, struct nm_arena *arena)
+{
+    struct volume_marks marks = { .arena = arena };
+    const struct mount_entry *top = NULL;
+
+    marks_add(&marks, volume->real, "", '/');
+    for (uint32_t i = 0; i < mounts->n; i++) {
+        const struct mount_entry *mount = mounts->v[i];
+
+        if (path_skip_folder(volume->real, mount->point)) {
+            if (!top || strlen(mount->point) >= strlen(top->point))
+                top = mount;
+        } else if (path_skip_folder(mount->point, volume->real)) {
+            marks_add_origin(&marks, mounts, mount->origin);
+        }
+    }
+    if (top)
+        marks_add_origin(&marks, mounts,
+                         nm_arena_printf(arena, "%s%s", top->origin,
+                                         volume->real + strlen(top->point)));
+    return marks.texts;
+}
+
+static bool guarded_path_has_mark(const struct guarded_path *guarded,
+                                  const nomad_strings *marks)
+{
+    for (uint32_t i = 0; i < marks->n; i++)
+        if (strstr(guarded->stops, marks->v[i]))
+            return true;
+    return false;
 }
 
 void guarded_paths_add(struct client *client, const char *key, const char *path,
@@ -184,12 +303,18 @@ const char *guarded_paths_find_inside(const struct client *client,
     const char *key = nm_empty(config->id) ? config->name : config->id;
     const struct guarded_path *volume =
         client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings marks;
+    nm_list mounts;
 
-    for (struct nm_map_iter iter = { 0 };
-         volume && nm_map_next(client->guarded_paths, &iter);) {
+    if (!volume)
+        return NULL;
+    mounts = mounts_list(arena);
+    marks = volume_list_marks(volume, &mounts, arena);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->guarded_paths, &iter);) {
         const struct guarded_path *other = iter.val;
 
-        if (guarded_path_leads_through(other, volume))
+        if (guarded_path_has_mark(other, &marks))
             return other->path;
     }
     return NULL;
@@ -199,13 +324,18 @@ const char *guarded_paths_find_outer_volume(const struct client *client, const c
 {
     struct guarded_path *inner =
         client->guarded_paths ? guarded_path_new(path, NULL) : NULL;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_list mounts = inner ? mounts_list(arena) : (nm_list){ 0 };
     const char *found = NULL;
 
     for (struct nm_map_iter iter = { 0 };
          inner && !found && nm_map_next(client->guarded_paths, &iter);) {
         const struct guarded_path *other = iter.val;
+        nomad_strings marks = { 0 };
 
-        if (other->is_writable_volume && guarded_path_leads_through(inner, other))
+        if (other->is_writable_volume)
+            marks = volume_list_marks(other, &mounts, arena);
+        if (guarded_path_has_mark(inner, &marks))
             found = other->path;
     }
     guarded_path_free(inner);

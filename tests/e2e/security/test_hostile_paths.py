@@ -338,6 +338,28 @@ def test_task_cannot_redirect_paths_of_operator(as_root):
     volume_register(agent, 'free', '/srv/free')
 
 
+def test_task_cannot_redirect_paths_behind_bind_mounts(as_root):
+    """A bind mount gives a second name to the outer volume, to the inner one, or to a folder between them."""
+    binds = {'a': 'a view', 'b': 'b-view', 'c/sub': 'c-view', 'd-source': 'd/sub', 'e/inner': 'e-view', 'disk/f': 'f', 'disk/ff': 'ff', 'g': 'g-view'}
+    outer = {'a view': 'a/inner', 'b': 'b-view/inner', 'c': 'c-view/inner', 'd': 'd-source/inner', 'e': 'e-view'}
+    free = 'f', 'ff', 'g', 'g-view'
+    for source, target in binds.items():
+        for path in f'/srv/{source}/inner', f'/srv/{target}':
+            os.makedirs(path, exist_ok=True)
+        mount(f'/srv/{source}', f'/srv/{target}', '', MS_BIND)
+    launcher_allow(writable='/srv')
+    names = {path: f'v{index}' for index, path in enumerate((*outer, *outer.values(), *free))}
+    agent = agent_create(as_root, 'client {\n%s}' % ''.join(
+        f'host_volume "{name}" {{\n path = "/srv/{path}"\n}}\n' for path, name in names.items())).start()
+    for path in *outer, *free:
+        os.chmod(f'/srv/{path}', 0o777)
+        job_submit(agent, names[path], f'volume "v" {{\n type = "host"\n source = "{names[path]}"\n}}\n', task_text(
+            't', 'exec', 'touch /v/new && exit 7', settings='volume_mount {\n volume = "v"\n destination = "/v"\n}\n'))
+    assert [path for path in free if 'Exit Code: 7' not in failure_read(agent, names[path])] == []
+    assert [path for path in outer if '"outer_volumes.namespaces"' not in failure_read(agent, names[path])] == []
+    check_contains(volume_register(agent, 'late', '/srv/disk/f/inner', code=1), '"outer_volumes.namespaces"')
+
+
 def test_hung_mount_does_not_block_the_agent(as_root):
     """A mount of FUSE whose program never answers hangs like NFS without a server."""
     os.makedirs('/srv/remote/share/data')
