@@ -613,18 +613,6 @@ static bool job_has_auto_revert(const struct nm_job *job)
     return false;
 }
 
-static bool job_version_runs(struct endpoint_call *call, const struct nm_job *version)
-{
-    struct store_iter allocs =
-        store_allocs_by_job(endpoint_store(call), version->namespace, version->id);
-    const struct store_alloc *alloc;
-
-    while ((alloc = store_next_alloc(&allocs)) != NULL)
-        if (!alloc->is_terminal && alloc->job && alloc->job->version == version->version)
-            return true;
-    return false;
-}
-
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
                                                const struct nm_job *limit)
@@ -750,8 +738,8 @@ static struct admit_request admission_make_stable_request(struct endpoint_call *
 
 /* An update that fails or is held on purpose starts the latest stable version: by
  * auto_revert, or in the scheduler (sched/reconcile/held.c). A version that still runs is
- * exempt: the caller must be able to replace it safely after a new policy. A job that is
- * stable itself becomes the latest stable version. */
+ * examined, too, because it can return long after the update has replaced it. A job that
+ * is stable itself becomes the latest stable version. */
 void job_admit_rollback(struct endpoint_call *call)
 {
     struct job_admission *admission = call->job_admission;
@@ -762,7 +750,7 @@ void job_admit_rollback(struct endpoint_call *call)
     if (old && !job->stable &&
         (admission_needs_rollback(admission) || !admission->request.dry_run))
         stable = job_find_rollback_version(call, job, admission->stable);
-    if (!stable || (!old->stop && job_version_runs(call, stable))) {
+    if (!stable) {
         admission->done(call);
         return;
     }

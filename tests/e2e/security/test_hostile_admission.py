@@ -233,6 +233,19 @@ def test_old_versions_need_rights():
         assert not [job for job in dev.get('/v1/job/app/versions')['Versions'] if job['Stable'] and not job['Stop']]
 
 
+def test_running_version_does_not_return_after_new_policy():
+    """The forbidden version still runs when its update is submitted, and the user lets this update fail."""
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        dev.run('app', count=1, job='priority = 60', group='update { max_parallel = 0 }')
+        agent.put('/v1/job/app/stable?namespace=dev', {'JobID': 'app', 'JobVersion': 0, 'Stable': True})
+        agent.until(lambda: count_sleeps(7000), 'the task')
+        policy_apply(agent, LIMITS)
+        check_contains(dev.run('app', group=AUTO_REVERT, code=1), 'auto_revert would start', 'rules : Result: false')
+        check_contains(dev.run('app'), 'Version 0 is no longer marked as stable')
+        assert not dev.get('/v1/job/app/versions')['Versions'][1]['Stable']
+
+
 def test_volumes_are_judged_where_they_are_stored():
     """Policies see the namespace of the volume and the pool of its node, whatever the request claims."""
     with closing(Agent().start()) as agent:

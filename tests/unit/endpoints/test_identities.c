@@ -719,7 +719,8 @@ static void policy_refusal_needs_an_allowed_override(void **state)
     stop->job_id = "web";
     request_set_token(RPC_job_deregister, stop, "default", MANAGEMENT_TOKEN);
     call_fails(world, RPC_job_deregister, stop, 403, "refused by policy: no");
-    assert_int_equal(judge.asked, 5);
+    /* The accepted update also asks about the stable version. */
+    assert_int_equal(judge.asked, 6);
     assert_false(judge.leaked);
 }
 
