@@ -7,6 +7,7 @@
 #include "agent/config/claimed_settings.h"
 #include "agent/modules.h"
 #include "base/text/strings.h"
+#include "client/client.h"
 #include "plugin/config.h"
 #include "plugin/facts.h"
 
@@ -18,20 +19,10 @@
 /* A setting names a private path if its full name ends with one of these texts. The full
  * name of a plugin's setting begins with the name of the plugin. */
 static const char *const credential_names[] = {
-    "key_file",
-    "token_file",
-    "jwt_file",
-    "secret_file",
-    "password_file",
-    "credentials_file",
-    "credentials",
-    "kubeconfig",
-    "tls.key",
-    "_client_key",
-    "auth.config",
-    "credentials_directory",
-    "secret_from",
-    "file.dir", /* the folder of the secret store "file" */
+    "key_file",      "token_file",       "jwt_file",    "secret_file",
+    "password_file", "credentials_file", "credentials", "kubeconfig",
+    "tls.key",       "_client_key",      "auth.config", "credentials_directory",
+    "secret_from",   "file.dir", /* the folder of the secret store "file" */
 };
 /* These paths are private, too, but config_check_key_modes() accepts any mode. */
 static const char *const private_names[] = {
@@ -313,13 +304,15 @@ int config_check_key_modes(const struct nm_agent_config *config, struct nm_error
     struct path_search search = { .arena = arena, .only_credentials = true };
     const struct nm_agent_client *client = config->client;
     nomad_strings shown = plugins_list_chroot_paths(&client->chroot_env, arena);
+    nomad_strings hung =
+        client_list_hung_volumes(agent_host_volumes(client, arena), arena);
     char real[PATH_MAX];
 
     for (uint32_t i = 0; i < client->host_volume.n; i++)
         nm_strings_push(arena, &shown,
                         NM_AT(nm_agent_host_volume, client->host_volume, i)->path);
     for (uint32_t i = 0; i < shown.n; i++)
-        if (realpath(shown.v[i], real))
+        if (!nm_strings_has(&hung, shown.v[i]) && realpath(shown.v[i], real))
             shown.v[i] = nm_arena_str(arena, real);
     search_visit_settings(&search, config);
     for (uint32_t i = 0; i < search.found.n; i++)

@@ -9,14 +9,22 @@
  * A lookup in a network file system without a server blocks the agent. The client
  * therefore resolves a path only when it gets the path, and enters such a file system
  * only if another check has just reached the path. */
+#include <fcntl.h>
 #include <mntent.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/text/strings.h"
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
+#define PROBE_TIMEOUT_SECONDS 3
 
 struct guarded_path {
     char *path; /* as the operator has written it */
@@ -127,6 +135,78 @@ static struct guarded_path *guarded_path_new(const char *path,
     nm_buf_printf(&walk.stops, "\n%s\n", guarded->real);
     guarded->stops = nm_buf_steal(&walk.stops);
     return guarded;
+}
+
+/* Writes `index` to `fd` as soon as the lookup of `path` has ended. A lookup that hangs
+ * can outlast each signal, so this process keeps no other descriptor of the agent. */
+static _Noreturn void probe_run(const char *path, uint32_t index, int fd)
+{
+    struct stat status;
+    sigset_t none;
+
+    dup2(fd, STDIN_FILENO);
+    (void)syscall(SYS_close_range, STDIN_FILENO + 1, ~0U, 0);
+    signal(SIGALRM, SIG_DFL);
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+    alarm(PROBE_TIMEOUT_SECONDS);
+    (void)stat(path, &status);
+    _exit(write(STDIN_FILENO, &index, sizeof index) < 0);
+}
+
+/* Looks up all paths at the same time, and sets those that answer to NULL. The probes are
+ * not children of the agent, which therefore never waits for them. */
+static void paths_probe(nomad_strings *paths)
+{
+    int64_t deadline_ns = nm_mono_ns() + PROBE_TIMEOUT_SECONDS * NM_SECOND, left_ns;
+    uint32_t index;
+    int ends[2];
+    pid_t child;
+
+    if (!paths->n || pipe2(ends, O_CLOEXEC) < 0)
+        return;
+    child = fork();
+    for (index = 0; child == 0 && index < paths->n; index++)
+        if (fork() == 0)
+            probe_run(paths->v[index], index, ends[1]);
+    if (child == 0)
+        _exit(0);
+    close(ends[1]);
+    while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR)
+        continue;
+    while ((left_ns = deadline_ns - nm_mono_ns()) > 0) {
+        struct pollfd answer = { .fd = ends[0], .events = POLLIN };
+
+        if (poll(&answer, 1, (int)(left_ns / NM_MILLISECOND) + 1) <= 0)
+            continue;
+        if (read(ends[0], &index, sizeof index) != sizeof index)
+            break;
+        paths->v[index] = NULL;
+    }
+    close(ends[0]);
+}
+
+nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *arena)
+{
+    nomad_strings remote = guarded_paths_list_remote(arena), probed = { 0 }, hung = { 0 };
+
+    for (uint32_t i = 0; volumes && i < volumes->n; i++) {
+        const char *path = nm_s(NM_AT(nm_client_host_volume_config, *volumes, i)->path);
+        struct guarded_path *guarded = guarded_path_new(path, &remote);
+        char *rest = guarded->stops;
+        const char *stop;
+
+        while ((stop = strsep(&rest, "\n")) && !path_is_remote(stop, &remote))
+            continue;
+        if (stop)
+            nm_strings_push(arena, &probed, path);
+        guarded_path_free(guarded);
+    }
+    paths_probe(&probed);
+    for (uint32_t i = 0; i < probed.n; i++)
+        if (probed.v[i])
+            nm_strings_push(arena, &hung, probed.v[i]);
+    return hung;
 }
 
 /* Neither member ends with "/". */
@@ -281,6 +361,7 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings remote = guarded_paths_list_remote(arena);
+    nomad_strings hung = client_list_hung_volumes(client->o.host_volumes, arena);
     const char *folder = client->o.host_volumes_dir;
     /* A task must not get this folder before the first volume exists in it. */
     _cleanup_free_ char *later_volume =
@@ -292,8 +373,16 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
         guarded_paths_add(client, paths->v[i], paths->v[i], false, &remote);
     for (uint32_t i = 0; i < client->o.host_volumes->n; i++) {
         const struct nm_client_host_volume_config *config = client->o.host_volumes->v[i];
+        bool is_hung = nm_strings_has(&hung, nm_s(config->path));
 
-        guarded_paths_add(client, config->name, config->path, !config->read_only, NULL);
+        if (is_hung)
+            log_warn(CLIENT_LOG, "the file system of a host volume does not answer",
+                     "volume", config->name, "path", config->path, NULL);
+        /* A reload keeps the links that an earlier search has found. */
+        if (!is_hung || !client->guarded_paths ||
+            !nm_map_get(client->guarded_paths, config->name))
+            guarded_paths_add(client, config->name, config->path, !config->read_only,
+                              is_hung ? &remote : NULL);
     }
 }
 

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/logging/log.h"
+#include "base/text/strings.h"
 #include "client/node/node.h"
 #include "client/volumes/host_volumes.h"
 #include "client/volumes/volumes.h"
@@ -263,12 +264,16 @@ void host_volumes_add_to_node(struct client *client, struct nm_node *node)
  * appear only when the first task uses the volume. */
 int client_check_volumes(const nm_list *volumes, struct nm_error *reterr)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings hung = client_list_hung_volumes(volumes, arena);
     struct stat st;
 
     for (uint32_t i = 0; volumes && i < volumes->n; i++) {
         const struct nm_client_host_volume_config *config =
             NM_AT(nm_client_host_volume_config, *volumes, i);
 
+        if (nm_strings_has(&hung, nm_s(config->path)))
+            continue;
         /* The launcher may be allowed to mount a path that the agent cannot reach. */
         if (stat(config->path, &st) < 0 && errno != EACCES)
             return nm_fail(reterr, -errno,

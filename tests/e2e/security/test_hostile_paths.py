@@ -363,7 +363,10 @@ def test_task_cannot_redirect_paths_behind_bind_mounts(as_root):
 def test_hung_mount_does_not_block_the_agent(as_root):
     """A mount of FUSE whose program never answers hangs like NFS without a server."""
     os.makedirs('/srv/remote/share/data')
-    agent = agent_create(as_root, 'client {\n host_volumes_dir = "/srv/remote/share/created"\n}').start()
+    os.mkdir('/srv/remote/share/fixed')
+    os.symlink('remote/share/fixed', '/srv/link')
+    volumes = ''.join(f'host_volume "v{index}" {{\n path = "{path}"\n}}\n' for index, path in enumerate(('/srv/remote/share/fixed', '/srv/link')))
+    agent = agent_create(as_root, f'client {{\n host_volumes_dir = "/srv/remote/share/created"\n{volumes}}}').start()
     volume_register(agent, 'data', '/srv/remote/share/data')
     agent.stop()
     os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
