@@ -7,6 +7,7 @@
 #   nomad job run -var-file web/dev.vars.hcl web.nomad.hcl
 #
 # The same commands with "uat" and "prod" create the other environments. docs/guide/jobs/environments.md explains them.
+# With the Docker of Debian 12 or 13, list these namespaces in old_runtime_namespaces (docs/guide/security/hardening.md).
 
 variable "environment" {
   type        = string

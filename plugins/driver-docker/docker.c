@@ -4,7 +4,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/engine/runtime.h"
 #include "common/text/ignored.h"
 #include "docker.h"
 
@@ -32,6 +31,7 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
                                                 .timeout = { REPORT_REQUEST_NS },
                                                 .poll = engine_poll_frozen,
                                                 .ref = in };
+    struct runtime_defects defects = { "" };
     struct http_answer answer;
     char list[1024] = "";
     const char *name, *refusal = engine_get_refusal(in, version);
@@ -78,12 +78,14 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
         out->set(out->ref, "driver.docker.os_type", json_text(answer.json, "OSType"));
         out->set(out->ref, "driver.docker.runtimes", list);
     }
+    if (settings->hardened || settings->old_runtime_namespaces.v)
+        runtime_inspect_docker(version, answer.json, "", &defects);
     if (refusal)
         out->health(out->ref, NOMAD_UNHEALTHY, refusal);
     else if (engine_lacks_search(in, answer.json))
         out->health(out->ref, NOMAD_UNHEALTHY, NO_SEARCH_ERROR);
-    else if (!settings->hardened ||
-             !runtime_report_if_old(in, version, &plugin->has_runtime_warning, out))
+    else if (!runtime_report_if_old(in, &settings->old_runtime_namespaces, &defects,
+                                    &plugin->defects, out))
         out->health(out->ref, NOMAD_HEALTHY, "Healthy");
     answer_done(&answer);
     return true;

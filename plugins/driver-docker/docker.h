@@ -18,6 +18,7 @@
 #include "common/engine/engine.h"
 #include "common/engine/metadata.h"
 #include "common/engine/rights.h"
+#include "common/engine/runtime.h"
 #include "shim.h"
 
 /* ---- configuration (config.c) ------------------------------------------------------ */
@@ -60,7 +61,7 @@ struct settings {
     struct volumes_settings *volumes;
     struct modes_settings *allowed_modes;
     nomad_strings allow_registries, archive_namespaces, overcommit_namespaces;
-    nomad_strings privileged_namespaces;
+    nomad_strings privileged_namespaces, old_runtime_namespaces;
     bool hardened;
     bool allow_privileged, disable_log_collection, windows_allow_insecure_container_admin;
     const char *nvidia_runtime, *infra_image;
@@ -192,8 +193,7 @@ struct plugin_state {
     struct docker_shims shims;
     char api_version[16];  /* "1.44"; "": not selected yet; protected by lock */
     bool engine_responded; /* the engine has responded since the plugin started */
-    /* The log already has the warning about an old runtime. */
-    bool has_runtime_warning;
+    struct runtime_defects defects; /* from the last fingerprint, and only for it */
     _Atomic enum cgroup_manager cgroup_manager; /* from the last fingerprint */
     struct docker_container *list;
     /* time of the last collection of unknown containers, monotonic */
@@ -301,5 +301,9 @@ int docker_stats(struct nomad_task *task, struct nomad_stats *ret);
 /* rights.c: returns what the operator allows, for rights_check_config(). */
 struct engine_rights task_get_rights(const struct nomad_task *task,
                                      const struct config *config);
+/* rights.c: returns -EPERM if the engine is too old for the task, or another negative
+ * code if the engine does not describe itself. Call it before any container is created.
+ */
+int task_check_engine(struct nomad_task *task);
 
 #endif

@@ -506,7 +506,7 @@ static struct config config_select_known(const struct config *config)
     return known;
 }
 
-int image_prefetch(struct nomad_task *task)
+static int task_prefetch(struct nomad_task *task)
 {
     const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
@@ -567,4 +567,13 @@ int image_prefetch(struct nomad_task *task)
     json_decref(targets);
     json_decref(request);
     return code;
+}
+
+int image_prefetch(struct nomad_task *task)
+{
+    int code = task_check_engine(task);
+
+    if (code < 0) /* The client repeats other failures than -EINVAL as downloads. */
+        return code == -EPERM ? -EINVAL : code;
+    return task_prefetch(task);
 }

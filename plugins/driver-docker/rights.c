@@ -39,3 +39,36 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
         rights.log_driver = *logging->type ? logging->type : logging->driver;
     return rights;
 }
+
+/* Asks the engine each time, because it can have changed since the last fingerprint. */
+int task_check_engine(struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+    const struct config *config = task->config;
+    const struct engine_rights rights = task_get_rights(task, config);
+    const char *selected = config->runtime;
+    struct http_answer version = { 0 }, info = { 0 };
+    struct runtime_defects defects = { "" };
+    int code;
+
+    if (runtime_task_is_exempt(task, &settings->old_runtime_namespaces,
+                               settings->hardened, rights_are_privileged(&rights)))
+        return 0;
+    if (!*selected && task_get_gpus(task))
+        selected = settings->nvidia_runtime;
+    code = engine_request_limited(task, task->instance, ENGINE_UNTIL_STOP("GET", task),
+                                  NULL, &version, "/version");
+    if (code == 0)
+        code = engine_request_limited(
+            task, task->instance, ENGINE_UNTIL_STOP("GET", task), NULL, &info, "/info");
+    if (code == 0 && (version.status >= 300 || info.status >= 300))
+        code = nomad_fail(task, -EAGAIN, "cannot read the version of the engine: %s",
+                          version.status >= 300 ? version.message : info.message);
+    if (code == 0) {
+        runtime_inspect_docker(version.json, info.json, selected, &defects);
+        code = runtime_refuse_if_old(task, &defects);
+    }
+    answer_done(&version);
+    answer_done(&info);
+    return code;
+}

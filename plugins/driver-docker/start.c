@@ -573,7 +573,9 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
     json_t *body;
     int r;
 
-    r = image_get(task, config, &start->image);
+    r = task_check_engine(task);
+    if (r == 0)
+        r = image_get(task, config, &start->image);
     if (r < 0)
         return r;
     /* The mount points come first: with them, the host removes mounts that would also

@@ -112,9 +112,12 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
     free(name);
     if (code < 0)
         return code;
-    if (exit_code != 0 && exit_code != EXIT_DEVICE_FOUND)
+    if (exit_code == EXIT_DEV_IS_LINK)
+        snprintf(ret_verdict, VERDICT_SIZE, "a symbolic link at /dev");
+    else if (exit_code == 0 || exit_code == EXIT_DEVICE_FOUND)
+        snprintf(ret_verdict, VERDICT_SIZE, exit_code ? "a device file" : VERDICT_CLEAN);
+    else
         return nomad_fail(task, -EIO, SEARCH_ERROR "exit code %d", exit_code);
-    snprintf(ret_verdict, VERDICT_SIZE, exit_code ? "a device file" : VERDICT_CLEAN);
     return 0;
 }
 

@@ -320,7 +320,7 @@ static int image_probe(struct nomad_task *task, const char *image)
     return code;
 }
 
-int image_prefetch(struct nomad_task *task)
+static int task_prefetch(struct nomad_task *task)
 {
     const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
@@ -362,4 +362,13 @@ int image_prefetch(struct nomad_task *task)
     }
     free(name);
     return r;
+}
+
+int image_prefetch(struct nomad_task *task)
+{
+    int code = task_check_engine(task);
+
+    if (code < 0) /* The client repeats other failures than -EINVAL as downloads. */
+        return code == -EPERM ? -EINVAL : code;
+    return task_prefetch(task);
 }

@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "common/engine/metadata.h"
-#include "common/engine/runtime.h"
 
 #define API "/v4.0.0/libpod"
 /* Maximum number of polls until Podman responds again, at two per second. Podman does not
@@ -19,13 +18,19 @@
 #define INFO_TIMEOUT_NS 60000000000
 #define INFO_REFRESH_TIMEOUT_NS 15000000000 /* if INFO_FILE exists */
 #define PING_TIMEOUT_NS 10000000000         /* the host ends the plugin after 30 s */
+/* Interval at which a start that waits for another one checks if its task was stopped. */
+#define LOCK_RETRY_NS 50000000
 
 /* ---- the socket -------------------------------------------------------------------- */
 struct plugin_state {
     _Atomic enum cgroup_manager cgroup_manager; /* from the last fingerprint */
     bool engine_responded;
-    /* The log already has the warning about an old runtime. */
-    bool has_runtime_warning;
+    struct runtime_defects defects; /* from the last fingerprint, and only for it */
+    /* For defects_read(): the number of its requests, the number of the last answered
+     * one, and the result of that one. */
+    _Atomic uint64_t check_count;
+    uint64_t answered_check;
+    struct runtime_defects checked;
 };
 
 /* Returns the path of the socket from "unix:///run/podman/podman.sock". Nomad's
@@ -92,18 +97,17 @@ static json_t *info_read_saved(struct nomad_instance *instance, const char *path
 }
 
 /* Returns the description of Podman, which the caller frees, or NULL. *ret_code is the
- * result of the request.
+ * result of the request. `ref` is the instance or a task, and the argument of `poll`.
  *
  * For this request, Podman waits for the lock of each container. If one of them hangs,
  * other tasks can still start, so the driver then uses an earlier response, also after
  * its own restart. */
-static json_t *info_read(struct nomad_instance *instance, int *ret_code)
+static json_t *info_read(struct nomad_instance *instance, void *ref,
+                         int (*poll)(void *ref), int *ret_code)
 {
-    const struct plugin_state *plugin = instance->state;
-    struct nomad_http_request request = { .method = "GET",
-                                          .timeout = { INFO_TIMEOUT_NS },
-                                          .poll = engine_poll_frozen,
-                                          .ref = instance };
+    struct nomad_http_request request = {
+        .method = "GET", .timeout = { INFO_TIMEOUT_NS }, .poll = poll, .ref = ref
+    };
     struct nomad_http_response response = { 0 };
     char path[PATH_MAX];
     json_t *info = NULL;
@@ -111,14 +115,82 @@ static json_t *info_read(struct nomad_instance *instance, int *ret_code)
     snprintf(path, sizeof path, "%s/" INFO_FILE, instance->data_dir);
     if (access(path, F_OK) == 0)
         request.timeout.ns = INFO_REFRESH_TIMEOUT_NS;
-    *ret_code = engine_request_raw(instance, instance, &request, &response, "/info");
+    *ret_code = engine_request_raw(ref, instance, &request, &response, "/info");
     if (*ret_code == 0 && response.status < 300)
         info = json_loadb(response.body, response.body_n, 0, NULL);
     instance->host->http_free(&response);
-    if (info && cgroup_manager_parse(info) != plugin->cgroup_manager &&
-        json_dump_file(info, path, JSON_COMPACT) < 0)
-        nomad_warn(instance, "cannot write '%s': %s", path, strerror(errno));
     return *ret_code == -ETIMEDOUT ? info_read_saved(instance, path) : info;
+}
+
+/* Saves the first response, and each one with another control group manager or defect. */
+static void info_save(struct nomad_instance *instance, const json_t *info,
+                      const struct runtime_defects *defects)
+{
+    const struct plugin_state *plugin = instance->state;
+    char path[PATH_MAX];
+
+    if (cgroup_manager_parse(info) == plugin->cgroup_manager &&
+        !strcmp(defects->text, plugin->defects.text))
+        return;
+    snprintf(path, sizeof path, "%s/" INFO_FILE, instance->data_dir);
+    if (json_dump_file(info, path, JSON_COMPACT) < 0)
+        nomad_warn(instance, "cannot write '%s': %s", path, strerror(errno));
+}
+
+/* Reads the defects with a request that begins after this call. The request is slow, so
+ * tasks that start together share one. */
+static int defects_read(struct nomad_task *task, struct runtime_defects *ret)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    const struct timespec pause = { 0, LOCK_RETRY_NS };
+    struct plugin_state *plugin = task->instance->state;
+    uint64_t earlier_count = plugin->check_count;
+    int code = 0;
+
+    while (pthread_mutex_trylock(&lock) != 0) {
+        if (engine_poll_task(task))
+            return -ECANCELED;
+        nanosleep(&pause, NULL);
+    }
+    if (plugin->answered_check <= earlier_count) {
+        uint64_t number = ++plugin->check_count;
+        json_t *info = info_read(task->instance, task, engine_poll_task, &code);
+
+        if (info) {
+            lost = false; /* Podman has answered at least a ping. */
+            plugin->answered_check = number;
+            plugin->checked = (struct runtime_defects){ "" };
+            runtime_inspect_podman(info, &plugin->checked);
+            code = 0;
+        } else if (code != -ECANCELED) {
+            code = -EAGAIN;
+        }
+        json_decref(info);
+    }
+    *ret = plugin->checked;
+    pthread_mutex_unlock(&lock);
+    return code;
+}
+
+/* Asks Podman each time, because it can have changed since the last fingerprint. */
+int task_check_engine(struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+    struct runtime_defects defects;
+    int code;
+
+    if (runtime_task_is_exempt(task, &settings->old_runtime_namespaces,
+                               settings->hardened,
+                               task_find_privilege_gap(task) == PRIVILEGE_GRANTED))
+        return 0;
+    code = defects_read(task, &defects);
+    if (code == -ECANCELED)
+        return nomad_fail(task, code, "the task was stopped");
+    if (code < 0)
+        return nomad_fail(task, code,
+                          "cannot read the version of Podman; check that "
+                          "\"podman info\" works");
+    return runtime_refuse_if_old(task, &defects);
 }
 
 static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprint *out)
@@ -127,11 +199,16 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
     struct plugin_state *state = in->state;
     char socket[256], text[400];
     int r;
-    json_t *info = info_read(in, &r);
+    json_t *info = info_read(in, in, engine_poll_frozen, &r);
 
     if (info) {
         const json_t *host = json_object_get(info, "host");
+        struct runtime_defects defects = { "" };
 
+        if (settings->hardened || settings->old_runtime_namespaces.v)
+            runtime_inspect_podman(info, &defects);
+        if (r == 0)
+            info_save(in, info, &defects);
         state->engine_responded = true;
         state->cgroup_manager = cgroup_manager_parse(info);
         out->set(out->ref, "driver.podman", "1");
@@ -146,8 +223,8 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             json_is_true(json_object_get(json_object_get(host, "security"), "rootless"))
                 ? "true"
                 : "false");
-        if (!settings->hardened ||
-            !runtime_report_if_old(in, info, &state->has_runtime_warning, out))
+        if (!runtime_report_if_old(in, &settings->old_runtime_namespaces, &defects,
+                                   &state->defects, out))
             out->health(out->ref, NOMAD_HEALTHY, "ready");
     } else {
         snprintf(text, sizeof text,
@@ -465,8 +542,10 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     char *image = NULL;
     json_t *body = NULL;
     bool joins_task = false;
-    int r = image_get(task, &image);
+    int r = task_check_engine(task);
 
+    if (r == 0)
+        r = image_get(task, &image);
     if (r == 0 && !(body = container_json(task, image)))
         r = -EINVAL;
     if (r == 0)

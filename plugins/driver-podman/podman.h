@@ -15,6 +15,7 @@
 
 #include "common/engine/engine.h"
 #include "common/engine/rights.h"
+#include "common/engine/runtime.h"
 
 #define INFO_FILE "info.json" /* a response to "/info", in the plugin's folder */
 
@@ -32,7 +33,7 @@ struct settings {
     bool recover_stopped, disable_log_collection, allow_privileged, hardened;
     nomad_strings allow_caps, allow_devices, allow_security_opts, allow_registries,
         allow_sysctls, archive_namespaces, overcommit_namespaces, privileged_namespaces,
-        namespaces;
+        old_runtime_namespaces, namespaces;
     nomad_duration client_http_timeout;
 };
 struct auth {
@@ -86,6 +87,11 @@ char *container_name(const struct nomad_task *t, const char *task);
 /* rights.c: returns what the operator allows, for rights_check_config(). */
 struct engine_rights task_get_rights(const struct nomad_task *task,
                                      const struct config *config);
+
+/* podman.c: returns -EPERM if the engine is too old for the task, or another negative
+ * code if the engine does not describe itself. Call it before any container is created.
+ */
+int task_check_engine(struct nomad_task *task);
 
 /* image.c: makes the task's image available. *ret is Podman's name for it, which the
  * caller frees. */

@@ -25,6 +25,7 @@ def pytest_addoption(parser):
     parser.addoption('--package', type=pathlib.Path, help='folder with the Debian packages (default without --build: build/package)')
     parser.addoption('--aged', action='store_true', help='give each cluster a Raft index of millions, and collect garbage after each step')
     parser.addoption('--delays', action='store_true', help='delay agents, tasks and requests at random, to find races (needs the package)')
+    parser.addoption('--current-engines', action='store_true', help='give each test a current runc, Docker and Podman (needs the package)')
     parser.addoption('--seed', type=int, help='repeat the random choices of an earlier run')
     parser.addoption('--old-package', type=pathlib.Path, help='Debian package of an earlier version, for the tests of upgrades (default: that of the previous commit)')
 
@@ -172,6 +173,16 @@ def chance(request):
         seed = random.randrange(10 ** 6)
     print(f'repeat the random choices with --seed {seed}')
     return random.Random(f'{seed} {request.node.name}')
+
+
+@pytest.fixture(autouse=True)
+def engines_select(request):
+    """Gives a test the current container engines if its closest marker `engines` or the command line requests them."""
+    from lib import PACKAGE
+    from lib.current_engines import engines_upgrade
+    marker = request.node.get_closest_marker('engines')
+    if PACKAGE and (marker.args[0] == 'current' if marker else request.config.getoption('current_engines')):
+        engines_upgrade()
 
 
 @pytest.fixture(autouse=True)

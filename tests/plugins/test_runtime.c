@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests for which runtimes a hardened container driver warns. */
+/* Tests which engines and runtimes a hardened container driver regards as too old. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +10,8 @@
 #include <string.h>
 
 #include "common/engine/runtime.h"
+
+const struct nomad_plugin nomad_plugin = { .name = "engine" };
 
 static const struct runtime_case {
     const char *name, *version;
@@ -23,8 +25,8 @@ static const struct runtime_case {
     { "runc", "1.4.0-rc.2", true },      { "runc", "1.4.0~rc1+ds1", true },
     { "runc", "1.4.0-rc.3", false },     { "runc", "1.4.0", false },
     { "runc", "1.4.0-0ubuntu1", false }, { "runc", "1.5.0-rc.1", false },
-    { "runc", "2.0.0", false },          { "runc", "", false },
-    { "runc", "unknown", false },        { "crun", "1.2.1", false },
+    { "runc", "2.0.0", false },          { "runc", "unknown", false },
+    { "crun", "1.2.1", false },
 };
 
 static int log_count, health_count;
@@ -52,11 +54,15 @@ static void answer_check(const struct runtime_case *row, json_t *answer)
     struct nomad_instance instance = { .host = &host };
     struct nomad_fingerprint out = { .ref = (void *)row->version,
                                      .health = health_check };
-    bool has_warned = false;
+    struct runtime_defects defects = { "" }, logged = { "" };
+    const nomad_strings not_set = { 0 };
 
+    runtime_inspect_docker(answer, answer, "", &defects);
+    runtime_inspect_podman(answer, &defects);
     log_count = health_count = 0;
     for (int i = 0; i < 2; i++)
-        if (runtime_report_if_old(&instance, answer, &has_warned, &out) != row->is_old)
+        if (runtime_report_if_old(&instance, &not_set, &defects, &logged, &out) !=
+            row->is_old)
             fail_msg("wrong result for %s '%s'", row->name, row->version);
     assert_int_equal(log_count, row->is_old ? 1 : 0);
     assert_int_equal(health_count, row->is_old ? 2 : 0);
@@ -71,12 +77,77 @@ static void only_an_old_runc_is_reported(void **state)
         json_t *output =
             json_sprintf("%s version %s\nspec: 1.0.2-dev", row->name, row->version);
 
-        answer_check(row, json_pack("{s:[{s:s,s:s},{s:s,s:s}]}", "Components", "Name",
-                                    "docker-init", "Version", "0.19.0", "Name", row->name,
-                                    "Version", row->version));
+        answer_check(row,
+                     json_pack("{s:s,s:[{s:s,s:s},{s:s,s:s}]}", "DefaultRuntime",
+                               row->name, "Components", "Name", "docker-init", "Version",
+                               "0.19.0", "Name", row->name, "Version", row->version));
         answer_check(row,
                      json_pack("{s:{s:{s:o}}}", "host", "ociRuntime", "version", output));
     }
+}
+
+static void selected_runtime_is_inspected(void **state)
+{
+    static const struct selection {
+        const char *default_name, *default_version, *selected;
+        const char *features; /* version of runc in those of `selected`, or NULL */
+        const char *defect;   /* "": none */
+    } rows[] = {
+        { "runc", "1.4.1", "nvidia", NULL, "" },
+        { "runc", "1.4.1", "nvidia", "1.1.12", "runc 1.1.12" },
+        { "runc", "1.4.1", "other", "1.2.0", "runc 1.2.0" },
+        { "runc", "1.4.1", "runsc", NULL, "" },
+        { "runc", "1.4.1", "runc", "1.1.12", "" }, /* upgraded after the engine's start */
+        { "runc", "1.1.12", "runc", "1.4.1", "runc 1.1.12" },
+        { "runc", "1.1.12", "runsc", NULL, "runc 1.1.12" },
+        { "runc", "", "", NULL, "does not report" },
+        { "nvidia", "1.1.12", "", NULL, "runc 1.1.12" },
+        { "crun", "1.21", "", NULL, "" },
+        { "crun", "1.21", "runc", "1.4.1", "" },
+        { "crun", "1.21", "runc", "1.1.15", "runc 1.1.15" },
+        { "crun", "1.21", "io.containerd.runc.v2", NULL, "does not report" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        const struct selection *row = &rows[i];
+        json_t *features =
+            row->features
+                ? json_sprintf(
+                      "{\"annotations\": {\"org.opencontainers.runc.version\": \"%s\"}}",
+                      row->features)
+                : NULL;
+        json_t *version = json_pack("{s:[{s:s,s:s}]}", "Components", "Name",
+                                    row->default_name, "Version", row->default_version);
+        json_t *info = json_pack("{s:s,s:{s:{s:{s:o*}}}}", "DefaultRuntime",
+                                 row->default_name, "Runtimes", row->selected, "status",
+                                 "org.opencontainers.runtime-spec.features", features);
+        struct runtime_defects defects = { "" };
+
+        runtime_inspect_docker(version, info, row->selected, &defects);
+        if (*row->defect ? !strstr(defects.text, row->defect) : *defects.text != '\0')
+            fail_msg("row %zu: '%s'", i, defects.text);
+        json_decref(version);
+        json_decref(info);
+    }
+}
+
+static void list_replaces_the_default_exemptions(void **state)
+{
+    const char *names[] = { "shop", "*" };
+    const nomad_strings not_set = { 0 }, none = { 0, names }, shop = { 1, names },
+                        all = { 1, names + 1 };
+    const struct nomad_task of_default = { .ns = "default" }, of_shop = { .ns = "shop" };
+
+    (void)state;
+    assert_true(runtime_task_is_exempt(&of_shop, &not_set, false, false));
+    assert_true(runtime_task_is_exempt(&of_default, &not_set, true, false));
+    assert_false(runtime_task_is_exempt(&of_shop, &not_set, true, false));
+    assert_true(runtime_task_is_exempt(&of_shop, &not_set, true, true));
+    assert_true(runtime_task_is_exempt(&of_shop, &shop, true, false));
+    assert_true(runtime_task_is_exempt(&of_shop, &all, true, false));
+    assert_false(runtime_task_is_exempt(&of_default, &shop, true, false));
+    assert_false(runtime_task_is_exempt(&of_default, &none, false, true));
 }
 
 static void only_an_old_go_is_reported(void **state)
@@ -101,6 +172,9 @@ static void only_an_old_go_is_reported(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(only_an_old_runc_is_reported),
+                                        cmocka_unit_test(selected_runtime_is_inspected),
+                                        cmocka_unit_test(
+                                            list_replaces_the_default_exemptions),
                                         cmocka_unit_test(only_an_old_go_is_reported) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

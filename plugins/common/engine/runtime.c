@@ -1,29 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the versions of runc and of the engine's Go with their repaired releases. A
- * distribution can add the repairs to an older version, so the result is only a warning.
- */
+ * distribution can add the repairs to an older version, so the operator can exempt all
+ * namespaces. Other runtimes than runc have no minimum. */
 #include "runtime.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/cloud/node_rights.h"
 #include "common/text/json.h"
 
-/* Returns the version of the default runtime, or "" if the runtime is not runc. */
-static const char *runc_find_version(const json_t *answer)
-{
-    static const char prefix[] = "runc version ";
-    const json_t *host = json_object_get(answer, "host"), *part;
-    const char *output = json_text(json_object_get(host, "ociRuntime"), "version");
-    size_t i;
+#define VERSION_SIZE 41
 
-    /* Docker lists only the default runtime. */
-    json_array_foreach (json_object_get(answer, "Components"), i, part)
-        if (!strcmp(json_text(part, "Name"), "runc"))
-            return json_text(part, "Version");
-    /* Podman returns all lines of the runtime's option --version. */
-    return strncmp(output, prefix, strlen(prefix)) ? "" : output + strlen(prefix);
-}
+extern const struct nomad_plugin nomad_plugin;
 
 /* The first repaired releases are 1.2.8, 1.3.3 and 1.4.0-rc.3. Returns false for a
  * version in an unknown format. */
@@ -40,14 +30,6 @@ static bool runc_version_is_old(const char *version)
     return minor < 2 || (minor == 2 && patch < 8) || (minor == 3 && patch < 3);
 }
 
-/* Returns the version of Go with which the engine was built, or "". */
-static const char *go_find_version(const json_t *answer)
-{
-    const json_t *of_podman = json_object_get(answer, "version");
-
-    return json_text(of_podman ? of_podman : answer, "GoVersion");
-}
-
 /* The first releases with the repair for go.dev/issue/52745 are 1.21.11 and 1.22.4.
  * Returns false for a version in an unknown format. */
 static bool go_version_is_old(const char *version)
@@ -59,29 +41,142 @@ static bool go_version_is_old(const char *version)
     return minor < 21 || (minor == 21 && patch < 11) || (minor == 22 && patch < 4);
 }
 
-bool runtime_report_if_old(struct nomad_instance *instance, const json_t *answer,
-                           bool *has_warned, struct nomad_fingerprint *out)
+/* Adds a sentence, unless the text already has it. */
+static void defects_add(struct runtime_defects *defects, const char *sentence)
 {
-    char warning[512] = "", word[41];
-    size_t length;
+    size_t length = strlen(defects->text);
 
-    if (sscanf(runc_find_version(answer), "%40s", word) == 1 && runc_version_is_old(word))
-        snprintf(warning, sizeof warning,
+    if (!strstr(defects->text, sentence))
+        snprintf(defects->text + length, sizeof defects->text - length, "%s%s",
+                 length ? ". " : "", sentence);
+}
+
+/* `version` is "" if the engine does not report it. */
+static void runc_inspect(const char *version, struct runtime_defects *defects)
+{
+    char word[VERSION_SIZE], sentence[256];
+
+    if (sscanf(version, "%40s", word) != 1) {
+        defects_add(defects, "The engine does not report the version of runc; install a "
+                             "current runc and engine, and restart the engine");
+    } else if (runc_version_is_old(word)) {
+        snprintf(sentence, sizeof sentence,
                  "runc %s does not isolate untrusted jobs, unless your distribution has "
                  "repaired CVE-2025-31133, CVE-2025-52565 and CVE-2025-52881 in it; "
                  "install a current runc (repaired in 1.2.8, 1.3.3 and 1.4.0)",
                  word);
-    length = strlen(warning);
-    if (sscanf(go_find_version(answer), "%40s", word) == 1 && go_version_is_old(word))
-        snprintf(warning + length, sizeof warning - length,
-                 "%sThe engine was built with %s, which is too old for untrusted jobs; "
-                 "install an engine built with a current Go (at least 1.21.11 or 1.22.4)",
-                 length ? ". " : "", word);
-    if (!*warning)
+        defects_add(defects, sentence);
+    }
+}
+
+static void go_inspect(const char *version, struct runtime_defects *defects)
+{
+    char word[VERSION_SIZE], sentence[256];
+
+    if (sscanf(version, "%40s", word) != 1 || !go_version_is_old(word))
+        return;
+    snprintf(sentence, sizeof sentence,
+             "The engine was built with %s, which is too old for untrusted jobs; install "
+             "an engine built with a current Go (at least 1.21.11 or 1.22.4)",
+             word);
+    defects_add(defects, sentence);
+}
+
+/* Returns the version of a component of Docker, or "". Only the default runtime is a
+ * component. Docker runs it with --version for each request. */
+static const char *component_find_version(const json_t *version, const char *name)
+{
+    const json_t *part;
+    size_t i;
+
+    json_array_foreach (json_object_get(version, "Components"), i, part)
+        if (!strcmp(json_text(part, "Name"), name))
+            return json_text(part, "Version");
+    return "";
+}
+
+/* Docker 25 and later report the "features" of each runtime, as read at their own start.
+ * They identify runc under any name, also behind a wrapper such as that of NVIDIA. */
+static void docker_runtime_inspect(const json_t *version, const json_t *info,
+                                   const char *name, struct runtime_defects *defects)
+{
+    const json_t *runtime = json_object_get(json_object_get(info, "Runtimes"), name);
+    json_t *features = json_loads(json_text(json_object_get(runtime, "status"),
+                                            "org.opencontainers.runtime-spec.features"),
+                                  0, NULL);
+    const char *at_start = json_text(json_object_get(features, "annotations"),
+                                     "org.opencontainers.runc.version");
+    const char *found = component_find_version(version, name);
+    bool is_stock = !strcmp(name, "runc") || !strcmp(name, "io.containerd.runc.v2") ||
+                    !strcmp(name, "nvidia");
+
+    if (!*found)
+        found = at_start;
+    if (!*found) /* The stock names normally stand for one program. */
+        found = component_find_version(version, "runc");
+    if (features ? *at_start != '\0' : is_stock)
+        runc_inspect(found, defects);
+    json_decref(features);
+}
+
+void runtime_inspect_docker(const json_t *version, const json_t *info,
+                            const char *selected, struct runtime_defects *defects)
+{
+    /* Helper containers with the image of the job can have the default runtime. */
+    docker_runtime_inspect(version, info, json_text(info, "DefaultRuntime"), defects);
+    if (*selected)
+        docker_runtime_inspect(version, info, selected, defects);
+    go_inspect(json_text(version, "GoVersion"), defects);
+}
+
+void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
+{
+    static const char prefix[] = "runc version ";
+    const json_t *runtime = json_object_get(json_object_get(info, "host"), "ociRuntime");
+    /* Podman returns all lines of the option --version. A wrapper prints its own first.
+     */
+    const char *line = strstr(json_text(runtime, "version"), prefix);
+
+    if (line)
+        runc_inspect(line + strlen(prefix), defects);
+    go_inspect(json_text(json_object_get(info, "version"), "GoVersion"), defects);
+}
+
+bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,
+                            bool hardened, bool is_privileged)
+{
+    /* A privileged job can become root on the node with each engine. */
+    return namespace_is_granted(listed, hardened, task->ns) ||
+           (is_privileged && !listed->v);
+}
+
+int runtime_refuse_if_old(struct nomad_task *task, const struct runtime_defects *defects)
+{
+    if (!*defects->text)
+        return 0;
+    return nomad_fail(task, -EPERM,
+                      "upgrade the container engine of this node, or, if you trust the "
+                      "jobs of \"%s\", add this namespace to old_runtime_namespaces of "
+                      "the agent's plugin \"%s\": %s",
+                      task->ns, nomad_plugin.name, defects->text);
+}
+
+bool runtime_report_if_old(struct nomad_instance *instance, const nomad_strings *listed,
+                           const struct runtime_defects *defects,
+                           struct runtime_defects *logged, struct nomad_fingerprint *out)
+{
+    bool is_new = strcmp(defects->text, logged->text) != 0;
+    char description[sizeof defects->text + 80];
+
+    *logged = *defects;
+    if (!*defects->text)
         return false;
-    if (!*has_warned)
-        nomad_warn(instance, "%s", warning);
-    *has_warned = true;
-    out->health(out->ref, NOMAD_HEALTHY, warning);
+    snprintf(description, sizeof description,
+             "%s. Only jobs of old_runtime_namespaces can start containers",
+             defects->text);
+    if (is_new)
+        nomad_warn(instance, "%s", description);
+    out->health(out->ref, listed->v && !listed->n ? NOMAD_UNHEALTHY : NOMAD_HEALTHY,
+                description);
     return true;
 }

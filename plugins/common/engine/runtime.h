@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reports a default OCI runtime or an engine that is too old for a hardened driver. */
+/* Refuses containers if the engine or its OCI runtime is too old to isolate a job. */
 #ifndef ENGINE_RUNTIME_H
 #define ENGINE_RUNTIME_H
 
@@ -8,11 +8,34 @@
 
 #include "nomad/driver.h"
 
-/* If the default runc or the engine's Go is older than the repaired releases, reports a
- * healthy driver with a warning as its description, and returns true. `answer` is
- * Docker's response to /version, or Podman's response to /info. Also logs the warning,
- * unless *has_warned is set, and then sets it. */
-bool runtime_report_if_old(struct nomad_instance *instance, const json_t *answer,
-                           bool *has_warned, struct nomad_fingerprint *out);
+#define RUNTIME_NAMESPACES_DOC                                                           \
+    "Namespaces whose jobs can start containers with an old runtime or engine, and so "  \
+    "reach the node's files. \"*\" means all. Not set: all, or with hardened only "      \
+    "\"default\" and those to which allow_privileged applies."
+
+/* The defects of an engine with their remedies; "": none is known. */
+struct runtime_defects {
+    char text[768];
+};
+
+/* Adds the defects of the engine and of its default runtime. `version` and `info` are the
+ * responses to /version and /info. `selected` is a further runtime, or "". */
+void runtime_inspect_docker(const json_t *version, const json_t *info,
+                            const char *selected, struct runtime_defects *defects);
+void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects);
+
+/* Returns true if the task can use an engine with defects. `listed` is the setting
+ * old_runtime_namespaces. */
+bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,
+                            bool hardened, bool is_privileged);
+/* Returns -EPERM after nomad_fail() if there is a defect, and otherwise 0. */
+int runtime_refuse_if_old(struct nomad_task *task, const struct runtime_defects *defects);
+
+/* If there is a defect, reports it as the description of the driver's health, and returns
+ * true. The driver is unhealthy only if `listed` is an empty list. Also logs the defects
+ * if they differ from *logged, and stores them there. */
+bool runtime_report_if_old(struct nomad_instance *instance, const nomad_strings *listed,
+                           const struct runtime_defects *defects,
+                           struct runtime_defects *logged, struct nomad_fingerprint *out);
 
 #endif

@@ -8,6 +8,8 @@
 
 /* Exit code of a search that has found another device file. */
 #define EXIT_DEVICE_FOUND 100
+/* Exit code of a search that has found a symbolic link at /dev. */
+#define EXIT_DEV_IS_LINK 101
 
 /* Returns true for the character devices that base images of distributions contain: null,
  * zero, full, random, urandom, tty, console and ptmx. 0:0 marks a deleted file. */

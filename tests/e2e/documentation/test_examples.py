@@ -33,7 +33,8 @@ telemetry {
 DOCKER = '''
 plugin "docker" {
   config {
-    allow_privileged = true
+    allow_privileged       = true
+    old_runtime_namespaces = ["*"]
   }
 }
 '''
@@ -111,8 +112,7 @@ def test_only_storage_drivers_are_privileged():
     engine = Engine().start()
     engine.create_image('web:1')
     agent = Agent(config=settings).start()
-    for name in 'storage', 'team':
-        agent.cli('namespace', 'apply', name)
+    agent.cli('namespace', 'apply', 'storage')
     for name in 'azure-disk-controller', 'azure-disk-node', 'azure-files':
         path = EXAMPLES / f'{name}.nomad.hcl'
         image = re.search('image += "(.*)"', path.read_text())[1]
@@ -130,7 +130,7 @@ def test_only_storage_drivers_are_privileged():
         return job_events(agent, name, namespace)
 
     assert 'Exit Code: 0' in run('storage', 'host', 'pid_mode = "host"')
-    assert 'privileged_namespaces' in run('team', 'host', 'pid_mode = "host"')
+    assert 'privileged_namespaces' in run('default', 'host', 'pid_mode = "host"')
     assert 'privileged_namespaces' in run('default', 'root', 'privileged = true')
 
 

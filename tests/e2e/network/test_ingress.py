@@ -34,6 +34,7 @@ client {
 }
 plugin "docker" {
   config {
+    old_runtime_namespaces = ["*"]
     gc {
       image = false
     }

@@ -2,12 +2,15 @@
 """A job does not change the images that others run, and the engine does not read its options differently than the driver."""
 import json
 
+import pytest
+
 from lib import Agent, check_contains, check_equal
 from lib.engine import Engine
 from lib.podman import Podman
 from lib.script_jobs import folder_serve
 from test_hostile_programs import job_events, job_submit, shell
 
+pytestmark = pytest.mark.engines('current')
 ARCHIVES = 'plugin "%s" {\n config {\n archive_namespaces = ["default"]\n}\n}\n'
 BRIDGE = 'network {\n mode = "bridge"\n}'
 NO_NETWORK = 'network_mode = "none"\n'

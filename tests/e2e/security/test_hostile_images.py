@@ -22,7 +22,9 @@ from lib.hostile import job_events, job_submit, shell
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry
 
+pytestmark = pytest.mark.engines('current')
 ENGINES = {'docker': Engine, 'podman': Podman}
+OF_MACHINE = pytest.mark.engines('machine')  # The drivers have further checks for the engines of Debian 12.
 SUCCESS = 'Exit Code: 0'
 
 
@@ -61,7 +63,7 @@ class Node:
         return self.engine.run_client('images', '--format', '{{.Repository}}:{{.Tag}}').split()
 
 
-@pytest.mark.parametrize('driver', ENGINES)
+@pytest.mark.parametrize('driver', [*ENGINES, pytest.param('podman', marks=OF_MACHINE, id='podman-of-machine')])
 def test_image_does_not_reach_the_node(driver):
     """Docker ignores or confines these settings. For Podman, the driver refuses or overrides them."""
     registry, node, closed = Registry(), Node(driver), pathlib.Path('/srv/closed')
@@ -70,7 +72,7 @@ def test_image_does_not_reach_the_node(driver):
     outside = '../' * 12 + 'srv/closed'
     attacks = {
         'links': (SUCCESS, {'config': {'Volumes': {'/link': {}}}, 'links': {'link': outside, 'local': f'{outside}/local'}}),
-        'folder': ('add this folder to the image', {'config': {'WorkingDir': '/link/new', 'User': '77'}, 'links': {'link': outside}}),
+        'folder': ('could not start container', {'config': {'WorkingDir': '/link/new', 'User': '77'}, 'links': {'link': outside}}),
         'variable': ('variable without a value', {'config': {'Env': ['ENGINE_*']}}),
     }
     for name, (event, image) in attacks.items():
@@ -161,7 +163,7 @@ def test_shared_network_repeats_no_task(hardened):
         check_contains(events, SUCCESS if name == 'timely' else 'not started')
 
 
-@pytest.mark.parametrize('driver, is_newer', [('docker', False), ('docker', True), ('podman', False)])
+@pytest.mark.parametrize('driver, is_newer', [pytest.param('docker', False, marks=OF_MACHINE), ('docker', True), ('podman', False)])
 def test_containers_have_only_standard_device_files(driver, is_newer):
     registry, node, folder = Registry(), Node(driver, is_newer=is_newer), 'f' * 200 + '/'
     disk = registry.add_image('disk', links={'disk': (tarfile.BLKTYPE, 1, 3)})
@@ -253,10 +255,11 @@ def test_volumes_of_an_image_end_with_the_container(driver):
     node.engine.run_client('volume', 'create', 'named')
     check_contains(node.run(Registry().add_image('data', {'Volumes': {'/data': {}}})), SUCCESS)
     node.agent.until(lambda: node.engine.run_client('volume', 'ls', '-q').split() == ['named'], 'the removal of the volume')
-    if subprocess.check_output(['runc', '--version'], text=True).startswith('runc version 1.1.'):  # as in Debian 12
-        check_contains(node.agent.cli('node', 'status', '-self', '-verbose'), 'CVE-2025-31133')
-    if node.engine.run_client('version', '-f', '{{.Server.GoVersion}}' if driver == 'docker' else '{{.Client.GoVersion}}').startswith('go1.19.'):
-        check_contains(node.agent.cli('node', 'status', '-self', '-verbose'), 'at least 1.21.11 or 1.22.4')
+
+
+def test_link_at_dev_is_refused():
+    """Docker replaces such a link with a folder."""
+    check_contains(Node('podman').run(Registry().add_image('link', links={'dev': 'bin'})), 'a symbolic link at /dev')
 
 
 def test_engine_adds_no_user():
@@ -356,7 +359,8 @@ def test_huge_labels_block_no_stop_and_no_image(driver):
     check_contains(node.run(image, shell('true') + '\n labels = { a = "%s" }' % ('${A}' * 100), task=variable), 'exceeds 6 MiB')
     check_equal(node.engine.run_client('ps', '-aq'), '')
     label = ('<' if driver == 'podman' else '\1') * 3000000  # Podman reads only 4 MB of a configuration.
-    check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN), 'is larger than')
+    check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN),
+                   'exceeds 6 MiB' if driver == 'podman' else 'is larger than')
     check_contains(node.run(image, namespace='other'), SUCCESS)
 
 

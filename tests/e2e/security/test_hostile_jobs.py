@@ -23,6 +23,7 @@ from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
 from lib.podman import Podman
 from lib.sandbox import mount
 
+pytestmark = pytest.mark.engines('current')
 SETTING = 'client\'s option "metadata.namespaces"'
 CLOSED_FOLDERS = pathlib.Path('/etc/closed'), pathlib.Path('/srv/closed')
 CNI_FOLDER, CLASS_FOLDER = pathlib.Path('/etc/cni/nomad'), pathlib.Path('/usr/share/probe')

@@ -17,6 +17,7 @@ from lib import check_contains, check_equal, launcher_allow
 from lib.installed import UNIT, USER
 from test_hostile_paths import IMAGE, agent_create, engine_start, failure_read, job_submit, task_text
 
+pytestmark = pytest.mark.engines('current')
 # Sends 500 descriptors that no process receives.
 HOARDER = b'''#include <stdio.h>
 #include <sys/socket.h>

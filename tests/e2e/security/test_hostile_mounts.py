@@ -11,6 +11,7 @@ from lib import check_contains, check_equal, launcher_allow
 from lib.engine import Engine
 from test_hostile_paths import IMAGE, NODE, agent_create, engine_start, failure_read, job_submit, mounts_list, program_wrap, task_text
 
+pytestmark = pytest.mark.engines('current')
 # Moves the folder a/ to a path that has 80 KB in the mount table.
 BURY = f'for i in $(busybox seq 80); do mkdir n; busybox mv a "n/{" " * 250}"; busybox mv n a; done'
 BURY_IN_PYTHON = 'from os import *; [(mkdir("n"), rename("a", "n/" + " " * 250), rename("n", "a")) for _ in range(80)]'

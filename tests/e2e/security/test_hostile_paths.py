@@ -23,7 +23,7 @@ NODE = pathlib.Path('/srv/node')  # a folder that no job may read or write
 MARK = 'secret-of-the-node'
 IMAGE = 'image = "localhost/busybox:1"\n network_mode = "none"\n'
 
-pytestmark = pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+pytestmark = [pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root']), pytest.mark.engines('current')]
 
 
 def agent_create(as_root, config=''):
@@ -63,8 +63,10 @@ def mounts_list(prefix):
 def program_wrap(name, script):
     """Lets a program of the sandbox run a script first."""
     program = pathlib.Path(shutil.which(name))
-    shutil.copy(program, f'{program}.real')
+    shutil.copy(program, f'{program}.real', follow_symlinks=False)
+    program.unlink()  # A link leads out of the sandbox.
     program.write_text(f'#!/bin/sh\n{script}\nexec {program}.real "$@"\n')
+    program.chmod(0o755)
 
 
 def engine_start(driver):

@@ -12,6 +12,8 @@ import subprocess
 import threading
 import time
 
+import pytest
+
 from lib import Agent, Unavailable, check_contains, check_equal, conda_install, fail_unless, launcher_allow, wait_until
 from lib.azure import Azure
 from lib.consul import Consul
@@ -20,6 +22,7 @@ from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, job_submit, metadata_servi
 from lib.installed import LOOPBACK_DOWNLOADS
 from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
 
+pytestmark = pytest.mark.engines('current')
 TRAP_PORT = 8099
 METADATA = f'169.254.169.254:{TRAP_PORT}'
 SITE = f'{NODE_IP}:8080'

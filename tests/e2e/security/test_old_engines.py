@@ -1,0 +1,92 @@
+# SPDX-License-Identifier: Apache-2.0
+"""With an old runc or engine, a hardened driver starts containers only for the namespaces that the operator trusts."""
+import subprocess
+import time
+
+import pytest
+
+from lib import Agent, check_contains, check_equal
+from lib.engine import Engine
+from lib.hostile import job_events, job_submit, shell
+from lib.podman import Podman
+from test_hostile_paths import program_wrap
+
+pytestmark = pytest.mark.parametrize('driver', ['docker', 'podman'])
+IMAGE = 'localhost/web:1'
+SETTING = 'old_runtime_namespaces'
+SUCCESS = 'Exit Code: 0'
+
+
+def runc_report_old_version():
+    program_wrap('runc', 'if [ "$1" = --version ]; then echo "runc version 1.1.15"; exit; fi')
+
+
+class Node:
+    def __init__(self, driver):
+        self.driver, self.engine = driver, (Engine() if driver == 'docker' else Podman()).start()
+        self.engine.create_image(IMAGE)
+        self.agent = Agent().start()
+        self.agent.cli('namespace', 'apply', 'team-a')
+
+    def submit(self, name, namespace, script='true', **options):
+        """The group's network and the check of the limit need a helper container."""
+        job_submit(self.agent, name, f'image = "{IMAGE}"\n ulimit {{\n nofile = "100"\n nproc = "1000"\n}}\n{shell(script)}', driver=self.driver,
+                   namespace=namespace, group='network {\n mode = "bridge"\n}', **options)
+
+    def run(self, name, namespace):
+        self.submit(name, namespace)
+        return job_events(self.agent, name, namespace)
+
+    def restart(self, setting):
+        self.agent.stop()
+        self.agent.config.write_text(f'plugin "{self.driver}" {{\n config {{\n{setting}\n}}\n}}')
+        self.agent.start()
+
+    def health(self):
+        return self.agent.get(f'/v1/node/{self.agent.get("/v1/nodes")[0]["ID"]}')['Drivers'][self.driver]
+
+    def created(self):
+        """Returns the IDs of all containers that the engine has ever created."""
+        end = [f'--until={time.time():.9f}'] if self.driver == 'docker' else ['--stream=false']
+        return self.engine.run_client('events', '--since=1h', *end, '--filter=event=create', '--filter=type=container',
+                                      '--format={{.ID}}').split()
+
+
+@pytest.mark.engines('machine')
+def test_old_engine_runs_only_trusted_namespaces(driver):
+    if not subprocess.check_output(['runc', '--version'], text=True).startswith('runc version 1.1.'):  # as in Debian 12 and 13
+        runc_report_old_version()
+    node = Node(driver)
+    agent = node.agent
+    check_contains(node.run('refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.')
+    check_equal(node.created(), [])
+    check_contains(node.run('trusted', 'default'), SUCCESS)
+    assert node.created()
+    check_contains(agent.cli('node', 'status', '-self', '-verbose'), 'CVE-2025-31133', SETTING)
+    if node.engine.run_client('version', '-f', '{{.Server.GoVersion}}' if driver == 'docker' else '{{.Client.GoVersion}}').startswith('go1.19.'):
+        check_contains(node.health()['HealthDescription'], 'at least 1.21.11 or 1.22.4')
+
+    node.restart(f'{SETTING} = ["team-a"]')
+    node.submit('web', 'team-a', 'echo ready; exec sleep 600', kind='service')
+    allocs = '/v1/job/web/allocations?namespace=team-a'
+    agent.wait_for_log(agent.until(lambda: agent.get(allocs), 'the allocation')[0]['ID'], 'ready', '-namespace=team-a')
+    running, created = node.engine.run_client('ps', '-q'), node.created()
+
+    # Neither the end of the exemption nor an update stops the container.
+    node.restart('')
+    node.submit('web', 'team-a', 'exec sleep 601', kind='service')
+    agent.until(lambda: SETTING in str(agent.get(allocs)), 'the refusal of the update')
+    node.restart(f'{SETTING} = []')
+    agent.until(lambda: not node.health()['Healthy'] and SETTING in node.health()['HealthDescription'], 'an unhealthy driver')
+    check_equal((node.engine.run_client('ps', '-q'), node.created()), (running, created))
+
+
+@pytest.mark.engines('current')
+def test_current_engine_runs_all_namespaces(driver):
+    node = Node(driver)
+    check_contains(node.run('accepted', 'team-a'), SUCCESS)
+    check_equal(node.health()['HealthDescription'], 'Healthy' if driver == 'docker' else 'ready')
+    created = node.created()
+    runc_report_old_version()  # The next fingerprint is up to 30 seconds away.
+    check_contains(node.run('refused', 'team-a'), SETTING, 'runc 1.1.15')
+    check_equal(node.created(), created)
