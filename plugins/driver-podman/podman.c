@@ -341,7 +341,7 @@ static void *container_wait_exit(void *arg)
     while (!box_is_closing(container)) {
         struct nomad_http_response rs = { 0 };
         enum outcome outcome = container_inspect(container);
-        bool wait_failed = false;
+        bool wait_ended = false, is_polling;
 
         if ((outcome == AWAY) != was_away && !box_is_closing(container))
             container->task->host->changed(container->task->instance);
@@ -369,10 +369,11 @@ static void *container_wait_exit(void *arg)
         was_away = outcome == AWAY;
         if (outcome == RUNS) {
             box_request_exit(container, "condition=exited&condition=stopped", -1, &rs);
-            wait_failed = rs.status >= 500; /* 20 seconds after the death of conmon */
+            /* After the death of conmon, Podman 4 fails, and Podman 5 reports success. */
+            wait_ended = rs.status >= 500 || rs.status == 200;
             container->task->host->http_free(&rs);
         }
-        if (wait_failed && container_has_unrecorded_exit(container)) {
+        if (wait_ended && container_has_unrecorded_exit(container)) {
             container->exit = (struct nomad_exit){ .code = -1 };
             box_report(container, "Podman's monitor (conmon) was not running when the "
                                   "container exited: the exit status is unknown");
@@ -380,8 +381,9 @@ static void *container_wait_exit(void *arg)
         }
         /* Pause if the wait ended early. While Podman does not respond, this loop polls
          * it, because Podman does not announce that it has started. */
-        if (container_inspect(container) != ENDED &&
-            box_sleep(container, outcome == AWAY ? 1000000000 : 200000000))
+        outcome = container_inspect(container);
+        is_polling = was_away || (wait_ended && outcome == RUNS);
+        if (outcome != ENDED && box_sleep(container, is_polling ? 1000000000 : 200000000))
             break;
     }
     return NULL;

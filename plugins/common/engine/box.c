@@ -376,8 +376,8 @@ struct box_follower {
     int64_t since_s, since_n; /* lines up to this time stamp were forwarded before */
     /* bytes of stdout and stderr after that time stamp that were also forwarded */
     int64_t skip[2];
-    /* number of the last line within its second, for engines whose stamps have no
-     * nanoseconds */
+    /* number of the last line within its second, for engines whose stamps are not
+     * unique */
     int64_t second, nth;
     int64_t silent_since_ns; /* 0 while the container runs or output arrives */
     bool is_last_request;
@@ -414,9 +414,9 @@ static void follower_forward_line(struct box_follower *follower)
     size_t skip = 0, done;
 
     if (text_parse_stamp(follower->line, follower->line_n, &s, &ns, &skip)) {
-        /* Podman sends whole seconds and repeats all lines of a second, so number the
-         * lines within each second */
-        if (ns < 0) {
+        /* Podman 4 sends whole seconds, and Podman 5 one stamp for many lines. A response
+         * repeats all lines of a second, so number the lines within each second. */
+        if (ns < 0 || container->follow_is_lossy) {
             follower->nth = s == follower->second ? follower->nth + 1 : 1;
             follower->second = s;
             ns = follower->nth;

@@ -55,11 +55,11 @@ E("the node does not allow such a high ulimit; write a smaller number, or raise 
 E("the engine does not have this runtime; install it on the node, or correct runtime",
   "unknown runtime specified", "invalid runtime name")
 E("the container does not have this kernel parameter; correct its name in sysctl, or set it on the node instead",
-  "open /proc/sys/*no such file")
+  "open /proc/sys/*no such file", "open sysctl *no such file")
 E("the kernel rejects the value of this parameter; correct it in sysctl",
-  "write /proc/sys/*invalid argument")
+  "write /proc/sys/*invalid argument", "write sysctl *invalid argument")
 E("a container cannot set this kernel parameter; remove it from sysctl, and set it on the node",
-  "not in a separate kernel namespace", "open /proc/sys/")
+  "not in a separate kernel namespace", "open /proc/sys/", "open sysctl ")
 E("the node does not have this device; correct host_path in devices",
   "while adding custom device")
 E("the engine does not know this log driver or option; correct the logging block",
@@ -75,7 +75,7 @@ E("an entry of volumes is invalid; write source:target, or source:target:modes w
 E("the tag or the digest is invalid; correct image",
   "invalid tag format", "invalid checksum digest")
 E("an interface of the engine's network is missing on the node; restart the engine",
-  "could not find bridge", "Link not found")
+  "could not find bridge", "Link not found", "to bridge * Device does not exist")
 E("the engine does not have this network; create it on the node, or correct network_mode or extra_networks",
   "network * not found", "network not found")
 E("a container is missing; if network_mode, pid_mode or ipc_mode names it, correct the name, or start that container first",

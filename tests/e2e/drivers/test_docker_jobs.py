@@ -639,6 +639,7 @@ def test_agent_that_cannot_mount(engine):
     assert 'lacks the permission' in str(agent.wait_for_alloc('folder', 'failed')['TaskStates']['t']['Events'])
 
 
+@pytest.mark.parametrize((), [pytest.param(marks=pytest.mark.engines(kind), id=kind) for kind in ('machine', 'current')])
 def test_errors_of_the_engine():
     """Errors of the real engine begin with cause and remedy, and do not contain its layers."""
     Engine(bridge=True).start().create_image('web:1')

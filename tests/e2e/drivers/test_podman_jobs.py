@@ -64,14 +64,18 @@ CHECKED_PORTS = '''
         }
       }
     }'''
-# Replaces slirp4netns, and only adds the address to which Podman forwards ports. Podman waits for descriptor 4, and closes 3 at the end.
+# Replaces slirp4netns, and only adds the address to which Podman forwards ports. Podman waits for the descriptor of -r, and closes that of -e at the end.
 SLIRP = '''#!/bin/sh
-for argument; do netns=$last last=$argument; done
+for argument; do
+  case $last in -r) ready=$argument;; -e) end=$argument;; esac
+  netns=$last last=$argument
+done
 [ "$last" = tap0 ] || exec echo --enable-ipv6
 nsenter --net="$netns" sh -c 'ip link set lo up; ip address add 10.0.2.100 dev lo'
-printf 1 >&4
-read -r _ <&3
+printf 1 >&$ready
+read -r _ <&$end
 '''
+BOTH_VERSIONS = pytest.mark.parametrize((), [pytest.param(marks=pytest.mark.engines(kind), id=kind) for kind in ('machine', 'current')])
 
 
 @pytest.fixture
@@ -148,6 +152,7 @@ def test_exit_while_output_stays_open(podman, agent):
     check_equal(agent.cli('alloc', 'logs', alloc), 'first\nlast\n')
 
 
+@BOTH_VERSIONS
 def test_output_just_before_the_exit(agent):
     """Podman omits lines from a followed log that it has not sent soon after the exit."""
     job_submit(agent, 'burst', 'network_mode = "none"\n' + shell_config(
@@ -161,6 +166,7 @@ def test_output_just_before_the_exit(agent):
     assert all(line == str(number) for number, line in enumerate(lines, 1))
 
 
+@BOTH_VERSIONS
 def test_exit_without_conmon(podman, agent):
     """Podman reports a container as running for ever if its monitor was killed."""
     for name in 'stays', 'ends':
