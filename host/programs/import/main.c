@@ -160,8 +160,12 @@ static void jobs_warn_unchecked(struct import *import, bool prints_jobs)
 
 static nomad_map environment_read(struct nm_arena *arena)
 {
+    _cleanup_free_ char *current = getcwd(NULL, 0);
     nomad_map variables = { 0 };
 
+    /* Compose sets this variable if the environment lacks it, as it does after sudo. */
+    if (current && input_is_text(current, strlen(current)))
+        nm_map_set(arena, &variables, "PWD", nm_arena_str(arena, current));
     for (char **entry = environ; *entry; entry++) {
         char *value = nm_arena_str(arena, *entry), *name = strsep(&value, "=");
 

@@ -227,6 +227,14 @@ def test_second_import_keeps_a_supplied_secret():
     check_contains(checkout.run('nomad job import -force compose.yaml && sha256sum -c sums && cat *.nv.hcl'), '"hunter"')
 
 
+def test_pwd_has_a_value_without_a_shell():
+    """sudo removes PWD from the environment. Compose then sets the variable itself."""
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: a:1, volumes: ["$PWD/d:/d:ro"]}}')
+    output = checkout.run('env -u PWD nomad job import -stdout compose.yaml')
+    check_contains(output, f'"{checkout.dir}/d:/d:ro"')
+
+
 def test_steps_of_an_update_fit_an_existing_network():
     checkout = Checkout('separate-networks', None)
     checkout.set_release('1')
