@@ -70,6 +70,7 @@ FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, a
 FOUND(SHARED_DATA, DATA, "The job and the original containers could write to this data at the same time. Mount it read-only, or copy it to a volume of the project. To use it in place, remove the original containers first.")
 FOUND(ENGINE_SOCKET, CHANGED, "These containers can control the containers of all jobs on the node. Docker does not know the results of checks. If a program such as Watchtower stops a container, its task fails.")
 FOUND(TMPFS, CHANGED, "A tmpfs has the options noexec, nosuid, nodev and relatime, and is empty after a restart. An old runc gives it the mode of the image's folder. If programs must run from it, or cannot write to it, use a volume.")
+FOUND(SECRET_PROGRAM, CHANGED, "With Docker 25 or later, these containers cannot execute the files of their secrets, whatever their mode is. Start such a script through its interpreter, such as sh FILE.")
 FOUND(STATELESS_UPGRADE, CHANGED, UPGRADED)
 FOUND(IMAGE_UPGRADE, DATA, UPGRADED " A new version can convert or reject the data of the project.")
 FOUND(VALUES_MOUNTED, ACCESS, "The container could read or serve the files that end with .nv.hcl, with the secrets of all services. Mount only the subfolders that it needs.")

@@ -268,6 +268,9 @@ struct output *task_add_template(struct import_task *task, const char *destinati
         nm_strings_push(task->import->arena, &task->protected_folders, folder);
         task_add_mount(task, "tmpfs", "", folder, true);
     }
+    /* The folder of secrets has the option noexec, which a recursive mount keeps. */
+    if (is_secret && (mode & 0111))
+        input_report(task->origin, DIFFERENCE_SECRET_PROGRAM);
     output_text(template, "destination", destination);
     output_text(template, "perms",
                 nm_arena_printf(task->import->arena, "%04o", (unsigned)mode & 0777));

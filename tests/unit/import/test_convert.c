@@ -65,6 +65,10 @@
 #define SECRET(fields)                                                                   \
     POD("", "envFrom: [secretRef: {name: s}]")                                           \
     "---\n{kind: Secret, metadata: {name: s}, " fields "}"
+#define SECRET_FILE(mode)                                                                \
+    POD("volumes: [{name: v, secret: {secretName: s, defaultMode: " mode "}}]",          \
+        "volumeMounts: [{name: v, mountPath: /v}]")                                      \
+    "---\n{kind: Secret, metadata: {name: s}, stringData: {run: private}}"
 #define ANNOTATED(annotations)                                                           \
     "{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {" annotations         \
     "}}, spec: {containers: [{name: c, image: c}]}}"
@@ -166,6 +170,11 @@ static const struct {
     { SERVICE("environment: ['URL:pg://u:private@h?ssl=1']"),
       IMPORT_INVALID,
       { "NAME=VALUE", "!private" } },
+    { SECRET_FILE("0110"), IMPORT_CHANGED, { "cannot execute" } },
+    { SECRET_FILE("0666"), IMPORT_CHANGED, { "!cannot execute" } },
+    { SERVICE("secrets: [{source: s, mode: 0555}]") "secrets: {s: {external: true}}",
+      IMPORT_SETUP,
+      { "cannot execute" } },
     { SERVICE("environment: ['KEY: private==']"), IMPORT_INVALID, { "!private" } },
     { SERVICE("environment: {'KEY:private': null}"), IMPORT_CHANGED, { "!private" } },
     { SERVICE("environment: ['Log:Level=1']"), IMPORT_CHANGED, { "\"Log:Level\"" } },
