@@ -141,6 +141,7 @@ static json_t *secret_folder_to_json(struct nomad_instance *in, int fd, const ch
     DIR *dir = fdopendir(dup(fd));
 
     for (struct dirent *entry; dir && (entry = readdir(dir));) {
+        char member[4096 + sizeof entry->d_name];
         struct stat st;
         int file;
 
@@ -153,7 +154,8 @@ static json_t *secret_folder_to_json(struct nomad_instance *in, int fd, const ch
             json_array_append_new(all, json_string(name));
             continue;
         }
-        file = S_ISREG(st.st_mode) ? openat(fd, entry->d_name, O_RDONLY | O_CLOEXEC) : -1;
+        snprintf(member, sizeof member, "%s/%s", path, entry->d_name);
+        file = S_ISREG(st.st_mode) ? secret_file_open(in, member) : -1;
         if (file >= 0) {
             size_t n;
             char *text = secret_file_read(in, file, path, &n);
@@ -184,6 +186,7 @@ static int secrets_file_ask(struct nomad_instance *in,
                                  .duration = settings->refresh };
     bool list = rq->verb == NOMAD_SECRETS_LIST;
     char with_ending[4096];
+    const char *path = with_ending;
     struct stat st;
     json_t *value;
     int fd;
@@ -194,12 +197,14 @@ static int secrets_file_ask(struct nomad_instance *in,
         return nomad_fail(in, -ENOTSUP, "secrets in files are read-only");
     snprintf(with_ending, sizeof with_ending, "%s.json", rq->path);
     fd = list ? -1 : secret_file_open(in, with_ending);
-    if (fd < 0)
-        fd = secret_file_open(in, rq->path);
+    if (fd < 0) {
+        path = rq->path;
+        fd = secret_file_open(in, path);
+    }
     if (fd < 0)
         return fd;
     if (fstat(fd, &st) == 0 && S_ISDIR(st.st_mode))
-        value = secret_folder_to_json(in, fd, rq->path, list);
+        value = secret_folder_to_json(in, fd, path, list);
     else
         value = list ? NULL : secret_file_to_json(in, fd, rq->path);
     close(fd);

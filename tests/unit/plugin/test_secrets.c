@@ -75,9 +75,10 @@ static void secrets_are_read_from_files(void **state)
     struct nm_arena *arena = nm_arena_new();
     struct nm_value *config = nm_value_map(arena);
     struct plugin_settings set = { .name = "file", .config = config };
+    struct secret_result members;
     struct rlimit core;
     struct world world;
-    char dir[256];
+    char dir[256], inner[256];
 
     (void)state;
     world_init(&world);
@@ -99,6 +100,14 @@ static void secrets_are_read_from_files(void **state)
                  "{\"value\":\"s3cret\"}");
     CHECK_SECRET(store_secret_read(&world, "file", NOMAD_SECRETS_READ, "app/key", false),
                  "{\"value\":\"k\"}");
+    /* A folder has no member for a link that leaves the folder of the secrets. */
+    snprintf(inner, sizeof inner, "%s/app/same", world.alloc);
+    assert_int_equal(symlink("../plain", inner), 0);
+    CHECK_SECRET(store_secret_read(&world, "file", NOMAD_SECRETS_READ, "app/same", false),
+                 "{\"value\":\"s3cret\"}");
+    members = store_secret_read(&world, "file", NOMAD_SECRETS_READ, "app", false);
+    assert_non_null(strstr(members.json, "\"same\":\"s3cret\""));
+    assert_null(strstr(members.json, "\"out\""));
     assert_int_equal(
         store_secret_read(&world, "file", NOMAD_SECRETS_READ, "db", false).lease_ns,
         10 * NM_SECOND);
@@ -114,6 +123,7 @@ static void secrets_are_read_from_files(void **state)
     /* this process has read secrets, so it must not write core dumps */
     assert_int_equal(core.rlim_cur, 1);
     unlink(dir);
+    unlink(inner);
     world_done(&world);
     nm_arena_unref(arena);
 }
