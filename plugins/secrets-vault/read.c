@@ -57,6 +57,13 @@ static int path_resolve(struct nomad_instance *in, const struct vault_cluster *c
              question->path);
     while (*path && path[strlen(path) - 1] == '/')
         path[strlen(path) - 1] = '\0';
+    /* libcurl resolves "..". Each request shows the node's certificate, and a gateway can
+     * have other services beside /v1/. */
+    snprintf(at, sizeof at, "/%s/", path);
+    if (strstr(at, "/../"))
+        return nomad_fail(in, -EINVAL,
+                          "the path of a Vault secret cannot contain the part '..': "
+                          "write the direct path");
     snprintf(ret->path, sizeof ret->path, "%s", path);
     ret->versioned = false;
     if (question->verb == NOMAD_SECRETS_WRITE)

@@ -390,6 +390,32 @@ static void login_can_use_a_token_file(void **state)
     nomad_mock_free(mock);
 }
 
+static void paths_stay_below_the_api(void **state)
+{
+    static const struct answer none[] = { { 0 } };
+    static const char *const paths[] = { "..", "../../other", "a/../../../other",
+                                         "a/..?b=c" };
+    static const uint32_t verbs[] = { NOMAD_SECRETS_READ, NOMAD_SECRETS_WRITE,
+                                      NOMAD_SECRETS_LIST };
+    struct nomad_mock *mock = mock_new_with_answers(none);
+    struct nomad_secrets_question question = { 0 };
+
+    (void)state;
+    nomad_mock_http(mock, login_record, NULL);
+    shown[0] = '\0';
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++)
+        for (size_t k = 0; k < sizeof verbs / sizeof *verbs; k++) {
+            question.path = paths[i];
+            question.verb = verbs[k];
+            assert_int_equal(nomad_mock_ask(mock, "t", &question)->code, -EINVAL);
+            assert_string_equal(shown, "");
+        }
+    question.path = "secret/..a/b..";
+    nomad_mock_ask(mock, "t", &question);
+    assert_non_null(strstr(shown, "/secret/..a/b.."));
+    nomad_mock_free(mock);
+}
+
 /* Checks that a request names the Vault namespace `arg`, or none if this is empty. */
 static int namespace_check(void *arg, const struct nomad_http_request *rq,
                            struct nomad_http_response *rs)
@@ -491,6 +517,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_are_escaped),
+        cmocka_unit_test(paths_stay_below_the_api),
         cmocka_unit_test(key_value_secrets_are_read),
         cmocka_unit_test(errors_have_codes_and_reasons),
         cmocka_unit_test(invalid_responses_are_temporary_errors),
