@@ -260,6 +260,7 @@ static void watch_finish_round(struct client *client)
     if (client->watch->older) {
         report_repeat_all(client);
         client_services_repeat(client); /* The registrations contain their health. */
+        node_schedule_register(client); /* So do the drivers, devices and plugins. */
     }
     client->watch->older = false;
     watch_request_list(client);

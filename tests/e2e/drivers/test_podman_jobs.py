@@ -339,3 +339,22 @@ def test_task_restarts_while_another_joins_its_network(agent, podman):
     check_equal(first, second)
     events = agent.allocs('pair')[0]['TaskStates']['t']['Events']
     check_equal([e['ExitCode'] for e in events if e['Type'] == 'Terminated'], [-1])
+
+
+def test_restore_keeps_the_current_health_of_the_driver(podman, agent):
+    """A snapshot contains the drivers of each node, and a node reports only their changes."""
+    def wait_for_health(wanted):
+        agent.until(lambda: check_contains('%(State)s: %(Reason)s' % agent.get('/v1/jobs/health')[0], wanted) or True, wanted)
+
+    job_submit(agent, 'web', 'network_mode = "none"\n' + shell_config('exec sleep 900'), group='update { min_healthy_time = "0s" }')
+    wait_for_health('healthy: ')
+    agent.cli('operator', 'snapshot', 'save', 'healthy.snap')
+    podman.stop()
+    wait_for_health('degraded: Driver "podman" is not healthy')
+    agent.cli('operator', 'snapshot', 'save', 'degraded.snap')
+    agent.cli('operator', 'snapshot', 'restore', 'healthy.snap')
+    wait_for_health('degraded: Driver "podman" is not healthy')
+    podman.start()
+    wait_for_health('healthy: ')
+    agent.cli('operator', 'snapshot', 'restore', 'degraded.snap')
+    wait_for_health('healthy: ')
