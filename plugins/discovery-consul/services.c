@@ -433,17 +433,13 @@ struct found_services {
 };
 
 /* Returns true for a result of the proxy of the service `id`. An alias only repeats the
- * checks of the service, and a check of the port without output has not run yet. */
+ * checks of the service. */
 static bool check_judges_proxy(const json_t *check, const char *of, const char *id)
 {
     size_t length = strlen(id);
-    const char *type;
 
-    if (strncmp(of, id, length) != 0 || strcmp(of + length, SIDECAR) != 0)
-        return false;
-    type = json_text(check, "Type");
-    return strcmp(type, "alias") != 0 &&
-           (strcmp(type, "tcp") != 0 || *json_text(check, "Output"));
+    return strncmp(of, id, length) == 0 && strcmp(of + length, SIDECAR) == 0 &&
+           strcmp(json_text(check, "Type"), "alias") != 0;
 }
 
 /* Returns true if Consul writes this output for a check that is not critical. */

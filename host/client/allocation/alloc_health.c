@@ -107,6 +107,7 @@ static void alloc_health_report_late_task(struct alloc_health *health,
     char min[40], deadline[40];
     const char *reason, *service = alloc_service_missing(task->alloc, &reason);
     const struct services_check *check = alloc_find_unconfirmed_check(task->alloc);
+    const char *meshed = alloc_find_unconfirmed_sidecar(task->alloc, true);
 
     nm_duration_text(health->min_ns, min);
     nm_duration_text(health->deadline_ns, deadline);
@@ -123,6 +124,10 @@ static void alloc_health_report_late_task(struct alloc_health *health,
             nm_asprintf("Check \"%s\" of service \"%s\" has no current result from the "
                         "service catalog by healthy_deadline of %s",
                         check->spec->name, check->registration->service->name, deadline);
+    else if (health->checks && meshed && !check)
+        text = nm_asprintf("Sidecar of service \"%s\" has not passed its checks in the "
+                           "service catalog by healthy_deadline of %s",
+                           meshed, deadline);
     else if (young || health->checks || alloc_health_of_task(task) != WELL)
         text = nm_asprintf(
             "Task not running for min_healthy_time of %s by healthy_deadline of %s", min,
@@ -141,6 +146,7 @@ static bool alloc_health_services_pass(const struct alloc_health *health,
     return !health->checks || ((alloc_has_paused_task(health->alloc) ||
                                 !alloc_service_missing(health->alloc, &reason)) &&
                                !alloc_find_unconfirmed_check(health->alloc) &&
+                               !alloc_find_unconfirmed_sidecar(health->alloc, true) &&
                                alloc_checks_pass(health->alloc, ret_since));
 }
 
@@ -293,6 +299,9 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
         (is_batch || alloc_has_paused_task(alloc) ||
          alloc_health_ignores_checks(alloc)) &&
         alloc_has_due_check(alloc))
+        fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
+    if (!fault && !alloc_has_paused_task(alloc) &&
+        alloc_find_unconfirmed_sidecar(alloc, false))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&
         states_hash == alloc->service_states_hash)

@@ -106,6 +106,7 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
     if (was && !was->remove) {
         desired->conflict = was->conflict;
         desired->lasting_conflict = was->lasting_conflict;
+        desired->sidecar = was->sidecar;
     }
     wish_free(nm_map_put(catalog->wishes, service->id, desired));
     return desired;
@@ -917,6 +918,18 @@ static bool registration_awaits_proxy(const struct services_registration *regist
     return !registration_has_running_task(registration);
 }
 
+static void wish_confirm_sidecar(struct catalog_desired_state *desired, bool is_confirmed)
+{
+    unsigned old = desired->sidecar;
+    bool was_listed = desired->is_listed;
+
+    desired->sidecar = is_confirmed ? SIDECAR_CONFIRMED : SIDECAR_AWAITED;
+    desired->is_listed = !desired->must_register;
+    if ((desired->sidecar != old || desired->is_listed != was_listed) &&
+        desired->registration->mesh)
+        alloc_runner_changed(desired->registration->services->alloc);
+}
+
 /* Reads the health of a service from a list. `listed` is NULL if the list omits it. */
 static void wish_read_health(struct catalog_desired_state *desired,
                              const struct nomad_service *listed)
@@ -929,8 +942,12 @@ static void wish_read_health(struct catalog_desired_state *desired,
         return;
     registration_update_checks(registration, listed);
     conflict = registration_find_conflict(registration, listed);
-    if (conflict && !desired->conflict && registration_awaits_proxy(registration))
+    if (conflict && !desired->conflict && registration_awaits_proxy(registration)) {
+        wish_confirm_sidecar(desired, false);
         return;
+    }
+    if (!conflict || desired->conflict)
+        wish_confirm_sidecar(desired, listed && !conflict);
     lasting = desired->conflict ? conflict : NULL;
     desired->conflict = conflict;
     if (lasting == desired->lasting_conflict)
@@ -947,6 +964,29 @@ const char *catalog_get_conflict(const struct services_registration *registratio
             : NULL;
 
     return desired ? desired->lasting_conflict : NULL;
+}
+
+const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,
+                                           bool needs_current)
+{
+    for (size_t i = 0; alloc->services && i < alloc->services->n; i++) {
+        const struct services_registration *registration = &alloc->services->list[i];
+        const struct nm_consul_connect *connect = registration->service->connect;
+        const struct service_catalog *catalog = registration->outside;
+        const struct catalog_desired_state *desired;
+
+        if (!connect || !connect->sidecar_service || !catalog ||
+            !catalog_has_health(catalog) ||
+            (plugin_driver_flags(catalog->plugin) & NOMAD_LISTS_SELDOM))
+            continue;
+        desired = nm_map_get(catalog->wishes, registration->id);
+        /* A restart of the agent must not look like a start of the allocation. */
+        if (desired && (desired->sidecar == SIDECAR_AWAITED ||
+                        (desired->sidecar == SIDECAR_UNLISTED && !alloc->restored) ||
+                        (needs_current && !desired->is_listed)))
+            return registration->service->name;
+    }
+    return NULL;
 }
 
 /* Returns true if a service belongs to an allocation of this node that has ended, or to

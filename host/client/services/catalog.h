@@ -30,6 +30,9 @@ struct catalog_desired_state {
     /* The last result of registration_find_conflict(), and the same text if the list
      * before also had one. A single list can predate the latest change. */
     const char *conflict, *lasting_conflict;
+    /* Whether the lists show that the catalog gives connections to the sidecar. */
+    enum { SIDECAR_UNLISTED, SIDECAR_AWAITED, SIDECAR_CONFIRMED } sidecar;
+    bool is_listed; /* a list has shown this version of the service */
     struct service_catalog *catalog;
 };
 

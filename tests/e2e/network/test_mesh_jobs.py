@@ -254,9 +254,33 @@ def test_health_follows_the_proxy():
     """The proxy runs, but does not listen on its port, so Consul gives it no connections."""
     consul, agent = checker_start()
     job_run(agent, 'mesh', WEB)
-    health = agent.until(lambda: [h for h in agent.get('/v1/jobs/health') if h['State'] == 'down'], 'the fault of the job')
+    health = agent.until(lambda: [h for h in agent.get('/v1/jobs/health') if h['State'] != 'progressing'], 'the end of the start')
+    check_equal(health[0]['State'], 'down')
     check_contains(health[0]['Reason'], 'a failing check of its proxy')
     check_equal(consul.call('GET', 'health/connect/web?passing'), [])
+    agent.close()
+
+
+@pytest.mark.full
+def test_update_waits_for_the_check_of_the_proxy():
+    """No proxy listens on its port. The first version disables the check of that port, the second needs a canary, and the third does not."""
+    consul, agent = checker_start()
+    update = 'update {\n canary = 1\n auto_promote = true\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "%ds"\n }\n'
+
+    def wait_for_deployment(version):
+        def read():
+            deployment = agent.get('/v1/job/mesh/deployment')
+            return deployment['JobVersion'] == version and deployment['Status'] != 'running' and deployment['Status']
+        return agent.until(read, 'the end of the deployment')
+
+    job_run(agent, 'mesh', update % 120, WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
+    check_equal(wait_for_deployment(0), 'successful')
+    old = consul.until(lambda: consul.call('GET', 'health/connect/web?passing'), 'the first proxy')[0]['Service']['ID']
+    job_run(agent, 'mesh', update % 10, WEB.replace('ls $NOMAD', 'ls -l $NOMAD'))
+    check_equal(wait_for_deployment(1), 'failed')
+    check_equal([proxy['Service']['ID'] for proxy in consul.call('GET', 'health/connect/web?passing')], [old])
+    job_run(agent, 'mesh', update % 10, WEB)
+    check_equal(wait_for_deployment(2), 'failed')
     agent.close()
 
 
