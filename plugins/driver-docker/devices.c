@@ -123,6 +123,8 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info)
            !engine_has_plain_export(instance) && *storage && !strstr(storage, "overlay");
 }
 
+const char image_search_revision[] = "";
+
 int image_search_devices(struct nomad_task *task, const json_t *image,
                          char ret_verdict[static VERDICT_SIZE])
 {

@@ -11,6 +11,8 @@
 
 #define ID_SIZE 80
 
+const char image_search_revision[] = "-2";
+
 __asm__(".section .rodata\n.hidden searcher_begin, searcher_end\n"
         ".global searcher_begin, searcher_end\nsearcher_begin:\n"
         ".incbin \"" PODMAN_SEARCHER "\"\nsearcher_end:\n.previous\n");

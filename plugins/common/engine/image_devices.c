@@ -9,7 +9,7 @@
 
 #include "common/engine/private_images.h"
 
-#define RECORD_PATH "%-s/devices-%s%s"
+#define RECORD_PATH "%-s/devices-%s%s%s"
 /* Interval at which a start that waits for the lock checks if its task was stopped. */
 #define LOCK_RETRY_NS 50000000
 
@@ -19,8 +19,9 @@ extern const struct nomad_plugin nomad_plugin;
 static int record_open(struct nomad_task *task, const json_t *image)
 {
     const struct timespec pause = { 0, LOCK_RETRY_NS };
-    char *path = text_url_format(RECORD_PATH, task->instance->data_dir,
-                                 json_text(image, "Id"), json_text(image, "Digest"));
+    char *path =
+        text_url_format(RECORD_PATH, task->instance->data_dir, json_text(image, "Id"),
+                        json_text(image, "Digest"), image_search_revision);
     int file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 
     if (file < 0)
@@ -69,7 +70,8 @@ int image_check_devices(struct nomad_task *task, const struct engine_rights *rig
 
 void image_forget_devices(const struct nomad_instance *instance, const char *image_id)
 {
-    char *path = text_url_format(RECORD_PATH, instance->data_dir, image_id, "");
+    char *path = text_url_format(RECORD_PATH, instance->data_dir, image_id, "",
+                                 image_search_revision);
 
     (void)unlink(path);
     free(path);

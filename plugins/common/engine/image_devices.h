@@ -10,6 +10,9 @@
 #define VERDICT_CLEAN "clean"
 #define SEARCH_ERROR "cannot search the image for device files: "
 
+/* Defined by the plugin: the end of the names of saved verdicts. Change it when the
+ * search gets a further rule, so that all images are searched again. */
+extern const char image_search_revision[];
 /* Implemented by the plugin: writes VERDICT_CLEAN, or the end of "the image has ...".
  * `image` is the engine's description. Returns 0, or a code after nomad_fail(). */
 int image_search_devices(struct nomad_task *task, const json_t *image,

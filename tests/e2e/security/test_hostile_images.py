@@ -259,7 +259,12 @@ def test_volumes_of_an_image_end_with_the_container(driver):
 
 def test_link_at_dev_is_refused():
     """Docker replaces such a link with a folder."""
-    check_contains(Node('podman').run(Registry().add_image('link', links={'dev': 'bin'})), 'a symbolic link at /dev')
+    node, image = Node('podman'), Registry().add_image('link', links={'dev': 'bin'})
+    check_contains(node.run(image), 'a symbolic link at /dev')
+    # A version without this rule has accepted the image.
+    record, = node.agent.data.rglob('devices-*')
+    record.rename(record.with_name('-'.join(record.name.split('-')[:2]))).write_text('clean')
+    check_contains(node.run(image), 'a symbolic link at /dev')
 
 
 def test_engine_adds_no_user():
