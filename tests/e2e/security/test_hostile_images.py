@@ -612,17 +612,21 @@ def test_checks_of_a_refused_update_are_limited():
         return {'Name': name, 'Tasks': [{'Name': f't{number}', 'Driver': 'docker', 'Config': config, 'Env': {'a': '${NOMAD_META_a}' * 25},
                                          'Resources': {'CPU': 1, 'MemoryMB': 10}} for number in range(task_count)]}
 
-    node, slow = Node('docker'), Registry()
+    node, silent = Node('docker'), socket.create_server(('127.0.0.1', 0))  # a registry that never answers
     job_submit(node.agent, 'web', shell('exec sleep 3600'), driver='exec', kind='service')
     node.agent.wait_for_alloc('web', 'running')
-    slow.is_open.clear()
-    pull = {'image': slow.add_image('new'), 'network_mode': 'none'}
+    pull = {'image': f'127.0.0.1:{silent.getsockname()[1]}/new:1', 'network_mode': 'none'}
     groups = [group_create('large', 20, pull | {'args': ['${a}'] * 8})]
     groups += [group_create(f'many{number}', 100, pull) | {'Meta': {'a': ''}} for number in range(2)]
     groups.append({'Name': 'refused', 'Tasks': [{'Name': 't', 'Driver': 'missing'}]})
-    with pytest.raises(Failure, match='has the driver'):
-        node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
-    assert slow.is_asked.wait(30)
+
+    def update_reaches_registry():
+        with pytest.raises(Failure, match='has the driver'):
+            node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
+        return select.select([silent], [], [], 0)[0]
+
+    # The node cancels its checks after three seconds. On a busy machine, that can be before the first connection.
+    node.agent.until(update_reaches_registry, 'a pull')
     worker, = node.agent.plugin_workers('docker')
     status = dict(line.split()[:2] for line in pathlib.Path(f'/proc/{worker}/status').read_text().splitlines() if len(line.split()) > 1)
     assert int(status['Threads:']) < 150 and int(status['VmHWM:']) < 64 << 10, status
