@@ -186,9 +186,10 @@ module "configuration" {
   client_packages  = var.client_packages
   identities       = { for name, identity in module.security.identities : name => identity.client_id }
 
-  identity_namespaces   = var.identity_namespaces
-  metadata_namespaces   = var.metadata_namespaces
-  privileged_namespaces = var.privileged_namespaces
+  identity_namespaces    = var.identity_namespaces
+  metadata_namespaces    = var.metadata_namespaces
+  privileged_namespaces  = var.privileged_namespaces
+  old_runtime_namespaces = var.old_runtime_namespaces
 
   vaults = {
     servers = module.security.key_vaults["servers"].uri

@@ -156,8 +156,8 @@ int runtime_refuse_if_old(struct nomad_task *task, const struct runtime_defects 
         return 0;
     return nomad_fail(task, -EPERM,
                       "upgrade the container engine of this node, or, if you trust the "
-                      "jobs of \"%s\", add this namespace to old_runtime_namespaces of "
-                      "the agent's plugin \"%s\": %s",
+                      "jobs of \"%s\", list this and all other trusted namespaces in "
+                      "old_runtime_namespaces of the agent's plugin \"%s\": %s",
                       task->ns, nomad_plugin.name, defects->text);
 }
 

@@ -122,12 +122,12 @@ def test_environment_is_planned(environment):
 
 def test_production_resources():
     """The provider also validates the values that a plan does not know yet."""
-    terraform = Terraform(application_gateway={}, privileged_namespaces=['storage'])
+    terraform = Terraform(application_gateway={}, privileged_namespaces=['storage'], old_runtime_namespaces=['storage', 'prod'])
     resources = terraform.apply_with_mocks('production')
     clients = resources.one('linux_virtual_machine_scale_set')
     files = yaml.safe_load(base64.b64decode(clients['custom_data']))['write_files']
     assert json.loads(files[-1]['content'])['agent']['plugin']['docker']['config'] == {
-        'allow_privileged': True, 'privileged_namespaces': ['storage']}
+        'allow_privileged': True, 'privileged_namespaces': ['storage'], 'old_runtime_namespaces': ['storage', 'prod']}
     network_check(resources)
     machines_check(resources)
     gateway_check(resources)

@@ -52,12 +52,11 @@ locals {
     keyring = { azurekeyvault = { active = true, vault_name = var.root_key.vault_name, key_name = var.root_key.key_name } }
   })]
 
-  docker_plugin = length(var.privileged_namespaces) == 0 ? {} : {
-    docker = { config = {
-      allow_privileged      = true
-      privileged_namespaces = var.privileged_namespaces
-    } }
-  }
+  docker_config = merge(
+    length(var.privileged_namespaces) == 0 ? null : { allow_privileged = true, privileged_namespaces = var.privileged_namespaces },
+    var.old_runtime_namespaces == null ? null : { old_runtime_namespaces = var.old_runtime_namespaces },
+  )
+  docker_plugin = length(local.docker_config) == 0 ? {} : { docker = { config = local.docker_config } }
 
   client = merge(local.common, {
     client = {

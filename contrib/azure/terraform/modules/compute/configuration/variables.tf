@@ -52,6 +52,12 @@ variable "privileged_namespaces" {
   default     = []
 }
 
+variable "old_runtime_namespaces" {
+  description = "All namespaces that can start containers if runc or Docker of the image is too old to isolate them. Null: \"default\" and privileged_namespaces."
+  type        = list(string)
+  default     = null
+}
+
 variable "client_packages" {
   description = "Packages of the distribution that the clients need."
   type        = list(string)
