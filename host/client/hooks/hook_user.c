@@ -23,12 +23,12 @@ struct user_check {
     struct task_runner *task;
     struct nm_arena *arena;
     const char *user;
-    const char *denylist; /* NULL: the default, with the two protections below */
+    const char *denylist; /* NULL: the default, with the protection of the agent */
     const char *refusal;  /* reason why the task cannot have this user, or NULL */
     /* False for an agent of root that is not hardened: its tasks can read each file. */
     bool protects_agent;
     /* The accounts that a hardened agent of root allows, because its launcher has no such
-     * list. NULL for other agents. */
+     * list. NULL for other agents, and if the operator has set only the denylist. */
     const char *allowlist;
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
@@ -42,20 +42,23 @@ struct user_account {
     int group_count;
 };
 
-/* Finds the IDs of a name or number. Ignores the group in "user:group". */
+/* Finds the IDs of a name or number. Ignores the group in "user:group". A number without
+ * a group is first a name, as in launcher/users.c. */
 static void account_find(const char *text, size_t length, struct user_account *ret)
 {
     _cleanup_free_ char *name = nm_asprintf("%.*s", (int)length, text);
     struct passwd entry, *found = NULL;
+    bool has_group = strchr(name, ':'), is_number;
     char buffer[16384];
 
     name[strcspn(name, ":")] = 0;
-    if (nm_parse_i64(name, &ret->uid) == 0) {
-        (void)getpwuid_r((uid_t)ret->uid, &entry, buffer, sizeof buffer, &found);
-    } else {
+    is_number = nm_parse_i64(name, &ret->uid) == 0;
+    if (!is_number || !has_group)
         (void)getpwnam_r(name, &entry, buffer, sizeof buffer, &found);
+    if (found || !is_number)
         ret->uid = found ? (int64_t)entry.pw_uid : -1;
-    }
+    else
+        (void)getpwuid_r((uid_t)ret->uid, &entry, buffer, sizeof buffer, &found);
     ret->gid = found ? (int64_t)entry.pw_gid : -1;
     ret->group_count = found ? GROUPS_MAX : 0;
     if (found &&
@@ -127,7 +130,7 @@ static void user_check_run(void *arg)
              account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
                          "or set the client's option \"user.denylist\"";
-    else if (!check->denylist && check->allowlist && account_belongs_to_node(&account) &&
+    else if (check->allowlist && account_belongs_to_node(&account) &&
              !account_is_listed(&account, check->allowlist))
         check->refusal = "the task could read the files of this account of the node; use "
                          "\"nobody\", or add the user to the client's option "
@@ -166,6 +169,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
 {
     struct client *client = task->alloc->client;
     const char *denylist = client_option(client, "user.denylist", "user.blacklist", NULL);
+    const char *allowlist = client_option(client, "user.allowlist", NULL, NULL);
     struct user_check *check;
     struct nm_arena *arena;
 
@@ -180,9 +184,8 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
-    if (geteuid() == 0 && client_is_hardened(client))
-        check->allowlist =
-            nm_arena_str(arena, client_option(client, "user.allowlist", NULL, ""));
+    if (geteuid() == 0 && client_is_hardened(client) && (allowlist || !denylist))
+        check->allowlist = nm_arena_str(arena, nm_s(allowlist));
     check->work = (struct nm_work){ .run = user_check_run,
                                     .done = user_check_on_done,
                                     .arg = check };

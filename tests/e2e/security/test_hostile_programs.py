@@ -240,6 +240,19 @@ def test_task_cannot_choose_account_of_service():
         assert 'Exit Code: 0' not in job_events(agent, f'g{number}')
 
 
+@pytest.mark.parametrize('options', ['', '"user.denylist" = "root"'])
+def test_allowlist_of_users_has_no_gaps(options):
+    """A number can be the name of an account, and a denylist does not cancel the allowlist."""
+    with open('/etc/passwd', 'a') as accounts:
+        accounts.write('700100:x:1871:1871::/:/bin/sh\n700200:x:1872:1872::/:/bin/sh\nlate:x:1873:1873::/:/bin/sh\n')
+    agent = agent_create(True, f'client {{\n options {{\n "user.allowlist" = "700200"\n {options}\n}}\n}}').start()
+    results = {'late': '"user.allowlist"', '700100': '"user.allowlist"', '700200': 'Exit Code: 72', 'nobody': 'Exit Code: 34'}
+    for user in results:
+        job_submit(agent, f'j{user}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
+    for user, result in results.items():
+        check_contains(job_events(agent, f'j{user}'), result)
+
+
 def test_task_cannot_share_group_of_agent():
     """A supplementary group of the agent, such as docker, counts like its primary group."""
     subprocess.run(['sh', '-ec', f'''groupadd engine; usermod --append --groups engine {USER}
