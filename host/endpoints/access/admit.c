@@ -157,6 +157,8 @@ static const void *admit_find_existing(const struct admit_call *admit,
 
     if (request->job) {
         *ret_schema = &nm_job_schema;
+        if (request->replaced)
+            return request->replaced;
         return store_job(store, admit->namespace, request->job->id);
     }
     if (request->csi_volume) {

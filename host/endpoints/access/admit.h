@@ -33,6 +33,8 @@ struct admit_request {
      * is derived. A soft-mandatory policy that also refuses this job is only a warning,
      * because a user with the right may have overridden it. Can be NULL. */
     const struct nm_job *origin;
+    /* The job that policies see as the existing one. NULL: the stored job. */
+    const struct nm_job *replaced;
     bool accepts_patch; /* policy plugins can change the job; otherwise they only judge */
     /* Another region has checked the rights of the user, and sends the job. The policies
      * see the token that the job names, and `override` is the user's option. */

@@ -736,6 +736,26 @@ static struct admit_request admission_make_stable_request(struct endpoint_call *
     return request;
 }
 
+/* The stored job is often the stable version itself, so a policy that demands a change
+ * refuses it. A refused version is therefore examined again, as a revert of the update.
+ * The user could submit this revert, too. */
+static void job_on_stable_examined(void *arg, const struct nm_error *error,
+                                   struct nm_job *patched)
+{
+    struct endpoint_call *call = arg;
+    struct job_admission *admission = call->job_admission;
+    struct admit_request request;
+
+    if (!error || admission->is_stable_undecided) {
+        job_on_rollback_admitted(call, error, patched);
+        return;
+    }
+    request = admission_make_stable_request(call, admission->stable);
+    request.replaced = admission->result.job;
+    request.ret_is_undecided = &admission->is_stable_undecided;
+    admit_object(call, &request, job_on_rollback_admitted, call);
+}
+
 /* An update that fails or is held on purpose starts the latest stable version: by
  * auto_revert, or in the scheduler (sched/reconcile/held.c). A version that still runs is
  * examined, too, because it can return long after the update has replaced it. A job that
@@ -758,7 +778,7 @@ void job_admit_rollback(struct endpoint_call *call)
     request = admission_make_stable_request(call, stable);
     admission->is_stable_undecided = false;
     request.ret_is_undecided = &admission->is_stable_undecided;
-    admit_object(call, &request, job_on_rollback_admitted, call);
+    admit_object(call, &request, job_on_stable_examined, call);
 }
 
 static void job_on_validated(struct endpoint_call *call);

@@ -246,6 +246,17 @@ def test_running_version_does_not_return_after_new_policy():
         assert not dev.get('/v1/job/app/versions')['Versions'][1]['Stable']
 
 
+def test_policy_that_demands_a_change_allows_auto_revert():
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        dev.run('app', job='meta { ticket = "1" }', group='update { max_parallel = 0 }')
+        agent.put('/v1/job/app/stable?namespace=dev', {'JobID': 'app', 'JobVersion': 0, 'Stable': True})
+        policy_apply(agent, 'main = rule { job.meta.ticket is not existing_job.meta.ticket }')
+        check_contains(dev.run('app', job='meta { ticket = "1" }', group=AUTO_REVERT, code=1), 'rules : Result: false')
+        dev.run('app', job='meta { ticket = "2" }', group=AUTO_REVERT)
+        assert dev.get('/v1/job/app/versions')['Versions'][-1]['Stable']
+
+
 def test_volumes_are_judged_where_they_are_stored():
     """Policies see the namespace of the volume and the pool of its node, whatever the request claims."""
     with closing(Agent().start()) as agent:
