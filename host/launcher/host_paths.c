@@ -5,16 +5,20 @@
  * contents the launcher itself trusts: only root must be able to change them. */
 #include <fcntl.h>
 #include <linux/openat2.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "launcher/serve.h"
 
 #define LINKS_MAX 8 /* symbolic links that lead to further links */
+#define LOOKUP_TIMEOUT_SECONDS 20
 
 /* Removes "//" and "/./" from a path. Otherwise the path would not match an exclusion in
  * a list of the policy. */
@@ -109,24 +113,86 @@ static int host_path_check(const struct launcher_state *launcher, const char *pa
                    path, write ? "writable" : "folders");
 }
 
-int host_path_check_access(const struct launcher_state *launcher,
-                           const struct exec_spec *spec, struct nm_error *error)
+/* A message of the process that looks up paths. Each is smaller than PIPE_BUF. */
+struct lookup_report {
+    bool is_final;
+    struct nm_error error; /* the result if no further message follows */
+};
+
+/* Announces a lookup on stdout, and then performs it. */
+static int lookup_check_path(const struct launcher_state *launcher, const char *path,
+                             bool is_writable, struct nm_error *error)
 {
+    struct lookup_report report = { 0 };
+
+    nm_fail(&report.error, -EAGAIN,
+            "the file system of '%s' does not answer within %d seconds", path,
+            LOOKUP_TIMEOUT_SECONDS);
+    if (write(STDOUT_FILENO, &report, sizeof report) < 0)
+        _exit(1);
+    return host_path_check(launcher, path, is_writable, error);
+}
+
+/* Checks all paths, and reports to `fd`. A lookup that hangs can outlast each signal, so
+ * this process keeps no other descriptor, such as the lock of the launcher. */
+static _Noreturn void lookup_run(const struct launcher_state *launcher,
+                                 const struct exec_spec *spec, int fd)
+{
+    struct lookup_report report = { .is_final = true };
+    struct nm_error *error = &report.error;
     int code = 0;
 
+    if (dup2(fd, STDOUT_FILENO) < 0)
+        _exit(1);
+    (void)syscall(SYS_close_range, STDOUT_FILENO + 1, ~0U, 0);
+    alarm(LOOKUP_TIMEOUT_SECONDS); /* The parent can be killed first. */
     for (uint32_t i = 0; code == 0 && i < spec->chroot.n; i++)
-        code = host_path_check(launcher, spec->chroot.k[i], false, error);
+        code = lookup_check_path(launcher, spec->chroot.k[i], false, error);
     for (uint32_t i = 0; code == 0 && i < spec->mounts.n; i++) {
         const struct nomad_mount *mount = spec->mounts.v[i];
 
         if (!path_is_below(mount->host_path, launcher->alloc_path))
-            code = host_path_check(launcher, mount->host_path, !mount->readonly, error);
+            code = lookup_check_path(launcher, mount->host_path, !mount->readonly, error);
     }
     for (uint32_t i = 0; code == 0 && i < spec->devices.n; i++)
-        code = host_path_check(
+        code = lookup_check_path(
             launcher, ((const struct nomad_device_file *)spec->devices.v[i])->host_path,
             true, error);
-    return code;
+    error->code = code;
+    _exit(write(STDOUT_FILENO, &report, sizeof report) < 0);
+}
+
+int host_path_check_access(const struct launcher_state *launcher,
+                           const struct exec_spec *spec, struct nm_error *error)
+{
+    int64_t deadline_ns = nm_mono_ns() + LOOKUP_TIMEOUT_SECONDS * NM_SECOND, left_ns;
+    struct lookup_report last = { 0 }, next;
+    int ends[2];
+    pid_t pid;
+
+    if (!launcher->policy || !(spec->chroot.n || spec->mounts.n || spec->devices.n))
+        return 0;
+    if (pipe2(ends, O_CLOEXEC) < 0)
+        return nm_fail(error, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
+    nm_fail(&last.error, -EAGAIN, "cannot run the process that checks the task's paths");
+    pid = fork();
+    if (pid == 0)
+        lookup_run(launcher, spec, ends[1]);
+    close(ends[1]);
+    while (!last.is_final && (left_ns = deadline_ns - nm_mono_ns()) > 0) {
+        struct pollfd answer = { .fd = ends[0], .events = POLLIN };
+
+        if (poll(&answer, 1, (int)(left_ns / NM_MILLISECOND) + 1) <= 0)
+            continue;
+        if (read(ends[0], &next, sizeof next) != sizeof next)
+            break;
+        last = next;
+    }
+    close(ends[0]);
+    if (last.is_final) /* The executor must not inherit a child. */
+        (void)waitpid(pid, NULL, 0);
+    *error = last.error;
+    return error->code;
 }
 
 /* ---- data directories -------------------------------------------------------------- */

@@ -182,7 +182,9 @@ int tmpfs_mount(int parent, int dir, int64_t bytes, unsigned mode,
 void host_paths_normalize(const struct launcher_policy *policy, struct exec_spec *spec,
                           struct nm_arena *arena);
 /* Returns -EACCES if one of the task's host paths is in a folder that the agent's user
- * cannot access. */
+ * cannot access, and -EAGAIN if a file system does not answer in time. Returns 0 without
+ * a policy. This function can wait for seconds: call it only in a child process, after
+ * child_reset_process(). */
 int host_path_check_access(const struct launcher_state *launcher,
                            const struct exec_spec *spec, struct nm_error *error);
 /* Makes each folder of data_dirs that contains `path` a mount point; with NULL, each one

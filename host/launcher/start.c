@@ -99,7 +99,8 @@ static int spec_read(const struct op_request *request, struct exec_spec *ret,
 }
 
 /* Completes the specification of a task: resolves names to IDs, adds the system call
- * filter, and overwrites everything that the agent must not choose. */
+ * filter, and overwrites everything that the agent must not choose. The caller must also
+ * call host_path_check_access(), in a child process. */
 static int spec_complete(struct launcher_state *launcher, struct exec_spec *spec,
                          struct nm_arena *arena, struct nm_error *error)
 {
@@ -163,8 +164,6 @@ static int spec_complete(struct launcher_state *launcher, struct exec_spec *spec
         host_paths_normalize(launcher->policy, spec, arena);
     code = policy_check_task(launcher->policy, spec, launcher->alloc_path,
                              launcher->owner, error);
-    if (code == 0 && launcher->policy)
-        code = host_path_check_access(launcher, spec, error);
     if (code == 0 && launcher->policy && !nm_empty(spec->netns) &&
         !network_is_recorded(launcher, strrchr(spec->netns, '/') + 1))
         code = nm_fail(error, -EACCES, "the network '%s' was not created for this agent",
@@ -194,7 +193,8 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
         spec.flags = NOMAD_NS_PID;
     spec.flags &= NOMAD_NS_PID;
     spec.netns = "";
-    return spec_complete(launcher, &spec, request->arena, error);
+    code = spec_complete(launcher, &spec, request->arena, error);
+    return code < 0 ? code : host_path_check_access(launcher, &spec, error);
 }
 
 static int executor_write_file(int dir, const char *name, const void *data, size_t size)
@@ -287,7 +287,7 @@ static void executor_execute_read_only(const char *program, char *const *argv,
 }
 
 static int executor_start(struct launcher_state *launcher, const char *id,
-                          const int own[2], bool is_isolated, uint64_t seq,
+                          const int own[2], const struct exec_spec *spec, uint64_t seq,
                           struct nm_error *error)
 {
     _cleanup_free_ char *folder = nm_asprintf("%s/executor/%s", launcher->data_path, id);
@@ -303,7 +303,11 @@ static int executor_start(struct launcher_state *launcher, const char *id,
     if (pid == 0) {
         child_reset_process(launcher);
         child_place_fds((int[]){ ends[1], launcher->lock, own[0], own[1] }, 4);
-        if (is_isolated)
+        if (host_path_check_access(launcher, spec, error) < 0) {
+            dprintf(FDS_FROM, "%d %s", -error->code, error->what);
+            _exit(127);
+        }
+        if (!nm_empty(spec->root))
             executor_execute_read_only(launcher->executor, argv, env);
         else
             execve(launcher->executor, argv, env);
@@ -377,8 +381,8 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
     code = own = executor_create_dir(launcher, id, &stored, error);
     if (code < 0)
         return code;
-    code = executor_start(launcher, id, (const int[]){ own, told },
-                          !nm_empty(exec_spec.root), request->f.seq, error);
+    code = executor_start(launcher, id, (const int[]){ own, told }, &exec_spec,
+                          request->f.seq, error);
     if (code < 0)
         executor_remove_dir(launcher, id);
     return code;

@@ -327,7 +327,7 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         enum { NOW, CHILD, LATER } how;
     } ops[OPS] = {
         [OP_EXEC] = { op_exec, 1, LATER },
-        [OP_CHECK] = { op_check, 0, NOW },
+        [OP_CHECK] = { op_check, 0, CHILD },
         [OP_CLEAN] = { op_clean, 1, CHILD },
         [OP_WORKER] = { op_worker, 1, LATER },
         [OP_RUN] = { op_run, 2, LATER },

@@ -378,3 +378,29 @@ def test_hung_mount_does_not_block_the_agent(as_root):
         agent.get('/v1/client/stats')
         job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
         check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
+
+
+def test_hung_volume_does_not_block_other_tasks(as_root):
+    """The launcher of the package looks up the path of each mount, for a start and for the check of an update."""
+    os.makedirs('/srv/remote/data')
+    launcher_allow(writable='/srv/remote')
+    agent = agent_create(as_root, 'client {\n host_volume "data" {\n path = "/srv/remote/data"\n}\n}').start()
+    volume = 'volume "data" {\n type = "host"\n source = "data"\n}\n'
+    user = task_text('t', 'exec', 'exit 8', settings='volume_mount {\n volume = "data"\n destination = "/data"\n}')
+    job_submit(agent, 'updated', task_text('t', 'exec', 'sleep 600'))
+    agent.wait_for_alloc('updated')
+    os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
+    with open('/srv/fuse', 'r+b', buffering=0) as device:
+        mount('//server/share', '/srv/remote', 'fuse', 0, f'fd={device.fileno()},rootmode=40000,user_id=0,group_id=0,allow_other')
+        job_submit(agent, 'updated', volume, user)
+        job_submit(agent, 'hung', volume, user, restarts=1)
+
+        def read_events():
+            return ' '.join(f'{event["Type"]}: {event["DisplayMessage"]}' for event in agent.allocs('hung')[0]['TaskStates']['t']['Events'])
+        agent.until(lambda: 'Task Setup' in read_events(), 'the start of the task with the volume')
+        job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
+        check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
+        assert 'Driver Failure' not in read_events()
+        if not as_root:  # Under root, only the executor waits, and for minutes.
+            agent.until(lambda: 'Restarting' in read_events(), 'another attempt to start the task')
+            check_contains(read_events(), "the file system of '/srv/remote/data' does not answer")
