@@ -332,13 +332,11 @@ static void body_set_limits(struct nomad_task *task, const struct config *config
                   : *resources->cpuset ? resources->cpuset
                                        : cores_get_shared());
     if (config->cpu_hard_limit) {
-        int64_t cpus = sysconf(_SC_NPROCESSORS_ONLN);
+        int64_t quota_us;
+        int64_t period_us = engine_get_cpu_limit(task, config->cpu_cfs_period, &quota_us);
 
-        json_object_set_new(host, "CpuPeriod", json_integer(config->cpu_cfs_period));
-        json_object_set_new(
-            host, "CpuQuota",
-            json_integer((int64_t)(resources->cpu_percent / 100 *
-                                   (double)(config->cpu_cfs_period * cpus))));
+        json_object_set_new(host, "CpuPeriod", json_integer(period_us));
+        json_object_set_new(host, "CpuQuota", json_integer(quota_us));
     }
     if (settings->pids_limit <=
         0) /* The limit of the plugin replaces that of the client. */

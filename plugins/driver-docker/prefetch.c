@@ -2,6 +2,7 @@
 /* Pulls the image of an update, and finds the mistakes that would make its start fail,
  * while the previous allocation still runs. */
 #include <arpa/inet.h>
+#include <fnmatch.h>
 #include <unistd.h>
 
 #include "common/engine/image_devices.h"
@@ -102,14 +103,13 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
 static int request_probe(struct nomad_task *task, const struct config *config,
                          const json_t *host)
 {
-    static const char *const keys[] = { "CapAdd", "CapDrop", "CpuPeriod", "Isolation",
-                                        "OomScoreAdj" };
+    static const char *const keys[] = { "CapAdd", "CapDrop", "Isolation", "OomScoreAdj" };
     struct http_answer answer = { 0 };
     json_t *options, *body;
     int code;
 
-    if (!config->cap_add.n && !config->cap_drop.n && !config->cpu_hard_limit &&
-        !*config->isolation && !config->oom_score_adj && !*config->cpuset_cpus)
+    if (!config->cap_add.n && !config->cap_drop.n && !*config->isolation &&
+        !config->oom_score_adj && !*config->cpuset_cpus)
         return 0;
     options = engine_cpus(config->cpuset_cpus);
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
@@ -154,14 +154,19 @@ static int storage_check(struct nomad_task *task, const nomad_map *options)
     return storage_probe(task, image, options);
 }
 
+static bool network_is_built_in(const char *name)
+{
+    return !strcmp(name, "default") || !strcmp(name, "bridge") || !strcmp(name, "host") ||
+           !strcmp(name, "none");
+}
+
 /* Fails if the engine certainly lacks a network. */
 static int network_check(struct nomad_task *task, const char *name)
 {
     struct http_answer network = { 0 }, info = { 0 };
     bool is_missing = false;
 
-    if (!*name || !strcmp(name, "default") || !strcmp(name, "bridge") ||
-        !strcmp(name, "host") || !strcmp(name, "none") ||
+    if (!*name || network_is_built_in(name) ||
         !strncmp(name, "container:", strlen("container:")))
         return 0;
     /* A worker of a swarm lists a network only while a container uses it. An engine that
@@ -425,6 +430,36 @@ static int ulimits_check(struct nomad_task *task, const json_t *host)
     return engine_probe_ulimits(task, id);
 }
 
+/* Fails if the engine refuses aliases or a fixed address in one of its own networks.
+ * Depending on its version, it does so at the creation or at the start. */
+static int endpoint_check(struct nomad_task *task, const json_t *request)
+{
+    const char *mode = json_text(json_object_get(request, "HostConfig"), "NetworkMode");
+    json_t *endpoint = json_object_get(request, "NetworkingConfig"), *body;
+    char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
+    struct http_answer answer = { 0 };
+    int code = 0;
+
+    if (!endpoint || !network_is_built_in(mode) || keeper_get_image(task, image) < 0)
+        return 0;
+    body = probe_json(image, json_pack("{s:s}", "NetworkMode", mode));
+    json_object_set(body, "NetworkingConfig", endpoint);
+    helper_try_create(task, body, &answer, id);
+    if (*id) {
+        answer_done(&answer);
+        engine_request(task, task->instance, "POST", NULL, &answer,
+                       "/containers/%s/start", id);
+        engine_remove(task, id);
+    }
+    if (fnmatch("*user?defined network*", answer.message, 0) == 0)
+        code = nomad_fail(task, -EINVAL,
+                          "network_aliases, ipv4_address and ipv6_address need a network "
+                          "that you have created; write its name in network_mode, or "
+                          "remove these settings");
+    answer_done(&answer);
+    return code;
+}
+
 /* Returns true if the error of a probe's start also applies to the task. */
 static bool logging_error_is_certain(const char *message, const char *probe_id)
 {
@@ -531,6 +566,8 @@ static int task_prefetch(struct nomad_task *task)
         code = -EINVAL; /* The client repeats other failures as downloads. */
     else
         code = request_probe(task, config, json_object_get(request, "HostConfig"));
+    if (code == 0)
+        code = endpoint_check(task, request);
     if (code == 0)
         code = logging_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && !option_is_unknown(config->image) && !*config->load)

@@ -69,15 +69,6 @@ json_t *engine_cpus(const char *cpus)
     return json_pack("{s:{s:s}}", "cpu", "cpus", cpus);
 }
 
-#define CPU_PERIOD_DEFAULT_US 100000
-#define CPU_TIME_MIN_US 1000
-
-/* Raises a period or quota to the kernel's minimum. Podman reads 0 as no limit. */
-static int64_t cpu_time_raise(int64_t time_us)
-{
-    return time_us < CPU_TIME_MIN_US ? CPU_TIME_MIN_US : time_us;
-}
-
 static void limits_set_cpu(const struct nomad_task *task, const struct config *config,
                            json_t *limits)
 {
@@ -89,10 +80,8 @@ static void limits_set_cpu(const struct nomad_task *task, const struct config *c
     json_put_text(object, "cpus",
                   *resources->cpuset ? resources->cpuset : cores_get_shared());
     if (config->cpu_hard_limit) {
-        int64_t period_us = cpu_time_raise(
-            config->cpu_cfs_period ? config->cpu_cfs_period : CPU_PERIOD_DEFAULT_US);
-        double all = (double)(period_us * sysconf(_SC_NPROCESSORS_ONLN));
-        int64_t quota_us = cpu_time_raise((int64_t)(resources->cpu_percent / 100 * all));
+        int64_t quota_us;
+        int64_t period_us = engine_get_cpu_limit(task, config->cpu_cfs_period, &quota_us);
 
         json_object_set_new(object, "period", json_integer(period_us));
         json_object_set_new(object, "quota", json_integer(quota_us));

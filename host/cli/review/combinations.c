@@ -4,6 +4,7 @@
 
 #include "base/text/strings.h"
 #include "jobspec/fixed_names.h"
+#include "jobspec/jobspec.h"
 
 #define DEFAULT_MAX_KILL_TIMEOUT_NS (30 * NM_SECOND)
 #define KILL_LIMIT "nomad.max_kill_timeout" /* an attribute of nodes */
@@ -888,6 +889,34 @@ static void artifact_check_option(struct job_review *review,
                           getters[i].names);
 }
 
+/* Other sources than web servers can return a folder in each mode. */
+static void artifact_check_destination(struct job_review *review,
+                                       const struct job_setting *destination)
+{
+    const char *source = jobspec_expand_source(
+        review->cli->arena, block_get_text(destination->parent, "source"));
+
+    if (nm_streq(block_get_text(destination->parent, "mode"), "file") &&
+        review_pattern_matches("^https?://", source) &&
+        review_pattern_matches(TASK_FOLDER_PATTERN, destination->text))
+        review_report(review, HCL_ERROR, destination,
+                      "With mode = \"file\", the destination names the file, so the task "
+                      "will fail. Add the name of the file, or remove mode.");
+}
+
+/* Reports nothing if this machine has no time zone database. */
+static void schedule_check_zone(struct job_review *review, const struct job_setting *name)
+{
+    struct nm_zone *zone;
+
+    if (!nm_empty(name->text) &&
+        !jobspec_zone_load(name->text, review->cli->arena, &zone) &&
+        jobspec_zone_load("Europe/Berlin", review->cli->arena, &zone))
+        review_report(review, HCL_WARNING, name,
+                      "This time zone is unknown, so the schedule uses UTC. Write a name "
+                      "such as \"Europe/Berlin\".");
+}
+
 void review_check_combinations(struct job_review *review,
                                const struct job_setting *setting)
 {
@@ -917,6 +946,10 @@ void review_check_combinations(struct job_review *review,
         service_check_use(review, setting);
     } else if (nm_streq(setting->path, "group.task.template.source")) {
         template_check_source(review, setting);
+    } else if (nm_streq(setting->path, "group.task.artifact.destination")) {
+        artifact_check_destination(review, setting);
+    } else if (nm_streq(setting->path, "group.task.schedule.cron.timezone")) {
+        schedule_check_zone(review, setting);
     } else if (nm_streq(setting->path, "group.task.kill_timeout")) {
         kill_timeout_check(review, setting);
     } else if (setting->field && setting_is(setting, "reschedule.attempts")) {

@@ -77,4 +77,8 @@ void review_explain_syntax(const struct job_review *review,
 /* Prints position and remedy for each error in the text of a failed validation. */
 void review_explain_rejection(const struct job_review *review, const char *text);
 
+/* Matches the folders that each task has. */
+#define TASK_FOLDER_PATTERN                                                              \
+    "^(\\.|(\\./)?(local|secrets)|\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\})/*$"
+
 #endif

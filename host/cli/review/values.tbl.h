@@ -112,8 +112,14 @@ V(WARNING, "*task.env", ANY, "^\\$NOMAD_\\w+$", ALWAYS,
   "A variable without braces is not replaced. Write ${NAME}.")
 V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w/]*sh -\\w*c$", ALWAYS,
   "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
-V(ERROR, "template.destination", ANY, "^(\\.|(\\./)?(local|secrets)|\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\})/*$", ALWAYS,
+V(ERROR, "template.destination", ANY, TASK_FOLDER_PATTERN, ALWAYS,
   "The destination is a folder, so the task will fail. Add the name of the file, as in \"local/app.conf\".")
+V(ERROR, "task.identity.filepath", ANY, TASK_FOLDER_PATTERN, "file", "true",
+  "This path is a folder, so the task will fail. Add the name of the file, as in \"secrets/token\".")
+V(ERROR, "task.volume_mount.volume", "^(exec|java|docker|podman)$", ".", "destination", "^$",
+  "The mount has no destination, so the task will fail. Add the path at which the task sees the volume, as in destination = \"/data\".")
+V(ERROR, "task.volume_mount.destination", "^(exec|java)$", "^(\\.?/)+\\.?$|^\\.$|(^|/)\\.\\.(/|$)", ALWAYS,
+  "A volume cannot replace or leave the root of the task, so the task will fail. Write a path such as \"/data\".")
 V(WARNING, "task.config.load", "^docker$", "^/", ALWAYS,
   "The archive must be in local/ of the task. Download it with an artifact block, and write its name here.")
 V(WARNING, "artifact.destination", ANY, "\\w\\.(sh|py|jar|conf|json|ya?ml|toml)$", "mode", "^(any)?$",

@@ -400,7 +400,7 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
         return reterr->code;
     for (uint32_t i = 0; i < paths.n; i++)
         if (value_is_known(task, env, arena, nm_value_str(arena, paths.v[i])) &&
-            !hook_path(task, env, arena, paths.v[i], true, reterr))
+            !hook_template_destination(task, env, arena, paths.v[i], reterr))
             return reterr->code;
     for (uint32_t i = 0; i < task->task->templates.n; i++) {
         const struct nm_template *template = task->task->templates.v[i];
@@ -414,7 +414,7 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
 }
 
 /* Returns the destination of an artifact. Appends the name of the file if the staged
- * download is a single file. Archives are unpacked only at the start. */
+ * download is a single file. The files of an archive are not listed. */
 static const char *artifact_predict_path(struct task_runner *task, uint32_t index,
                                          const struct task_env *env,
                                          struct nm_arena *arena)
@@ -583,6 +583,28 @@ static int task_check_template_sources(struct task_runner *task, struct nm_arena
                                ? "list the namespace in the client's option "
                                  "\"shared_templates.namespaces\""
                                : "set update.prefetch = false");
+    }
+    return 0;
+}
+
+/* Checks the targets of volumes if the launcher mounts them (root_path_is_valid()). */
+static int task_check_mount_targets(struct task_runner *task, struct nm_arena *arena,
+                                    struct nm_error *reterr)
+{
+    const nm_list *mounts = &task->task->volume_mounts;
+
+    if (plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        return 0;
+    for (uint32_t i = 0; i < mounts->n; i++) {
+        const char *target = nm_s(task_predict_text(
+            task, NM_AT(nm_volume_mount, *mounts, i)->destination, arena));
+        const char *path = nm_arena_printf(arena, "/%s/", target);
+
+        if (strstr(path, "/../") || (!path[strspn(path, "/.")] && !strstr(path, "...")))
+            return nm_fail(reterr, NM_EINVALID,
+                           "the destination \"%.200s\" of a volume_mount is invalid; "
+                           "write a path below / without \"..\", such as \"/data\"",
+                           target);
     }
     return 0;
 }
@@ -1418,6 +1440,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
          task_env_check_size(task_runner_env(task, arena), &error) < 0) ||
         task_check_paths(task, arena, &error) < 0 ||
         task_check_hostname(task, arena, &error) < 0 ||
+        task_check_mount_targets(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);
         return;

@@ -25,6 +25,7 @@ struct artifact_slot {
     const char *request;    /* source and headers after interpolation */
     const char *archive;    /* as in struct artifact_source */
     bool tree;
+    bool is_unpacked;                 /* the folder also has the files of the archive */
     char digest[TASK_DIGEST_LEN + 1]; /* only for refresh = "change" */
     /* The watch of the source. */
     struct artifacts_hook *run; /* the check or replacement in progress, or NULL */

@@ -10,7 +10,7 @@
  *
  * The first failure cancels the other downloads. When the task restarts, only artifacts
  * with refresh = "restart" are downloaded again. Steps 1 to 3 can also run in advance
- * (artifact_stage.h).
+ * (artifact_stage.h). An update also unpacks in advance, because that step can fail.
  *
  * [I1] The agent never opens a file that a task could have created: the separate folder
  * is outside the tasks' folders, and only the launcher moves files out of it. */
@@ -32,7 +32,7 @@
 
 enum purpose {
     FOR_START,    /* the hook: all steps, or steps 4 and 5 for a staged download */
-    FOR_PREFETCH, /* steps 1 to 3 */
+    FOR_PREFETCH, /* steps 1 to 3, and the unpacking */
     FOR_CHECK,    /* steps 1 to 3; an unchanged download is removed */
     FOR_REPLACE,  /* steps 4 and 5 */
 };
@@ -70,6 +70,7 @@ struct client_artifact {
     const char *dest;        /* file or folder; relative to alloc_dir */
     bool tree, as_file;
     bool is_unpacked_for_digest; /* the archive is not unpacked for its destination yet */
+    bool is_unpacked;            /* the separate folder has the files of the archive */
     bool dest_removed;           /* the folder of the previous download was removed */
     bool crosses_mounts;         /* the destination is in another file system */
     struct share_ticket ticket;  /* for all steps */
@@ -315,6 +316,7 @@ static void artifact_merge(struct client_artifact *artifact, const char *from,
 
 static void artifact_start_digest(struct client_artifact *artifact, const char *path,
                                   bool is_tree);
+static void artifact_stage_unpacked(struct client_artifact *artifact);
 
 static void artifact_on_unpacked(const struct launcher_answer *answer, void *arg)
 {
@@ -338,6 +340,8 @@ static void artifact_on_unpacked(const struct launcher_answer *answer, void *arg
                                               artifact->task->alloc->client->o.alloc_dir,
                                               artifact_unpack_folder(artifact)),
                               true);
+    else if (artifact->all->purpose == FOR_PREFETCH)
+        artifact_stage_unpacked(artifact);
     else
         artifact_merge(artifact, artifact_unpack_folder(artifact),
                        artifact_dest_folder(artifact));
@@ -436,6 +440,11 @@ static void artifact_on_dest_created(const struct launcher_answer *answer, void 
         artifact_fail_with_answer(artifact, answer, "cannot create the destination");
         return;
     }
+    if (artifact->is_unpacked) {
+        artifact_merge(artifact, artifact_unpack_folder(artifact),
+                       artifact_dest_folder(artifact));
+        return;
+    }
     if (!nm_empty(artifact->src.archive) && !artifact->tree) {
         artifact_create_folder(artifact, artifact_unpack_folder(artifact),
                                artifact_unpack);
@@ -512,8 +521,29 @@ static void artifact_stage(struct client_artifact *artifact)
     slot->archive = nm_arena_str(slot->arena, artifact->src.archive);
     alloc_memory_record(artifact->task->alloc, slot->arena);
     slot->tree = artifact->tree;
+    slot->is_unpacked = artifact->is_unpacked;
     memcpy(slot->digest, artifact->digest, sizeof slot->digest);
     artifact_finish(artifact);
+}
+
+static void artifact_on_trial_removed(const struct launcher_answer *answer, void *arg)
+{
+    if (answer->code < 0)
+        artifact_fail_with_answer(arg, answer, "cannot remove temporary files");
+    else
+        artifact_stage(arg);
+}
+
+/* Keeps the unpacked files for the start. A single file is unpacked again, because its
+ * name can have a variable that is still unknown. */
+static void artifact_stage_unpacked(struct client_artifact *artifact)
+{
+    artifact->is_unpacked = !artifact->as_file;
+    if (artifact->is_unpacked)
+        artifact_stage(artifact);
+    else
+        launcher_remove(artifact_launcher(artifact), artifact_unpack_folder(artifact),
+                        artifact_on_trial_removed, artifact);
 }
 
 /* ---- checksum ---------------------------------------------------------------------- */
@@ -525,8 +555,20 @@ static bool artifact_is_watched(const struct client_artifact *artifact)
 
 static void artifact_on_verified(struct client_artifact *artifact)
 {
-    if (artifact->all->purpose == FOR_START)
+    const struct artifacts_hook *all = artifact->all;
+    const char *destination = artifact->spec->relative_dest;
+    struct nm_error error = { 0 };
+
+    if (artifact->as_file && !artifact->tree && !nm_empty(destination) &&
+        !hook_template_destination(artifact->task, artifact->env, artifact->arena,
+                                   destination, &error))
+        artifact_fail(artifact, &error);
+    else if (all->purpose == FOR_START)
         artifact_place(artifact);
+    else if (all->purpose == FOR_PREFETCH && !all->cancelled && !artifact->tree &&
+             !nm_empty(artifact->src.archive))
+        artifact_create_folder(artifact, artifact_unpack_folder(artifact),
+                               artifact_unpack);
     else
         artifact_stage(artifact);
 }
@@ -825,10 +867,12 @@ static void artifact_on_staged_moved(const struct launcher_answer *answer, void 
 {
     struct client_artifact *artifact = arg;
 
-    if (answer->code < 0)
+    if (answer->code < 0) {
+        artifact->is_unpacked = false;
         artifact_download(artifact);
-    else
+    } else {
         artifact_place(artifact);
+    }
 }
 
 /* Continues with a staged download. Returns false if there is none, or if the request has
@@ -848,6 +892,7 @@ static bool artifact_use_staged(struct client_artifact *artifact)
         return false;
     folder = nm_arena_str(artifact->arena, slot->folder);
     artifact->tree = slot->tree;
+    artifact->is_unpacked = slot->is_unpacked;
     artifact->src.archive = nm_arena_str(artifact->arena, slot->archive);
     memcpy(artifact->digest, slot->digest, sizeof artifact->digest);
     if (artifact->all->purpose == FOR_REPLACE)

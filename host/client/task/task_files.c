@@ -87,7 +87,9 @@ static void hook_on_written(const struct launcher_answer *answer, void *arg)
     struct task_runner *task = step->task;
     struct nm_error error = { 0 };
 
-    if (answer->code < 0)
+    if (answer->code < 0 && nm_has_prefix(answer->error, "cannot write '"))
+        nm_fail(&error, answer->code, "%s", answer->error);
+    else if (answer->code < 0)
         nm_fail(&error, answer->code, "cannot write '%.160s': %s", step->rel,
                 answer->error);
     step->done(task, answer->code < 0 ? &error : NULL);

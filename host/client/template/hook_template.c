@@ -72,8 +72,7 @@ const char *hook_template_destination(struct task_runner *task,
     if (nm_is_one_of(inside, shared, NM_COUNT(shared)) ||
         (nm_has_prefix(inside, name) &&
          nm_is_one_of(inside + strlen(name), own, NM_COUNT(own)))) {
-        nm_fail(reterr, NM_EINVALID,
-                "the destination '%s' of a template is a folder: add the name of a file",
+        nm_fail(reterr, NM_EINVALID, "the path '%s' is a folder: add the name of a file",
                 path);
         return NULL;
     }

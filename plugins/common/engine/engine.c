@@ -8,6 +8,8 @@
 #include "common/text/json_lossy.h"
 #include "common/text/linux_options.h"
 
+#define CPU_TIME_MIN_US 1000
+#define CPU_PERIOD_DEFAULT_US 100000
 #define CPU_PERIOD_MAX_US 1000000
 /* The host accepts responses of 16 MiB. A start can double a description, because Docker
  * then repeats the exposed ports, and since version 25 also the aliases. */
@@ -217,6 +219,22 @@ char *text_to_base64url(const char *text)
     for (char *p = out; *p; p++)
         *p = *p == '+' ? '-' : *p == '/' ? '_' : *p;
     return out;
+}
+
+static int64_t cpu_time_raise(int64_t time_us)
+{
+    return time_us < CPU_TIME_MIN_US ? CPU_TIME_MIN_US : time_us;
+}
+
+int64_t engine_get_cpu_limit(const struct nomad_task *task, int64_t period_us,
+                             int64_t *ret_quota_us)
+{
+    int64_t valid_us = cpu_time_raise(period_us ? period_us : CPU_PERIOD_DEFAULT_US);
+    double all_us = (double)(valid_us * sysconf(_SC_NPROCESSORS_ONLN));
+
+    *ret_quota_us =
+        cpu_time_raise((int64_t)(task->resources->cpu_percent / 100 * all_us));
+    return valid_us;
 }
 
 int engine_check_cpu_period(struct nomad_task *task, int64_t period_us)

@@ -102,6 +102,10 @@ int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *li
 bool engine_is_port(const char *text);
 /* Fails if a value of port_map is neither a port nor has a variable. */
 int engine_validate_port_map(struct nomad_instance *instance, const nomad_map *ports);
+/* Returns the period for cpu_hard_limit, and stores the quota of the task in this period.
+ * Raises both to the minimum of the kernel; an engine reads 0 as no limit. */
+int64_t engine_get_cpu_limit(const struct nomad_task *task, int64_t period_us,
+                             int64_t *ret_quota_us);
 /* Checks that cpu_cfs_period is in the range of the kernel. */
 int engine_check_cpu_period(struct nomad_task *task, int64_t period_us);
 /* Cancels a slow request of a stopped task: use it as `poll`, with the task as `ref`.

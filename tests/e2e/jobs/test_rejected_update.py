@@ -665,6 +665,64 @@ def test_update_waits_for_its_docker_networks():
     agent.wait_for_log(next(a['ID'] for a in agent.allocs('j') if a['JobVersion']), 'up')
 
 
+def test_engine_checks_aliases_and_addresses_before_the_stop():
+    Engine(bridge=True).start().create_image('web:1')
+    agent = Agent(config='plugin "docker" {\n config { allow_networks = ["default/bridge"] }\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    config = {'image': 'web:1', 'args': ['sh', '-c', 'echo up; sleep 600']}
+    for change in {'network_aliases': ['db']}, {'network_mode': 'host', 'ipv4_address': '172.17.0.77'}:
+        new = update_submit(agent, {'Driver': 'docker', 'Config': config | change})
+        check_contains(wait_for_event(agent, new, 'Failed Validation'), 'a network that you have created')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    # The network of a group ignores the aliases.
+    agent.wait_for_log(update_submit(agent, {'Driver': 'docker', 'Config': config | {'network_aliases': ['db']}}, Networks=[{'Mode': 'bridge'}]), 'up')
+
+
+def test_docker_raises_a_small_cpu_limit():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    agent = Agent().start()
+    config = {'image': 'web:1', 'network_mode': 'none', 'args': ['sleep', '600'], 'cpu_hard_limit': True, 'cpu_cfs_period': 0}
+    alloc = update_submit(agent, {'Driver': 'docker', 'Config': config, 'Resources': {'CPU': 5, 'MemoryMB': 32}})
+    wait_for_event(agent, alloc, 'Started')
+    check_equal(engine.run_client('inspect', '-f', '{{.HostConfig.CpuQuota}} {{.HostConfig.CpuPeriod}}', f't-{alloc}'), '1000 100000')
+
+
+def test_node_checks_archives_and_destinations_before_the_stop():
+    os.makedirs('/srv/files/data')
+    pathlib.Path('/srv/files/page.zip').write_text('<html>Sign in</html>')
+    for name in 'one', 'two':
+        pathlib.Path('/srv/files', name).write_text(f'text {name}')
+    subprocess.run('tar czf all.tgz one two && gzip -k one', shell=True, cwd='/srv/files', check=True)
+    url = folder_serve('/srv/files')
+    launcher_allow(folders='/srv/files/data')
+    agent = Agent(config='client {\n host_volume "v" { path = "/srv/files/data" }\n}').start()
+
+    def artifact(name, **members):
+        return {'Artifacts': [{'GetterSource': f'{url}/{name}'} | members]}
+
+    def mounted(destination):
+        return {'VolumeMounts': [{'Volume': 'v', 'Destination': destination}]}
+
+    def submit(task):
+        return update_submit(agent, task, Volumes={'v': {'Name': 'v', 'Type': 'host', 'Source': 'v', 'ReadOnly': True}})
+
+    old = submit({})
+    wait_for_event(agent, old, 'Started')
+    identity = {'Name': 'i', 'Audience': ['a'], 'File': True, 'Filepath': 'secrets/'}
+    for task, event, reason in [(artifact('page.zip'), 'Prefetch Failed', 'cannot unpack'),
+                                (artifact('all.tgz', GetterMode='file'), 'Prefetch Failed', 'cannot unpack'),
+                                (artifact('one', GetterMode='file', RelativeDest='local/'), 'Prefetch Failed', 'is a folder'),
+                                ({'Identities': [identity]}, 'Failed Validation', 'is a folder'),
+                                *((mounted(path), 'Failed Validation', 'volume_mount') for path in ('', '/', './', '../a'))]:
+        check_contains(wait_for_event(agent, submit(task), event), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    show = {'Config': {'command': '/bin/sh', 'args': ['-c', 'cat local/two; sleep 600']}}
+    agent.wait_for_log(submit(show | artifact('all.tgz') | mounted('./a..b')), 'text two')
+    agent.wait_for_log(submit(show | artifact('one.gz', GetterMode='file', RelativeDest='local/two')), 'text one')
+
+
 def test_engine_checks_storage_options_before_the_stop():
     engine = Engine().start()
     engine.create_image('web:1')
