@@ -80,6 +80,10 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     }
     if (settings->hardened || settings->old_runtime_namespaces.v)
         runtime_inspect_docker(version, answer.json, "", &defects);
+    if (*defects.text)
+        runtime_report_namespaces(
+            &settings->old_runtime_namespaces,
+            settings->allow_privileged ? &settings->privileged_namespaces : NULL, out);
     if (refusal)
         out->health(out->ref, NOMAD_UNHEALTHY, refusal);
     else if (engine_lacks_search(in, answer.json))

@@ -223,6 +223,11 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             json_is_true(json_object_get(json_object_get(host, "security"), "rootless"))
                 ? "true"
                 : "false");
+        if (*defects.text)
+            runtime_report_namespaces(
+                &settings->old_runtime_namespaces,
+                settings->allow_privileged ? &settings->privileged_namespaces : NULL,
+                out);
         if (!runtime_report_if_old(in, &settings->old_runtime_namespaces, &defects,
                                    &state->defects, out))
             out->health(out->ref, NOMAD_HEALTHY, "ready");

@@ -150,6 +150,40 @@ static void list_replaces_the_default_exemptions(void **state)
     assert_false(runtime_task_is_exempt(&of_default, &none, false, true));
 }
 
+static void attribute_store(void *text, const char *key, const char *value)
+{
+    assert_string_equal(key, "driver.engine.old_runtime_namespaces");
+    strcpy(text, value);
+}
+
+static void exempt_namespaces_are_reported(void **state)
+{
+    const char *names[] = { "shop", "default", "*" };
+    const nomad_strings not_set = { 0 }, shop = { 1, names }, two = { 2, names },
+                        all = { 3, names };
+    const struct report {
+        const nomad_strings *listed, *privileged;
+        const char *attribute;
+    } rows[] = {
+        { &not_set, NULL, "default" },
+        { &not_set, &not_set, "default" },
+        { &not_set, &two, "default,shop" },
+        { &not_set, &all, "not set" },
+        { &shop, &all, "shop" },
+        { &two, NULL, "shop,default" },
+        { &all, NULL, "not set" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        char text[64] = "not set";
+        struct nomad_fingerprint out = { .ref = text, .set = attribute_store };
+
+        runtime_report_namespaces(rows[i].listed, rows[i].privileged, &out);
+        assert_string_equal(text, rows[i].attribute);
+    }
+}
+
 static void only_an_old_go_is_reported(void **state)
 {
     static const struct runtime_case builds[] = {
@@ -175,6 +209,7 @@ int main(void)
                                         cmocka_unit_test(selected_runtime_is_inspected),
                                         cmocka_unit_test(
                                             list_replaces_the_default_exemptions),
+                                        cmocka_unit_test(exempt_namespaces_are_reported),
                                         cmocka_unit_test(only_an_old_go_is_reported) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include "jobspec/jobspec.h"
 #include "sched/ctx.h"
 #include "sched/node/devices.h"
+#include "sched/node/driver_namespaces.h"
 #include "sched/sched.h"
 #include "sched/node/volumes.h"
 #include "jobspec/fixed_names.h"
@@ -271,6 +272,30 @@ const char *sched_find_faulty_driver(const struct nm_node *node,
     return node_has_healthy_driver(node, driver) ? NULL : driver;
 }
 
+/* The list is an attribute, so each change of the list changes the computed class. */
+static const char *request_check_driver_namespaces(const struct group_request *request,
+                                                   const struct nm_node *node,
+                                                   const struct nm_task *task)
+{
+    const char *driver = node_get_driver(node, task);
+    const char *item = node_get_driver_namespaces(node, driver);
+    const char *wanted = nm_s(request->job->namespace);
+
+    if (!item)
+        return NULL;
+    while (*item) {
+        size_t length = strcspn(item, ",");
+
+        if (length == strlen(wanted) && !strncmp(item, wanted, length))
+            return NULL;
+        item += length + strspn(item + length, ",");
+    }
+    return nm_arena_printf(request->arena,
+                           "driver %s refuses the namespace: upgrade the node's runtime, "
+                           "or list all trusted namespaces in old_runtime_namespaces",
+                           driver);
+}
+
 static const char *request_check_drivers(struct group_request *request, uint32_t slot)
 {
     const struct nm_node *node = request->v->node[slot].node;
@@ -279,14 +304,17 @@ static const char *request_check_drivers(struct group_request *request, uint32_t
         (request->v->healthy_drivers[slot] & request->drivers) == request->drivers)
         return NULL;
     for (uint32_t i = 0; i < request->tg->tasks.n; i++) {
-        const char *driver =
-            sched_find_faulty_driver(node, request->tg->tasks.v[i], NULL);
+        const struct nm_task *task = request->tg->tasks.v[i];
+        const char *driver = sched_find_faulty_driver(node, task, NULL), *reason;
 
         pace_count_check(request->context);
-        if (!driver)
-            continue;
-        request->refusal_can_pass = node_has_driver(node, driver);
-        return "missing drivers";
+        if (driver) {
+            request->refusal_can_pass = node_has_driver(node, driver);
+            return "missing drivers";
+        }
+        reason = request_check_driver_namespaces(request, node, task);
+        if (reason)
+            return reason;
     }
     return NULL;
 }

@@ -3,6 +3,7 @@
 #include "sched/node/view.h"
 
 #include "jobspec/jobspec.h"
+#include "sched/node/driver_namespaces.h"
 #include "sched/sched.h"
 
 /* ---- texts as numbers -------------------------------------------------------------- */
@@ -276,6 +277,9 @@ static uint64_t view_list_healthy_drivers(struct cluster_view *view,
         const struct nm_driver_info *info = node->drivers.v[i];
 
         if (!info || !info->detected || !info->healthy)
+            continue;
+        /* Without the bit, the scheduler checks the driver by name for each job. */
+        if (node_get_driver_namespaces(node, node->drivers.k[i]))
             continue;
         if (view->drivers.n < sizeof bits * CHAR_BIT)
             intern_get(&view->drivers, node->drivers.k[i]);

@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/cloud/node_rights.h"
@@ -159,6 +160,32 @@ int runtime_refuse_if_old(struct nomad_task *task, const struct runtime_defects 
                       "jobs of \"%s\", list this and all other trusted namespaces in "
                       "old_runtime_namespaces of the agent's plugin \"%s\": %s",
                       task->ns, nomad_plugin.name, defects->text);
+}
+
+void runtime_report_namespaces(const nomad_strings *listed,
+                               const nomad_strings *privileged,
+                               struct nomad_fingerprint *out)
+{
+    const nomad_strings *names = listed->v || !privileged ? listed : privileged;
+    char key[128], *text = NULL;
+    size_t size;
+    FILE *stream;
+
+    for (uint32_t i = 0; i < names->n; i++)
+        if (!strcmp(names->v[i], "*"))
+            return;
+    stream = open_memstream(&text, &size);
+    if (!stream)
+        return;
+    if (!listed->v)
+        fputs("default", stream);
+    for (uint32_t i = 0; i < names->n; i++)
+        if (listed->v || strcmp(names->v[i], "default"))
+            fprintf(stream, "%s%s", i || !listed->v ? "," : "", names->v[i]);
+    snprintf(key, sizeof key, "driver.%s.old_runtime_namespaces", nomad_plugin.name);
+    if (fclose(stream) == 0)
+        out->set(out->ref, key, text);
+    free(text);
 }
 
 bool runtime_report_if_old(struct nomad_instance *instance, const nomad_strings *listed,

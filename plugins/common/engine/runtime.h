@@ -31,6 +31,14 @@ bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *
 /* Returns -EPERM after nomad_fail() if there is a defect, and otherwise 0. */
 int runtime_refuse_if_old(struct nomad_task *task, const struct runtime_defects *defects);
 
+/* Sets the attribute with the namespaces for which runtime_task_is_exempt() is true, so
+ * that the scheduler avoids the node for all others. Call this function only if the
+ * engine has a defect. `privileged` is privileged_namespaces, or NULL without
+ * allow_privileged. */
+void runtime_report_namespaces(const nomad_strings *listed,
+                               const nomad_strings *privileged,
+                               struct nomad_fingerprint *out);
+
 /* If there is a defect, reports it as the description of the driver's health, and returns
  * true. The driver is unhealthy only if `listed` is an empty list. Also logs the defects
  * if they differ from *logged, and stores them there. */

@@ -20,8 +20,9 @@ def agent_create(as_root, config='', raw_exec=False):
 
 
 def job_submit(agent, name, config, *, driver='exec', task='', group='', kind='batch', namespace='default', memory=128, options=()):
+    once = '' if kind == 'system' else ONCE  # A system job cannot have a reschedule policy.
     agent.cli('job', 'run', '-detach', *options, agent.job_file(
-        f'job "{name}" {{\n type = "{kind}"\n namespace = "{namespace}"\n group "g" {{\n{ONCE}{group}\n'
+        f'job "{name}" {{\n type = "{kind}"\n namespace = "{namespace}"\n group "g" {{\n{once}{group}\n'
         f'task "t" {{\n driver = "{driver}"\n{task}\n'
         f'config {{\n{config}\n}}\n resources {{\n cpu = 20\n memory = {memory}\n}}\n}}\n}}\n}}\n'))
 

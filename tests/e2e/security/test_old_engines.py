@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """With an old runc or engine, a hardened driver starts containers only for the namespaces that the operator trusts."""
+import pathlib
+import shutil
 import subprocess
 import time
 
@@ -15,6 +17,7 @@ pytestmark = pytest.mark.parametrize('driver', ['docker', 'podman'])
 IMAGE = 'localhost/web:1'
 SETTING = 'old_runtime_namespaces'
 SUCCESS = 'Exit Code: 0'
+FILTERED = 'refuses the namespace'
 
 
 def runc_report_old_version():
@@ -42,6 +45,15 @@ class Node:
         self.agent.config.write_text(f'plugin "{self.driver}" {{\n config {{\n{setting}\n}}\n}}')
         self.agent.start()
 
+    def failures(self, name):
+        return str([evaluation.get('FailedTGAllocs') for evaluation in self.agent.get(f'/v1/job/{name}/evaluations?namespace=team-a')])
+
+    def allocs(self, name):
+        return self.agent.get(f'/v1/job/{name}/allocations?namespace=team-a')
+
+    def wait_for_namespaces(self, names):
+        self.agent.until(lambda: self.health()['Attributes'].get(f'driver.{self.driver}.{SETTING}') == names, f'the namespaces {names}')
+
     def health(self):
         return self.agent.get(f'/v1/node/{self.agent.get("/v1/nodes")[0]["ID"]}')['Drivers'][self.driver]
 
@@ -58,8 +70,10 @@ def test_old_engine_runs_only_trusted_namespaces(driver):
         runc_report_old_version()
     node = Node(driver)
     agent = node.agent
-    check_contains(node.run('refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.')
-    check_equal(node.created(), [])
+    node.submit('waiting', 'team-a')
+    agent.until(lambda: FILTERED in node.failures('waiting'), 'the placement failure')
+    check_contains(node.failures('waiting'), 'upgrade', SETTING)
+    check_equal((node.allocs('waiting'), node.created()), ([], []))
     check_contains(node.run('trusted', 'default'), SUCCESS)
     assert node.created()
     check_contains(agent.cli('node', 'status', '-self', '-verbose'), 'CVE-2025-31133', SETTING)
@@ -67,15 +81,21 @@ def test_old_engine_runs_only_trusted_namespaces(driver):
         check_contains(node.health()['HealthDescription'], 'at least 1.21.11 or 1.22.4')
 
     node.restart(f'{SETTING} = ["team-a"]')
-    node.submit('web', 'team-a', 'echo ready; exec sleep 600', kind='service')
-    allocs = '/v1/job/web/allocations?namespace=team-a'
-    agent.wait_for_log(agent.until(lambda: agent.get(allocs), 'the allocation')[0]['ID'], 'ready', '-namespace=team-a')
+    check_contains(job_events(agent, 'waiting', 'team-a'), SUCCESS)
+    kinds = ['service', 'system']
+    for kind in kinds:
+        node.submit(kind, 'team-a', 'echo ready; exec sleep 600', kind=kind)
+    for kind in kinds:
+        agent.wait_for_log(agent.until(lambda: node.allocs(kind), 'the allocation')[0]['ID'], 'ready', '-namespace=team-a')
     running, created = node.engine.run_client('ps', '-q'), node.created()
 
-    # Neither the end of the exemption nor an update stops the container.
+    # Neither the end of the exemption nor an update stops a container.
     node.restart('')
-    node.submit('web', 'team-a', 'exec sleep 601', kind='service')
-    agent.until(lambda: SETTING in str(agent.get(allocs)), 'the refusal of the update')
+    node.wait_for_namespaces('default')
+    for kind in kinds:
+        node.submit(kind, 'team-a', 'exec sleep 601', kind=kind)
+        agent.until(lambda: FILTERED in node.failures(kind), 'the placement failure of the update')
+        check_equal([alloc['DesiredStatus'] for alloc in node.allocs(kind)], ['run'])
     node.restart(f'{SETTING} = []')
     agent.until(lambda: not node.health()['Healthy'] and SETTING in node.health()['HealthDescription'], 'an unhealthy driver')
     check_equal((node.engine.run_client('ps', '-q'), node.created()), (running, created))
@@ -87,6 +107,24 @@ def test_current_engine_runs_all_namespaces(driver):
     check_contains(node.run('accepted', 'team-a'), SUCCESS)
     check_equal(node.health()['HealthDescription'], 'Healthy' if driver == 'docker' else 'ready')
     created = node.created()
-    runc_report_old_version()  # The next fingerprint is up to 30 seconds away.
-    check_contains(node.run('refused', 'team-a'), SETTING, 'runc 1.1.15')
+    runc_report_old_version()
+    # The driver refuses the task itself, unless the next fingerprint, up to 30 seconds away, is faster.
+    node.submit('refused', 'team-a')
+    node.agent.until(lambda: node.allocs('refused') or FILTERED in node.failures('refused'), 'the decision of the scheduler')
+    if node.allocs('refused'):
+        check_contains(job_events(node.agent, 'refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.15')
     check_equal(node.created(), created)
+
+
+@pytest.mark.engines('current')
+def test_jobs_start_after_an_upgrade_of_the_engine(driver):
+    runc_report_old_version()
+    node = Node(driver)
+    node.submit('batch', 'team-a')
+    node.submit('system', 'team-a', 'exec sleep 600', kind='system')
+    node.agent.until(lambda: FILTERED in node.failures('batch') and FILTERED in node.failures('system'), 'the placement failures')
+    runc = shutil.which('runc')
+    pathlib.Path(f'{runc}.real').replace(runc)
+    node.wait_for_namespaces(None)
+    check_contains(job_events(node.agent, 'batch', 'team-a'), SUCCESS)
+    node.agent.until(lambda: [alloc['ClientStatus'] for alloc in node.allocs('system')] == ['running'], 'the system job')

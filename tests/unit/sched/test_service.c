@@ -212,6 +212,38 @@ static void filtered_nodes_are_counted_by_reason(void **state)
     world_done(&world);
 }
 
+static void drivers_run_only_their_namespaces(void **state)
+{
+    static const struct {
+        const char *key, *names;
+        bool accepts;
+    } rows[] = {
+        { "driver.exec.old_runtime_namespaces", "", false },
+        { "driver.exec.old_runtime_namespaces", "def,default2", false },
+        { "driver.exec.old_runtime_namespaces", "shop,default", true },
+        { "driver.other.old_runtime_namespaces", "shop", true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        struct nm_node *node = node_new("restricted");
+        struct nm_job *job = job_new("service", 2);
+        struct world world;
+
+        nm_map_set(nm_arena_of(node), &node->attributes, rows[i].key, rows[i].names);
+        job_add_constraint(job, &job->constraints, "", "distinct_hosts", "true");
+        world_init(&world);
+        world_add_nodes(&world, 1);
+        world_put_node(&world, node);
+        world_put_job(&world, job);
+        world_evaluate_job(&world, "job-register");
+        assert_int_equal(world.out.placed.n, rows[i].accepts ? 2 : 1);
+        if (!rows[i].accepts)
+            assert_string_equal(world_find_alloc(&world, 0)->node_id, "n1");
+        world_done(&world);
+    }
+}
+
 /* A proxy of the service mesh can run as a program on a node without a container engine.
  * A proxy with an image of its own cannot. */
 static void proxies_run_without_a_container_engine(void **state)
@@ -738,6 +770,7 @@ int main(void)
         cmocka_unit_test(job_is_scaled_down_up_and_stopped),
         cmocka_unit_test(failed_placement_has_its_reasons),
         cmocka_unit_test(filtered_nodes_are_counted_by_reason),
+        cmocka_unit_test(drivers_run_only_their_namespaces),
         cmocka_unit_test(proxies_run_without_a_container_engine),
         cmocka_unit_test(failures_before_a_stop_are_not_rescheduled),
         cmocka_unit_test(deployment_wants_at_most_the_group_count),
