@@ -19,6 +19,7 @@
  *
  * [I2] A postponed stop (alloc_prefetch.c) does not begin while a list is only partly
  * applied. The list can remove one successor and add another, as after a restore. */
+#include "base/text/strings.h"
 #include "client/allocation/allocation.h"
 #include "client/node/node.h"
 #include "client/services/services.h"
@@ -423,6 +424,10 @@ static void watch_on_list_received(const struct nm_error *error, void *resp, voi
     watch_hold_stops(client);
     watch_destroy_missing(client, &response->allocs);
     purged_report_set_ids(client, &response->tombstones);
+    /* Only the restore marker shows a restore that has changed none of our allocations.
+     */
+    if (nm_strings_has(&response->tombstones, client->node.id))
+        node_schedule_register(client);
     if (watch->older)
         watch_forget_reported_ends(client);
     /* Fetch new allocations first: if a new allocation prefetches, it postpones the stop

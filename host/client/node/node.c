@@ -385,6 +385,9 @@ static void node_on_registered(const struct nm_error *error, void *resp, void *a
             error);
         return;
     }
+    /* The servers have lost or denied the node, and can have deleted its services. */
+    if (!node->registered && node->has_contact)
+        node->callbacks->returned(client);
     node_apply_answer(client, resp);
     if (!node->registered)
         log_info(CLIENT_LOG, "node registered", "node_id", node->id, NULL);

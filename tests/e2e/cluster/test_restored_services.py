@@ -52,3 +52,36 @@ def test_restore_keeps_the_current_health():
     agent.cli('operator', 'snapshot', 'restore', 'old.snap')
     wait_for_only('repaired', 'after the restore')
     agent.until(lambda: 'service "broken" fails' in agent.get('/v1/jobs/health')[0]['Reason'], 'the current health of the job')
+
+
+def test_restore_keeps_the_current_state_of_an_empty_node():
+    agent = Agent().start()
+
+    def wait_for_color(color):
+        agent.until(lambda: agent.get('/v1/node/' + agent.get('/v1/nodes')[0]['ID'])['Meta'].get('color') == color, f'the color {color}')
+
+    agent.stop()  # A new node registers a second time by itself.
+    agent.start()
+    agent.cli('node', 'meta', 'apply', 'color=red')
+    wait_for_color('red')
+    agent.cli('operator', 'snapshot', 'save', 'old.snap')
+    agent.cli('node', 'meta', 'apply', 'color=green')
+    wait_for_color('green')
+    agent.cli('operator', 'snapshot', 'restore', 'old.snap')
+    wait_for_color('green')
+
+
+def test_purged_node_registers_its_services_again():
+    """The node returns before the scheduler has noticed its absence, so the allocation continues."""
+    agent = Agent().start()
+    os.mkdir('/srv/site')
+    os.mknod('/srv/site/broken', 0o644)
+    os.mknod('/srv/site/repaired', 0o644)
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB.replace('network {', 'update { min_healthy_time = "0s" }\nnetwork {')))
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['Status'] == 'successful', 'the deployment')
+    old, = agent.until(lambda: agent.get('/v1/service/repaired?passing=true'), 'the service')
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=true')
+    agent.put(f'/v1/node/{old["NodeID"]}/purge', {})
+    agent.until(lambda: agent.get('/v1/nodes')[0]['Status'] == 'ready', 'the return of the node')
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=false')
+    agent.until(lambda: agent.get('/v1/service/repaired?passing=true'), 'the service after the purge')
