@@ -79,6 +79,19 @@ static enum verdict alloc_health_of_tasks(const struct alloc_runner *alloc,
     return worst;
 }
 
+/* Returns true if the proxies and storage plugins work. A failure counts as that of a
+ * check. With `needs_current`, so does a missing result. */
+static bool alloc_probes_pass(const struct alloc_runner *alloc, bool needs_current)
+{
+    _cleanup_free_ char *fault = alloc_find_storage_fault(alloc);
+
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (proxy_is_silent(alloc->tasks[i]))
+            return false;
+    return !fault && !alloc_find_unconfirmed_sidecar(alloc, needs_current) &&
+           !(needs_current && alloc_awaits_storage_probe(alloc));
+}
+
 static void alloc_health_on_min_time(void *arg)
 {
     struct alloc_health *health = arg;
@@ -128,6 +141,9 @@ static void alloc_health_report_late_task(struct alloc_health *health,
         text = nm_asprintf("Sidecar of service \"%s\" has not passed its checks in the "
                            "service catalog by healthy_deadline of %s",
                            meshed, deadline);
+    else if (health->checks && !meshed && !alloc_probes_pass(task->alloc, true))
+        text = nm_asprintf(
+            "Proxy or storage plugin not working by healthy_deadline of %s", deadline);
     else if (young || health->checks || alloc_health_of_task(task) != WELL)
         text = nm_asprintf(
             "Task not running for min_healthy_time of %s by healthy_deadline of %s", min,
@@ -146,7 +162,7 @@ static bool alloc_health_services_pass(const struct alloc_health *health,
     return !health->checks || ((alloc_has_paused_task(health->alloc) ||
                                 !alloc_service_missing(health->alloc, &reason)) &&
                                !alloc_find_unconfirmed_check(health->alloc) &&
-                               !alloc_find_unconfirmed_sidecar(health->alloc, true) &&
+                               alloc_probes_pass(health->alloc, true) &&
                                alloc_checks_pass(health->alloc, ret_since));
 }
 
@@ -265,7 +281,8 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
     bool is_unready =
         has_started &&
         (alloc->phase == ALLOC_STOPPING || alloc_health_of_tasks(alloc, &since) != WELL ||
-         (!alloc_health_ignores_checks(alloc) && !alloc_checks_pass(alloc, &since)));
+         (!alloc_health_ignores_checks(alloc) &&
+          !(alloc_checks_pass(alloc, &since) && alloc_probes_pass(alloc, false))));
 
     if (is_unready == alloc->is_unready)
         return;

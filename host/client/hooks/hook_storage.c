@@ -337,20 +337,24 @@ char *alloc_find_storage_fault(const struct alloc_runner *alloc)
     return is_starting ? nm_strdup(NM_SERVICE_FAULT_PENDING) : NULL;
 }
 
+bool alloc_awaits_storage_probe(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+        const struct storage_supervisor *supervisor = task->hook_data[HOOK_storage];
+
+        if (storage_config(task) &&
+            (task->st == TASK_RECOVERING || (supervisor && !supervisor->storage->probed)))
+            return true;
+    }
+    return false;
+}
+
 bool storages_are_pending(const struct client *client)
 {
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        const struct alloc_runner *alloc = iter.val;
-
-        for (size_t k = 0; k < alloc->tasks_n; k++) {
-            const struct task_runner *task = alloc->tasks[k];
-            const struct storage_supervisor *supervisor = task->hook_data[HOOK_storage];
-
-            if (storage_config(task) && (task->st == TASK_RECOVERING ||
-                                         (supervisor && !supervisor->storage->probed)))
-                return true;
-        }
-    }
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)
+        if (alloc_awaits_storage_probe(iter.val))
+            return true;
     return false;
 }
 

@@ -107,6 +107,7 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
         desired->conflict = was->conflict;
         desired->lasting_conflict = was->lasting_conflict;
         desired->sidecar = was->sidecar;
+        desired->was_omitted = was->was_omitted;
     }
     wish_free(nm_map_put(catalog->wishes, service->id, desired));
     return desired;
@@ -936,10 +937,13 @@ static void wish_read_health(struct catalog_desired_state *desired,
 {
     struct services_registration *registration = desired->registration;
     const char *conflict, *lasting;
+    /* Lists never show a service in another namespace of the catalog. */
+    bool is_unlistable = desired->was_omitted && desired->registered;
 
     if (!registration || !registration->registered ||
         !catalog_has_health(desired->catalog))
         return;
+    desired->was_omitted = !listed;
     registration_update_checks(registration, listed);
     conflict = registration_find_conflict(registration, listed);
     if (conflict && !desired->conflict && registration_awaits_proxy(registration)) {
@@ -947,7 +951,7 @@ static void wish_read_health(struct catalog_desired_state *desired,
         return;
     }
     if (!conflict || desired->conflict)
-        wish_confirm_sidecar(desired, listed && !conflict);
+        wish_confirm_sidecar(desired, (listed || is_unlistable) && !conflict);
     lasting = desired->conflict ? conflict : NULL;
     desired->conflict = conflict;
     if (lasting == desired->lasting_conflict)
@@ -966,6 +970,21 @@ const char *catalog_get_conflict(const struct services_registration *registratio
     return desired ? desired->lasting_conflict : NULL;
 }
 
+static bool
+registration_has_paused_proxy(const struct services_registration *registration)
+{
+    const struct alloc_runner *alloc = registration->services->alloc;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const char *colon = strchr(nm_s(alloc->tasks[i]->task->kind), ':');
+
+        if (alloc->tasks[i]->st == TASK_PAUSED && colon &&
+            nm_streq(colon + 1, registration->job_name))
+            return true;
+    }
+    return false;
+}
+
 const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,
                                            bool needs_current)
 {
@@ -977,7 +996,8 @@ const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,
 
         if (!connect || !connect->sidecar_service || !catalog ||
             !catalog_has_health(catalog) ||
-            (plugin_driver_flags(catalog->plugin) & NOMAD_LISTS_SELDOM))
+            (plugin_driver_flags(catalog->plugin) & NOMAD_LISTS_SELDOM) ||
+            registration_has_paused_proxy(registration))
             continue;
         desired = nm_map_get(catalog->wishes, registration->id);
         /* A restart of the agent must not look like a start of the allocation. */

@@ -32,7 +32,8 @@ struct catalog_desired_state {
     const char *conflict, *lasting_conflict;
     /* Whether the lists show that the catalog gives connections to the sidecar. */
     enum { SIDECAR_UNLISTED, SIDECAR_AWAITED, SIDECAR_CONFIRMED } sidecar;
-    bool is_listed; /* a list has shown this version of the service */
+    bool is_listed;   /* a list has shown this version of the service */
+    bool was_omitted; /* by the last list */
     struct service_catalog *catalog;
 };
 

@@ -5,6 +5,7 @@ Consul 1.8.7 registers the services. It cannot talk to current versions of Envoy
 configuration with the real one (envoy.py). The tests test_real_peers* send requests through real proxies, with a newer Consul."""
 import contextlib
 import http.client
+import http.server
 import json
 import os
 import socket
@@ -12,6 +13,8 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import threading
+import types
 import urllib.request
 
 import pytest
@@ -281,6 +284,72 @@ def test_update_waits_for_the_check_of_the_proxy():
     check_equal([proxy['Service']['ID'] for proxy in consul.call('GET', 'health/connect/web?passing')], [old])
     job_run(agent, 'mesh', update % 10, WEB)
     check_equal(wait_for_deployment(2), 'failed')
+    agent.close()
+
+
+@pytest.mark.full
+def test_update_does_not_wait_for_a_paused_proxy():
+    consul, agent = checker_start()
+    update = 'update {\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "20s"\n }\n'
+    job_run(agent, 'mesh', 'update { max_parallel = 0 }\n', WEB)
+    agent.cli('alloc', 'pause', '-state=pause', alloc_of(agent, 'mesh', 'web')['ID'], 'connect-proxy-web')
+    agent.until(lambda: agent.allocs('mesh')[0]['TaskStates']['connect-proxy-web']['State'] == 'pending', 'the pause')
+    job_run(agent, 'mesh', update, WEB)
+    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] != 'running', 'the end of the deployment')
+    check_equal(agent.get('/v1/job/mesh/deployment')['Status'], 'successful')
+    agent.close()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize('fault', ['a failing check of its proxy', 'runs, but does not answer'])
+def test_allocation_needs_a_working_proxy(fault):
+    """The proxy breaks after the allocation has become healthy. Dependencies, updates and drains use the same report."""
+    consul, agent = checker_start()
+    job_run(agent, 'mesh', 'update { min_healthy_time = "0s" }\n', WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
+    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] == 'successful', 'the deployment')
+    proxy, = [name for name in consul.call('GET', 'agent/services') if name.endswith('sidecar-proxy')]
+    processes = subprocess.check_output(['pgrep', '-f', f'{agent.allocs("mesh")[0]["ID"]}/connect-proxy-web/secrets'], text=True).split()
+    if 'check' in fault:
+        consul.call('PUT', 'agent/check/register', {'Name': 'broken', 'ServiceID': proxy, 'TTL': '1h'})
+    else:
+        subprocess.run(['kill', '-STOP', *processes], check=True)
+    agent.until(lambda: fault in agent.get('/v1/jobs/health')[0]['Reason'], 'the fault')
+    job_run(agent, 'next', 'depends_on { job = "mesh" }\ngroup "g" {\ntask "t" {\ndriver = "raw_exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["600"]\n}\n}\n}\n')
+    agent.until(lambda: agent.allocs('next') or 'job mesh is not healthy' in agent.get('/v1/jobs/health?job=next')[0]['Reason'], 'the decision')
+    check_equal(agent.allocs('next'), [])
+    if 'check' in fault:
+        consul.call('PUT', 'agent/check/pass/broken')
+    else:
+        subprocess.run(['kill', '-CONT', *processes], check=True)
+    agent.wait_for_alloc('next')
+    agent.close()
+
+
+@pytest.mark.full
+def test_update_does_not_wait_for_an_unlisted_service():
+    """Consul lists only the services of the client's own Consul namespace."""
+    consul = Consul(mesh=True).start()
+
+    class Filter(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            with contextlib.closing(http.client.HTTPConnection('127.0.0.1', consul.port, timeout=30)) as connection:
+                connection.request(self.command, self.path, self.rfile.read(int(self.headers.get('Content-Length', 0))))
+                answer = connection.getresponse()
+                body = b'{}' if self.path == '/v1/agent/services' else answer.read()
+            self.send_response(answer.status)
+            self.send_header('Content-Length', str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+        do_PUT = do_GET
+
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Filter)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    agent = agent_start(types.SimpleNamespace(addr=f'127.0.0.1:{server.server_port}', grpc=consul.grpc))
+    update = 'update {\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "30s"\n }\n'
+    job_run(agent, 'mesh', update, WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
+    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] != 'running', 'the end of the deployment')
+    check_equal(len(consul.call('GET', 'health/connect/web?passing')), 1)
+    check_equal(agent.get('/v1/job/mesh/deployment')['Status'], 'successful')
     agent.close()
 
 

@@ -680,3 +680,22 @@ def test_error_of_a_mount_shows_no_secrets():
     volume_create(agent, 'unmountable', 'mount_options {\n mount_flags = ["hard,pass=marlin,soft"]\n}')
     events = mount_error(agent, 'curious', 'unmountable')
     assert 'swordfish' not in events and 'hard,pass=******,soft' in events, events
+
+
+def test_update_waits_for_the_probe_of_the_plugin():
+    """The new version runs, but never serves its socket."""
+    agent = agent_start('raw_exec')
+
+    def deploy(version, config, deadline):
+        job = PLUGIN % {'dir': agent.dir, 'driver': 'raw_exec', 'config': 'command = "/usr/bin/python3"\n' + config}
+        update = f'update {{\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "{deadline}"\n}}\n restart {{'
+        job = job.replace('"system"', '"service"').replace('restart {', update)
+        agent.cli('job', 'run', '-detach', agent.job_file(job.replace('"raw_exec"', '"raw_exec"\n user = "root"')))
+
+        def read():
+            deployment = agent.get('/v1/job/storage/deployment')
+            return deployment['JobVersion'] == version and deployment['Status'] != 'running' and deployment['Status']
+        return agent.until(read, 'the end of the deployment')
+
+    assert deploy(0, f'args = ["{CSI_PROGRAM}"]', '2m') == 'successful'
+    assert deploy(1, 'args = ["-c", "import signal; signal.pause()"]', '3s') == 'failed'

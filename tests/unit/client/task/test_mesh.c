@@ -147,9 +147,9 @@ static void silent_proxy_is_a_fault(void **state)
     world_speed_up(world, 1);
     assert_string_equal(alloc->service_fault,
                         "Proxy \"connect-proxy-web\" runs, but does not answer");
-    assert_false(alloc->is_unready);
+    assert_true(alloc->is_unready);
     proxy_answer(world, listener, "HTTP/1.1 404 Not Found\r\n\r\n");
-    UNTIL(world, !alloc->service_fault);
+    UNTIL(world, !alloc->service_fault && !alloc->is_unready);
     assert_int_equal(fake_started, 2);
 }
 
