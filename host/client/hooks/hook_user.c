@@ -42,8 +42,8 @@ struct user_account {
     int group_count;
 };
 
-/* Finds the IDs of a name or number. Ignores the group in "user:group". A number without
- * a group is first a name, as in launcher/users.c. */
+/* Finds the IDs of a name or number. Ignores the group in "user:group". As in
+ * launcher/users.c, a number is first a name, unless it is a valid ID with a group. */
 static void account_find(const char *text, size_t length, struct user_account *ret)
 {
     _cleanup_free_ char *name = nm_asprintf("%.*s", (int)length, text);
@@ -53,7 +53,7 @@ static void account_find(const char *text, size_t length, struct user_account *r
 
     name[strcspn(name, ":")] = 0;
     is_number = nm_parse_i64(name, &ret->uid) == 0;
-    if (!is_number || !has_group)
+    if (!is_number || !has_group || ret->uid < 0 || ret->uid >= UINT32_MAX)
         (void)getpwnam_r(name, &entry, buffer, sizeof buffer, &found);
     if (found || !is_number)
         ret->uid = found ? (int64_t)entry.pw_uid : -1;

@@ -82,7 +82,7 @@ static int user_find(struct nomad_task *task, const char *user, struct found_ids
 {
     char buf[16384], *end;
     unsigned long long uid = strtoull(user, &end, 10);
-    bool ids = end != user && *end == ':';
+    bool ids = end != user && *end == ':' && uid < UINT32_MAX;
     struct passwd pw, *passwd = NULL;
 
     if (ids)

@@ -245,12 +245,14 @@ def test_allowlist_of_users_has_no_gaps(options):
     """A number can be the name of an account, and a denylist does not cancel the allowlist."""
     with open('/etc/passwd', 'a') as accounts:
         accounts.write('700100:x:1871:1871::/:/bin/sh\n700200:x:1872:1872::/:/bin/sh\nlate:x:1873:1873::/:/bin/sh\n')
-    agent = agent_create(True, f'client {{\n options {{\n "user.allowlist" = "700200"\n {options}\n}}\n}}').start()
-    results = {'late': '"user.allowlist"', '700100': '"user.allowlist"', '700200': 'Exit Code: 72', 'nobody': 'Exit Code: 34'}
-    for user in results:
-        job_submit(agent, f'j{user}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
-    for user, result in results.items():
-        check_contains(job_events(agent, f'j{user}'), result)
+        accounts.write('20270000001:x:1874:1874::/:/bin/sh\n20270000002:x:1875:1875::/:/bin/sh\n')  # too large for IDs
+    agent = agent_create(True, f'client {{\n options {{\n "user.allowlist" = "700200,20270000002"\n {options}\n}}\n}}').start()
+    results = {'late': '"user.allowlist"', '700100': '"user.allowlist"', '700200': 'Exit Code: 72', 'nobody': 'Exit Code: 34',
+               '20270000001:54321': '"user.allowlist"', '20270000002:54321': 'unknown user', '20270000002': 'Exit Code: 75'}
+    for number, user in enumerate(results):
+        job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
+    for number, result in enumerate(results.values()):
+        check_contains(job_events(agent, f'j{number}'), result)
 
 
 def test_task_cannot_share_group_of_agent():
