@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """Jobs with a vault block and a real Vault."""
-import contextlib
 import http.server
 import json
 import os
@@ -15,7 +14,7 @@ import time
 
 import pytest
 
-from lib import ROOT, Agent, Failure, Unavailable, conda_install, fail_unless, free_ports, wait_until
+from lib import ROOT, Agent, Failure, Unavailable, conda_install, fail_unless, files_read, free_ports, wait_until
 from lib.script_jobs import web_server
 from lib.vault import Door, Vault
 
@@ -107,15 +106,6 @@ def wait_for_event(agent, job, *texts):
                 f'an event of {job} with {" and ".join(texts)}')
 
 
-def folder_read_files(folder):
-    """Yields path and content of each file. The agent deletes some of them meanwhile."""
-    for top, _, names in os.walk(folder):
-        for file in (pathlib.Path(top, name) for name in names):
-            with contextlib.suppress(FileNotFoundError):
-                if file.is_file():
-                    yield file, file.read_bytes()
-
-
 def task_token(agent, alloc):
     return (agent.data / 'alloc' / alloc / 't' / 'secrets' / 'vault_token').read_text()
 
@@ -161,7 +151,7 @@ EOT
     token = task_token(agent, alloc)
     fail_unless(vault.token_is_valid(token), 'the token of the task is invalid')
     task = agent.data / 'alloc' / alloc / 't'
-    for file, content in (*folder_read_files(agent.dir), *folder_read_files(agent.data)):
+    for file, content in files_read(agent.dir, agent.data):
         for text in 'canary-one', 'canary-old', token:
             fail_unless(text.encode() not in content or file.name == 't.stdout.0' or
                         file.parent in (task / 'secrets', task / 'private', task / 'local'), f'{text} is in {file}')

@@ -155,6 +155,27 @@ def process_is_alive(pid):
         return False
 
 
+def folder_scan_if_present(folder):
+    try:
+        return os.scandir(folder)
+    except (FileNotFoundError, ProcessLookupError):
+        return contextlib.nullcontext(())
+
+
+# Agents remove folders at any moment. Before Python 3.12, glob() and rglob() fail if a folder disappears during the search.
+if sys.version_info < (3, 12):
+    pathlib.Path._scandir = folder_scan_if_present
+
+
+def files_read(*folders):
+    """Yields the path and the content of each file below these folders. An agent can remove files meanwhile."""
+    for parent, _, names in itertools.chain(*map(os.walk, folders)):
+        for path in (pathlib.Path(parent, name) for name in names):
+            with contextlib.suppress(FileNotFoundError):
+                if path.is_file():
+                    yield path, path.read_bytes()
+
+
 def process_find_children(pid, program):
     """Returns the child processes of pid whose program has this name."""
     found = []

@@ -6,9 +6,7 @@ events, snapshots, arguments of processes, files, and after the end of the task 
 import base64
 import contextlib
 import gzip
-import itertools
 import json
-import os
 import pathlib
 import re
 import shutil
@@ -18,7 +16,7 @@ import urllib.parse
 import urllib.request
 import uuid
 
-from lib import Agent, Failure, fail_unless, process_find_children
+from lib import Agent, Failure, fail_unless, files_read, process_find_children
 from lib.azure import Azure
 from lib.installed import USER
 from lib.vault import Vault
@@ -112,15 +110,6 @@ def list_encodings(text):
 def secrets_in(data):
     """Returns the stores whose secrets are in these bytes."""
     return [name for name, text in SECRETS.items() for form in list_encodings(text) if form in data]
-
-
-def files_in(*folders):
-    """Yields (path, content) of the files below these folders. The agent can remove them at any moment."""
-    for parent, _, names in itertools.chain(*map(os.walk, folders)):
-        for path in (pathlib.Path(parent, name) for name in names):
-            with contextlib.suppress(FileNotFoundError):
-                if path.is_file():
-                    yield path, path.read_bytes()
 
 
 class World:
@@ -237,7 +226,7 @@ def test_secrets_outside_of_task():
         for line in subprocess.run(['ps', '-eww', '-o', 'args'], capture_output=True, check=True).stdout.splitlines():
             fail_unless(not secrets_in(line), f'the arguments of a process contain a secret: {line[:200]}')
         allocs = agent.data / 'alloc'
-        for file, data in files_in(agent.dir, agent.data, agent.etc):
+        for file, data in files_read(agent.dir, agent.data, agent.etc):
             own = allocs in file.parents and file.relative_to(allocs).parts[2:3] in (('secrets',), ('private',))
             if not own and file.parent.name != 'store':
                 found = secrets_in(data + unpack_gzip(data))
@@ -291,7 +280,7 @@ def test_credentials_of_cluster():
     alloc = agent.wait_for_alloc('identity')['ID']
     task = agent.data / 'alloc' / alloc / 't' / 'secrets' / 'nomad_token'
     known['workload'] = task.read_text().strip().rsplit('.', 1)[1]  # the signature; the rest of the token is not secret
-    state = b''.join(data for _, data in files_in(agent.data / 'client'))
+    state = b''.join(data for _, data in files_read(agent.data / 'client'))
     known['node'] = re.search(rb'"SecretID" *: *"([0-9a-f-]{36})"', state)[1].decode()
 
     def find_secrets(data):
