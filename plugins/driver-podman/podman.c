@@ -589,10 +589,25 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     return r;
 }
 
+/* Starts a container in the state "initialized"; the runtime rejects that if its program
+ * has already begun. The settings or the engine can have changed since the first attempt.
+ * A refused container stays as it is, so its task ends as one that may have run. */
+static int start_finish(struct nomad_task *task, const char *id)
+{
+    int code = task_check_engine(task);
+
+    if (code == 0)
+        (void)container_run(task, id, false);
+    if (code == -EPERM)
+        task->host->driver->event(task, "The driver does not finish the interrupted "
+                                        "start: upgrade the container engine, or see "
+                                        "old_runtime_namespaces of the agent's plugin");
+    return code == -EAGAIN ? code : 0;
+}
+
 /* Finds the container of an interrupted start. A container that has run, or may have run,
- * is adopted as the task. A container in the state "initialized" is started; the runtime
- * rejects that if its program has already begun. Returns -ENOENT if nothing was started,
- * -EAGAIN if Podman does not respond. */
+ * is adopted as the task. Returns -ENOENT if nothing was started, -EAGAIN if Podman does
+ * not respond. */
 static int start_find_container(struct nomad_task *task, char *id, size_t size)
 {
     char *name = container_name(task, task->name);
@@ -614,7 +629,7 @@ static int start_find_container(struct nomad_task *task, char *id, size_t size)
     /* With a dependency, both requests of container_run() could repeat a task. */
     if (r == 0 && !strcmp(json_text(state, "Status"), "initialized") &&
         !json_array_size(json_object_get(answer.json, "Dependencies")))
-        (void)container_run(task, id, false);
+        r = start_finish(task, id);
     answer_done(&answer);
     free(name);
     return r;

@@ -50,6 +50,8 @@ static int podman_answer_locked(const struct nomad_task *task,
     if (strstr(rq->url, "/containers/create")) {
         podman.created++;
         nomad_mock_body(rs, "{\"Id\":\"c0ffee\"}");
+    } else if (strstr(rq->url, "/info")) {
+        nomad_mock_body(rs, "{\"version\":{\"GoVersion\":\"go1.19.8\"}}");
     } else if (strstr(rq->url, "/containers/") && strstr(rq->url, "/json")) {
         snprintf(text, sizeof text,
                  "{\"Id\":\"c0ffee\",\"Config\":{\"Labels\":{\"" TASK_LABEL
@@ -127,6 +129,38 @@ static void interrupted_start_runs_the_task_once(void **state)
                               false, NULL),
         3);
     assert_int_equal(podman.started, 1);
+}
+
+static void old_engine_finishes_only_trusted_starts(void **state)
+{
+    const struct nomad_driver *driver = nomad_plugin.ops;
+    const char *names[] = { "default", "other" };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        struct settings settings = { .disable_log_collection = true,
+                                     .old_runtime_namespaces = { 1, &names[i] } };
+        struct config config = { 0 };
+        bool is_trusted = i == 0;
+        struct nomad_mock *mock;
+        struct nomad_task *task;
+
+        object_set_empty_texts(&settings_schema, &settings);
+        object_set_empty_texts(&config_schema, &config);
+        podman.left = LEFT("initialized", "7");
+        podman.refuses = false;
+        podman.started = 1;
+        podman.away = 0;
+        mock = nomad_mock_new(&nomad_plugin, &settings);
+        task = nomad_mock_task(mock, &config);
+        nomad_mock_http(mock, podman_answer, task);
+        assert_int_equal(driver->recover(task), 0);
+        assert_int_equal(nomad_mock_wait_exit(task, 20 * SECOND), 0);
+        assert_int_equal(podman.started, is_trusted ? 2 : 1);
+        assert_int_equal(nomad_mock_exit(task)->code, is_trusted ? 42 : -1);
+        driver->destroy(task);
+        nomad_mock_free(mock);
+    }
 }
 
 /* After a restart of the machine, Podman 4 reports "created", and Podman 5 reports
@@ -298,6 +332,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(interrupted_start_runs_the_task_once),
+        cmocka_unit_test(old_engine_finishes_only_trusted_starts),
         cmocka_unit_test(hanging_container_does_not_disable_the_driver),
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(volumes_keep_their_options),
