@@ -50,6 +50,35 @@ static void signal_on_sent(const struct nm_error *error, void *arg)
         signal_finish(signal_all);
 }
 
+/* Returns true if the signal also ends its tasks permanently. A stop does not end
+ * poststop tasks, and a quota prevents the purge of their job. Their restart policy or a
+ * blocked template could otherwise keep the allocation and its identities for ever. */
+static bool signal_ends_tasks(const struct alloc_runner *alloc, const char *signal)
+{
+    return nm_streq(signal, "SIGKILL") && alloc_is_stopped_by_servers(alloc) &&
+           alloc_awaits_only_poststop(alloc);
+}
+
+static void signal_send(struct task_runner *task, const char *signal, bool ends_task,
+                        struct signal_one *one)
+{
+    struct nm_error error = { 0 };
+    struct nm_task_event *event;
+
+    ends_task = ends_task && !task_runner_is_dead(task);
+    if (task_runner_has_program(task)) {
+        task_runner_signal(task, signal, NULL, signal_on_sent, one);
+    } else {
+        nm_fail(&error, -ESRCH, "Task not running");
+        signal_on_sent(ends_task ? NULL : &error, one);
+    }
+    if (!ends_task)
+        return;
+    event = task_event_new("Killing");
+    event->kill_reason = "A user has sent SIGKILL, and the allocation is stopped";
+    task_runner_kill(task, event);
+}
+
 void serve_alloc_signal(struct rpc_call *call, void *arg)
 {
     const struct nm_alloc_signal_request *rq = call->req;
@@ -57,6 +86,7 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
     struct nm_error error = { 0 };
     struct alloc_runner *alloc = serve_alloc(arg, rq->alloc_id, &error);
     struct signal_all *signal_all;
+    bool ends_tasks;
 
     if (!alloc) {
         rpc_fail(call, &error);
@@ -66,6 +96,7 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
         call_refuse(call, 500, "Task not found");
         return;
     }
+    ends_tasks = signal_ends_tasks(alloc, signal);
     signal_all = nm_alloc(sizeof *signal_all);
     signal_all->call = call;
     signal_all->alloc = alloc_runner_ref(alloc);
@@ -81,12 +112,7 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
         one->all = signal_all;
         one->task = nm_strdup(alloc->tasks[i]->task->name);
         signal_all->waiting++;
-        if (task_runner_has_program(alloc->tasks[i])) {
-            task_runner_signal(alloc->tasks[i], signal, NULL, signal_on_sent, one);
-        } else {
-            nm_fail(&error, -ESRCH, "Task not running");
-            signal_on_sent(&error, one);
-        }
+        signal_send(alloc->tasks[i], signal, ends_tasks, one);
     }
     if (--signal_all->waiting == 0)
         signal_finish(signal_all);
