@@ -458,7 +458,9 @@ static int container_run(struct nomad_task *task, const char *id, bool joins_tas
                            "/containers/%s/%s", id, joins_task ? "restart" : "start");
     const char *hint = "";
 
-    if (images_are_confined(task) && strstr(answer.message, "workdir"))
+    /* Podman 4 checks the working directory. With Podman 5, runc fails to create it. */
+    if (images_are_confined(task) && (strstr(answer.message, "workdir") ||
+                                      strstr(answer.message, "container init: mkdir ")))
         hint = "; add this folder to the image or to tmpfs (hardened of the agent's "
                "plugin \"podman\")";
     if (r == 0 && answer.status >= 300 && answer.status != 304)

@@ -72,7 +72,7 @@ def test_image_does_not_reach_the_node(driver):
     outside = '../' * 12 + 'srv/closed'
     attacks = {
         'links': (SUCCESS, {'config': {'Volumes': {'/link': {}}}, 'links': {'link': outside, 'local': f'{outside}/local'}}),
-        'folder': ('could not start container', {'config': {'WorkingDir': '/link/new', 'User': '77'}, 'links': {'link': outside}}),
+        'folder': ('add this folder to the image', {'config': {'WorkingDir': '/link/new', 'User': '77'}, 'links': {'link': outside}}),
         'variable': ('variable without a value', {'config': {'Env': ['ENGINE_*']}}),
     }
     for name, (event, image) in attacks.items():
