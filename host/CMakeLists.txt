@@ -39,7 +39,12 @@ target_sources(module_agent PRIVATE ${snapshot_name})
 # `job validate` checks ulimits and capabilities with the code of the drivers.
 set(linux_options ${CMAKE_SOURCE_DIR}/plugins/common/text/linux_options.c)
 target_sources(module_cli PRIVATE ${linux_options})
+# The daemon and the drivers read the user of a task with the same code.
+set(task_user ${CMAKE_SOURCE_DIR}/plugins/common/text/task_user.c)
+target_sources(module_base PRIVATE ${task_user})
 set_source_files_properties(agent/backup_command.c ${snapshot_name}
+  client/hooks/hook_task_dir.c client/hooks/hook_user.c jobspec/validate/validate_ingress.c
+  launcher/users.c ${task_user}
   cli/review/check.c executor/isolation/privileges.c ${linux_options}
   PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins)
 

@@ -5,38 +5,8 @@
 #include <pwd.h>
 #include <unistd.h>
 
+#include "common/text/task_user.h"
 #include "launcher/serve.h"
-
-/* Parses "uid:gid". As in Nomad, a plain number is the name of a user. */
-static bool user_parse_ids(const char *text, struct serve_user *user)
-{
-    const char *colon = strchr(text, ':');
-    char buf[32];
-    int64_t uid, gid;
-
-    if (!colon || colon - text >= (ptrdiff_t)sizeof buf)
-        return false;
-    snprintf(buf, sizeof buf, "%.*s", (int)(colon - text), text);
-    if (nm_parse_i64(buf, &uid) < 0 || uid < 0 || uid >= UINT32_MAX ||
-        nm_parse_i64(colon + 1, &gid) < 0 || gid < 0 || gid >= UINT32_MAX)
-        return false;
-    user->uid = (uid_t)uid;
-    user->gid = (gid_t)gid;
-    return true;
-}
-
-/* Splits "name:gid" and returns the name. *ret_gid is -1 if there is no group. */
-static const char *user_split_name(const char *text, char buf[256], int64_t *ret_gid)
-{
-    const char *colon = strrchr(text, ':');
-
-    *ret_gid = -1;
-    if (!colon || nm_parse_i64(colon + 1, ret_gid) < 0 || *ret_gid < 0 ||
-        *ret_gid >= UINT32_MAX)
-        return text;
-    snprintf(buf, 256, "%.*s", (int)(colon - text), text);
-    return buf;
-}
 
 bool user_has_group(const struct launcher_state *launcher, const struct serve_user *user)
 {
@@ -61,31 +31,33 @@ bool user_has_group(const struct launcher_state *launcher, const struct serve_us
 
 int user_find_ids(const char *text, struct serve_user *ret, struct nm_error *reterr)
 {
-    *ret = (struct serve_user){ 0 };
-    return user_parse_ids(text, ret) ? 0 : user_find(text, ret, reterr);
+    struct task_user parsed;
+
+    task_user_parse(nm_s(text), &parsed);
+    if (!task_user_has_ids(&parsed))
+        return user_find(text, ret, reterr);
+    *ret = (struct serve_user){ .uid = (uid_t)parsed.uid, .gid = (gid_t)parsed.gid };
+    return 0;
 }
 
 int user_find(const char *text, struct serve_user *ret, struct nm_error *reterr)
 {
-    char buf[16384], name[256];
+    char buf[16384];
     struct passwd pw, *found = NULL;
     struct serve_user user = { 0 };
-    bool ids = user_parse_ids(text, &user);
-    int64_t gid = -1;
+    struct task_user parsed;
 
     if (nm_empty(text)) {
         *ret = (struct serve_user){ .uid = geteuid(), .gid = getegid() };
         return 0;
     }
-    if (ids)
-        (void)getpwuid_r(user.uid, &pw, buf, sizeof buf, &found);
-    else
-        (void)getpwnam_r(user_split_name(text, name, &gid), &pw, buf, sizeof buf, &found);
-    if (!found && !ids)
+    if (task_user_parse(text, &parsed) && (!parsed.group || parsed.gid >= 0))
+        found = task_user_find(&parsed, &pw, buf, sizeof buf);
+    if (!found && !task_user_has_ids(&parsed))
         return nm_fail(reterr, -ENOENT, "unknown user %s", text);
+    user.uid = found ? pw.pw_uid : (uid_t)parsed.uid;
+    user.gid = found && !parsed.group ? pw.pw_gid : (gid_t)parsed.gid;
     if (found) {
-        user.uid = pw.pw_uid;
-        user.gid = ids ? user.gid : gid >= 0 ? (gid_t)gid : pw.pw_gid;
         snprintf(user.home, sizeof user.home, "%s", pw.pw_dir);
         snprintf(user.name, sizeof user.name, "%s", pw.pw_name);
         user.groups_n = (int)NM_COUNT(user.groups);

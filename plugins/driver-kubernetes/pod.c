@@ -8,6 +8,7 @@
 #include <ctype.h>
 
 #include "common/task/unknown.h"
+#include "common/text/task_user.h"
 #include "common/text/text.h"
 #include "common/text/yaml_json.h"
 #include "kube.h"
@@ -363,21 +364,20 @@ static int container_set_resources(struct nomad_task *task, const struct config 
 static int container_set_user(struct nomad_task *task, json_t *box)
 {
     json_t *security;
-    long long uid, gid;
-    int n;
+    struct task_user user;
 
     if (!*task->user)
         return 0;
-    n = sscanf(task->user, "%lld:%lld", &uid, &gid);
-    if (n < 1 || strspn(task->user, "0123456789:") != strlen(task->user))
+    if (!task_user_parse(task->user, &user) || user.uid < 0 ||
+        (user.group && *user.group && user.gid < 0))
         return nomad_fail(task, -EINVAL,
                           "user \"%s\": write the number of the user; Kubernetes does "
                           "not support names",
                           task->user);
     security = json_get_or_add(box, "securityContext", false);
-    json_object_set_new(security, "runAsUser", json_integer(uid));
-    if (n == 2)
-        json_object_set_new(security, "runAsGroup", json_integer(gid));
+    json_object_set_new(security, "runAsUser", json_integer(user.uid));
+    if (user.gid >= 0)
+        json_object_set_new(security, "runAsGroup", json_integer(user.gid));
     return 0;
 }
 

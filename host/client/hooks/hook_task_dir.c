@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Adds the task event about the task's folder, and looks up the owner of its files. The
  * folder itself was already created with the allocation's folder. */
-#include <pwd.h>
 #include <unistd.h>
 
 #include "client/hooks/hooks.h"
 #include "client/task/task_run.h"
+#include "common/text/task_user.h"
 
 /* A worker thread looks up the user, because a directory service can be slow. */
 struct user_lookup {
@@ -15,27 +15,17 @@ struct user_lookup {
     struct nm_work work;
 };
 
-static bool text_is_id(const char *text)
-{
-    int64_t id;
-
-    return nm_parse_i64(text, &id) == 0 && id >= 0;
-}
-
 /* Determines whether the launcher can find the IDs of the user and the group. */
 static void user_lookup_run(void *arg)
 {
     struct user_lookup *lookup = arg;
-    char *colon = strrchr(lookup->user, ':'), buffer[16384];
-    struct passwd entry, *found = NULL;
+    struct task_user user;
+    struct passwd entry;
+    char buffer[16384];
 
-    if (colon && !text_is_id(colon + 1))
-        return;
-    if (colon)
-        *colon = 0;
     lookup->is_known =
-        text_is_id(lookup->user) ||
-        (getpwnam_r(lookup->user, &entry, buffer, sizeof buffer, &found) == 0 && found);
+        task_user_parse(lookup->user, &user) && (!user.group || user.gid >= 0) &&
+        (user.uid >= 0 || task_user_find(&user, &entry, buffer, sizeof buffer));
 }
 
 static void user_lookup_on_done(void *arg)

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "client/hooks/hooks.h"
+#include "common/text/task_user.h"
 
 #define DENIED_USERS "root,Administrator"
 #define REFUSAL_FORMAT "running as user \"%s\" is disallowed for driver \"%s\": %s"
@@ -27,8 +28,8 @@ struct user_check {
     const char *refusal;  /* reason why the task cannot have this user, or NULL */
     /* False for an agent of root that is not hardened: its tasks can read each file. */
     bool protects_agent;
-    /* The accounts that a hardened agent of root allows, because its launcher has no such
-     * list. NULL for other agents, and if the operator has set only the denylist. */
+    /* The accounts that a hardened agent allows; NULL: all. Without both options, the
+     * list of an agent of root is empty, because its launcher has no such list. */
     const char *allowlist;
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
@@ -36,29 +37,25 @@ struct user_check {
 };
 
 struct user_account {
+    struct task_user user;
     int64_t uid; /* -1: the node does not know the name */
     int64_t gid; /* the primary group; -1: the node has no such account */
     gid_t groups[GROUPS_MAX];
     int group_count;
 };
 
-/* Finds the IDs of a name or number. Ignores the group in "user:group". As in
- * launcher/users.c, a number is first a name, unless it is a valid ID with a group. */
-static void account_find(const char *text, size_t length, struct user_account *ret)
+/* Finds the IDs of a name or number. A number that is no name of an account counts as an
+ * ID, as in container engines and in the lists of the operator. */
+static void account_find(const char *text, struct user_account *ret)
 {
-    _cleanup_free_ char *name = nm_asprintf("%.*s", (int)length, text);
-    struct passwd entry, *found = NULL;
-    bool has_group = strchr(name, ':'), is_number;
+    struct passwd entry, *found;
     char buffer[16384];
 
-    name[strcspn(name, ":")] = 0;
-    is_number = nm_parse_i64(name, &ret->uid) == 0;
-    if (!is_number || !has_group || ret->uid < 0 || ret->uid >= UINT32_MAX)
-        (void)getpwnam_r(name, &entry, buffer, sizeof buffer, &found);
-    if (found || !is_number)
-        ret->uid = found ? (int64_t)entry.pw_uid : -1;
-    else
-        (void)getpwuid_r((uid_t)ret->uid, &entry, buffer, sizeof buffer, &found);
+    task_user_parse(text, &ret->user);
+    found = task_user_find(&ret->user, &entry, buffer, sizeof buffer);
+    if (!found && ret->user.uid >= 0)
+        (void)getpwuid_r((uid_t)ret->user.uid, &entry, buffer, sizeof buffer, &found);
+    ret->uid = found ? (int64_t)entry.pw_uid : ret->user.uid;
     ret->gid = found ? (int64_t)entry.pw_gid : -1;
     ret->group_count = found ? GROUPS_MAX : 0;
     if (found &&
@@ -73,7 +70,9 @@ static bool account_is_listed(const struct user_account *account, const char *li
     size_t length;
 
     while (account->uid >= 0 && (name = option_list_next(&list, &length))) {
-        account_find(name, length, &listed);
+        _cleanup_free_ char *text = nm_asprintf("%.*s", (int)length, name);
+
+        account_find(text, &listed);
         if (listed.uid == account->uid)
             return true;
     }
@@ -92,14 +91,13 @@ static bool account_has_agent_rights(const struct user_account *account)
 
 /* Returns true if "user:gid" names a group of the node to which the user does not belong.
  */
-static bool account_borrows_group(const struct user_account *account, const char *text)
+static bool account_borrows_group(const struct user_account *account)
 {
-    const char *colon = strrchr(text, ':');
     struct group entry, *found = NULL;
     char buffer[16384];
-    int64_t gid;
+    int64_t gid = account->user.gid;
 
-    if (!colon || nm_parse_i64(colon + 1, &gid) < 0)
+    if (gid < 0)
         return false;
     for (int i = 0; i < account->group_count; i++)
         if (account->groups[i] == gid)
@@ -122,10 +120,14 @@ static void user_check_run(void *arg)
     const char *denylist = check->denylist ? check->denylist : DENIED_USERS;
     struct user_account account;
 
-    account_find(check->user, strlen(check->user), &account);
+    account_find(check->user, &account);
     if (option_list_has(denylist, check->user, strlen(check->user)) ||
         account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
+    /* A container engine could read a malformed text or an invalid ID as root. */
+    else if (account.uid < 0 && (!*account.user.name || account.user.is_number))
+        check->refusal = "unknown user or group; write NAME or UID:GID, or change the "
+                         "client's option \"user.checked_drivers\"";
     else if (!check->denylist && check->protects_agent &&
              account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
@@ -135,7 +137,7 @@ static void user_check_run(void *arg)
         check->refusal = "the task could read the files of this account of the node; use "
                          "\"nobody\", or add the user to the client's option "
                          "\"user.allowlist\"";
-    else if (account_borrows_group(&account, check->user))
+    else if (account_borrows_group(&account))
         check->refusal = "the user does not belong to this group; use another group, or "
                          "change the client's option \"user.checked_drivers\"";
 }
@@ -184,7 +186,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
-    if (geteuid() == 0 && client_is_hardened(client) && (allowlist || !denylist))
+    if (client_is_hardened(client) && (allowlist || (geteuid() == 0 && !denylist)))
         check->allowlist = nm_arena_str(arena, nm_s(allowlist));
     check->work = (struct nm_work){ .run = user_check_run,
                                     .done = user_check_on_done,

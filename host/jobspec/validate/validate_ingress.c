@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Validates the blocks ingress and ingress_plugin. The servers check separately whether
  * the namespace owns the host names (endpoints/job/job_ingress.c). */
+#include "common/text/task_user.h"
 #include "jobspec/validate/validate.h"
 
 #define PORT_MAX 65535
@@ -120,11 +121,12 @@ static void group_ingress_validate(const struct nm_task_group *tg,
 }
 
 /* ---- proxies ----------------------------------------------------------------------- */
-static bool user_can_be_root(const char *user, struct nm_arena *arena)
+static bool user_can_be_root(const char *text)
 {
-    const char *name = nm_arena_strn(arena, nm_s(user), strcspn(nm_s(user), ":"));
+    struct task_user user;
 
-    return !name[strspn(name, "+-0")] || nm_streq(name, "root") || strchr(name, '$');
+    return !task_user_parse(nm_s(text), &user) || (user.is_number && user.uid <= 0) ||
+           nm_streq(user.name, "root") || strchr(user.name, '$');
 }
 
 static bool group_registers_port(const struct nm_task_group *tg, const char *label)
@@ -151,7 +153,7 @@ static const char *task_find_plugin_fault(const struct nm_task_group *tg,
             nm_quoted(arena, nm_s(plugin->type)));
     if (plugin != jobspec_group_find_ingress_plugin(tg))
         return "a group can have one proxy; move this task to another group";
-    if (user_can_be_root(task->user, arena))
+    if (user_can_be_root(task->user))
         return "the proxy must not run as root, and its keys need an owner; write in the "
                "task for example user = \"65532:65532\"";
     if (plugin->public_http_port < 0 || plugin->public_http_port > PORT_MAX ||

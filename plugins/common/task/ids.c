@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "common/task/unknown.h"
+#include "common/text/task_user.h"
 
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
@@ -76,24 +77,21 @@ struct found_ids {
     int n;
 };
 
-/* Finds the user's ID and groups. As in Nomad, a user is a name even if it looks like a
- * number; uid:gid is an extension. */
+/* Finds the user's ID and groups. Accepts a group only in the form uid:gid. */
 static int user_find(struct nomad_task *task, const char *user, struct found_ids *ret)
 {
-    char buf[16384], *end;
-    unsigned long long uid = strtoull(user, &end, 10);
-    bool ids = end != user && *end == ':' && uid < UINT32_MAX;
+    struct task_user parsed;
+    bool ids = task_user_parse(user, &parsed) && task_user_has_ids(&parsed);
     struct passwd pw, *passwd = NULL;
+    char buf[16384];
 
-    if (ids)
-        (void)getpwuid_r((uid_t)uid, &pw, buf, sizeof buf, &passwd);
-    else
-        (void)getpwnam_r(user, &pw, buf, sizeof buf, &passwd);
+    if (ids || !parsed.group)
+        passwd = task_user_find(&parsed, &pw, buf, sizeof buf);
     if (!passwd && !ids)
         return nomad_fail(task, -ENOENT,
                           "failed to identify user \"%s\": user: unknown user %s", user,
                           user);
-    ret->uid = passwd ? passwd->pw_uid : (int64_t)uid;
+    ret->uid = passwd ? passwd->pw_uid : parsed.uid;
     ret->n = 0;
     if (passwd) {
         ret->n = GROUPS_MAX;
@@ -101,7 +99,7 @@ static int user_find(struct nomad_task *task, const char *user, struct found_ids
             ret->n = GROUPS_MAX;
     }
     if (ids && ret->n < GROUPS_MAX)
-        ret->groups[ret->n++] = (gid_t)strtoull(end + 1, NULL, 10);
+        ret->groups[ret->n++] = (gid_t)parsed.gid;
     return 0;
 }
 

@@ -13,7 +13,7 @@
  * -EINVAL after nomad_fail. */
 int ids_check_settings(struct nomad_instance *in, const char *denied_uids,
                        const char *denied_gids);
-/* Checks that a task can run as this user: a name, uid[:gid], or "" for the driver's
+/* Checks that a task can run as this user: a name, uid:gid, or "" for the driver's
  * default user, which `own` names. Fails if the user is unknown, or if the user or one of
  * its groups is denied. ret_uid can be NULL. */
 int ids_check(struct nomad_task *task, const char *user, const char *own,

@@ -255,6 +255,26 @@ def test_allowlist_of_users_has_no_gaps(options):
         check_contains(job_events(agent, f'j{number}'), result)
 
 
+def test_allowlist_of_users_applies_to_the_package():
+    launcher_allow(users='any')
+    agent = agent_create(False, 'client {\n options {\n "user.allowlist" = "games"\n}\n}').start()
+    results = {'daemon': '"user.allowlist"', '1:1': '"user.allowlist"', 'games': 'Exit Code: 5', 'nobody': 'Exit Code: 34'}
+    for number, user in enumerate(results):
+        job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
+    for number, result in enumerate(results.values()):
+        check_contains(job_events(agent, f'j{number}'), result)
+
+
+def test_malformed_user_reaches_no_driver():
+    """The launcher must not find an account for a text in which the client has found none."""
+    agent = agent_create(True).start()
+    users = 'a' * 256 + ':54321', '0' * 40 + '54321:54321', ':54321', '54321:0:54321', '54321:4295021617', '4295021617:54321'
+    for number, user in enumerate(users):
+        job_submit(agent, f'j{number}', shell('true'), task=f'user = "{user}"')
+    for number in range(len(users)):
+        check_contains(job_events(agent, f'j{number}'), 'is disallowed for driver "exec": unknown user or group')
+
+
 def test_task_cannot_share_group_of_agent():
     """A supplementary group of the agent, such as docker, counts like its primary group."""
     subprocess.run(['sh', '-ec', f'''groupadd engine; usermod --append --groups engine {USER}
