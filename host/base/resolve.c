@@ -107,3 +107,21 @@ int nm_resolve_beneath(int folder, const char *path, int flags)
     fd = path_has_parent_name(path) ? -ELOOP : path_open_plain(folder, path, flags);
     return fd == -ELOOP ? path_open_by_names(folder, path, flags) : fd;
 }
+
+bool nm_path_is_below_root(const char *path)
+{
+    const char *p = path;
+    size_t names = 0;
+
+    if (strlen(path) >= PATH_MAX)
+        return false;
+    while (*p) {
+        size_t n = strcspn(p, "/");
+
+        if (n == 2 && p[0] == '.' && p[1] == '.')
+            return false;
+        names += n > 0 && !(n == 1 && *p == '.');
+        p += n + (p[n] == '/');
+    }
+    return names > 0;
+}

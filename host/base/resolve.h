@@ -8,10 +8,15 @@
 #ifndef NM_RESOLVE_H
 #define NM_RESOLVE_H
 
+#include <stdbool.h>
+
 /* Opens a path below a folder with O_PATH. Of `flags`, only O_DIRECTORY and O_NOFOLLOW
  * apply; the latter follows no link in the whole path. Returns the descriptor or -errno:
  * -EXDEV if the path leaves the folder, and -ELOOP if a path with links or ".." leads
  * through more than 128 names. */
 int nm_resolve_beneath(int folder, const char *path, int flags);
+/* Returns true if the path can be used below a root: it has no "..", is not too long, and
+ * is not the root itself. */
+bool nm_path_is_below_root(const char *path);
 
 #endif

@@ -38,6 +38,7 @@
 #include <unistd.h>
 
 #include "base/backoff.h"
+#include "base/resolve.h"
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact.h"
 #include "client/hooks/artifact_stage.h"
@@ -587,7 +588,7 @@ static int task_check_template_sources(struct task_runner *task, struct nm_arena
     return 0;
 }
 
-/* Checks the targets of volumes if the launcher mounts them (root_path_is_valid()). */
+/* Checks the targets of volumes if the launcher mounts them. */
 static int task_check_mount_targets(struct task_runner *task, struct nm_arena *arena,
                                     struct nm_error *reterr)
 {
@@ -598,9 +599,8 @@ static int task_check_mount_targets(struct task_runner *task, struct nm_arena *a
     for (uint32_t i = 0; i < mounts->n; i++) {
         const char *target = nm_s(task_predict_text(
             task, NM_AT(nm_volume_mount, *mounts, i)->destination, arena));
-        const char *path = nm_arena_printf(arena, "/%s/", target);
 
-        if (strstr(path, "/../") || (!path[strspn(path, "/.")] && !strstr(path, "...")))
+        if (!nm_path_is_below_root(target))
             return nm_fail(reterr, NM_EINVALID,
                            "the destination \"%.200s\" of a volume_mount is invalid; "
                            "write a path below / without \"..\", such as \"/data\"",

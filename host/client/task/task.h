@@ -105,6 +105,9 @@ void task_runner_report_invalid(struct task_runner *task, const struct nm_error 
 const char *hook_path(struct task_runner *task, const struct task_env *env,
                       struct nm_arena *arena, const char *path, bool join,
                       struct nm_error *reterr);
+/* Returns hook_path() of dispatch_payload.file, or NULL if the task has no such file. */
+const char *task_payload_path(struct task_runner *task, const struct task_env *env,
+                              struct nm_arena *arena, struct nm_error *reterr);
 /* Returns true if the file does not exist or has lost its content, so that it must be
  * written before the task starts. `rel` and `size` are the path and size for
  * hook_write(). */

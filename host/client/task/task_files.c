@@ -39,6 +39,17 @@ const char *hook_path(struct task_runner *task, const struct task_env *env,
     return abs + n + 1;
 }
 
+const char *task_payload_path(struct task_runner *task, const struct task_env *env,
+                              struct nm_arena *arena, struct nm_error *reterr)
+{
+    const char *path;
+
+    if (!task->task->dispatch_payload || nm_empty(task->task->dispatch_payload->file))
+        return NULL;
+    path = nm_arena_printf(arena, "local/%s", task->task->dispatch_payload->file);
+    return hook_path(task, env, arena, path, true, reterr);
+}
+
 bool hook_file_is_missing(const struct task_runner *task, const char *rel, size_t size)
 {
     return alloc_file_is_lost(task->alloc, rel + strlen(task->alloc->id) + 1, size);

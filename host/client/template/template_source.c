@@ -289,23 +289,6 @@ int template_source_check(struct task_runner *task, const struct task_env *env,
                    template->source_path);
 }
 
-/* Reads the job's payload and returns true if `rel` is its file (hook_dispatch.c). */
-static bool source_read_payload(struct task_templates *templates, const char *rel,
-                                struct nm_buf *out)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct task_runner *task = templates->task;
-    const nm_bytes *payload = &task->alloc->alloc->job->payload;
-    const char *path;
-
-    if (!payload->n || !task->task->dispatch_payload)
-        return false;
-    path = nm_arena_printf(arena, "local/%s", nm_s(task->task->dispatch_payload->file));
-    path = hook_path(task, templates->env, arena, path, true, NM_UNREAD);
-    return path && nm_streq(path, rel) &&
-           nm_snappy_decode(out, payload->p, payload->n, SOURCE_MAX) >= 0;
-}
-
 /* Reads a source that has no saved text. */
 static int source_read_first(struct task_templates *templates,
                              const struct nm_template *template, struct nm_buf *out,
@@ -314,13 +297,16 @@ static int source_read_first(struct task_templates *templates,
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_runner *task = templates->task;
     const char *rel = source_get_path(task, templates->env, template, arena);
+    const nm_bytes *payload = &task->alloc->alloc->job->payload;
     int code = template_source_check(task, templates->env, template, reterr);
 
     if (code < 0)
         return code;
     if (!rel || !source_is_inherited(task->alloc, rel))
         return template_read_file(templates, template->source_path, out, reterr);
-    if (source_read_payload(templates, rel, out))
+    if (payload->n &&
+        nm_streq(rel, task_payload_path(task, templates->env, arena, NM_UNREAD)) &&
+        nm_snappy_decode(out, payload->p, payload->n, SOURCE_MAX) >= 0)
         return 0;
     return nm_fail(reterr, NM_EINVALID,
                    "no artifact contains the source '%.200s', and an earlier allocation "

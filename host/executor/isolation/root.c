@@ -29,6 +29,7 @@
 #include <unistd.h>
 
 #include "base/mounts.h"
+#include "base/resolve.h"
 #include "executor/child.h"
 #include "executor/isolation/hide.h"
 #include "executor/isolation/layer.h"
@@ -436,7 +437,7 @@ static void chroot_map_all(const struct executor_root *root)
     char real[PATH_MAX];
 
     for (uint32_t i = 0; i < map->n; i++) {
-        if (!root_path_is_valid(map->v[i]))
+        if (!nm_path_is_below_root(map->v[i]))
             child_fail(root->child, EINVAL, "'%s' is not a valid path in the task's root",
                        map->v[i]);
         if (chroot_map_writable(root, map->k[i], map->v[i], i))
@@ -504,7 +505,7 @@ static void mounts_place(const struct executor_root *root, const int *trees)
         const struct nomad_mount *mount = b->v[i];
         struct stat st;
 
-        if (!root_path_is_valid(mount->task_path))
+        if (!nm_path_is_below_root(mount->task_path))
             child_fail(root->child, EINVAL, "'%s' is not a valid path in the task's root",
                        mount->task_path);
         if (fstat(trees[i], &st) < 0)
@@ -597,7 +598,7 @@ static void dev_place_task_devices(const struct executor_root *root)
         if (tree < 0)
             child_fail(root->child, tree, "cannot create the device '%s': %s",
                        file->host_path, nm_code_text(tree));
-        if (!root_path_is_valid(to))
+        if (!nm_path_is_below_root(to))
             child_fail(root->child, EINVAL, "'%s' is not a valid path for a device", to);
         root_place_mount(root, tree, file->host_path, to, false, NM_MOUNT_KEEP_DEVICES);
     }

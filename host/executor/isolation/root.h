@@ -12,9 +12,6 @@ int root_open(int root, const char *path);
 /* Like root_open(), but creates missing parent folders. If the path itself is missing,
  * creates a folder (if `folder` is true) or an empty file. */
 int root_create(int root, const char *path, bool folder);
-/* Returns true if the path can be used below a root: it has no "..", is not too long, and
- * is not the root itself. */
-bool root_path_is_valid(const char *path);
 
 /* Opens a path of the host with O_PATH. no_links: fails if any component is a symbolic
  * link. Returns -errno on failure. */

@@ -52,24 +52,6 @@ int root_open(int root, const char *path)
     return root_open_beneath(root, path, O_PATH);
 }
 
-bool root_path_is_valid(const char *path)
-{
-    const char *p = path;
-    size_t names = 0;
-
-    if (strlen(path) >= PATH_MAX)
-        return false;
-    while (*p) {
-        size_t n = strcspn(p, "/");
-
-        if (n == 2 && p[0] == '.' && p[1] == '.')
-            return false;
-        names += n > 0 && !(n == 1 && *p == '.');
-        p += n + (p[n] == '/');
-    }
-    return names > 0;
-}
-
 int root_create(int root, const char *path, bool folder)
 {
     char prefix[PATH_MAX] = "";
