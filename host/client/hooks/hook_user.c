@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "client/hooks/hooks.h"
+#include "client/task/task_run.h"
 #include "common/text/task_user.h"
 
 #define DENIED_USERS "root,Administrator"
@@ -31,6 +32,7 @@ struct user_check {
     /* The accounts that a hardened agent allows; NULL: all. Without both options, the
      * list of an agent of root is empty, because its launcher has no such list. */
     const char *allowlist;
+    bool has_image; /* a name that the node does not know can be a user of the image */
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
     void *arg;
@@ -128,6 +130,10 @@ static void user_check_run(void *arg)
     else if (account.uid < 0 && (!*account.user.name || account.user.is_number))
         check->refusal = "unknown user or group; write NAME or UID:GID, or change the "
                          "client's option \"user.checked_drivers\"";
+    /* A directory service that has failed now could answer the launcher. */
+    else if (account.uid < 0 && check->allowlist && !check->has_image)
+        check->refusal =
+            "unknown user; create the account on the node, or use \"nobody\"";
     else if (!check->denylist && check->protects_agent &&
              account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
@@ -172,6 +178,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     struct client *client = task->alloc->client;
     const char *denylist = client_option(client, "user.denylist", "user.blacklist", NULL);
     const char *allowlist = client_option(client, "user.allowlist", NULL, NULL);
+    const struct plugin *driver = task_driver(task);
     struct user_check *check;
     struct nm_arena *arena;
 
@@ -188,6 +195,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
     if (client_is_hardened(client) && (allowlist || (geteuid() == 0 && !denylist)))
         check->allowlist = nm_arena_str(arena, nm_s(allowlist));
+    check->has_image = driver && plugin_driver_isolation(driver) == NOMAD_FS_IMAGE;
     check->work = (struct nm_work){ .run = user_check_run,
                                     .done = user_check_on_done,
                                     .arg = check };

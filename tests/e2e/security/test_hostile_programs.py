@@ -263,6 +263,9 @@ def test_allowlist_of_users_applies_to_the_package():
         job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
     for number, result in enumerate(results.values()):
         check_contains(job_events(agent, f'j{number}'), result)
+    os.chmod('/etc/passwd', 0o600)  # The client's lookup fails, as with an unreliable directory service. A later one could succeed.
+    job_submit(agent, 'hidden', shell('true'), task='user = "daemon"')
+    check_contains(job_events(agent, 'hidden'), 'is disallowed for driver "exec": unknown user')
 
 
 def test_malformed_user_reaches_no_driver():
