@@ -9,18 +9,24 @@
  *
  * After a restart of the agent, an allocation lacks its readiness and some of its checks
  * until its tasks are recovered. The servers keep the last report for this time, but at
- * most for RECOVERY_WAIT.
+ * most for RECOVERY_WAIT. Results of catalogs, proxies and storage plugins are not saved.
+ * A first report without a fault waits for them, but at most for RESULTS_WAIT.
  *
  * A huge allocation is reported alone, and the oldest report is renewed first. So an
  * allocation whose report the servers refuse does not suppress the others. */
 #include "client/allocation/allocation.h"
+#include "client/hooks/hooks.h"
+#include "client/ingress/ingress.h"
 #include "client/node/node.h"
+#include "client/services/services.h"
 
 #define URGENT_INTERVAL (50 * NM_MILLISECOND)
 #define URGENT_BURST 32
 #define EVENTS_INTERVAL NM_SECOND
 #define RETRY (5 * NM_SECOND)
 #define RECOVERY_WAIT (5 * NM_SECOND)
+/* Exceeds the time in which the client notices a frozen catalog. */
+#define RESULTS_WAIT (15 * NM_SECOND)
 #define BATCH_MAX 1000             /* allocations in one report */
 #define BATCH_BYTES_MAX (8u << 20) /* memory of a report with several allocations */
 
@@ -31,8 +37,8 @@ struct alloc_reporter {
     /* monotonic; each urgent report advances this time, to limit their rate */
     int64_t rate_until_ns;
     int64_t at_ns; /* monotonic time of the next report */
-    /* monotonic end of RECOVERY_WAIT, which begins with the first allocation */
-    int64_t recovery_end_ns;
+    /* monotonic start of RECOVERY_WAIT and RESULTS_WAIT, with the first allocation */
+    int64_t recovery_start_ns;
     bool scheduled;
     bool is_urgent; /* the next report is urgent, and counted for the rate limit */
 };
@@ -109,15 +115,32 @@ static bool report_awaits_recovery(const struct alloc_runner *alloc)
     return false;
 }
 
+/* Returns true if the report could end a fault that this run has not examined yet. */
+static bool report_awaits_results(const struct alloc_runner *alloc)
+{
+    if (!alloc->restored || alloc->reported_ns || alloc->ending ||
+        alloc->client->leaving || alloc->is_unready || alloc->service_fault ||
+        !nm_state_is(alloc->status, NM_ALLOC_RUNNING))
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (task_proxy_awaits_answer(alloc->tasks[i]) ||
+            task_ingress_awaits_marker(alloc->tasks[i]))
+            return true;
+    return alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc);
+}
+
 /* Returns the monotonic time at which the allocation must be reported, or INT64_MAX. */
 static int64_t report_due_time(const struct alloc_runner *alloc)
 {
     int64_t earliest_ns = alloc->dirty ? alloc_order_get_report_time(alloc) : INT64_MAX;
+    int64_t recovery_start_ns = alloc->client->reporter->recovery_start_ns;
 
     if (earliest_ns == INT64_MAX)
         return earliest_ns;
     if (report_awaits_recovery(alloc))
-        earliest_ns = NM_MAX(earliest_ns, alloc->client->reporter->recovery_end_ns);
+        earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RECOVERY_WAIT);
+    if (report_awaits_results(alloc))
+        earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RESULTS_WAIT);
     if (report_is_urgent(alloc))
         return earliest_ns;
     return NM_MAX(earliest_ns, alloc->reported_ns + EVENTS_INTERVAL);
@@ -213,8 +236,8 @@ void report_schedule_alloc(struct alloc_runner *alloc)
     struct alloc_reporter *report = client->reporter;
     int64_t now = env_mono(client->env), at;
 
-    if (!report->recovery_end_ns)
-        report->recovery_end_ns = now + RECOVERY_WAIT;
+    if (!report->recovery_start_ns)
+        report->recovery_start_ns = now;
     at = report_due_time(alloc);
     if (report->call || !client->node.registered || at == INT64_MAX ||
         (report->scheduled && (report->is_urgent || report->at_ns <= NM_MAX(at, now))))

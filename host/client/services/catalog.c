@@ -927,7 +927,8 @@ static void wish_confirm_sidecar(struct catalog_desired_state *desired, bool is_
     desired->sidecar = is_confirmed ? SIDECAR_CONFIRMED : SIDECAR_AWAITED;
     desired->is_listed = !desired->must_register;
     if ((desired->sidecar != old || desired->is_listed != was_listed) &&
-        desired->registration->mesh)
+        (desired->registration->mesh ||
+         !desired->registration->services->alloc->reported_ns))
         alloc_runner_changed(desired->registration->services->alloc);
 }
 
@@ -1007,6 +1008,29 @@ const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,
             return registration->service->name;
     }
     return NULL;
+}
+
+static bool services_await_list(const struct client_services *services)
+{
+    for (size_t i = 0; services && i < services->n; i++) {
+        const struct service_catalog *catalog = services->list[i].outside;
+        const struct catalog_desired_state *desired =
+            catalog ? nm_map_get(catalog->wishes, services->list[i].id) : NULL;
+
+        if (desired && desired->sidecar == SIDECAR_UNLISTED &&
+            catalog_has_health(catalog) &&
+            !(plugin_driver_flags(catalog->plugin) & NOMAD_LISTS_SELDOM))
+            return true;
+    }
+    return false;
+}
+
+bool alloc_awaits_catalog_list(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (services_await_list(alloc->tasks[i]->services))
+            return true;
+    return services_await_list(alloc->services);
 }
 
 /* Returns true if a service belongs to an allocation of this node that has ended, or to

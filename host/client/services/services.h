@@ -277,6 +277,9 @@ bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
 /* Returns a check that is not ignored, and for which the catalog that runs it reports no
  * current success, or NULL. Prefers a failing one; the status can be an old success. */
 const struct services_check *alloc_find_unconfirmed_check(struct alloc_runner *alloc);
+/* Returns true until the lists of a catalog that runs checks have decided whether the
+ * services of the allocation work. */
+bool alloc_awaits_catalog_list(const struct alloc_runner *alloc);
 /* Returns the name of a service whose sidecar gets no connections from its catalog, or
  * NULL. With `needs_current`, no result from before the last registration counts. */
 const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,

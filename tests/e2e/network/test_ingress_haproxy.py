@@ -135,7 +135,13 @@ def test_haproxy_serves_routes():
         agent.kill()  # The next run of the agent gets no answer from the start.
         warning_count = agent.tail(10**6).count('a proxy does not answer')
         agent.start()
-        agent.until(lambda: agent.tail(10**6).count('a proxy does not answer') > warning_count, 'a new warning', WAIT_S)
+        states = set()
+
+        def has_new_warning():
+            states.add(agent.get('/v1/jobs/health?job=ingress')[0]['State'])
+            return agent.tail(10**6).count('a proxy does not answer') > warning_count
+        agent.until(has_new_warning, 'a new warning', WAIT_S)
+        assert 'healthy' not in states
         until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
 
     check_fault_after_restart()

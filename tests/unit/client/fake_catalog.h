@@ -26,8 +26,10 @@ static struct {
     int unanswered;      /* calls of fake_catalog_defer() */
     bool is_overloaded;  /* it has time for only the first change of a batch */
     int other_deferrals; /* how often it has deferred a change of the namespace "other" */
-    int64_t check_status; /* result of the checks that the catalog runs itself */
-    bool omits_output;    /* of checks */
+    int64_t check_status;  /* result of the checks that the catalog runs itself */
+    bool omits_output;     /* of checks */
+    int64_t listed_status; /* of each service in a list */
+    bool has_other_fault;  /* a list names a cause besides the service's checks */
     /* its servers do not return the services of the local agent yet */
     bool not_replicated;
     int64_t slow_ns;        /* delay of the answer to a change */
@@ -85,6 +87,7 @@ static void fake_catalog_answer(void *arg)
     void *checks[FAKE_SERVICES];
     struct catalog_found found = { .services = list };
     const char *none[] = { "" }, *rights[1], *tags[FAKE_SERVICES];
+    const char *other_fault[] = { "nomad.other_fault" };
     char text[40];
 
     if (fake_catalog.hangs) {
@@ -129,6 +132,9 @@ static void fake_catalog_answer(void *arg)
             s[i].meta = (nomad_map){ 1, none, none };
             s[i].tags = (nomad_strings){ *service->tag ? 1 : 0, &tags[i] };
         }
+        s[i].status = fake_catalog.listed_status;
+        if (fake_catalog.has_other_fault)
+            s[i].meta = (nomad_map){ 1, other_fault, other_fault };
         list[found.services_n++] = &s[i];
     }
     if (call->login) {

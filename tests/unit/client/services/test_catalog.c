@@ -352,6 +352,23 @@ static void lost_check_is_a_fault(void **state)
     UNTIL(world, world_has_fault(world, "has lost one of its checks"));
 }
 
+static void fault_of_a_list_survives_agent_restart(void **state)
+{
+    struct world *world = *state;
+    int updates;
+
+    world_run_listed_check(world, "tcp");
+    fake_catalog.listed_status = NOMAD_CRITICAL;
+    UNTIL(world, strstr(alloc_last_report(world, ALLOC_1)->service_fault, "maintenance"));
+    world_stop_client(world, false);
+    world_speed_up(world, 2); /* The wait for the lists has a limit. */
+    updates = world->updates;
+    world_start_client(world);
+    UNTIL(world, world->updates > updates);
+    assert_non_null(
+        strstr(alloc_last_report(world, ALLOC_1)->service_fault, "maintenance"));
+}
+
 static void silence_is_a_fault_after_one_failure(void **state)
 {
     struct world *world = *state;
@@ -979,6 +996,7 @@ int main(void)
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
+        WORLD_TEST(fault_of_a_list_survives_agent_restart),
         WORLD_TEST(silence_is_a_fault_after_one_failure),
         WORLD_TEST(unused_catalog_works_after_an_outage),
         WORLD_TEST(catalog_takes_over_a_check),

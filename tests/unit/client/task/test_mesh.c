@@ -153,6 +153,30 @@ static void silent_proxy_is_a_fault(void **state)
     assert_int_equal(fake_started, 2);
 }
 
+static void first_report_waits_for_the_proxy(void **state)
+{
+    struct world *world = *state;
+    _cleanup_close_ int listener = -1;
+    struct alloc_runner *alloc;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "service", group));
+    UNTIL(world, fake_started == 1);
+    listener = proxy_listen_silently(world);
+    proxy_answer(world, listener, "HTTP/1.1 200 OK\r\n\r\n");
+    UNTIL(world, client_alloc(world->client, ALLOC_1)->tasks[0]->st == TASK_RUNNING);
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, fake_recovered == 2);
+    alloc = client_alloc(world->client, ALLOC_1);
+    UNTIL(world, alloc->tasks[1]->st == TASK_RUNNING);
+    alloc->tasks[1]->started_ns -= NM_MINUTE; /* A new proxy gets more time. */
+    world_speed_up(world, 3);
+    UNTIL(world, alloc->reported_ns);
+    world_speed_up(world, 1);
+    assert_non_null(strstr(nm_s(alloc->service_fault), "does not answer"));
+}
+
 static const struct nm_task_event *task_find_end_of_wait(const struct task_runner *task)
 {
     for (size_t i = 0; i < task->events_n; i++)
@@ -284,6 +308,8 @@ int main(void)
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(silent_proxy_is_a_fault, world_new_with_catalog,
                                         world_free),
+        cmocka_unit_test_setup_teardown(first_report_waits_for_the_proxy,
+                                        world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_agent_restart,
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_proxy_restart,
