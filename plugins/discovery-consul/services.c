@@ -430,6 +430,7 @@ struct found_services {
     void *check_list[64];
     const char *tags[256], *keys[256], *vals[256];
     char alloc[ALLOC_LEN + 1];
+    bool has_other_fault; /* a check that `checks` omits is critical */
 };
 
 /* Returns true for a result of the proxy of the service `id`. An alias only repeats the
@@ -483,6 +484,8 @@ static void service_add_check(struct found_services *services, const json_t *k)
         services->s.status > to->status ? services->s.status : to->status;
     if (is_own && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)
         services->check_list[services->s.checks.n++] = to;
+    else if (to->status == NOMAD_CRITICAL)
+        services->has_other_fault = true;
 }
 
 static void service_add_checks(struct found_services *services, const json_t *checks)
@@ -520,6 +523,11 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
         if (services.s.tags.n < 256)
             services.tags[services.s.tags.n++] =
                 json_string_value(value) ? json_string_value(value) : "";
+    service_add_checks(&services, checks);
+    if (services.has_other_fault) { /* Consul's own keys contain no dots. */
+        services.keys[services.s.meta.n] = "nomad.other_fault";
+        services.vals[services.s.meta.n++] = "true";
+    }
     json_object_foreach ((json_t *)(uintptr_t)meta, key, value)
         if (services.s.meta.n < 256) {
             services.keys[services.s.meta.n] = key;
@@ -529,7 +537,6 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
     services.s.tags.v = services.tags;
     services.s.meta.k = services.keys;
     services.s.meta.v = services.vals;
-    service_add_checks(&services, checks);
     if (is_hidden)
         services.s.status = NOMAD_CRITICAL;
     services.s.checks.v = services.check_list;

@@ -872,7 +872,7 @@ static const char *
 registration_find_conflict(const struct services_registration *registration,
                            const struct nomad_service *listed)
 {
-    bool is_explained = false;
+    bool is_explained = false, has_ignored_failure = false;
 
     for (size_t i = 0; i < registration->checks_n; i++) {
         const struct services_check *check = &registration->checks[i];
@@ -887,9 +887,15 @@ registration_find_conflict(const struct services_registration *registration,
         /* After its restart, Consul omits the instance until the check has run again. */
         if (catalog_runs_check(check) && check_has_passed_last(check))
             return "waits for a new result of a check, as after a restart of its agent";
-        is_explained = true;
+        if (nm_streq(check->spec->on_update, "ignore"))
+            has_ignored_failure = true;
+        else
+            is_explained = true;
     }
     if (!listed || listed->status != NOMAD_CRITICAL || is_explained)
+        return NULL;
+    /* Such a check can fail by design, so only the plugin knows of a second cause. */
+    if (has_ignored_failure && !nm_map_value(&listed->meta, "nomad.other_fault"))
         return NULL;
     return registration->mesh
                ? "reports maintenance, a failing check of its proxy or of the node, or "

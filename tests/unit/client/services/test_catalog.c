@@ -369,6 +369,28 @@ static void fault_of_a_list_survives_agent_restart(void **state)
         strstr(alloc_last_report(world, ALLOC_1)->service_fault, "maintenance"));
 }
 
+static void ignored_check_hides_no_other_fault(void **state)
+{
+    struct world *world = *state;
+    int listed;
+
+    world_speed_up(world, 10);
+    fake_catalog.flags = NOMAD_RUNS_CHECKS;
+    fake_catalog.listed_status = fake_catalog.check_status = NOMAD_CRITICAL;
+    world_start_client(world);
+    world_put_alloc(
+        world,
+        alloc_new_with_service(
+            ",\"Checks\":[{\"Name\":\"c\",\"Type\":\"tcp\",\"OnUpdate\":\"ignore\","
+            "\"Interval\":3600000000000,\"Timeout\":1000000000}]"));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB));
+    listed = fake_catalog.listed;
+    UNTIL(world, fake_catalog.listed > listed + 3);
+    assert_null(client_alloc(world->client, ALLOC_1)->service_fault);
+    fake_catalog.has_other_fault = true;
+    UNTIL(world, world_has_fault(world, "maintenance"));
+}
+
 static void silence_is_a_fault_after_one_failure(void **state)
 {
     struct world *world = *state;
@@ -997,6 +1019,7 @@ int main(void)
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
         WORLD_TEST(fault_of_a_list_survives_agent_restart),
+        WORLD_TEST(ignored_check_hides_no_other_fault),
         WORLD_TEST(silence_is_a_fault_after_one_failure),
         WORLD_TEST(unused_catalog_works_after_an_outage),
         WORLD_TEST(catalog_takes_over_a_check),
