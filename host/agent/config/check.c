@@ -801,6 +801,37 @@ static int audit_check_filter(const struct nm_agent_audit_filter *filter,
     return 0;
 }
 
+static bool audit_sink_is_journal(const struct nm_agent_audit_sink *sink)
+{
+    return nm_streq(sink->type, "syslog") &&
+           (nm_empty(sink->path) || nm_streq(sink->path, "/dev/log") ||
+            strstr(sink->path, "/run/systemd/journal"));
+}
+
+/* Fails if only the journal enforces delivery. The journal accepts each message, and then
+ * drops those above the rate limit of the agent's unit (journald.conf(5)). */
+static int audit_check_journal(const struct nm_agent_audit *audit, struct nm_error *error)
+{
+    const struct nm_agent_audit_sink *journal = NULL;
+
+    for (uint32_t i = 0; audit->enabled && i < audit->sink.n; i++) {
+        const struct nm_agent_audit_sink *sink = audit->sink.v[i];
+
+        if (nm_streq(sink->delivery_guarantee, "best-effort"))
+            continue;
+        if (!audit_sink_is_journal(sink))
+            return 0;
+        journal = sink;
+    }
+    if (!journal)
+        return 0;
+    return nm_fail(error, -EINVAL,
+                   "audit.sink \"%s\": the journal of systemd drops events during a "
+                   "flood, so it cannot enforce delivery. Add a sink of the type "
+                   "\"file\", or set delivery_guarantee = \"best-effort\".",
+                   journal->name);
+}
+
 static int config_check_audit(const struct nm_agent_audit *audit, struct nm_error *error)
 {
     int r = 0;
@@ -812,7 +843,7 @@ static int config_check_audit(const struct nm_agent_audit *audit, struct nm_erro
         r = audit_check_sink(NM_AT(nm_agent_audit_sink, audit->sink, i), error);
     for (uint32_t i = 0; r == 0 && i < audit->filter.n; i++)
         r = audit_check_filter(NM_AT(nm_agent_audit_filter, audit->filter, i), error);
-    return r;
+    return r < 0 ? r : audit_check_journal(audit, error);
 }
 
 static void audit_warn_sink(const struct nm_agent_audit_sink *sink,
@@ -876,37 +907,6 @@ static void audit_warn_filter(const struct nm_agent_audit_filter *filter,
                          filter->name, filter->endpoints.v[i]);
 }
 
-static bool audit_sink_is_journal(const struct nm_agent_audit_sink *sink)
-{
-    return nm_streq(sink->type, "syslog") &&
-           (nm_empty(sink->path) || nm_streq(sink->path, "/dev/log") ||
-            nm_has_prefix(sink->path, "/run/systemd/journal/"));
-}
-
-/* Warns if only the journal enforces delivery. The journal accepts each message, and then
- * drops those above the rate limit of the agent's unit (journald.conf(5)). */
-static void audit_warn_journal(const struct nm_agent_audit *audit,
-                               const struct agent_flags *flags)
-{
-    const struct nm_agent_audit_sink *journal = NULL;
-
-    for (uint32_t i = 0; audit->enabled && i < audit->sink.n; i++) {
-        const struct nm_agent_audit_sink *sink = audit->sink.v[i];
-
-        if (nm_streq(sink->delivery_guarantee, "best-effort"))
-            continue;
-        if (!audit_sink_is_journal(sink))
-            return;
-        journal = sink;
-    }
-    if (journal)
-        config_warnf(flags,
-                     "audit.sink \"%s\": the journal of systemd drops events without an "
-                     "error during a flood of requests or log lines. To enforce "
-                     "delivery, add a sink of the type \"file\".",
-                     journal->name);
-}
-
 /* Returns the path of the sink's file, or NULL if the sink has another type. */
 static const char *audit_sink_get_file(const struct nm_agent_config *cfg,
                                        const struct nm_agent_audit_sink *sink,
@@ -947,7 +947,6 @@ static void config_warn_audit(const struct nm_agent_config *cfg,
         audit_warn_sink(audit->sink.v[i], flags);
         audit_warn_shared_file(cfg, i, flags);
     }
-    audit_warn_journal(audit, flags);
     for (uint32_t i = 0; i < audit->filter.n; i++)
         audit_warn_filter(audit->filter.v[i], flags);
 }

@@ -208,15 +208,16 @@ def test_journal_cannot_enforce_audit_events():
     path = agent.dir / 'journal.hcl'
     sink = 'audit { sink "%s" { type = "%s", %s } }\n'
     journal, optional = sink % ('a', 'syslog', ''), 'delivery_guarantee = "best-effort"'
-    for text, warns in ((journal, True),
-                        (sink % ('a', 'syslog', 'path = "/dev/log"'), True),
-                        (journal + sink % ('b', 'file', optional), True),
-                        (journal + sink % ('b', 'file', ''), False),
-                        (journal + 'audit { enabled = false }', False),
-                        (sink % ('a', 'syslog', optional), False),
-                        (sink % ('a', 'syslog', 'path = "/run/rsyslog.sock"'), False)):
+    for text, is_refused in ((journal, True),
+                             (sink % ('a', 'syslog', 'path = "/dev/log"'), True),
+                             (sink % ('a', 'syslog', 'path = "/var/run/systemd/journal.audit/dev-log"'), True),
+                             (journal + sink % ('b', 'file', optional), True),
+                             (journal + sink % ('b', 'file', ''), False),
+                             (journal + 'audit { enabled = false }', False),
+                             (sink % ('a', 'syslog', optional), False),
+                             (sink % ('a', 'syslog', 'path = "/run/rsyslog.sock"'), False)):
         path.write_text('data_dir = "/a"\n' + AUDITED + text)
-        assert ('audit.sink "a": the journal' in agent.cli('config', 'validate', str(path))) == warns, text
+        assert ('audit.sink "a": the journal' in agent.cli('config', 'validate', str(path), code=int(is_refused))) == is_refused, text
     agent.close()
 
 
@@ -236,7 +237,7 @@ def test_keys_of_each_row():
         check_contains(validate(f'{block} {{ {key} = -1 }}', 1), key)
     for key, kind in re.findall(r'^F\(nm_agent_audit_sink, (?=\w+, \w+, "\w+", "(mode|rotate_\w+)")(\w+)', table, re.M):
         value = '"1h"' if kind == 'DURATION' else 600
-        check_contains(validate(f'audit {{ sink "a" {{ type = "syslog", {key} = {value} }} }}', 0), 'have no effect')
+        check_contains(validate(f'audit {{ sink "a" {{ type = "syslog", path = "/a", {key} = {value} }} }}', 0), 'have no effect')
     agent.close()
 
 
