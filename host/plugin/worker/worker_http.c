@@ -215,6 +215,16 @@ static void http_set_connection(struct http_call *call)
         curl_easy_setopt(call->curl, CURLOPT_SSLKEY, rq->key_file);
 }
 
+/* Returns true if a header announces a body that the request lacks. A job chooses the
+ * headers of a download, and a proxy could take the next request as this body. */
+static bool header_announces_missing_body(const struct nomad_http_request *request,
+                                          const char *name)
+{
+    return nm_streq(request->method, "GET") && !request->read && !request->body_n &&
+           (nm_strcaseeq(name, "Content-Length") ||
+            nm_strcaseeq(name, "Transfer-Encoding"));
+}
+
 static void http_set_body(struct http_call *call, struct curl_slist **headers)
 {
     const struct nomad_http_request *rq = call->rq;
@@ -222,7 +232,9 @@ static void http_set_body(struct http_call *call, struct curl_slist **headers)
 
     for (uint32_t i = 0; i < rq->headers.n; i++) {
         char *line = nm_asprintf("%s: %s", rq->headers.k[i], rq->headers.v[i]);
-        *headers = curl_slist_append(*headers, line);
+
+        if (!header_announces_missing_body(rq, rq->headers.k[i]))
+            *headers = curl_slist_append(*headers, line);
         typed = typed || nm_strcaseeq(rq->headers.k[i], "Content-Type");
         free(line);
     }
