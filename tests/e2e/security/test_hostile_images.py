@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """The image of a job does not reach the node, and a job does not get the private images of other namespaces."""
+import collections
 import concurrent.futures
 import ctypes
 import fcntl
 import json
 import os
 import pathlib
+import re
 import select
 import signal
 import socket
@@ -612,21 +614,31 @@ def test_checks_of_a_refused_update_are_limited():
         return {'Name': name, 'Tasks': [{'Name': f't{number}', 'Driver': 'docker', 'Config': config, 'Env': {'a': '${NOMAD_META_a}' * 25},
                                          'Resources': {'CPU': 1, 'MemoryMB': 10}} for number in range(task_count)]}
 
-    node, silent = Node('docker'), socket.create_server(('127.0.0.1', 0))  # a registry that never answers
+    node = Node('docker')
     job_submit(node.agent, 'web', shell('exec sleep 3600'), driver='exec', kind='service')
     node.agent.wait_for_alloc('web', 'running')
-    pull = {'image': f'127.0.0.1:{silent.getsockname()[1]}/new:1', 'network_mode': 'none'}
-    groups = [group_create('large', 20, pull | {'args': ['${a}'] * 8})]
-    groups += [group_create(f'many{number}', 100, pull) | {'Meta': {'a': ''}} for number in range(2)]
+    node.agent.until(lambda: node.agent.get('/v1/nodes')[0]['Drivers']['docker']['Healthy'], 'the driver')
+    groups = [group_create('large', 20, {'image': 'large:1', 'network_mode': 'none', 'args': ['${a}'] * 8})]
+    groups += [group_create(f'many{number}', 100, {'image': 'small:1', 'network_mode': 'none'}) | {'Meta': {'a': ''}} for number in range(2)]
     groups.append({'Name': 'refused', 'Tasks': [{'Name': 't', 'Driver': 'missing'}]})
+    # Each check stays in its first request to an engine that never answers, also after the node has canceled the check.
+    silent, connections, requests = socket.socket(socket.AF_UNIX), [], []
+    silent.bind('/run/silent.sock')
+    silent.listen(1000)
+    os.chmod('/run/silent.sock', 0o666)
+    os.symlink('/run/silent.sock', node.engine.dir / 'link')
+    os.replace(node.engine.dir / 'link', node.engine.sock)
+    with pytest.raises(Failure, match='has the driver'):
+        node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
 
-    def update_reaches_registry():
-        with pytest.raises(Failure, match='has the driver'):
-            node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
-        return select.select([silent], [], [], 0)[0]
+    def list_requested_images():
+        while select.select([silent], [], [], 0)[0]:
+            connections.append(silent.accept()[0])
+            requests.append(connections[-1].recv(4096).decode())
+        return re.findall(r'/images/(\w+)', ''.join(requests))
 
-    # The node cancels its checks after three seconds. On a busy machine, that can be before the first connection.
-    node.agent.until(update_reaches_registry, 'a pull')
+    images = node.agent.until(list_requested_images, 'a check')
+    assert set(images) == {'small'} and len(images) <= 128, collections.Counter(images)
     worker, = node.agent.plugin_workers('docker')
     status = dict(line.split()[:2] for line in pathlib.Path(f'/proc/{worker}/status').read_text().splitlines() if len(line.split()) > 1)
     assert int(status['Threads:']) < 150 and int(status['VmHWM:']) < 64 << 10, status
