@@ -556,7 +556,7 @@ def test_sources_on_a_kept_disk(case):
     def submit(task, job=''):
         agent.cli('job', 'run', '-detach', agent.job_file(
             f'job "j" {{\n{job}group "g" {{\nephemeral_disk {{\nsticky = true\n}}\n'
-            f'task "t" {{\ndriver = "exec"\n{task}config {{\n{script}\n}}\n}}\n}}\n}}\n'))
+            f'task "t" {{\ndriver = "exec"\nkill_timeout = "100ms"\n{task}config {{\n{script}\n}}\n}}\n}}\n}}\n'))
 
     def allocs_list():
         return agent.get('/v1/allocations')

@@ -147,5 +147,5 @@ def test_update_makes_room_for_its_added_instance():
         group = {'Name': 'g', 'Count': count, 'Tasks': [task], 'Update': {'MinHealthyTime': 0}}
         agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
         agent.until(lambda: sum(alloc['ClientStatus'] == 'running' for alloc in agent.allocs('web')) == count, 'all instances')
-    for alloc in agent.allocs('web'):
-        agent.wait_for_log(alloc['ID'], 'has 400' if alloc['JobVersion'] else 'has 700')
+        for alloc in agent.allocs('web'):
+            agent.wait_for_log(alloc['ID'], 'has 400' if alloc['JobVersion'] else 'has 700')

@@ -290,13 +290,11 @@ def test_update_waits_for_the_check_of_the_proxy():
 @pytest.mark.full
 def test_update_does_not_wait_for_a_paused_proxy():
     consul, agent = checker_start()
-    update = 'update {\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "20s"\n }\n'
     job_run(agent, 'mesh', 'update { max_parallel = 0 }\n', WEB)
     agent.cli('alloc', 'pause', '-state=pause', alloc_of(agent, 'mesh', 'web')['ID'], 'connect-proxy-web')
     agent.until(lambda: agent.allocs('mesh')[0]['TaskStates']['connect-proxy-web']['State'] == 'pending', 'the pause')
-    job_run(agent, 'mesh', update, WEB)
-    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] != 'running', 'the end of the deployment')
-    check_equal(agent.get('/v1/job/mesh/deployment')['Status'], 'successful')
+    job_run(agent, 'mesh', 'update { min_healthy_time = "0s" }\n', WEB)
+    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] == 'successful', 'the deployment')
     agent.close()
 
 
@@ -345,11 +343,9 @@ def test_update_does_not_wait_for_an_unlisted_service():
     server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Filter)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     agent = agent_start(types.SimpleNamespace(addr=f'127.0.0.1:{server.server_port}', grpc=consul.grpc))
-    update = 'update {\n min_healthy_time = "0s"\n progress_deadline = "0s"\n healthy_deadline = "30s"\n }\n'
-    job_run(agent, 'mesh', update, WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
-    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] != 'running', 'the end of the deployment')
-    check_equal(len(consul.call('GET', 'health/connect/web?passing')), 1)
-    check_equal(agent.get('/v1/job/mesh/deployment')['Status'], 'successful')
+    job_run(agent, 'mesh', 'update { min_healthy_time = "0s" }\n', WEB.replace('tags = ["proxy"]', 'disable_default_tcp_check = true'))
+    consul.until(lambda: len(consul.call('GET', 'health/connect/web?passing')) == 1, 'the proxy')
+    agent.until(lambda: agent.get('/v1/job/mesh/deployment')['Status'] == 'successful', 'the deployment')
     agent.close()
 
 

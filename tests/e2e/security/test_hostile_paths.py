@@ -61,12 +61,13 @@ def mounts_list(prefix):
 
 
 def program_wrap(name, script):
-    """Lets a program of the sandbox run a script first."""
+    """Lets a program of the sandbox run a script first. A running engine can call the program at any moment."""
     program = pathlib.Path(shutil.which(name))
     shutil.copy(program, f'{program}.real', follow_symlinks=False)
-    program.unlink()  # A link leads out of the sandbox.
-    program.write_text(f'#!/bin/sh\n{script}\nexec {program}.real "$@"\n')
-    program.chmod(0o755)
+    wrapper = pathlib.Path(f'{program}.new')
+    wrapper.write_text(f'#!/bin/sh\n{script}\nexec {program}.real "$@"\n')
+    wrapper.chmod(0o755)
+    wrapper.replace(program)
 
 
 def engine_start(driver):

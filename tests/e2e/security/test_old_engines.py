@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """With an old runc or engine, a hardened driver starts containers only for the namespaces that the operator trusts."""
 import pathlib
+import re
 import shutil
 import subprocess
 import time
@@ -87,6 +88,8 @@ def test_old_engine_runs_only_trusted_namespaces(driver):
         node.submit(kind, 'team-a', 'echo ready; exec sleep 600', kind=kind)
     for kind in kinds:
         agent.wait_for_log(agent.until(lambda: node.allocs(kind), 'the allocation')[0]['ID'], 'ready', '-namespace=team-a')
+    ended = node.allocs('waiting')[0]['ID'], agent.allocs('trusted')[0]['ID']  # Their networks outlast their tasks.
+    agent.until(lambda: not re.search('|'.join(ended), node.engine.run_client('ps', '--format={{.Names}}')), 'the end of the earlier jobs')
     running, created = node.engine.run_client('ps', '-q'), node.created()
 
     # Neither the end of the exemption nor an update stops a container.
@@ -102,22 +105,7 @@ def test_old_engine_runs_only_trusted_namespaces(driver):
 
 
 @pytest.mark.engines('current')
-def test_current_engine_runs_all_namespaces(driver):
-    node = Node(driver)
-    check_contains(node.run('accepted', 'team-a'), SUCCESS)
-    check_equal(node.health()['HealthDescription'], 'Healthy' if driver == 'docker' else 'ready')
-    created = node.created()
-    runc_report_old_version()
-    # The driver refuses the task itself, unless the next fingerprint, up to 30 seconds away, is faster.
-    node.submit('refused', 'team-a')
-    node.agent.until(lambda: node.allocs('refused') or FILTERED in node.failures('refused'), 'the decision of the scheduler')
-    if node.allocs('refused'):
-        check_contains(job_events(node.agent, 'refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.15')
-    check_equal(node.created(), created)
-
-
-@pytest.mark.engines('current')
-def test_jobs_start_after_an_upgrade_of_the_engine(driver):
+def test_driver_follows_an_upgrade_and_a_downgrade(driver):
     runc_report_old_version()
     node = Node(driver)
     node.submit('batch', 'team-a')
@@ -128,3 +116,13 @@ def test_jobs_start_after_an_upgrade_of_the_engine(driver):
     node.wait_for_namespaces(None)
     check_contains(job_events(node.agent, 'batch', 'team-a'), SUCCESS)
     node.agent.until(lambda: [alloc['ClientStatus'] for alloc in node.allocs('system')] == ['running'], 'the system job')
+    check_equal(node.health()['HealthDescription'], 'Healthy' if driver == 'docker' else 'ready')
+
+    created = node.created()
+    runc_report_old_version()
+    # The driver refuses the task itself, unless the next fingerprint, up to 30 seconds away, is faster.
+    node.submit('refused', 'team-a')
+    node.agent.until(lambda: node.allocs('refused') or FILTERED in node.failures('refused'), 'the decision of the scheduler')
+    if node.allocs('refused'):
+        check_contains(job_events(node.agent, 'refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.15')
+    check_equal(node.created(), created)
