@@ -258,17 +258,20 @@ static const char *builder_convert(struct compose *compose, struct input *builde
 static void service_convert_image(struct compose_service *service)
 {
     struct input *node = service->node, *builder = service_find_builder(node);
+    struct input *base = input_get(node, "extends");
     const char *image = input_text(node, "image");
     bool is_forced = !builder && input_accept(node, "pull_policy", "always");
 
+    if (base && base->kind != INPUT_SCALAR && !base->first)
+        input_reject(base, "Name the service to extend, or remove this field.");
     if (builder) {
         image = builder_convert(service->compose, builder);
         if (!strchr(image, '/')) { /* only Docker can publish an image with such a name */
             input_accept(node, "pull_policy", "build");
             input_accept(node, "pull_policy", "never");
         }
-    } else if (input_get(node, "extends")) {
-        input_report_unread(input_get(node, "extends"));
+    } else if (base) {
+        input_report_unread(base);
     } else if (!*image) {
         input_reject(node, "Give the service an image.");
     }

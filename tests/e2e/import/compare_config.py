@@ -235,6 +235,9 @@ def file_compare(nomad, compose, path):
     project['folder'] = path.parent
     project['builders'] = {fields.get('image', f'{project["name"]}-{name}').removesuffix(':latest'): name
                            for name, fields in project['services'].items() if 'build' in fields}
+    for kind in 'networks', 'volumes':  # Compose omits an empty name. The import then uses the default.
+        for key, item in project.get(kind, {}).items():
+            item.setdefault('name', key if item.get('external') else f'{project["name"]}_{key}')
     for key, network in project.get('networks', {}).items():
         if network['name'] == f'{project["name"]}_{key}' and not network.get('external'):
             network['name'] += '.nomad'

@@ -318,6 +318,13 @@ def test_braces_in_a_default_end_as_in_compose():
     check_equal(file_compare(PROGRAM, conda_install('docker-compose=5') / 'docker-compose', checkout.file), ('equal', []))
 
 
+def test_empty_names_get_their_defaults():
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: "a:1", volumes: ["data:/a", "own:/b"], networks: [lan]}}\n'
+                             'volumes: {data: {external: true, name: ""}, own: {name: ""}}\nnetworks: {lan: {name: ""}}')
+    check_equal(file_compare(PROGRAM, conda_install('docker-compose=5') / 'docker-compose', checkout.file)[0], 'equal with -accept-risks')
+
+
 def test_env_file_has_the_values_of_compose():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {a: {image: a, env_file: a.env, environment: [DB=live, WORD=own, BOTH=own, UNSET]}}')

@@ -690,6 +690,8 @@ static const struct {
       IMPORT_CHANGED,
       { "no secret in them. file.yaml:1: services.a.hostname" } },
     { "services: {a: {extends: b}}", IMPORT_INVALID, { "docker compose config" } },
+    { "services: {a: {extends: {}}}", IMPORT_INVALID, { "Name the service" } },
+    { SERVICE("extends: []"), IMPORT_INVALID, { "Name the service" } },
     { "services: {alloc: {image: a}}",
       IMPORT_INVALID,
       { "would reject the job", "!occurred" } },
