@@ -320,6 +320,11 @@ static int mount_validate(struct nomad_instance *in, const struct config *config
     if (is_tmpfs && *mount->source && !strstr(mount->source, "${"))
         return nomad_fail(in, -EINVAL,
                           "%s: a tmpfs mount cannot have a source; remove it", name);
+    if (is_tmpfs && mount->tmpfs_options && mount->tmpfs_options->size < 0)
+        return nomad_fail(in, -EINVAL,
+                          "%s.tmpfs_options.size: the size is negative; write a number "
+                          "of bytes, or remove this setting",
+                          name);
     if (!is_tmpfs && strcmp(mount->type, "bind") && strcmp(mount->type, "volume") &&
         !strstr(mount->type, "${"))
         return nomad_fail(in, -EINVAL,

@@ -414,20 +414,23 @@ static json_t *probe_json(const char *keeper_image, json_t *options)
                      "HostConfig", host);
 }
 
-/* Fails if the ulimits exceed the maximum of the node. */
-static int ulimits_check(struct nomad_task *task, const json_t *host)
+/* Fails if the kernel rejects the value of a ulimit or a sysctl. */
+static int limits_check(struct nomad_task *task, const json_t *host)
 {
     json_t *limits = json_object_get(host, "Ulimits"), *options;
+    json_auto_t *sysctls = rights_select_probed_sysctls(json_object_get(host, "Sysctls"));
     char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
 
-    if (!json_array_size(limits) || keeper_get_image(task, image) < 0)
+    if ((!json_array_size(limits) && !json_object_size(sysctls)) ||
+        keeper_get_image(task, image) < 0)
         return 0;
-    options = json_pack("{s:s,s:s,s:O}", "Runtime", json_text(host, "Runtime"),
-                        "UsernsMode", json_text(host, "UsernsMode"), "Ulimits", limits);
-    if (helper_create(task, probe_json(image, options), "cannot check the ulimits", id) <
+    options = json_pack("{s:s,s:s,s:O*,s:O}", "Runtime", json_text(host, "Runtime"),
+                        "UsernsMode", json_text(host, "UsernsMode"), "Ulimits", limits,
+                        "Sysctls", sysctls);
+    if (helper_create(task, probe_json(image, options), "cannot check the limits", id) <
         0)
         return 0;
-    return engine_probe_ulimits(task, id);
+    return engine_probe_limits(task, id);
 }
 
 /* Fails if the engine refuses aliases or a fixed address in one of its own networks.
@@ -556,7 +559,7 @@ static int task_prefetch(struct nomad_task *task)
     if (code == 0)
         code = sysctls_check(task, &known);
     if (code == 0)
-        code = ulimits_check(task, json_object_get(request, "HostConfig"));
+        code = limits_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))
         code = volumes_populate(task, request);
     if (code == 0 && *config->load && !option_is_unknown(config->load))

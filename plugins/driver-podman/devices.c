@@ -123,23 +123,27 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
     return 0;
 }
 
-int request_check_ulimits(struct nomad_task *task, const json_t *request)
+int request_check_limits(struct nomad_task *task, const json_t *request)
 {
     json_t *limits = json_object_get(request, "r_limits"), *body;
+    json_auto_t *sysctls =
+        rights_select_probed_sysctls(json_object_get(request, "sysctl"));
     struct http_answer answer = { 0 };
     char own_image[ID_SIZE], *name;
     int code = 0;
 
-    if (!json_array_size(limits) || searcher_get_image(task, own_image) < 0)
+    if ((!json_array_size(limits) && !json_object_size(sysctls)) ||
+        searcher_get_image(task, own_image) < 0)
         return 0;
     name = container_name(task, task->id);
     /* Without arguments, the searcher exits at once. */
-    body = json_pack("{s:s,s:s,s:[s],s:[s],s:{s:s},s:{s:s},s:O}", "name", name, "image",
-                     own_image, "command", "/searcher", "cap_drop", "all", "netns",
-                     "nsmode", "none", "userns", "nsmode", "host", "r_limits", limits);
+    body = json_pack("{s:s,s:s,s:[s],s:[s],s:{s:s},s:{s:s},s:O*,s:O}", "name", name,
+                     "image", own_image, "command", "/searcher", "cap_drop", "all",
+                     "netns", "nsmode", "none", "userns", "nsmode", "host", "r_limits",
+                     limits, "sysctl", sysctls);
     engine_remove(task, name);
     if (container_post(task, body, &answer) == 0 && answer.status < 300)
-        code = engine_probe_ulimits(task, name);
+        code = engine_probe_limits(task, name);
     answer_done(&answer);
     json_decref(body);
     free(name);

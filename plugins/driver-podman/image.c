@@ -337,7 +337,7 @@ static int task_prefetch(struct nomad_task *task)
     if (r == 0 && images_are_confined(task))
         r = request_check_confinement(task, request);
     if (r == 0)
-        r = request_check_ulimits(task, request);
+        r = request_check_limits(task, request);
     json_decref(request);
     if (r < 0)
         return -EINVAL;

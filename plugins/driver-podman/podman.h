@@ -102,8 +102,8 @@ int image_prefetch(struct nomad_task *task);
  * result of container_json(). The image must have passed request_check_image(). */
 int request_check_process(struct nomad_task *task, const json_t *request,
                           const char *image_name);
-/* devices.c: fails if the ulimits exceed the maximum of the node. */
-int request_check_ulimits(struct nomad_task *task, const json_t *request);
+/* devices.c: fails if the kernel rejects the value of a ulimit or a sysctl. */
+int request_check_limits(struct nomad_task *task, const json_t *request);
 /* image.c: runs the checks of the image, for the start and the prefetch. */
 int request_check_image(struct nomad_task *task, json_t *request);
 /* rights.c: returns whether allow_privileged applies to the task, or what is missing. */

@@ -904,6 +904,28 @@ static void artifact_check_destination(struct job_review *review,
                       "will fail. Add the name of the file, or remove mode.");
 }
 
+/* Without a mode or a refresh, the destination of an artifact is always a folder. */
+static void artifact_check_templates(struct job_review *review,
+                                     const struct job_setting *destination)
+{
+    const struct job_setting *artifact = destination->parent, *task = artifact->parent;
+    struct nm_arena *arena = review->cli->arena;
+    const char *folder = path_simplify(arena, nm_s(destination->text));
+
+    if (!*folder || *block_get_text(artifact, "refresh") ||
+        !review_pattern_matches("^(any)?$", block_get_text(artifact, "mode")))
+        return;
+    for (uint32_t i = 0; i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+
+        if (nm_streq(block->name, "template") &&
+            nm_streq(path_simplify(arena, block_get_text(block, "destination")), folder))
+            review_report(review, HCL_ERROR, setting_find_child(block, "destination"),
+                          "An artifact creates a folder with this name, so the task will "
+                          "fail. Change one of the destinations.");
+    }
+}
+
 /* Reports nothing if this machine has no time zone database. */
 static void schedule_check_zone(struct job_review *review, const struct job_setting *name)
 {
@@ -948,6 +970,7 @@ void review_check_combinations(struct job_review *review,
         template_check_source(review, setting);
     } else if (nm_streq(setting->path, "group.task.artifact.destination")) {
         artifact_check_destination(review, setting);
+        artifact_check_templates(review, setting);
     } else if (nm_streq(setting->path, "group.task.schedule.cron.timezone")) {
         schedule_check_zone(review, setting);
     } else if (nm_streq(setting->path, "group.task.kill_timeout")) {

@@ -184,6 +184,8 @@ V(ERROR, "task.config.shm_size", "^docker$", "^-0*[1-9]\\d*$", ALWAYS,
   "The engine rejects a negative size. Write a number of bytes, or remove this setting.")
 V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
+MOUNT(ERROR, "tmpfs_options.size", "^-0*[1-9]\\d*$", "../type", "^tmpfs$",
+  "The size is negative, so the task will fail. Write a number of bytes, or remove this setting.")
 MOUNT(WARNING, "tmpfs_options.size", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
 MOUNT(WARNING, "tmpfs_options.mode", "^(1777|7[057][057])$", ALWAYS,

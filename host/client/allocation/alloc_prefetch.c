@@ -355,6 +355,39 @@ static nomad_strings task_list_paths(const struct task_runner *task,
     return paths;
 }
 
+/* Returns the value of a folder of `path` in `places`, or NM_NOWHERE. */
+static uint32_t places_find_parent(const struct nm_places *places, const char *path,
+                                   struct nm_arena *arena)
+{
+    char *parent = nm_arena_strn(arena, path, strnlen(path, PATH_MAX));
+    uint32_t found = NM_NOWHERE;
+
+    for (char *slash; found == NM_NOWHERE && (slash = strrchr(parent, '/')) != NULL;) {
+        *slash = '\0';
+        found = nm_places_get(places, parent);
+    }
+    return found;
+}
+
+/* Returns a path whose folders the artifact creates for any source, or "". The mode "dir"
+ * can create nothing, and a refresh can replace the destination. */
+static const char *artifact_predict_entry(struct task_runner *task,
+                                          const struct nm_task_artifact *artifact,
+                                          const struct task_env *env,
+                                          struct nm_arena *arena)
+{
+    const char *text = artifact->relative_dest, *path;
+
+    if (nm_empty(text) || !nm_empty(artifact->refresh) ||
+        nm_streq(artifact->getter_mode, "dir") ||
+        !value_is_known(task, env, arena, nm_value_str(arena, text)))
+        return "";
+    path = hook_path(task, env, arena, text, true, NM_UNREAD);
+    if (!path || nm_streq(artifact->getter_mode, "file"))
+        return nm_s(path);
+    return nm_arena_printf(arena, "%s/", path);
+}
+
 /* Checks the destinations of templates whose variables are known. */
 static int task_check_destinations(struct task_runner *task, const struct task_env *env,
                                    struct nm_arena *arena, struct nm_error *reterr)
@@ -373,18 +406,22 @@ static int task_check_destinations(struct task_runner *task, const struct task_e
             return reterr->code;
         nm_places_put(&places, files[i], i);
     }
-    for (uint32_t i = 0; i < templates->n; i++) {
-        char *parent =
-            nm_arena_strn(arena, nm_s(files[i]), strnlen(nm_s(files[i]), PATH_MAX));
+    for (uint32_t i = 0; i < templates->n; i++)
+        if (places_find_parent(&places, nm_s(files[i]), arena) != NM_NOWHERE)
+            return nm_fail(reterr, NM_EINVALID,
+                           "the destination '%.200s' of a template is below the file "
+                           "of another template: change one of the destinations",
+                           NM_AT(nm_template, *templates, i)->dest_path);
+    for (uint32_t i = 0; templates->n && i < task->task->artifacts.n; i++) {
+        const char *entry =
+            artifact_predict_entry(task, task->task->artifacts.v[i], env, arena);
+        uint32_t found = places_find_parent(&places, entry, arena);
 
-        for (char *slash; (slash = strrchr(parent, '/')) != NULL;) {
-            *slash = '\0';
-            if (nm_places_get(&places, parent) != NM_NOWHERE)
-                return nm_fail(reterr, NM_EINVALID,
-                               "the destination '%.200s' of a template is below the file "
-                               "of another template: change one of the destinations",
-                               NM_AT(nm_template, *templates, i)->dest_path);
-        }
+        if (found != NM_NOWHERE)
+            return nm_fail(reterr, NM_EINVALID,
+                           "the destination '%.200s' of a template is the folder of an "
+                           "artifact: change one of the destinations",
+                           NM_AT(nm_template, *templates, found)->dest_path);
     }
     return 0;
 }

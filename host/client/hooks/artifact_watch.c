@@ -183,6 +183,15 @@ void hook_artifacts_running(struct task_runner *task)
 
 void hook_artifacts_stop(struct task_runner *task)
 {
+    /* The launcher can be closed while the agent stops. */
+    for (uint32_t i = 0; !task->alloc->detached && i < task->task->artifacts.n; i++)
+        if (artifact_is_staged(task, i))
+            slot_discard_staged(artifact_slot_get(task, i));
+    hook_artifacts_release(task);
+}
+
+void hook_artifacts_release(struct task_runner *task)
+{
     struct artifact_state *state = nm_take(&task->changes.artifact_state);
 
     if (!state)

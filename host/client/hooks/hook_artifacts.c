@@ -854,8 +854,7 @@ static void artifact_download(struct client_artifact *artifact)
                     artifact_on_folder_removed, artifact);
 }
 
-static void artifact_on_alloc_folder_created(const struct launcher_answer *answer,
-                                             void *arg)
+static void artifact_on_prepared(const struct launcher_answer *answer, void *arg)
 {
     (void)answer; /* The download reports a missing folder. */
     artifact_download(arg);
@@ -875,8 +874,8 @@ static void artifact_on_staged_moved(const struct launcher_answer *answer, void 
     }
 }
 
-/* Continues with a staged download. Returns false if there is none, or if the request has
- * changed since then, for example because a hook has added a variable. */
+/* Continues with a staged download. Returns false if there is none. Replaces the download
+ * if the request has changed, for example because a hook has added a variable. */
 static bool artifact_use_staged(struct client_artifact *artifact)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *staged = NULL;
@@ -887,10 +886,13 @@ static bool artifact_use_staged(struct client_artifact *artifact)
         return false;
     slot = artifact_slot_get(artifact->task, artifact->index);
     staged = nm_take(&slot->arena);
-    if (artifact->all->purpose == FOR_START &&
-        !nm_streq(slot->request, artifact->request))
-        return false;
     folder = nm_arena_str(artifact->arena, slot->folder);
+    if (artifact->all->purpose == FOR_START &&
+        !nm_streq(slot->request, artifact->request)) {
+        launcher_remove(artifact_launcher(artifact), folder, artifact_on_prepared,
+                        artifact);
+        return true;
+    }
     artifact->tree = slot->tree;
     artifact->is_unpacked = slot->is_unpacked;
     artifact->src.archive = nm_arena_str(artifact->arena, slot->archive);
@@ -925,7 +927,7 @@ static void artifact_on_granted(void *arg)
     /* The folder of the allocation must not belong to the agent's user. */
     if (artifact->all->purpose == FOR_PREFETCH)
         launcher_mkdir(artifact_launcher(artifact), artifact->task->alloc->id, 0, NULL,
-                       artifact_on_alloc_folder_created, artifact);
+                       artifact_on_prepared, artifact);
     else if (!artifact_use_staged(artifact))
         artifact_download(artifact);
 }

@@ -68,7 +68,7 @@ static void task_hooks_add_env(const struct task_runner *task, struct nm_arena *
 
 static void task_hooks_release(struct task_runner *task)
 {
-    hook_artifacts_stop(task); /* a prefetch can outlive its task */
+    hook_artifacts_release(task); /* a prefetch can outlive its task */
     store_memory_free(task);
 }
 

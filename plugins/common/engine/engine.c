@@ -274,12 +274,19 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
     return 0;
 }
 
-int engine_probe_ulimits(struct nomad_task *task, const char *container)
+static bool error_is_about_limit(const char *message)
+{
+    return strstr(message, "rlimit") ||
+           fnmatch("*write /proc/sys/*invalid argument*", message, 0) == 0 ||
+           fnmatch("*write sysctl *invalid argument*", message, 0) == 0;
+}
+
+int engine_probe_limits(struct nomad_task *task, const char *container)
 {
     struct http_answer answer = { 0 };
     bool is_refused = engine_request(task, task->instance, "POST", NULL, &answer,
                                      "/containers/%s/start", container) == 0 &&
-                      answer.status >= 400 && strstr(answer.message, "rlimit");
+                      answer.status >= 400 && error_is_about_limit(answer.message);
     int code = 0;
 
     engine_remove(task, container);

@@ -92,10 +92,10 @@ int engine_check_hostname(struct nomad_task *task, const char *name);
  * read its exit. Call it before each start, after the last change of the container:
  * -EFBIG then shows that a container has never run. */
 int engine_check_description(struct nomad_task *task, const char *container);
-/* Starts and removes a helper container that has the ulimits of the task. Fails only if
- * the runtime cannot set them. The maximum depends on the rights and the limits of the
- * engine's process, which the engine does not report. */
-int engine_probe_ulimits(struct nomad_task *task, const char *container);
+/* Starts and removes a helper container that has ulimits and sysctls of the task. Fails
+ * only if the kernel rejects a value. The maximum of a ulimit depends on the rights and
+ * the limits of the engine's process, which the engine does not report. */
+int engine_probe_limits(struct nomad_task *task, const char *container);
 /* Fails if engine_set_ulimits() would reject a value that contains no variable. */
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits);
 /* Returns true if the text is a number from 0 to 65535. */

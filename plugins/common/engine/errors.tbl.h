@@ -12,6 +12,8 @@ E("the image has no default command; set command in the config block",
   "no command specified", "no command or entrypoint")
 E("the image does not have this user or group; write a number, such as user = \"1000\" or group_add = [\"1000\"]",
   "unable to find user", "unable to find group")
+E("the ID of a user or group is invalid; write a number from 0 to 2147483647 in user or group_add",
+  "gids must be in range")
 E("the mount overlaps the engine's own folder; use another path, or set propagation_mode = \"host-to-task\"",
   "within the daemon root")
 E("the source of a mount does not exist on the node; create it, or correct source",
@@ -22,6 +24,8 @@ E("the engine does not have this volume driver; install its plugin, or correct v
   "looking up volume plugin")
 E("a mount connects a folder with a file; make sure that the source exists, and has the type of the target",
   "mount a directory onto a file")
+E("a folder has the path of a file in the container; correct work_dir, or the target of a mount",
+  "Cannot mkdir: * is not a directory", "lstat */merged/*: not a directory", "chdir to cwd*not a directory")
 E("two mounts have the same target; remove one from volumes, mount or volume_mount",
   "duplicate mount")
 E("a path in the container is relative; begin work_dir and the targets of mounts with /",

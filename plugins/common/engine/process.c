@@ -162,7 +162,8 @@ int process_fail_program(struct nomad_task *task, const struct process_program *
 
 int process_check_accounts(struct nomad_task *task, const char *message)
 {
-    if (!strstr(message, "no matching entries in"))
+    if (!strstr(message, "no matching entries in") &&
+        !strstr(message, "gids must be in range"))
         return 0;
     return nomad_fail(task, -ENOENT, "%s%s", engine_explain_error(message),
                       engine_shorten_error(message));

@@ -664,6 +664,23 @@ static bool sysctl_is_contained(const char *key)
     return patterns_match(&list, key);
 }
 
+json_t *rights_select_probed_sysctls(json_t *sysctls)
+{
+    /* Their valid values depend on each other, or on the user namespace. */
+    static const char *dependent[] = { "*.ip_local_port_range",
+                                       "*.ip_unprivileged_port_start",
+                                       "*.ping_group_range" };
+    const nomad_strings skipped = { sizeof dependent / sizeof *dependent, dependent };
+    json_t *selected = json_object(), *value;
+    const char *key;
+
+    json_object_foreach (sysctls, key, value)
+        if (sysctl_is_contained(key) && !patterns_match(&skipped, key) &&
+            !strstr(json_string_value(value), "${"))
+            json_object_set(selected, key, value);
+    return selected;
+}
+
 static int sysctl_check(const struct option_value *value)
 {
     const char *mode = value->rights->network_mode, *key = value->key;

@@ -127,5 +127,8 @@ const char *rights_get_gpus(const struct nomad_task *task,
  * mount of a volume. */
 int rights_check_read_only(struct nomad_task *task, const struct engine_rights *rights,
                            bool volumes_enabled);
+/* Returns a new object with the sysctls that a probe can try: each has no effect outside
+ * of a container, and the same valid values in all containers. `sysctls` can be NULL. */
+json_t *rights_select_probed_sysctls(json_t *sysctls);
 
 #endif

@@ -425,6 +425,7 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
                      ({'ulimit': [{'core': '-1:32'}]}, {}, 'smaller number first'),
                      ({'ulimit': [{'nofile': '-1'}]}, {}, 'not -1 for nofile'),
                      ({'ulimit': [{'nofile': f'64:{1 << 32}'}]}, {}, 'such a high ulimit'),
+                     ({'sysctl': [{'net.core.somaxconn': 'many'}]}, {}, 'correct it in sysctl'),
                      ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
@@ -437,6 +438,7 @@ DRIVER_UPDATES = {
                                    ({'network_mode': 'host', 'sysctl': [{'net.core.somaxconn': '999'}]}, {}, 'network of the node'),
                                    ({'shm_size': -1}, {}, 'shm_size is negative'), ({}, {'Env': {'': 'a'}}, 'has no name'),
                                    ({'mount': [{'source': 'local/a', 'target': '/a'}]}, {}, 'type = "bind"'),
+                                   ({'mount': [{'type': 'tmpfs', 'target': '/a', 'tmpfs_options': [{'size': -1}]}]}, {}, 'size is negative'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
@@ -461,7 +463,8 @@ def test_driver_checks_its_rules_before_the_stop(driver):
         engine = (Engine() if driver == 'docker' else Podman()).start()
         engine.create_image('localhost/web:1')
         config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
-        valid = {'volumes': ['local:/a', '../alloc/data:/b'], 'hostname': 'a' * 64}
+        valid = {'volumes': ['local:/a', '../alloc/data:/b'], 'hostname': 'a' * 64,
+                 'sysctl': [{'net.core.somaxconn': '999', 'net.ipv4.tcp_rmem': '4096 8192 16384'}]}
         late = {'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'ports': ['ignored'], 'volumes': ['${mount}']}
         missing = {'image': 'localhost/missing:1', 'command': '${shell}'}, LATE
     if driver == 'docker':
@@ -711,16 +714,26 @@ def test_node_checks_archives_and_destinations_before_the_stop():
     old = submit({})
     wait_for_event(agent, old, 'Started')
     identity = {'Name': 'i', 'Audience': ['a'], 'File': True, 'Filepath': 'secrets/'}
+    templated = {'Templates': [TEMPLATE]}
     for task, event, reason in [(artifact('page.zip'), 'Prefetch Failed', 'cannot unpack'),
                                 (artifact('all.tgz', GetterMode='file'), 'Prefetch Failed', 'cannot unpack'),
                                 (artifact('one', GetterMode='file', RelativeDest='local/'), 'Prefetch Failed', 'is a folder'),
                                 ({'Identities': [identity]}, 'Failed Validation', 'is a folder'),
+                                (artifact('one', RelativeDest='local/env') | templated, 'Failed Validation', 'folder of an artifact'),
+                                (artifact('one', GetterMode='file', RelativeDest='local/env/a') | templated, 'Failed Validation',
+                                 'folder of an artifact'),
+                                ({'Artifacts': artifact('one')['Artifacts'] + artifact('none')['Artifacts']}, 'Prefetch Failed', '404'),
                                 *((mounted(path), 'Failed Validation', 'volume_mount') for path in ('', '/', './', '../a'))]:
         check_contains(wait_for_event(agent, submit(task), event), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     show = {'Config': {'command': '/bin/sh', 'args': ['-c', 'cat local/two; sleep 600']}}
     agent.wait_for_log(submit(show | artifact('all.tgz') | mounted('./a..b')), 'text two')
     agent.wait_for_log(submit(show | artifact('one.gz', GetterMode='file', RelativeDest='local/two')), 'text one')
+    # A template can replace a downloaded file. The network changes the header, so the start downloads the file again.
+    task = artifact('one', GetterMode='file', RelativeDest='local/two', GetterHeaders={'A': '${NOMAD_ALLOC_IP_own}'})
+    task |= show | {'Templates': [TEMPLATE | {'DestPath': 'local/two'}]}
+    agent.wait_for_log(update_submit(agent, task, **bridge_with_port(9200)), 'folder=/tmp')
+    agent.until(lambda: not list((agent.data / 'alloc').glob('*/.prefetch-*')), 'the removal of the unused downloads')
 
 
 def test_engine_checks_storage_options_before_the_stop():
@@ -753,7 +766,7 @@ def test_engine_checks_users_and_bind_sources_before_the_stop():
 
     old = submit('')
     wait_for_event(agent, old, 'Started')
-    for user, options, reason in (('ap', {}, 'find user ap'), ('1000:staf', {}, 'find group staf'), ('', {'group_add': ['50', 'dock']}, 'find group dock'),
+    for user, options, reason in (('ap', {}, 'find user ap'), ('-1', {}, 'group is invalid'), ('1000:staf', {}, 'find group staf'), ('', {'group_add': ['50', 'dock']}, 'find group dock'),
                                   ('', {'mount': bind('/srv/missing')}, 'source /srv/missing'), ('', {'mounts': bind('/srv/other')}, 'source /srv/other')):
         new = f'/v1/allocation/{submit(user, **options)}'
         agent.until(lambda: reason in str(agent.get(new)['TaskStates']), reason)
