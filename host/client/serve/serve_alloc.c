@@ -108,6 +108,9 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
 
         if (!nm_empty(rq->task) && !nm_streq(rq->task, alloc->tasks[i]->task->name))
             continue;
+        /* The main tasks have ended, which is no failure of this request. */
+        if (ends_tasks && !signal_all->one && task_runner_is_dead(alloc->tasks[i]))
+            continue;
         one = nm_alloc(sizeof *one);
         one->all = signal_all;
         one->task = nm_strdup(alloc->tasks[i]->task->name);

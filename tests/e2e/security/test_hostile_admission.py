@@ -328,19 +328,21 @@ def test_stopped_tasks_keep_their_quota():
         assert count_sleeps(7001) == 0
         dev.cli('job', 'stop', '-detach', '-purge', 'first')
 
-        # Only a signal can end these poststop tasks and their identities: one restarts at once, and one after a long delay.
+        # Only a signal can end these poststop tasks and their identities: two restart at once, and one after a long delay.
         late = ''.join(f'task "{name}" {{\n driver = "exec"\n lifecycle {{\n hook = "poststop"\n}}\n resources {{\n cpu = 5\n}}\n'
                        f' restart {{\n attempts = 100\n delay = "{delay}"\n interval = "100000h"\n}}\n'
                        f' config {{\n command = "/bin/sleep"\n args = ["{argument}"]\n}}\n}}\n'
-                       for name, delay, argument in (('runs', '1s', 7004), ('waits', '100h', 'wrong')))
+                       for name, delay, argument in (('runs', '1s', 7004), ('waits', '100h', 'wrong'), ('unnamed', '1s', 7004)))
         dev.cli('job', 'stop', '-detach', 'second')
         dev.run('third', count=1, seconds=7003, group=late)
         agent.until(lambda: count_sleeps(7003), 'the third task')
         dev.cli('job', 'stop', '-detach', 'third')
         alloc = dev.get('/v1/job/third/allocations')[0]['ID']
-        agent.until(lambda: count_sleeps(7004) and dev.get(f'/v1/allocation/{alloc}')['TaskStates']['waits']['Restarts'], 'the poststop tasks')
+        agent.until(lambda: count_sleeps(7004) == 2 and dev.get(f'/v1/allocation/{alloc}')['TaskStates']['waits']['Restarts'], 'the poststop tasks')
         for task in 'runs', 'waits':
             dev.cli('alloc', 'signal', '-s', 'SIGKILL', alloc, task)
+            agent.until(lambda: dev.get(f'/v1/allocation/{alloc}')['TaskStates'][task]['State'] == 'dead', 'the end of the task')
+        dev.cli('alloc', 'signal', '-s', 'SIGKILL', alloc)  # The dead tasks cause no error.
         agent.until(lambda: dev.get(f'/v1/allocation/{alloc}')['ClientStatus'] == 'complete', 'the end of the allocation')
         assert count_sleeps(7004) == 0
         dev.cli('job', 'stop', '-detach', '-purge', 'third')
