@@ -14,6 +14,9 @@
 static const char login_advice[] =
     "; to use the registry logins of the node, add the job's namespace to namespaces of "
     "the agent's plugin \"podman\"";
+static const char tls_advice[] =
+    "; the registry logins of the node need verified TLS, unless the operator sets "
+    "insecure = true for the registry in registries.conf";
 
 static const char *text_skip_prefix(const char *name, const char *prefix)
 {
@@ -93,7 +96,17 @@ static int image_check_pull(struct nomad_task *task, const char *image,
     return r;
 }
 
-static int image_pull(struct nomad_task *task, const char *image, const struct auth *auth)
+static bool task_skips_verification(const struct nomad_task *task)
+{
+    const struct config *config = task->config;
+
+    return config->auth && !config->auth->tls_verify;
+}
+
+/* Sends one request for a pull. `anonymous_advice` is NULL, or the reason why the pull
+ * must not use the logins of the node. */
+static int image_send_pull(struct nomad_task *task, const char *image,
+                           const struct auth *auth, const char *anonymous_advice)
 {
     const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
@@ -109,10 +122,14 @@ static int image_pull(struct nomad_task *task, const char *image, const struct a
                                      auth->password)
                          : NULL;
     /* Podman does not report whether it has used a login, so other pulls are private. */
-    bool is_anonymous = !object && settings->hardened &&
-                        !node_identity_is_allowed(&settings->namespaces, task->ns);
+    bool is_anonymous = !object && anonymous_advice;
+    const char *verification = "&tlsVerify=true";
     int private_pull = -1, r = 0;
 
+    /* Without the parameter, the operator's registries.conf decides. */
+    if (task_skips_verification(task))
+        verification =
+            object || is_anonymous || !settings->hardened ? "&tlsVerify=false" : "";
     /* A user name replaces all logins of the node, and without a password Podman requests
      * an anonymous token. With "{}", it would still read those in its home folder. */
     if (is_anonymous && !(object = json_pack("{s:s}", "username", "anonymous")))
@@ -125,15 +142,14 @@ static int image_pull(struct nomad_task *task, const char *image, const struct a
     if (!is_anonymous && settings->hardened)
         r = private_pull_begin(task, image, &private_pull);
     if (r == 0)
-        r = engine_request_raw(
-            task, task->instance, &rq, &rs, "/images/pull?reference=%s&tlsVerify=%s",
-            image, config->auth && !config->auth->tls_verify ? "false" : "true");
+        r = engine_request_raw(task, task->instance, &rq, &rs,
+                               "/images/pull?reference=%s%-s", image, verification);
     if (r == -ETIMEDOUT)
         r = nomad_fail(task, -EAGAIN,
                        "Failed to pull `%s`: it took longer than image_pull_timeout",
                        image);
     else if (r == 0)
-        r = image_check_pull(task, image, &rs, is_anonymous ? login_advice : "");
+        r = image_check_pull(task, image, &rs, is_anonymous ? anonymous_advice : "");
     if (r == 0 && settings->hardened)
         r = image_record_pull(task, image, !is_anonymous);
     private_pull_end(task, private_pull, r);
@@ -142,6 +158,23 @@ static int image_pull(struct nomad_task *task, const char *image, const struct a
     free(text);
     free(coded);
     return r;
+}
+
+/* Pulls an image. On a hardened node, a job cannot turn off the verification of a
+ * registry that gets the logins of the node. */
+static int image_pull(struct nomad_task *task, const char *image, const struct auth *auth)
+{
+    const struct settings *settings = task->instance->config;
+    int code;
+
+    if (!settings->hardened || (auth && *auth->username))
+        return image_send_pull(task, image, auth, settings->hardened ? "" : NULL);
+    if (!node_identity_is_allowed(&settings->namespaces, task->ns))
+        return image_send_pull(task, image, NULL, login_advice);
+    code = image_send_pull(task, image, NULL, NULL);
+    if (code == -EIO && task_skips_verification(task))
+        code = image_send_pull(task, image, NULL, tls_advice);
+    return code;
 }
 
 /* Returns true if Podman would read the start of the name as a transport. */

@@ -414,7 +414,14 @@ def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     check_contains(node.run(image, 'auth_soft_fail = true\n' + shell('true'), login='username = "team"\n'), refusal)
     not_utf8 = 'template {\n destination = "local/env"\n env = true\n data = "NAME={{ `/w==` | base64Decode }}"\n}'
     check_contains(node.run(image, login='username = "${NAME}"\n', task=not_utf8), 'config.auth.username: the text is not valid UTF-8')
+    # Only the operator can send the login over a connection without verified TLS. A job can still pull anonymously.
+    check_contains(node.run(image, namespace='trusted'), 'registries.conf')
     assert image not in node.list_images()
+    check_contains(node.run(Registry().add_image('public'), namespace='trusted'), SUCCESS)
+    (tmp_path / '.config/containers').mkdir(parents=True, exist_ok=True)
+    (tmp_path / '.config/containers/registries.conf').write_text(f'[[registry]]\nlocation = "{registry.address}"\ninsecure = true\n')
+    node.engine.stop()
+    node.engine.start()
     check_contains(node.run(image, namespace='trusted'), SUCCESS)
     check_contains(node.run(image), refusal)
 
