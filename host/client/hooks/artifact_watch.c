@@ -181,12 +181,47 @@ void hook_artifacts_running(struct task_runner *task)
     }
 }
 
+struct staged_removal {
+    struct task_runner *task;
+    struct nm_arena *arena; /* owns this struct */
+    nomad_strings folders;  /* those that remain */
+};
+
+/* Removes one folder at a time, because the launcher starts a process for each. */
+static void staged_removal_continue(const struct launcher_answer *answer, void *arg)
+{
+    struct staged_removal *removal = arg;
+    struct task_runner *task = removal->task;
+    const struct alloc_runner *alloc = task->alloc;
+
+    (void)answer; /* a folder that remains is removed with the allocation */
+    /* The launcher can be closed while the agent stops. The agent does not detach an
+     * allocation that it has destroyed. */
+    if (removal->folders.n && !alloc->detached && alloc->phase != ALLOC_DESTROYING) {
+        launcher_remove(alloc->client->launcher, removal->folders.v[--removal->folders.n],
+                        staged_removal_continue, removal);
+        return;
+    }
+    nm_arena_free(removal->arena);
+    task_runner_request_end(task);
+}
+
 void hook_artifacts_stop(struct task_runner *task)
 {
-    /* The launcher can be closed while the agent stops. */
-    for (uint32_t i = 0; !task->alloc->detached && i < task->task->artifacts.n; i++)
-        if (artifact_is_staged(task, i))
-            slot_discard_staged(artifact_slot_get(task, i));
+    const struct artifact_state *state = task->changes.artifact_state;
+
+    if (state && !task->alloc->detached) {
+        struct nm_arena *arena = nm_arena_new();
+        struct staged_removal *removal = NM_GET(arena, struct staged_removal);
+
+        *removal = (struct staged_removal){ .task = task, .arena = arena };
+        for (uint32_t i = 0; i < state->n; i++)
+            if (state->v[i].arena)
+                nm_strings_push(arena, &removal->folders,
+                                nm_arena_str(arena, state->v[i].folder));
+        task_runner_request_begin(task);
+        staged_removal_continue(NULL, removal);
+    }
     hook_artifacts_release(task);
 }
 

@@ -664,6 +664,14 @@ static bool sysctl_is_contained(const char *key)
     return patterns_match(&list, key);
 }
 
+/* A probe lacks the interfaces of the task. That error would hide the errors of other
+ * sysctls and of the ulimits. */
+static bool sysctl_names_interface(const char *key)
+{
+    return strstr(key, ".conf.") && !strstr(key, ".conf.all.") &&
+           !strstr(key, ".conf.default.") && !strstr(key, ".conf.lo.");
+}
+
 json_t *rights_select_probed_sysctls(json_t *sysctls)
 {
     /* Their valid values depend on each other, or on the user namespace. */
@@ -676,7 +684,7 @@ json_t *rights_select_probed_sysctls(json_t *sysctls)
 
     json_object_foreach (sysctls, key, value)
         if (sysctl_is_contained(key) && !patterns_match(&skipped, key) &&
-            !strstr(json_string_value(value), "${"))
+            !sysctl_names_interface(key) && !strstr(json_string_value(value), "${"))
             json_object_set(selected, key, value);
     return selected;
 }

@@ -8,6 +8,7 @@ import resource
 import shutil
 import socket
 import subprocess
+import time
 
 import pytest
 
@@ -425,6 +426,8 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
                      ({'ulimit': [{'core': '-1:32'}]}, {}, 'smaller number first'),
                      ({'ulimit': [{'nofile': '-1'}]}, {}, 'not -1 for nofile'),
                      ({'ulimit': [{'nofile': f'64:{1 << 32}'}]}, {}, 'such a high ulimit'),
+                     ({'ulimit': [{'nofile': f'64:{1 << 32}'}], 'network_mode': 'bridge', 'sysctl': [{'net.ipv4.conf.eth0.rp_filter': '2'}]}, {},
+                      'such a high ulimit'),
                      ({'sysctl': [{'net.core.somaxconn': 'many'}]}, {}, 'correct it in sysctl'),
                      ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
@@ -734,6 +737,28 @@ def test_node_checks_archives_and_destinations_before_the_stop():
     task |= show | {'Templates': [TEMPLATE | {'DestPath': 'local/two'}]}
     agent.wait_for_log(update_submit(agent, task, **bridge_with_port(9200)), 'folder=/tmp')
     agent.until(lambda: not list((agent.data / 'alloc').glob('*/.prefetch-*')), 'the removal of the unused downloads')
+
+
+def test_unused_downloads_are_removed_one_at_a_time():
+    for i in range(100):
+        os.makedirs(f'/srv/files/tree/{i}')
+    subprocess.run('tar czf all.tgz tree', shell=True, cwd='/srv/files', check=True)
+    url = folder_serve('/srv/files')
+    agent = Agent().start()
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    new = update_submit(agent, {'Artifacts': [{'GetterSource': f'{url}/{name}'} for name in ['all.tgz'] * 40 + ['none']]})
+    wait_for_event(agent, new, 'Prefetch Failed')
+
+    def count_processes():
+        return sum(name.isdigit() for name in os.listdir('/proc'))
+
+    before = peak = count_processes()
+    agent.call('DELETE', '/v1/job/j')
+    deadline = time.monotonic() + 60
+    while list((agent.data / 'alloc' / new).glob('.prefetch-*')):  # A pause would miss the processes.
+        peak = max(peak, count_processes())
+        assert time.monotonic() < deadline, 'the downloads remain'
+    assert peak - before < 20
 
 
 def test_engine_checks_storage_options_before_the_stop():
