@@ -25,6 +25,7 @@
 #define UPGRADE_POLL_NS (5 * NM_SECOND) /* no event reports that all servers are new */
 #define UNVERIFIED_POLL_NS NM_SECOND    /* [H3] */
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
+#define ROUTE_FAULT_FORMAT "Route %s is not ready: %s"
 #define STEPS_MAX 64u    /* allocations and jobs in one loop iteration */
 #define RESULTS_MAX 128u /* in one log entry */
 /* An entry gets no further result after this many bytes of counts. The last result always
@@ -205,15 +206,23 @@ static void health_add_route(struct health_watcher *watcher,
 {
     _cleanup_free_ char *key = health_make_key(route->namespace, route->job_id);
     struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
+    struct nm_arena *arena = watcher->routes.arena;
     const char *fault = route->status;
 
     watcher->routes.object_count += 1 + route->endpoints.n;
-    /* The groups report missing instances, and a group with the count 0 needs none. */
-    if (ingress_route_is_vacant(route))
-        return;
     if (!routes) {
-        routes = NM_GET(watcher->routes.arena, struct health_routes);
+        routes = NM_GET(arena, struct health_routes);
         nm_map_put(watcher->routes.by_job, key, routes);
+    }
+    /* The groups report missing instances, and a group with the count 0 needs none. */
+    if (ingress_route_is_vacant(route)) {
+        if (nm_streq(fault, "no instance"))
+            return;
+        nm_strings_push(arena, &routes->vacant_services,
+                        nm_arena_str(arena, route->service));
+        nm_strings_push(arena, &routes->vacant_faults,
+                        nm_arena_printf(arena, ROUTE_FAULT_FORMAT, route->url, fault));
+        return;
     }
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
     /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
@@ -234,8 +243,20 @@ static void health_add_route(struct health_watcher *watcher,
             fault = "no node with a proxy is connected";
     }
     if (fault && !routes->fault)
-        routes->fault = nm_arena_printf(watcher->routes.arena,
-                                        "Route %s is not ready: %s", route->url, fault);
+        routes->fault = nm_arena_printf(arena, ROUTE_FAULT_FORMAT, route->url, fault);
+}
+
+/* Applies the fault of a vacant route when its service gets an instance. Otherwise the
+ * job would be healthy until the routes are read again. */
+static void health_fill_route(struct health_watcher *watcher,
+                              const struct nm_service_registration *service)
+{
+    _cleanup_free_ char *key = health_make_key(service->namespace, service->job_id);
+    struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
+
+    for (uint32_t i = 0; routes && !routes->fault && i < routes->vacant_faults.n; i++)
+        if (nm_streq(routes->vacant_services.v[i], service->service_name))
+            routes->fault = routes->vacant_faults.v[i];
 }
 
 /* Touches the jobs that have a faulty route in `left`, and another result in `right`. */
@@ -247,8 +268,11 @@ static void health_touch_differences(struct health_watcher *watcher,
         const struct health_routes *routes = iter.val,
                                    *other = nm_map_get(right, iter.key);
 
-        if (routes->fault && (!other || !nm_streq(routes->fault, nm_s(other->fault)) ||
-                              routes->has_working != other->has_working))
+        if (!routes->fault && !routes->vacant_faults.n)
+            continue;
+        if (!other || !nm_streq(nm_s(routes->fault), nm_s(other->fault)) ||
+            routes->has_working != other->has_working ||
+            !nm_strings_equal(&routes->vacant_faults, &other->vacant_faults))
             health_touch_key(watcher, iter.key);
     }
 }
@@ -769,6 +793,8 @@ static void health_on_fact(struct server *server, uint64_t index,
     case FACT_SERVICE:
     case FACT_SERVICE_DELETED:
         health_touch_service(watcher, service, fact->kind == FACT_SERVICE_DELETED);
+        if (service->ingress && fact->kind == FACT_SERVICE)
+            health_fill_route(watcher, service);
         if (service->ingress || (old_service && old_service->ingress))
             health_schedule_routes(watcher, COALESCE_NS);
         break;

@@ -2686,6 +2686,22 @@ static struct health_verdict job_judge_excused(const struct health_tally *tally)
     return fault;
 }
 
+/* Returns the last fault if it belongs to a route that has become vacant since. The start
+ * of a new instance does not repair such a route. */
+static struct health_verdict job_judge_vacant_routes(const struct health_tally *tally,
+                                                     const struct health_routes *routes)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+
+    for (uint32_t i = 0; health_has_fault(last) && i < routes->vacant_faults.n; i++)
+        if (nm_streq(nm_s(last->reason), routes->vacant_faults.v[i]))
+            return (struct health_verdict){ job_was_down(tally) && !routes->has_working
+                                                ? DOWN
+                                                : DEGRADED,
+                                            routes->vacant_faults.v[i] };
+    return (struct health_verdict){ HEALTHY, NULL };
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
@@ -2713,6 +2729,8 @@ static struct health_verdict job_judge(struct health_tally *tally,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
     verdict_merge(&verdict, job_judge_excused(tally));
+    if (verdict.state == PROGRESSING && routes)
+        verdict_merge(&verdict, job_judge_vacant_routes(tally, routes));
     /* A failing check says more than any start or wait. */
     if (verdict.state == PROGRESSING && tally->early_fault)
         verdict.reason = tally->early_fault;

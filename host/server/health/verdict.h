@@ -20,6 +20,8 @@ struct health_tally;
 struct health_routes {
     const char *fault; /* why one of the routes does not work, or NULL */
     bool has_working;
+    /* Vacant routes that an instance would not repair. Both lists have the same order. */
+    nomad_strings vacant_services, vacant_faults;
 };
 
 /* Creates an empty tally in `arena`, which also keeps the job. `now_ns` is Unix time. */

@@ -135,6 +135,29 @@ def test_restart_of_the_agent_changes_no_state():
     check_equal([(name, state, reason) for name, state, reason in changes if state != states.get(name, state) and 'is not connected' not in reason], [])
 
 
+def test_new_instance_repairs_no_route():
+    agent = Agent().start()
+    service = 'ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }'
+
+    def run(seconds):
+        text = JOB % dict(name='shop', node=agent.name, service=service, script=f'exec sleep {seconds}')
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('min_healthy_time = "1s"', 'max_parallel = 0'))
+
+    run(900)
+    health_wait(agent, 'shop', 'down', 'Route')
+    index = agent.get('/v1/jobs/health')[0]['ModifyIndex']
+    stream = agent.open(f'/v1/event/stream?topic=JobHealth&index={index}', timeout=60)
+    old = agent.wait_for_alloc('shop')['ID']
+    run(901)
+    agent.until(lambda: [instance for instance in agent.get('/v1/service/shop') if instance['AllocID'] != old], 'the new instance')
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='later', node=agent.name, service='', script='exec sleep 900'))
+    events = (event['Payload']['JobHealth'] for line in stream for event in json.loads(line).get('Events', []))
+    changes = itertools.takewhile(lambda health: (health['JobID'], health['State']) != ('later', 'healthy'), events)
+    check_equal({health['State'] for health in changes if health['JobID'] == 'shop'}, {'down'})
+    agent.cli('job', 'scale', '-detach', 'shop', '0')
+    health_wait(agent, 'shop', 'healthy')
+
+
 def test_silent_node_degrades_while_it_is_ready():
     """A stopped process closes no connection, like a machine without power. The last two nodes are also servers."""
     servers, (client,) = cluster_start(3, 1, jobs=True, server_config='server {\n heartbeat_grace = "1h"\n}')
