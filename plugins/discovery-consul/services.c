@@ -501,8 +501,12 @@ static void service_add_checks(struct found_services *services, const json_t *ch
         service_add_check(services, k);
 }
 
+/* The reason why Consul's servers omit a service from a lookup of passing instances. */
+enum omission { OMISSION_NONE, OMISSION_OWN_CHECK, OMISSION_OTHER_FAULT };
+
 static void service_report(const struct consul_cluster *cluster, const json_t *s,
-                           const json_t *checks, bool is_hidden, struct nomad_found *out)
+                           const json_t *checks, enum omission omission,
+                           struct nomad_found *out)
 {
     const json_t *meta = json_object_get(s, "Meta"), *tags = json_object_get(s, "Tags");
     struct found_services services = { .s = { .size = sizeof services.s },
@@ -524,7 +528,8 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
             services.tags[services.s.tags.n++] =
                 json_string_value(value) ? json_string_value(value) : "";
     service_add_checks(&services, checks);
-    if (services.has_other_fault) { /* Consul's own keys contain no dots. */
+    /* Consul's own keys contain no dots. */
+    if (services.has_other_fault || omission == OMISSION_OTHER_FAULT) {
         services.keys[services.s.meta.n] = "nomad.other_fault";
         services.vals[services.s.meta.n++] = "true";
     }
@@ -537,7 +542,7 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
     services.s.tags.v = services.tags;
     services.s.meta.k = services.keys;
     services.s.meta.v = services.vals;
-    if (is_hidden)
+    if (omission != OMISSION_NONE)
         services.s.status = NOMAD_CRITICAL;
     services.s.checks.v = services.check_list;
     if (strlen(services.s.id) > ALLOC_AT + ALLOC_LEN &&
@@ -617,18 +622,22 @@ static void server_view_read(struct nomad_instance *in,
     json_decref(self);
 }
 
-/* Returns true if a lookup of passing instances cannot return the service. */
-static bool server_view_hides(const struct server_view *view, const char *id)
+static enum omission server_view_find_omission(const struct server_view *view,
+                                               const char *id)
 {
     struct found_services found = { .s.id = id };
     json_t *service;
     size_t i;
 
     service_add_checks(&found, view->checks);
-    json_array_foreach (json_object_get(view->node, "Services"), i, service)
-        if (!strcmp(json_text(service, "ID"), id))
-            return found.s.status == NOMAD_CRITICAL;
-    return view->is_known;
+    json_array_foreach (json_object_get(view->node, "Services"), i, service) {
+        if (strcmp(json_text(service, "ID"), id) != 0)
+            continue;
+        if (found.has_other_fault)
+            return OMISSION_OTHER_FAULT;
+        return found.s.status == NOMAD_CRITICAL ? OMISSION_OWN_CHECK : OMISSION_NONE;
+    }
+    return view->is_known ? OMISSION_OTHER_FAULT : OMISSION_NONE;
 }
 
 static bool services_include_job(const struct nomad_instance *in, json_t *services)
@@ -707,9 +716,11 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
             definitions_remove_changed(in->state, cluster, all, checks);
         json_object_foreach (all, id, s)
             if (r == 0 && service_is_of_this_node(in, s))
-                service_report(
-                    cluster, s, checks,
-                    !strncmp(id, TASK, ALLOC_AT) && server_view_hides(&view, id), out);
+                service_report(cluster, s, checks,
+                               !strncmp(id, TASK, ALLOC_AT)
+                                   ? server_view_find_omission(&view, id)
+                                   : OMISSION_NONE,
+                               out);
         json_decref(view.node);
         json_decref(view.checks);
         json_decref(all);
@@ -762,7 +773,7 @@ int consul_ask(struct nomad_instance *in, const struct nomad_query *query,
     if (r == 0)
         json_array_foreach (all, i, one)
             service_report(cluster, json_object_get(one, "Service"),
-                           json_object_get(one, "Checks"), false, out);
+                           json_object_get(one, "Checks"), OMISSION_NONE, out);
     json_decref(all);
     free(path);
     return r;

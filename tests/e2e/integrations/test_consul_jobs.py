@@ -251,7 +251,10 @@ def test_health_follows_the_servers_of_consul():
     agent = agent_start(consul, f'token = "{token}"', SHARED_TOKEN)
     job_submit(agent, 'j', 'service {\nname = "web"\nport = "http"\n}')
     (service, _), = servers.until(lambda: servers.service_health('web'), 'the service')
-    health_wait(agent, 'j', "'healthy'")
+    job_submit(agent, 'standby', WEB.replace('"/"', '"/primary"\non_update = "ignore"'))
+    servers.until(lambda: len(servers.service_health('web')) == 2, 'the standby')
+    for name in 'j', 'standby':
+        health_wait(agent, name, "'healthy'")
 
     def set_rules(rules):
         servers.call('PUT', f'acl/policy/{policy["ID"]}', {'Name': 'nomad', 'Rules': rules})
@@ -268,9 +271,10 @@ def test_health_follows_the_servers_of_consul():
     servers.call('PUT', 'catalog/deregister', node | {'CheckID': 'old'})
     health_wait(agent, 'j', "'healthy'")
     set_rules(read_only)
-    servers.until(lambda: servers.call('PUT', 'catalog/deregister', node) and 'out of sync' in str(agent.get('/v1/jobs/health')), 'the missing node')
+    servers.until(lambda: servers.call('PUT', 'catalog/deregister', node) and 'out of sync' in str(agent.get('/v1/jobs/health?job=j')), 'the missing node')
     servers.call('PUT', 'catalog/register', node | {'Address': '127.0.0.1', 'Service': service})
     health_wait(agent, 'j', "'healthy'")
+    health_wait(agent, 'standby', 'out of sync')  # Its ignored check does not explain this.
     servers.stop()
     health_wait(agent, 'j', 'out of sync')
     agent.close()
