@@ -96,6 +96,14 @@ static int image_check_pull(struct nomad_task *task, const char *image,
     return r;
 }
 
+static bool image_has_registry(const char *name)
+{
+    const char *slash = strchr(name, '/');
+
+    return slash &&
+           (name + strcspn(name, ".:") < slash || text_skip_prefix(name, "localhost/"));
+}
+
 static bool task_skips_verification(const struct nomad_task *task)
 {
     const struct config *config = task->config;
@@ -124,12 +132,20 @@ static int image_send_pull(struct nomad_task *task, const char *image,
     /* Podman does not report whether it has used a login, so other pulls are private. */
     bool is_anonymous = !object && anonymous_advice;
     const char *verification = "&tlsVerify=true";
+    const char *advice = is_anonymous ? anonymous_advice : "";
     int private_pull = -1, r = 0;
 
-    /* Without the parameter, the operator's registries.conf decides. */
-    if (task_skips_verification(task))
-        verification =
-            object || is_anonymous || !settings->hardened ? "&tlsVerify=false" : "";
+    /* Without the parameter, the operator's registries.conf decides. A mirror gets the
+     * logins of the node even if the request has a user name. */
+    if (task_skips_verification(task)) {
+        verification = "&tlsVerify=false";
+        if (settings->hardened &&
+            (!(object || is_anonymous) ||
+             image_may_have_mirror(task, image, image_has_registry(image)))) {
+            verification = "";
+            advice = tls_advice;
+        }
+    }
     /* A user name replaces all logins of the node, and without a password Podman requests
      * an anonymous token. With "{}", it would still read those in its home folder. */
     if (is_anonymous && !(object = json_pack("{s:s}", "username", "anonymous")))
@@ -149,7 +165,7 @@ static int image_send_pull(struct nomad_task *task, const char *image,
                        "Failed to pull `%s`: it took longer than image_pull_timeout",
                        image);
     else if (r == 0)
-        r = image_check_pull(task, image, &rs, is_anonymous ? anonymous_advice : "");
+        r = image_check_pull(task, image, &rs, advice);
     if (r == 0 && settings->hardened)
         r = image_record_pull(task, image, !is_anonymous);
     private_pull_end(task, private_pull, r);
@@ -197,14 +213,6 @@ static bool image_has_transport(const char *name)
         if (text_skip_prefix(name, transports[i]))
             return true;
     return false;
-}
-
-static bool image_has_registry(const char *name)
-{
-    const char *slash = strchr(name, '/');
-
-    return slash &&
-           (name + strcspn(name, ".:") < slash || text_skip_prefix(name, "localhost/"));
 }
 
 /* Returns the complete name of an image on the node, which the caller frees, or NULL.

@@ -426,6 +426,21 @@ def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     check_contains(node.run(image), refusal)
 
 
+def test_login_for_a_mirror_needs_verified_tls(tmp_path, monkeypatch):
+    monkeypatch.setenv('HOME', str(tmp_path))
+    origin, mirror, other = Registry(), Registry(is_private=True), Registry()
+    (tmp_path / '.config/containers').mkdir(parents=True)
+    (tmp_path / '.config/containers/registries.conf').write_text(
+        f'[[registry]]\nlocation = "{origin.address}"\n[[registry.mirror]]\nlocation = "{mirror.address}"\n')
+    node = Node('podman')
+    node.engine.run_client('login', '--tls-verify=false', '--authfile', tmp_path / '.docker/config.json', '-u', 'team', '-p', 'secret', mirror.address)
+    image = mirror.add_image('app').replace(mirror.address, origin.address)
+    for login in '', 'username = "other"\n password = "word"\n':
+        check_contains(node.run(image, login=login), 'registries.conf')
+    assert not mirror.is_asked.is_set()
+    check_contains(node.run(other.add_image('app')), SUCCESS)
+
+
 def test_docker_driver_refuses_podman():
     """Podman would add the logins of the node to each pull."""
     agent = Node('podman', config='plugin "docker" {\n config {\n endpoint = "unix:///run/podman/podman.sock"\n}\n}\n').agent
