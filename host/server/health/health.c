@@ -210,6 +210,7 @@ static void health_add_route(struct health_watcher *watcher,
     const char *fault = route->status;
 
     watcher->routes.object_count += 1 + route->endpoints.n;
+    watcher->routes.uses_variables |= !nm_empty(route->certificate);
     if (!routes) {
         routes = NM_GET(arena, struct health_routes);
         nm_map_put(watcher->routes.by_job, key, routes);
@@ -224,7 +225,6 @@ static void health_add_route(struct health_watcher *watcher,
                         nm_arena_printf(arena, ROUTE_FAULT_FORMAT, route->url, fault));
         return;
     }
-    watcher->routes.uses_variables |= !nm_empty(route->certificate);
     /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
     if (nm_streq(fault, "ready") || nm_streq(fault, "no instance"))
         fault = NULL;

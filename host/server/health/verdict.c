@@ -2686,6 +2686,19 @@ static struct health_verdict job_judge_excused(const struct health_tally *tally)
     return fault;
 }
 
+/* Returns true if a group whose count is not 0 has this service. */
+static bool job_needs_service(const struct nm_job *job, const char *name)
+{
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        for (uint32_t k = 0; group->count > 0 && k < group->services.n; k++)
+            if (nm_streq(NM_AT(nm_service, group->services, k)->name, name))
+                return true;
+    }
+    return false;
+}
+
 /* Returns the last fault if it belongs to a route that has become vacant since. The start
  * of a new instance does not repair such a route. */
 static struct health_verdict job_judge_vacant_routes(const struct health_tally *tally,
@@ -2694,7 +2707,8 @@ static struct health_verdict job_judge_vacant_routes(const struct health_tally *
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
 
     for (uint32_t i = 0; health_has_fault(last) && i < routes->vacant_faults.n; i++)
-        if (nm_streq(nm_s(last->reason), routes->vacant_faults.v[i]))
+        if (nm_streq(nm_s(last->reason), routes->vacant_faults.v[i]) &&
+            job_needs_service(tally->job, routes->vacant_services.v[i]))
             return (struct health_verdict){ job_was_down(tally) && !routes->has_working
                                                 ? DOWN
                                                 : DEGRADED,

@@ -154,7 +154,13 @@ def test_new_instance_repairs_no_route():
     events = (event['Payload']['JobHealth'] for line in stream for event in json.loads(line).get('Events', []))
     changes = itertools.takewhile(lambda health: (health['JobID'], health['State']) != ('later', 'healthy'), events)
     check_equal({health['State'] for health in changes if health['JobID'] == 'shop'}, {'down'})
-    agent.cli('job', 'scale', '-detach', 'shop', '0')
+    # A group with the count 0 needs no route, also while another group starts.
+    job = agent.get('/v1/job/shop')
+    routed, = job['TaskGroups']
+    other = routed | {'Name': 'other', 'Services': [], 'Update': {'MinHealthyTime': 200 * 10**9}}
+    agent.put('/v1/jobs', {'Job': job | {'Update': None, 'TaskGroups': [routed | {'Count': 0}, other]}})
+    health_wait(agent, 'shop', 'progressing')
+    agent.put('/v1/jobs', {'Job': job | {'TaskGroups': [routed | {'Count': 0}]}})
     health_wait(agent, 'shop', 'healthy')
 
 
