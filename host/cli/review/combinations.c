@@ -904,7 +904,8 @@ static void artifact_check_destination(struct job_review *review,
                       "will fail. Add the name of the file, or remove mode.");
 }
 
-/* Without a mode or a refresh, the destination of an artifact is always a folder. */
+/* Reports a template at the destination of an artifact. Without a mode or a refresh, this
+ * destination is always a folder. */
 static void artifact_check_templates(struct job_review *review,
                                      const struct job_setting *destination)
 {

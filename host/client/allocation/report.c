@@ -25,7 +25,7 @@
 #define EVENTS_INTERVAL NM_SECOND
 #define RETRY (5 * NM_SECOND)
 #define RECOVERY_WAIT (5 * NM_SECOND)
-/* Exceeds the time in which the client notices a frozen catalog. */
+/* This limit exceeds the time in which the client notices a frozen catalog. */
 #define RESULTS_WAIT (15 * NM_SECOND)
 #define BATCH_MAX 1000             /* allocations in one report */
 #define BATCH_BYTES_MAX (8u << 20) /* memory of a report with several allocations */
@@ -37,7 +37,7 @@ struct alloc_reporter {
     /* monotonic; each urgent report advances this time, to limit their rate */
     int64_t rate_until_ns;
     int64_t at_ns; /* monotonic time of the next report */
-    /* monotonic start of RECOVERY_WAIT and RESULTS_WAIT, with the first allocation */
+    /* monotonic time of the first allocation, at which both waits begin */
     int64_t recovery_start_ns;
     bool scheduled;
     bool is_urgent; /* the next report is urgent, and counted for the rate limit */

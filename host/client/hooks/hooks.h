@@ -12,7 +12,7 @@ bool hook_artifacts_are_due(const struct task_runner *task);
 void hook_artifacts_cancel(struct task_runner *task);
 void hook_artifacts_running(struct task_runner *task); /* artifact_watch.c */
 void hook_artifacts_stop(struct task_runner *task);
-/* Like hook_artifacts_stop(), but leaves the staged downloads on the disk. */
+/* Frees the state of the hook, and leaves the staged downloads on the disk. */
 void hook_artifacts_release(struct task_runner *task);
 void hook_cleanup_cancel(struct task_runner *task);
 void hook_devices_cancel(struct task_runner *task);

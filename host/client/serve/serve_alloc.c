@@ -52,7 +52,7 @@ static void signal_on_sent(const struct nm_error *error, void *arg)
 
 /* Returns true if the signal also ends its tasks permanently. A stop does not end
  * poststop tasks, and a quota prevents the purge of their job. Their restart policy or a
- * blocked template could otherwise keep the allocation and its identities for ever. */
+ * blocked template could otherwise keep the allocation and its identities forever. */
 static bool signal_ends_tasks(const struct alloc_runner *alloc, const char *signal)
 {
     return nm_streq(signal, "SIGKILL") && alloc_is_stopped_by_servers(alloc) &&
@@ -108,7 +108,7 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
 
         if (!nm_empty(rq->task) && !nm_streq(rq->task, alloc->tasks[i]->task->name))
             continue;
-        /* The main tasks have ended, which is no failure of this request. */
+        /* A task that has already ended is not an error of this request. */
         if (ends_tasks && !signal_all->one && task_runner_is_dead(alloc->tasks[i]))
             continue;
         one = nm_alloc(sizeof *one);

@@ -664,8 +664,8 @@ static bool sysctl_is_contained(const char *key)
     return patterns_match(&list, key);
 }
 
-/* A probe lacks the interfaces of the task. That error would hide the errors of other
- * sysctls and of the ulimits. */
+/* Returns true if the key names an interface that a probe lacks. The probe would fail
+ * before it has tried the other sysctls and the ulimits. */
 static bool sysctl_names_interface(const char *key)
 {
     return strstr(key, ".conf.") && !strstr(key, ".conf.all.") &&
@@ -674,7 +674,7 @@ static bool sysctl_names_interface(const char *key)
 
 json_t *rights_select_probed_sysctls(json_t *sysctls)
 {
-    /* Their valid values depend on each other, or on the user namespace. */
+    /* The valid values of these keys depend on each other, or on the user namespace. */
     static const char *dependent[] = { "*.ip_local_port_range",
                                        "*.ip_unprivileged_port_start",
                                        "*.ping_group_range" };

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ID_LENGTH_MAX 31 /* with a sign and leading zeros */
+#define ID_LENGTH_MAX 31 /* characters, including a sign and leading zeros */
 
 static bool text_is_number(const char *text)
 {
