@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Parses the `user` of a task: a name or number, and an optional ":group". The client,
  * the launcher and the drivers share this file, so that the account that one of them
- * checks is the account that another one uses. */
+ * checks is the account that another one uses. Any thread can call these functions. */
 #ifndef TASK_USER_H
 #define TASK_USER_H
 
@@ -22,7 +22,9 @@ bool task_user_parse(const char *text, struct task_user *ret);
 /* Returns true for "UID:GID", which needs no account. As in Nomad, a number without a
  * group is the name of an account. */
 bool task_user_has_ids(const struct task_user *user);
-/* Returns the account of the node in `entry`, with its texts in `buffer`, or NULL. */
+/* Returns the account of the node in `entry`, with its texts in the `size` bytes of
+ * `buffer`. Returns NULL if the account is missing or the lookup fails. A directory
+ * service can block this call. */
 struct passwd *task_user_find(const struct task_user *user, struct passwd *entry,
                               char *buffer, size_t size);
 
