@@ -11,6 +11,8 @@
  * [H2] A job rests for a time that is proportional to the work of its tally. However
  *      often it changes, it gets only a fixed share of the leader's time.
  * [H3] A new leader ends no fault or absence before it knows which nodes are connected.
+ * [H4] After a service with routes has got its first instance, its job keeps a fault
+ *      and does not become healthy until the routes are read again.
  */
 #include "server/health/absence.h"
 #include "server/health/verdict.h"
@@ -25,7 +27,6 @@
 #define UPGRADE_POLL_NS (5 * NM_SECOND) /* no event reports that all servers are new */
 #define UNVERIFIED_POLL_NS NM_SECOND    /* [H3] */
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
-#define ROUTE_FAULT_FORMAT "Route %s is not ready: %s"
 #define STEPS_MAX 64u    /* allocations and jobs in one loop iteration */
 #define RESULTS_MAX 128u /* in one log entry */
 /* An entry gets no further result after this many bytes of counts. The last result always
@@ -75,7 +76,8 @@ struct health_watcher {
     struct health_proposal *proposal; /* [H1] */
     struct {
         struct nm_arena *arena;
-        struct nm_map *by_job; /* struct health_routes by key */
+        struct nm_map *by_job;  /* struct health_routes by key */
+        struct nm_map *awaited; /* keys of the jobs that wait for the next read [H4] */
         struct nm_timer timer;
         int64_t object_count;
         bool uses_variables;
@@ -215,18 +217,21 @@ static void health_add_route(struct health_watcher *watcher,
         routes = NM_GET(arena, struct health_routes);
         nm_map_put(watcher->routes.by_job, key, routes);
     }
-    /* The groups report missing instances, and a group with the count 0 needs none. */
-    if (ingress_route_is_vacant(route)) {
-        if (nm_streq(fault, "no instance"))
-            return;
-        nm_strings_push(arena, &routes->vacant_services,
-                        nm_arena_str(arena, route->service));
-        nm_strings_push(arena, &routes->vacant_faults,
-                        nm_arena_printf(arena, ROUTE_FAULT_FORMAT, route->url, fault));
+    /* The groups report missing instances, and a group with the count 0 needs none. Each
+     * allocation whose instance a route omits has a fault (verdict.c [V2]). */
+    if (ingress_route_is_vacant(route) || nm_streq(fault, "no instance")) {
+        struct health_empty_route *empty = NM_GET(arena, struct health_empty_route);
+
+        *empty = (struct health_empty_route){
+            .service = nm_arena_str(arena, route->service),
+            .url = nm_arena_str(arena, route->url),
+            .fault = nm_streq(fault, "no instance") ? NULL : nm_arena_str(arena, fault),
+        };
+        nm_list_push(arena, &routes->empty, empty);
         return;
     }
-    /* Each allocation whose instance a route omits has a fault (verdict.c [V2]). */
-    if (nm_streq(fault, "ready") || nm_streq(fault, "no instance"))
+    nm_strings_push(arena, &routes->judged_services, nm_arena_str(arena, route->service));
+    if (nm_streq(fault, "ready"))
         fault = NULL;
     if (!fault || nm_streq(fault, INGRESS_PROXY_OUTDATED) ||
         nm_streq(fault, INGRESS_PARTLY_UNREACHABLE)) {
@@ -243,23 +248,37 @@ static void health_add_route(struct health_watcher *watcher,
             fault = "no node with a proxy is connected";
     }
     if (fault && !routes->fault)
-        routes->fault = nm_arena_printf(arena, ROUTE_FAULT_FORMAT, route->url, fault);
+        routes->fault =
+            nm_arena_printf(arena, HEALTH_ROUTE_FAULT_FORMAT, route->url, fault);
 }
 
-/* Applies the fault of a vacant route when its service gets an instance. Otherwise the
- * job would be healthy until the routes are read again. */
-static void health_fill_route(struct health_watcher *watcher,
-                              const struct nm_service_registration *service)
+/* Notes a usable instance of a service whose routes were read without one [H4]. */
+static void health_await_routes(struct health_watcher *watcher,
+                                const struct nm_service_registration *service)
 {
     _cleanup_free_ char *key = health_make_key(service->namespace, service->job_id);
-    struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
+    const struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
 
-    for (uint32_t i = 0; routes && !routes->fault && i < routes->vacant_faults.n; i++)
-        if (nm_streq(routes->vacant_services.v[i], service->service_name))
-            routes->fault = routes->vacant_faults.v[i];
+    if (!(routes && nm_strings_has(&routes->judged_services, service->service_name)) &&
+        ingress_instance_is_usable(service))
+        nm_map_put(watcher->routes.awaited, key, watcher);
 }
 
-/* Touches the jobs that have a faulty route in `left`, and another result in `right`. */
+static bool empty_routes_are_equal(const nm_list *left, const nm_list *right)
+{
+    for (uint32_t i = 0; i < left->n && left->n == right->n; i++) {
+        const struct health_empty_route *route = left->v[i], *other = right->v[i];
+
+        if (!nm_streq(route->service, other->service) ||
+            !nm_streq(route->url, other->url) ||
+            !nm_streq(nm_s(route->fault), nm_s(other->fault)))
+            return false;
+    }
+    return left->n == right->n;
+}
+
+/* Touches the jobs that have a faulty or empty route in `left`, and another result in
+ * `right`. */
 static void health_touch_differences(struct health_watcher *watcher,
                                      const struct nm_map *left,
                                      const struct nm_map *right)
@@ -268,11 +287,11 @@ static void health_touch_differences(struct health_watcher *watcher,
         const struct health_routes *routes = iter.val,
                                    *other = nm_map_get(right, iter.key);
 
-        if (!routes->fault && !routes->vacant_faults.n)
+        if (!routes->fault && !routes->empty.n)
             continue;
         if (!other || !nm_streq(nm_s(routes->fault), nm_s(other->fault)) ||
             routes->has_working != other->has_working ||
-            !nm_strings_equal(&routes->vacant_faults, &other->vacant_faults))
+            !empty_routes_are_equal(&routes->empty, &other->empty))
             health_touch_key(watcher, iter.key);
     }
 }
@@ -298,6 +317,10 @@ static void health_read_routes(void *arg)
         health_add_route(watcher, routes.v[i]);
     health_touch_differences(watcher, old, watcher->routes.by_job);
     health_touch_differences(watcher, watcher->routes.by_job, old);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(watcher->routes.awaited, &iter);) {
+        health_touch_key(watcher, iter.key);
+        nm_map_del(watcher->routes.awaited, iter.key);
+    }
     nm_map_free(old);
     nm_arena_unref(old_arena);
     /* The status of a certificate depends on variables and on the local keyring. */
@@ -434,6 +457,16 @@ static bool health_needs_verified_nodes(const struct nm_job_health *stored,
             nm_has_suffix(nm_s(stored->reason), HEALTH_UNCONFIRMED_SUFFIX));
 }
 
+/* Returns true if the result can be better only because the routes are outdated [H4]. */
+static bool health_needs_routes(const struct health_job *job,
+                                const struct nm_job_health *stored,
+                                const struct nm_job_health *health)
+{
+    if (!nm_map_get(job->watcher->routes.awaited, job->key))
+        return false;
+    return health_has_fault(stored) || health_is_healthy(health);
+}
+
 static void health_finish_job(struct health_watcher *watcher)
 {
     struct health_job *job = watcher->current.job;
@@ -468,6 +501,8 @@ static void health_finish_job(struct health_watcher *watcher)
     nm_unref(nm_map_del(watcher->results, job->key));
     if (watcher->current.is_provisional && health_needs_verified_nodes(stored, health))
         valid_ns = UNVERIFIED_POLL_NS;
+    else if (health_needs_routes(job, stored, health))
+        valid_ns = 0; /* health_read_routes() touches the job */
     else if (!stored || stored->job_modify_index != health->job_modify_index ||
              stored->ended != health->ended || !nm_streq(stored->state, health->state) ||
              !nm_streq(nm_s(stored->reason), health->reason) ||
@@ -794,7 +829,7 @@ static void health_on_fact(struct server *server, uint64_t index,
     case FACT_SERVICE_DELETED:
         health_touch_service(watcher, service, fact->kind == FACT_SERVICE_DELETED);
         if (service->ingress && fact->kind == FACT_SERVICE)
-            health_fill_route(watcher, service);
+            health_await_routes(watcher, service);
         if (service->ingress || (old_service && old_service->ingress))
             health_schedule_routes(watcher, COALESCE_NS);
         break;
@@ -820,6 +855,7 @@ void health_watcher_init(struct server *server)
     watcher->jobs = nm_map_new();
     watcher->results = nm_map_new();
     watcher->routes.by_job = nm_map_new();
+    watcher->routes.awaited = nm_map_new();
     nm_list_init(&watcher->due);
     server->health_watcher = watcher;
     periodic_watch_failures(server, health_touch_job);
@@ -837,6 +873,7 @@ void health_watcher_free(struct server *server)
     nm_map_free(watcher->jobs);
     nm_map_free(watcher->results);
     nm_map_free(watcher->routes.by_job);
+    nm_map_free(watcher->routes.awaited);
     nm_arena_unref(watcher->routes.arena);
     free(watcher);
 }

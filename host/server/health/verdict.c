@@ -15,6 +15,8 @@
  *      A pass is only valid if it finds a witness whose ID is not above the mark.
  * [V2] An allocation of a service is healthy only if DNS and routes use its instances.
  *      If no other rule knows a cause, the omission itself is the fault.
+ * [V3] The loss of its instances ends no fault of a route. The fault continues while the
+ *      group waits for a new instance, which then decides about the route.
  */
 #include "server/health/verdict.h"
 
@@ -2686,33 +2688,45 @@ static struct health_verdict job_judge_excused(const struct health_tally *tally)
     return fault;
 }
 
-/* Returns true if a group whose count is not 0 has this service. */
-static bool job_needs_service(const struct nm_job *job, const char *name)
+/* Returns true if a group that can have this service waits for a working instance. */
+static bool job_awaits_service(const struct health_tally *tally, const char *name)
 {
-    for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = job->task_groups.v[i];
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
+        const struct group_tally *group = &tally->groups[i];
 
-        for (uint32_t k = 0; group->count > 0 && k < group->services.n; k++)
-            if (nm_streq(NM_AT(nm_service, group->services, k)->name, name))
+        if (!group->group->count || group_is_closed(group) ||
+            (group->working && !group->has_starting && group->excused.state == HEALTHY))
+            continue;
+        for (uint32_t k = 0; k < group->group->services.n; k++) {
+            const struct nm_service *service = group->group->services.v[k];
+
+            /* Clients replace the variables in a name. */
+            if (service->ingress.n &&
+                (nm_streq(service->name, name) || strstr(service->name, "${")))
                 return true;
+        }
     }
     return false;
 }
 
-/* Returns the last fault if it belongs to a route that has become vacant since. The start
- * of a new instance does not repair such a route. */
-static struct health_verdict job_judge_vacant_routes(const struct health_tally *tally,
-                                                     const struct health_routes *routes)
+/* Continues the last fault if it belongs to a route that has no instance now [V3]. */
+static struct health_verdict job_judge_empty_routes(const struct health_tally *tally,
+                                                    const struct health_routes *routes)
 {
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
 
-    for (uint32_t i = 0; health_has_fault(last) && i < routes->vacant_faults.n; i++)
-        if (nm_streq(nm_s(last->reason), routes->vacant_faults.v[i]) &&
-            job_needs_service(tally->job, routes->vacant_services.v[i]))
-            return (struct health_verdict){ job_was_down(tally) && !routes->has_working
-                                                ? DOWN
-                                                : DEGRADED,
-                                            routes->vacant_faults.v[i] };
+    for (uint32_t i = 0; health_has_fault(last) && i < routes->empty.n; i++) {
+        const struct health_empty_route *route = routes->empty.v[i];
+        _cleanup_free_ char *prefix =
+            nm_asprintf(HEALTH_ROUTE_FAULT_FORMAT, route->url, "");
+
+        if (nm_has_prefix(nm_s(last->reason), prefix) &&
+            job_awaits_service(tally, route->service))
+            return VERDICT(
+                tally, job_was_down(tally) && !routes->has_working ? DOWN : DEGRADED,
+                "%s%s", prefix,
+                route->fault ? route->fault : "no instance" NM_HEALTH_AFTER_FAULT);
+    }
     return (struct health_verdict){ HEALTHY, NULL };
 }
 
@@ -2742,9 +2756,9 @@ static struct health_verdict job_judge(struct health_tally *tally,
                       (struct health_verdict){ routes->has_working ? DEGRADED : DOWN,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
+    if (verdict.state <= PROGRESSING && routes)
+        verdict_merge(&verdict, job_judge_empty_routes(tally, routes));
     verdict_merge(&verdict, job_judge_excused(tally));
-    if (verdict.state == PROGRESSING && routes)
-        verdict_merge(&verdict, job_judge_vacant_routes(tally, routes));
     /* A failing check says more than any start or wait. */
     if (verdict.state == PROGRESSING && tally->early_fault)
         verdict.reason = tally->early_fault;

@@ -16,12 +16,20 @@
 
 struct health_tally;
 
+#define HEALTH_ROUTE_FAULT_FORMAT "Route %s is not ready: %s"
+
+/* A route without an instance. Only an instance can show that the route works. */
+struct health_empty_route {
+    const char *service, *url;
+    const char *fault; /* a cause that an instance would not repair, or NULL */
+};
+
 /* The ingress routes of one job. */
 struct health_routes {
-    const char *fault; /* why one of the routes does not work, or NULL */
+    const char *fault; /* why one of the routes with instances does not work, or NULL */
     bool has_working;
-    /* Vacant routes that an instance would not repair. Both lists have the same order. */
-    nomad_strings vacant_services, vacant_faults;
+    nm_list empty;                 /* struct health_empty_route */
+    nomad_strings judged_services; /* of the other routes; names can repeat */
 };
 
 /* Creates an empty tally in `arena`, which also keeps the job. `now_ns` is Unix time. */

@@ -415,6 +415,11 @@ static void step_wait(struct story *story, char **words)
     story_advance(story, value_parse(story, words[0])->i);
 }
 
+static void step_tick(struct story *story, char **words)
+{
+    world_advance(story->world, value_parse(story, words[0])->i);
+}
+
 static void step_minute(struct story *story, char **words)
 {
     int64_t now_ns = server_now(story->world->server), end = now_ns / NM_MINUTE + 2;
@@ -627,6 +632,7 @@ static const struct step {
     { "exit", step_exit, true },     /* ALLOC complete|failed */
     { "hold", step_hold, true },     /* reports of starts|stops|both|health|nothing */
     { "wait", step_wait, false },    /* DURATION */
+    { "tick", step_tick, false },    /* DURATION below a second, without reports */
     { "minute", step_minute, true }, /* waits for the next full minute */
     { "group", step_group, false },  /* FIELDS: adds a changed copy of the first group */
     { "restart", step_restart, true }, /* restarts the server */
