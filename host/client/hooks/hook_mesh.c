@@ -561,7 +561,6 @@ void hook_mesh_running(struct task_runner *task)
 
     if (!hook || (!hook->ready_until_ns && !task_is_sidecar_proxy(task)))
         return;
-    proxy_set_silent(task, false);
     if (hook->ready_until_ns)
         hook->ready_until_ns = env_mono(task->alloc->client->env) + READY_TIMEOUT;
     ready_on_timer(hook);

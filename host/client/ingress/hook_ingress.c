@@ -114,6 +114,10 @@ static void ingress_warn(struct ingress_hook *in, const char *text)
 
 static void ingress_set_outdated(struct ingress_hook *in, bool is_outdated)
 {
+    /* Without a watch, nothing would end the silence that an earlier agent has saved. */
+    if (is_outdated && !in->following && !in->routes_file.loading &&
+        !in->certificates_file.loading)
+        proxy_set_silent(in->task, false);
     if (in->task->has_outdated_routes == is_outdated)
         return;
     in->task->has_outdated_routes = is_outdated;
@@ -679,7 +683,6 @@ void hook_ingress_running(struct task_runner *task)
 
     if (!in)
         return;
-    proxy_set_silent(task, false); /* A watch of the previous run can have set it. */
     in->must_release = true;
     acme_watch_restart(in->acme_hosts);
     ingress_file_await_load(&in->routes_file);

@@ -391,18 +391,20 @@ void alloc_services_update_proxies(struct alloc_runner *alloc)
 
 void proxy_set_silent(struct task_runner *task, bool is_silent)
 {
+    if (is_silent && !task->has_silence_warning && task->st == TASK_RUNNING)
+        log_warn(CLIENT_LOG, "a proxy does not answer", "alloc_id", task->alloc->id,
+                 "task", task->task->name, NULL);
+    task->has_silence_warning = is_silent;
     if (task->is_silent == is_silent)
         return;
     task->is_silent = is_silent;
-    if (proxy_is_silent(task))
-        log_warn(CLIENT_LOG, "a proxy does not answer", "alloc_id", task->alloc->id,
-                 "task", task->task->name, NULL);
+    task_runner_save(task);
     alloc_runner_changed(task->alloc);
 }
 
 bool proxy_is_silent(const struct task_runner *task)
 {
-    return task->is_silent && task->st == TASK_RUNNING;
+    return task->is_silent && (task->st == TASK_RUNNING || task->st == TASK_RECOVERING);
 }
 
 /* ---- services of the job ----------------------------------------------------------- */

@@ -154,7 +154,8 @@ void registration_encode_ingress(struct nm_service_registration *to,
  * become ready for connections, or is no longer ready. (services.c) */
 void alloc_services_update_proxies(struct alloc_runner *alloc);
 /* Records whether the process of a mesh or ingress proxy has stopped answering. This
- * affects the health of the job, but neither deployments nor restarts. (services.c) */
+ * counts like a failing check, but restarts nothing. The result survives a restart of the
+ * agent. (services.c) */
 void proxy_set_silent(struct task_runner *task, bool is_silent);
 bool proxy_is_silent(const struct task_runner *task);
 /* Removes the service from the servers or its catalog. (services.c) */

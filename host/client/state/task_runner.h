@@ -97,6 +97,7 @@ struct task_runner {
     struct nomad_network network; /* reported by the driver; owned by `run` */
     struct client_services *services;
     bool is_silent;           /* see proxy_set_silent() */
+    bool has_silence_warning; /* this run of the agent has logged `is_silent` */
     bool has_outdated_routes; /* it is a proxy, and has not loaded its routes in time */
     /* The sorted hosts for which this proxy has no valid certificate, and the number of
      * changes of this list. ingress/acme_watch.c owns both. */

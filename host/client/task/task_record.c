@@ -24,6 +24,7 @@
     X(wants_rollout, task->changes.wants_rollout)                                        \
     X(data_is_restored, task->changes.is_restored)                                       \
     X(has_outdated_routes, task->has_outdated_routes)                                    \
+    X(is_silent, task->is_silent)                                                        \
     X(exit_code, task->run->exit.code)                                                   \
     X(exit_signal, task->run->exit.signal)                                               \
     X(exit_oom, task->run->exit.oom)                                                     \

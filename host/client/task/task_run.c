@@ -410,6 +410,7 @@ void task_action_started(struct task_runner *task)
     if (task->started_ns)
         task_restart_guests(task);
     task->started_ns = env_now(task_client(task)->env);
+    task->is_silent = task->has_silence_warning = false;
     task->hooks->started(task);
     task_logs_follow(task);
     task_runner_emit(task, task_event_new("Started"));

@@ -115,6 +115,7 @@ F(nm_saved_task, BOOL, has_signed_secrets, "SignedSecrets", NULL, 0, "earlier ve
 F(nm_saved_task, BOOL, wants_rollout, "WantsRollout", NULL, 0, "")
 F(nm_saved_task, BOOL, data_is_restored, "DataRestored", NULL, 0, "")
 F(nm_saved_task, BOOL, has_outdated_routes, "OutdatedRoutes", NULL, 0, "")
+F(nm_saved_task, BOOL, is_silent, "Silent", NULL, 0, "the task is a proxy that does not answer")
 F(nm_saved_task, INT, data_index, "DataIndex", NULL, PTR | ADDED, "")
 F(nm_saved_task, INT, exit_code, "ExitCode", NULL, 0, "")
 F(nm_saved_task, INT, exit_signal, "ExitSignal", NULL, 0, "")

@@ -138,10 +138,10 @@ def test_haproxy_serves_routes():
         states = set()
 
         def has_new_warning():
-            states.add(agent.get('/v1/jobs/health?job=ingress')[0]['State'])
+            states.update(read_statuses(), [agent.get('/v1/jobs/health?job=ingress')[0]['State']])
             return agent.tail(10**6).count('a proxy does not answer') > warning_count
         agent.until(has_new_warning, 'a new warning', WAIT_S)
-        assert 'healthy' not in states
+        assert not states & {'healthy', 'ready'}
         until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})
 
     check_fault_after_restart()
