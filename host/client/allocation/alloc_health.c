@@ -24,6 +24,8 @@ struct alloc_health {
     bool checks;
     /* wall clock time since which everything is healthy; 0: not healthy now */
     int64_t since_ns;
+    bool has_failing_probe;  /* of a proxy or storage plugin, at the last check */
+    int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
     struct nm_timer healthy, deadline;
 };
 
@@ -173,6 +175,9 @@ static void alloc_health_check(struct alloc_health *health)
     int64_t since, checks_since = 0, remaining;
     enum verdict verdict = alloc_health_of_tasks(alloc, &since);
 
+    if (health->has_failing_probe)
+        health->probes_since_ns = env_now(env);
+    health->has_failing_probe = health->checks && !alloc_probes_pass(alloc, false);
     if (verdict == BAD) {
         alloc_health_report_ended_tasks(alloc);
         alloc_health_set(alloc, false);
@@ -183,6 +188,7 @@ static void alloc_health_check(struct alloc_health *health)
         health->since_ns = 0;
         return;
     }
+    checks_since = NM_MAX(checks_since, health->probes_since_ns);
     since = NM_MAX(NM_MAX(since, checks_since), alloc->health_since_ns);
     if (health->since_ns == since && health->healthy.armed)
         return;

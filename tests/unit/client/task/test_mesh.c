@@ -5,6 +5,7 @@
 #include <sys/un.h>
 
 #include "client/network/relay.h"
+#include "client/services/services.h"
 #include "client/task/task.h"
 #include "world.h"
 
@@ -151,6 +152,33 @@ static void silent_proxy_is_a_fault(void **state)
     proxy_answer(world, listener, "HTTP/1.1 404 Not Found\r\n\r\n");
     UNTIL(world, !alloc->service_fault && !alloc->is_unready);
     assert_int_equal(fake_started, 2);
+}
+
+static void recovery_of_a_proxy_restarts_min_healthy_time(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *slow_group = nm_asprintf(
+        "{\"Migrate\":{\"HealthCheck\":\"checks\",\"MinHealthyTime\":%lld},%s",
+        (long long)NM_MINUTE, group + 1);
+    _cleanup_close_ int listener = -1;
+    struct alloc_runner *alloc;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "service", slow_group));
+    UNTIL(world, fake_started == 1);
+    alloc = client_alloc(world->client, ALLOC_1);
+    listener = proxy_listen_silently(world);
+    proxy_answer(world, listener, "HTTP/1.1 200 OK\r\n\r\n");
+    UNTIL(world, alloc->tasks[0]->st == TASK_RUNNING);
+    world_speed_up(world, 3);
+    UNTIL(world, proxy_is_silent(alloc->tasks[1]) && alloc->is_unready);
+    world_speed_up(world, 1);
+    alloc->health_since_ns -= NM_HOUR;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        alloc->tasks[i]->started_ns -= NM_HOUR;
+    proxy_answer(world, listener, "HTTP/1.1 404 Not Found\r\n\r\n");
+    UNTIL(world, !alloc->is_unready);
+    assert_false(alloc->has_health);
 }
 
 static void first_report_waits_for_the_proxy(void **state)
@@ -308,6 +336,8 @@ int main(void)
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(silent_proxy_is_a_fault, world_new_with_catalog,
                                         world_free),
+        cmocka_unit_test_setup_teardown(recovery_of_a_proxy_restarts_min_healthy_time,
+                                        world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(first_report_waits_for_the_proxy,
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_agent_restart,
