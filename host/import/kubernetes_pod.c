@@ -180,7 +180,7 @@ static void task_convert_probe(struct kubernetes_pod *pod, struct import_task *t
 
         if (!strspn(name, LETTERS) || name[strspn(name, LETTERS DIGITS "_-")])
             input_reject(header, "The name must consist of letters, digits, _ and -.");
-        nm_map_set(arena, &check->headers, name, value);
+        nm_map_add(arena, &check->headers, name, value);
     }
     if (check->port && pod->group->has_host_network)
         task_publish(task, probe, "", check->port, check->port, "");

@@ -686,6 +686,10 @@ static const struct {
                             "hunter}}",
       IMPORT_CHANGED,
       { "= \"/?hunter\"" } },
+    { POD("", "livenessProbe: {httpGet: {port: 1, httpHeaders: [{name: A, value: first}, "
+              "{name: A, value: second}]}}"),
+      IMPORT_CHANGED,
+      { "= \"first\"", "= \"second\"" } },
     { SERVICE("hostname: h$TAG"),
       IMPORT_CHANGED,
       { "no secret in them. file.yaml:1: services.a.hostname" } },
