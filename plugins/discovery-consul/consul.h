@@ -17,6 +17,7 @@
 #define CONSUL_NODE_KEY "nomad-node"
 /* Metadata of a service that was registered together with a sidecar proxy. */
 #define CONSUL_SIDECAR_KEY "nomad-sidecar"
+#define CONSUL_SIDECAR_SUFFIX "-sidecar-proxy" /* follows the ID of the service */
 #define CONSUL_PEERS 16
 /* The lists of a node must fit, even if JSON needs six bytes for each character. */
 #define CONSUL_ANSWER_MAX (192u << 20)
@@ -36,8 +37,12 @@ struct consul_state {
     bool agent_responded; /* a Consul agent has responded since the plugin started */
     /* one for each cluster, in the order of the settings */
     struct net_peer peers[CONSUL_PEERS];
-    pthread_mutex_t lock; /* protects `definitions` */
+    pthread_mutex_t lock; /* protects the following members */
     json_t *definitions;  /* service ID -> result of definition_new() */
+    /* The keys of these objects are the names of clusters (lists.c). */
+    json_t *namespaces;  /* further namespaces with services of this node */
+    json_t *searched;    /* set if no registration has followed the last search */
+    json_t *maintenance; /* services that were in maintenance at the last list */
 };
 extern const struct nomad_schema settings_schema;
 /* Returns the i-th cluster of the settings, or NULL. */
@@ -84,6 +89,29 @@ void definition_set(struct consul_state *state, const char *id, json_t *definiti
 void definitions_remove_changed(struct consul_state *state,
                                 const struct consul_cluster *cluster,
                                 const json_t *services, const json_t *checks);
+
+/* lists.c */
+/* The entries of the node's Consul agent in all namespaces that this node uses. */
+struct consul_lists {
+    json_t *services, *checks; /* by ID */
+    json_t *namespaces; /* The keys omit the namespace of the agent's own requests. */
+};
+int lists_read_services(struct nomad_instance *in, const struct consul_cluster *cluster,
+                        struct consul_lists *lists);
+/* Reads the checks, after lists_read_services() has succeeded. */
+int lists_read_checks(struct nomad_instance *in, const struct consul_cluster *cluster,
+                      struct consul_lists *lists);
+void lists_done(struct consul_lists *lists);
+/* Lets the next list search all namespaces. */
+void namespaces_forget(struct consul_state *state, const struct consul_cluster *cluster);
+/* Returns a new array with the IDs of the service's checks if the last list has shown the
+ * service or its proxy in maintenance. Otherwise returns NULL. */
+json_t *maintenance_find(struct nomad_instance *in, const struct consul_cluster *cluster,
+                         const char *id);
+bool check_is_maintenance(const json_t *check);
+/* Returns true for services that this node has registered. Consul itself adds and removes
+ * sidecar proxies together with their service. */
+bool service_is_of_this_node(const struct nomad_instance *in, const json_t *service);
 
 /* external.c */
 int consul_list_external(struct nomad_instance *in, struct nomad_external_list *out);

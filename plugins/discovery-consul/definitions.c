@@ -2,7 +2,7 @@
 /* Remembers the definitions of registered services whose checks the client runs.
  *
  * The client sends such a service with each result. Another registration would restart
- * Consul's own checks with their counts of failures, and end the maintenance mode.
+ * Consul's own checks with their counts of failures.
  * Forgetting a definition is always safe: the service is then registered again. */
 #include <string.h>
 

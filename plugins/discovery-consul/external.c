@@ -112,8 +112,13 @@ static int search_list_failed_nodes(const struct external_search *search)
     char *path =
         text_url_format("health/state/critical?filter=%s", "CheckID == serfHealth");
     json_t *checks = NULL, *check;
-    int code = search_get(search, path, &checks);
+    struct external_search nodes = *search;
     size_t i;
+    int code;
+
+    /* The checks of nodes are in the namespace "default". */
+    nodes.ns = *search->ns ? "default" : "";
+    code = search_get(&nodes, path, &checks);
 
     json_array_foreach (checks, i, check)
         if (code == 0)

@@ -40,6 +40,7 @@ int consul_login(struct nomad_instance *in, const struct nomad_entry *entry,
                             json_sprintf("nomad_%s_%s",
                                          entry->service ? "service" : "task",
                                          entry->owner->alloc_id));
+    /* A namespace in this request would be that of the auth method, not of the token. */
     if (cluster)
         r = consul_call(
             in,
@@ -47,7 +48,6 @@ int consul_login(struct nomad_instance *in, const struct nomad_entry *entry,
                 .cluster = cluster,
                 .method = "POST",
                 .path = "acl/login",
-                .ns = entry->ns,
                 .body_take = json_pack("{s:s,s:s,s:O}", "AuthMethod",
                                        entry->service ? cluster->service_auth_method
                                                       : cluster->task_auth_method,

@@ -24,8 +24,6 @@
 #define TASK "_nomad-task-"
 #define ALLOC_AT (sizeof TASK - 1)
 #define ALLOC_LEN 36
-#define MAINTENANCE "_service_maintenance:" /* prefix of the ID of a check */
-#define SIDECAR "-sidecar-proxy"            /* follows the ID of the proxy's service */
 #define ORDINARY_ID_MAX 512 /* A proxy in front of Consul can refuse long URLs. */
 
 static const char *const words[] = { "", "passing", "warning", "critical" };
@@ -252,13 +250,56 @@ static int service_check_id(struct nomad_instance *in,
     return code == -EAGAIN ? code : 0;
 }
 
+static bool service_has_check(const struct nomad_service *service, const char *id)
+{
+    for (uint32_t i = 0; i < service->checks.n; i++) {
+        const struct nomad_check *check = service->checks.v[i];
+
+        if (!strcmp(check->id, id))
+            return true;
+    }
+    return false;
+}
+
+/* Registers a service, and removes its former checks. The maintenance mode is a check,
+ * too, so Consul must not replace all checks of a service in this mode. */
+static int registration_send(struct nomad_instance *in,
+                             const struct consul_cluster *cluster,
+                             const struct nomad_service *service, const char *token,
+                             time_t start_s, json_t *body_take)
+{
+    json_t *former = maintenance_find(in, cluster, service->id), *id;
+    struct consul_call call = { cluster,     "PUT",     "agent/service/register",
+                                service->ns, body_take, token };
+    size_t i;
+    int r;
+
+    if (!former)
+        call.path = "agent/service/register?replace-existing-checks=true";
+    r = consul_call(in, &call, NULL);
+    namespaces_forget(in->state, cluster);
+    call.body_take = NULL;
+    /* If a check remains, the client finds it in the next list, and registers again. */
+    json_array_foreach (former, i, id) {
+        char *path;
+
+        if (r < 0 || time(NULL) > start_s + CHECKS_BUDGET_S ||
+            service_has_check(service, json_string_value(id)))
+            continue;
+        call.path = path =
+            text_url_format("agent/check/deregister/%s", json_string_value(id));
+        consul_call(in, &call, NULL);
+        free(path);
+    }
+    json_decref(former);
+    return r;
+}
+
 /* Sends only the results of the checks if Consul has the same definition. */
 static int service_send(struct nomad_instance *in, const struct consul_cluster *cluster,
                         const struct nomad_service *service, const char *token,
                         time_t start_s, json_t *body_take)
 {
-    const char *path = "agent/service/register?replace-existing-checks=true";
-    struct consul_call call = { cluster, "PUT", path, service->ns, body_take, token };
     json_t *definition = NULL;
     int r;
 
@@ -271,7 +312,7 @@ static int service_send(struct nomad_instance *in, const struct consul_cluster *
         json_decref(body_take);
         return 0;
     }
-    r = consul_call(in, &call, NULL);
+    r = registration_send(in, cluster, service, token, start_s, body_take);
     definition_set(in->state, service->id, r == 0 ? definition : NULL);
     if (r == 0)
         return service_send_checks(in, cluster, service, token, start_s);
@@ -439,7 +480,8 @@ static bool check_judges_proxy(const json_t *check, const char *of, const char *
 {
     size_t length = strlen(id);
 
-    return strncmp(of, id, length) == 0 && strcmp(of + length, SIDECAR) == 0 &&
+    return strncmp(of, id, length) == 0 &&
+           strcmp(of + length, CONSUL_SIDECAR_SUFFIX) == 0 &&
            strcmp(json_text(check, "Type"), "alias") != 0;
 }
 
@@ -482,7 +524,7 @@ static void service_add_check(struct found_services *services, const json_t *k)
         to->output = "";
     services->s.status =
         services->s.status > to->status ? services->s.status : to->status;
-    if (is_own && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)
+    if (is_own && !check_is_maintenance(k))
         services->check_list[services->s.checks.n++] = to;
     else if (to->status == NOMAD_CRITICAL)
         services->has_other_fault = true;
@@ -554,28 +596,22 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
     out->service(out->ref, &services.s);
 }
 
-/* Returns true for services that this node has registered. Consul itself adds and removes
- * sidecar proxies together with their service. */
-static bool service_is_of_this_node(const struct nomad_instance *in, const json_t *s)
-{
-    return strcmp(json_text(s, "Kind"), "connect-proxy") != 0 &&
-           !strcmp(json_text(json_object_get(s, "Meta"), CONSUL_NODE_KEY), in->node_id);
-}
-
 /* The entries of this node on Consul's servers, which answer all lookups. */
 struct server_view {
-    bool is_known; /* A service that the view lacks cannot be found. */
+    bool is_known;  /* A service that the view lacks cannot be found. */
+    const char *ns; /* "*" if the node uses several namespaces, otherwise NULL */
     json_t *node, *checks;
 };
 
 /* Any server can answer, so that an election is no fault and the leader has no load. */
 static int node_read(struct nomad_instance *in, const struct consul_cluster *cluster,
-                     const char *endpoint, const json_t *self, json_t **ret)
+                     const char *endpoint, const char *ns, const json_t *self,
+                     json_t **ret)
 {
     char *path = text_url_format("%-s/%s?stale", endpoint,
                                  json_text(json_object_get(self, "Config"), "NodeName"));
-    int r = consul_call(
-        in, &(struct consul_call){ cluster, "GET", path, NULL, NULL, NULL }, ret);
+    int r = consul_call(in, &(struct consul_call){ cluster, "GET", path, ns, NULL, NULL },
+                        ret);
 
     free(path);
     return r;
@@ -611,9 +647,9 @@ static void server_view_read(struct nomad_instance *in,
 
     if (consul_call(in, &call, &self) < 0)
         return;
-    r = node_read(in, cluster, "health/node", self, &view->checks);
+    r = node_read(in, cluster, "health/node", view->ns, self, &view->checks);
     if (r == 0)
-        r = node_read(in, cluster, "catalog/node-services", self, &view->node);
+        r = node_read(in, cluster, "catalog/node-services", view->ns, self, &view->node);
     if (r < 0)
         view->is_known = r == -EAGAIN && consul_lacks_servers();
     else
@@ -663,13 +699,16 @@ static int service_check_sidecar(struct nomad_instance *in,
 
     if (!*json_text(json_object_get(service, "Meta"), CONSUL_SIDECAR_KEY))
         return 0;
-    name = json_sprintf("%s" SIDECAR, id);
+    name = json_sprintf("%s" CONSUL_SIDECAR_SUFFIX, id);
     /* The list also omits a sidecar that the token cannot read. Its status is 403. */
     if (name && !json_object_get(all, json_string_value(name))) {
         char *path = text_url_format("agent/service/%s", json_string_value(name));
 
-        r = consul_call(
-            in, &(struct consul_call){ cluster, "GET", path, NULL, NULL, NULL }, NULL);
+        r = consul_call(in,
+                        &(struct consul_call){ cluster, "GET", path,
+                                               json_text(service, "Namespace"), NULL,
+                                               NULL },
+                        NULL);
         free(path);
     }
     if (r == -ENOENT) {
@@ -688,43 +727,36 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
     int r = 0;
 
     for (uint32_t i = 0; r == 0 && (cluster = cluster_at(in, i)); i++) {
-        json_t *all = NULL, *checks = NULL, *s;
+        struct consul_lists lists = { 0 };
         struct server_view view = { 0 };
         const char *id;
+        json_t *s;
 
-        r = consul_call(
-            in,
-            &(struct consul_call){ cluster, "GET", "agent/services", NULL, NULL, NULL },
-            &all);
+        r = lists_read_services(in, cluster, &lists);
+        view.ns = json_object_size(lists.namespaces) > 0 ? "*" : NULL;
         /* Servers can hang, so the results of checks are read afterward. */
-        if (r == 0 && services_include_job(in, all))
+        if (r == 0 && services_include_job(in, lists.services))
             server_view_read(in, cluster, &view);
         if (r == 0)
-            r = consul_call(
-                in,
-                &(struct consul_call){ cluster, "GET", "agent/checks", NULL, NULL, NULL },
-                &checks);
-        if (r == 0 && !(json_is_object(all) && json_is_object(checks)))
-            r = peer_fail_format(in, "Consul");
-        json_object_foreach (all, id, s)
+            r = lists_read_checks(in, cluster, &lists);
+        json_object_foreach (lists.services, id, s)
             if (r == 0 && strcmp(json_text(s, "ID"), id) != 0)
                 r = peer_fail_format(in, "Consul");
-        json_object_foreach (all, id, s)
+        json_object_foreach (lists.services, id, s)
             if (r == 0 && service_is_of_this_node(in, s))
-                r = service_check_sidecar(in, cluster, s, all, checks);
+                r = service_check_sidecar(in, cluster, s, lists.services, lists.checks);
         if (r == 0)
-            definitions_remove_changed(in->state, cluster, all, checks);
-        json_object_foreach (all, id, s)
+            definitions_remove_changed(in->state, cluster, lists.services, lists.checks);
+        json_object_foreach (lists.services, id, s)
             if (r == 0 && service_is_of_this_node(in, s))
-                service_report(cluster, s, checks,
+                service_report(cluster, s, lists.checks,
                                !strncmp(id, TASK, ALLOC_AT)
                                    ? server_view_find_omission(&view, id)
                                    : OMISSION_NONE,
                                out);
         json_decref(view.node);
         json_decref(view.checks);
-        json_decref(all);
-        json_decref(checks);
+        lists_done(&lists);
     }
     return r;
 }

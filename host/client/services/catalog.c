@@ -944,7 +944,7 @@ static void wish_read_health(struct catalog_desired_state *desired,
 {
     struct services_registration *registration = desired->registration;
     const char *conflict, *lasting;
-    /* Lists never show a service in another namespace of the catalog. */
+    /* Lists never show a service that the agent's credential cannot read. */
     bool is_unlistable = desired->was_omitted && desired->registered;
 
     if (!registration || !registration->registered ||

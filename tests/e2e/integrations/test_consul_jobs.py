@@ -3,9 +3,11 @@
 import contextlib
 import http.server
 import json
+import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 import tempfile
 import threading
@@ -17,7 +19,7 @@ import pytest
 
 from lib import BUILD, ROOT, Agent, Failure, fail_unless, free_ports, script_jobs
 from lib.azure import Azure
-from lib.consul import Consul, program_of_mesh
+from lib.consul import Consul, namespaces_start, program_of_mesh
 from lib.faulty import Faulty
 from lib.installed import USER
 from lib.real_nomad import VERSION, RealNomad
@@ -703,7 +705,7 @@ def test_scripts_keep_secrets_after_restart():
 
 
 def test_unchanged_service_is_not_registered_again():
-    """A registration would end the maintenance mode, and reset the counts of failures."""
+    """A registration would reset the counts of failures. The maintenance mode survives restarts and updates."""
     consul = Consul().start()
     agent = agent_start(consul)
     script = 'check {\nname = "own"\ntype = "script"\ncommand = "/bin/date"\ninterval = "1s"\ntimeout = "30s"\n}\n'
@@ -722,6 +724,31 @@ def test_unchanged_service_is_not_registered_again():
         fail_unless('Service Maintenance Mode' in checks(name), f'checks: {checks(name)}')
     consul.call('PUT', 'agent/check/deregister/' + checks('web')['page']['CheckID'])
     consul.until(lambda: 'page' in checks('web'), 'the repair of the service')
+    agent.kill()
+    agent.start()
+    consul.until(lambda: outputs.add(checks('web')['own']['Output']) or len(outputs) > 9, 'results of the next agent')
+    os.kill(*agent.plugin_workers('consul'), signal.SIGKILL)
+    consul.until(lambda: outputs.add(checks('web')['own']['Output']) or len(outputs) > 12, 'results of the next plugin')
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % {'name': 'plain', 'group': '', 'task': WEB.replace('"web"', '"plain"').replace('"page"', '"new"')})
+    consul.until(lambda: 'new' in checks('plain') and 'page' not in checks('plain'), 'the replacement of the check')
+    for name in 'web', 'plain':
+        fail_unless('Service Maintenance Mode' in checks(name), f'checks: {checks(name)}')
+    agent.close()
+
+
+@pytest.mark.parametrize('identity', ['', 'identity {\naud = ["consul.io"]\nttl = "1h"\n}\n'], ids=['agent', 'login'])
+def test_service_in_another_namespace(identity):
+    team = Consul().start()
+    agent = agent_start(namespaces_start(default=Consul().start(), team=team))
+    job_submit(agent, 'j', 'consul {\nnamespace = "team"\n}' + WEB.replace('meta {', identity + 'meta {'))
+    health_wait(agent, 'j', "'healthy'")
+    (service, _), = team.service_health('web')
+    agent.kill()
+    team.call('PUT', 'agent/service/register', {'ID': service['ID'] + '-old', 'Name': 'old', 'Meta': service['Meta']})
+    team.call('PUT', f'agent/service/maintenance/{service["ID"]}?enable=true')
+    agent.start()
+    health_wait(agent, 'j', 'reports maintenance')
+    team.until(lambda: not team.service_health('old'), 'the removal of a service without an allocation')
     agent.close()
 
 

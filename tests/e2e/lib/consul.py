@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Starts Consul for tests: Debian's package, in development mode, on loopback addresses."""
 import contextlib
+import http.server
 import json
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
+import threading
 import urllib.error
+import urllib.parse
 import urllib.request
 import uuid
 
@@ -213,3 +216,49 @@ class Consul:
                 for s in self.call('GET', f'health/service/{name}')]
 
     until = staticmethod(wait_until)
+
+
+class NamespaceHandler(http.server.BaseHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+    def answer_get(self, path, query, body):
+        """Returns the answer according to Consul's API documentation."""
+        consuls = self.server.consuls
+        namespace = query.pop('ns', 'default')
+        if path == 'namespaces':
+            return [{'Name': name} for name in consuls]
+        if path == 'acl/login' and namespace == 'default':  # Only this namespace has an auth method.
+            return {'SecretID': 'token'}
+        names = consuls if namespace == '*' and path.startswith(('health/node/', 'catalog/node-services/')) else [namespace]
+        if not set(names) <= set(consuls):
+            raise Failure(f': 400 invalid namespace {namespace}')
+        answers = [consuls[name].call(self.command, f'{path}?{urllib.parse.urlencode(query)}', body) for name in names]
+        if path == 'agent/services':
+            return {key: service | {'Namespace': namespace} for key, service in answers[0].items()}
+        if path.startswith('catalog/node-services/'):
+            return {'Services': [service for answer in answers for service in answer['Services'] or []]}
+        return sum(answers[1:], answers[0])
+
+    def do_GET(self):
+        url = urllib.parse.urlsplit(self.path)
+        body = json.loads(self.rfile.read(int(self.headers.get('Content-Length') or 0)) or 'null')
+        try:
+            status, text = 200, json.dumps(self.answer_get(url.path.removeprefix('/v1/'), dict(urllib.parse.parse_qsl(url.query, True)), body))
+        except Failure as error:
+            code, text = str(error).split(': ', 2)[-1].split(' ', 1)
+            status = int(code)
+        with contextlib.suppress(OSError):
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+    do_PUT = do_POST = do_GET
+
+
+def namespaces_start(**consuls):
+    """Imitates a Consul with namespaces, with one Consul for each of them. Returns a server with the member `addr`."""
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), NamespaceHandler)
+    server.consuls, server.addr = consuls, f'127.0.0.1:{server.server_port}'
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server
