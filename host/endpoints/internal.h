@@ -323,6 +323,11 @@ int endpoint_authorize_objects(const struct endpoint_call *call, struct nm_error
 int endpoint_resolve_token(struct server *server, const char *token,
                            struct nm_arena *arena, struct endpoint_who *ret,
                            struct nm_error *error);
+/* Returns the caller that a task will be with the present policies. The result is valid
+ * as long as `arena` and the arguments. Access control must be enabled. */
+struct endpoint_who endpoint_predict_workload(struct server *server,
+                                              const struct nm_job *job, const char *group,
+                                              const char *task, struct nm_arena *arena);
 /* Returns false if the token has expired, its workload has terminated, or any policy,
  * role or token has changed since `caller` was resolved. The caller then resolves the
  * token again. */
@@ -341,6 +346,8 @@ bool endpoint_may_see(const struct endpoint_call *call, const char *ns);
 bool endpoint_may(const struct endpoint_call *call, const char *ns, uint64_t any);
 /* A caller sees either all service registrations of a namespace, or none of them. */
 bool endpoint_may_see_services(const struct endpoint_call *call, const char *ns);
+bool endpoint_caller_may_var(const struct endpoint_who *caller, const char *ns,
+                             const char *path, int cap);
 bool endpoint_may_var(const struct endpoint_call *call, const char *ns, const char *path,
                       int cap);
 /* Returns whether the caller can see this row of a list: an object in a namespace, or one

@@ -35,6 +35,8 @@
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor reports the end of is_prefetching, or is stopped and needs no
  * replacement (sched/reconcile/kept.c). */
+#include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/backoff.h"
@@ -63,6 +65,8 @@
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 /* Limits the options of a task in a validation, which has no assured memory. */
 #define VALIDATED_BYTES_MAX (512u << 10)
+/* Limits templates times artifacts of a task, because each pair costs a lookup. */
+#define COLLISION_PAIRS_MAX 1024
 #define SCRIPT_LINE_MAX 127 /* bytes; every kernel reads the whole of a shorter line */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
@@ -474,6 +478,83 @@ static const char *artifact_predict_path(struct task_runner *task, uint32_t inde
         return destination;
     return nm_arena_printf(arena, "%s/%s", *destination ? destination : "local",
                            source.name);
+}
+
+/* Returns true if the staged downloads put a folder at `path`, or a file at one of its
+ * folders. Each download that can contain `path` must do so, because a folder of one
+ * artifact can replace a file of another one. */
+static bool artifacts_block_path(struct task_runner *task, int alloc_dir,
+                                 const char *path)
+{
+    bool is_blocked = false;
+
+    for (uint32_t i = 0; i < task->task->artifacts.n; i++) {
+        const struct artifact_slot *slot = artifact_slot_get(task, i);
+        size_t length = strlen(slot->target);
+        _cleanup_free_ char *staged = NULL;
+        _cleanup_close_ int fd = -1;
+        struct stat status;
+
+        if (!length || !nm_has_prefix(path, slot->target) ||
+            (path[length] && path[length] != '/'))
+            continue;
+        staged = nm_asprintf("%s%s", slot->contents, path + length);
+        fd = nm_resolve_beneath(alloc_dir, staged, O_NOFOLLOW);
+        if (fd != -ENOTDIR &&
+            (fd < 0 || fstat(fd, &status) < 0 || !S_ISDIR(status.st_mode)))
+            return false;
+        is_blocked = true;
+    }
+    return is_blocked;
+}
+
+/* Returns true if the start will place exactly the downloads that are staged now. */
+static bool task_has_final_downloads(struct task_runner *task, const struct task_env *env,
+                                     struct nm_arena *arena)
+{
+    for (uint32_t i = 0; i < task->task->artifacts.n; i++) {
+        const struct nm_task_artifact *artifact = task->task->artifacts.v[i];
+
+        if (!artifact_is_staged(task, i) ||
+            strstr(artifact_slot_get(task, i)->request, "${") ||
+            !value_is_known(task, env, arena,
+                            nm_value_str(arena, nm_s(artifact->relative_dest))))
+            return false;
+    }
+    return true;
+}
+
+/* Fails if a download prevents a template from writing to the task's own folder. */
+static int task_check_collisions(struct task_runner *task, struct nm_error *reterr)
+{
+    const nm_list *templates = &task->task->templates;
+    size_t pair_count = (size_t)templates->n * task->task->artifacts.n;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *folder =
+        nm_arena_printf(arena, "%s/%s/", task->alloc->id, task->task->name);
+    _cleanup_close_ int alloc_dir = -1;
+    const struct task_env *env;
+
+    if (!pair_count || pair_count > COLLISION_PAIRS_MAX)
+        return 0;
+    env = task_runner_env(task, arena);
+    if (!task_has_final_downloads(task, env, arena))
+        return 0;
+    alloc_dir = open(task->alloc->client->o.alloc_dir, O_PATH | O_CLOEXEC);
+    for (uint32_t i = 0; alloc_dir >= 0 && i < templates->n; i++) {
+        const char *text = nm_s(NM_AT(nm_template, *templates, i)->dest_path);
+        const char *path = hook_path(task, env, arena, text, true, NM_UNREAD);
+
+        if (path && nm_has_prefix(path, folder) &&
+            value_is_known(task, env, arena, nm_value_str(arena, text)) &&
+            artifacts_block_path(task, alloc_dir, path))
+            return nm_fail(reterr, NM_EINVALID,
+                           "the destination '%.200s' of a template is a downloaded "
+                           "folder, or is below a downloaded file: change the "
+                           "destination of the template or of the artifact",
+                           text);
+    }
+    return 0;
 }
 
 /* Returns true if templates cannot use a source that an earlier allocation has left. */
@@ -990,16 +1071,20 @@ void alloc_prefetch_finish(struct alloc_runner *alloc)
 static void prefetch_retry(void *arg);
 static void download_start_image(struct alloc_prefetch_download *download);
 
-/* Repeats the checks of processes, which now know the names of the staged files. No other
- * check must be running. */
+/* Repeats the checks of processes, which now know the names of the staged files, and
+ * compares these files with the templates. No other check must be running. */
 static void prefetch_check_new_files(struct alloc_runner *alloc)
 {
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct alloc_prefetch_download *download = &alloc->prefetch->v[i];
         struct plugin *driver =
             download->has_new_files ? task_driver(download->task) : NULL;
+        struct nm_error error = { 0 };
 
         download->has_new_files = false;
+        if (!alloc->prefetch->must_repeat &&
+            task_check_collisions(download->task, &error) < 0)
+            prefetch_reject(download->task, &error);
         if (driver && !alloc->prefetch->must_repeat &&
             plugin_driver_isolation(driver) != NOMAD_FS_IMAGE)
             download_start_image(download);

@@ -24,6 +24,9 @@ struct artifact_slot {
     const char *folder;     /* relative to alloc_dir */
     const char *request;    /* source and headers after interpolation */
     const char *archive;    /* as in struct artifact_source */
+    /* The staged file or folder, and its path after the start, both relative to
+     * alloc_dir. `target` is "" if the artifact has nothing to place. */
+    const char *contents, *target;
     bool tree;
     bool is_unpacked;                 /* the folder also has the files of the archive */
     char digest[TASK_DIGEST_LEN + 1]; /* only for refresh = "change" */

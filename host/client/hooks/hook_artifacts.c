@@ -430,6 +430,22 @@ static void artifact_on_moved(const struct launcher_answer *answer, void *arg)
     }
 }
 
+/* Returns the downloaded file, or the selected folder of a tree. */
+static const char *artifact_get_download(const struct client_artifact *artifact)
+{
+    return nm_arena_printf(artifact->arena, "%s/file%s%s", artifact->folder,
+                           artifact->tree && *artifact->src.subdir ? "/" : "",
+                           artifact->tree ? artifact->src.subdir : "");
+}
+
+/* Returns the path that the download gets, or the folder for the files of an archive. */
+static const char *artifact_get_target(const struct client_artifact *artifact)
+{
+    if (artifact->as_file || artifact->tree || !nm_empty(artifact->src.archive))
+        return artifact->dest;
+    return nm_arena_printf(artifact->arena, "%s/%s", artifact->dest, artifact->src.name);
+}
+
 static void artifact_on_dest_created(const struct launcher_answer *answer, void *arg)
 {
     struct client_artifact *artifact = arg;
@@ -450,12 +466,8 @@ static void artifact_on_dest_created(const struct launcher_answer *answer, void 
                                artifact_unpack);
         return;
     }
-    from = nm_arena_printf(artifact->arena, "%s/file%s%s", artifact->folder,
-                           artifact->tree && *artifact->src.subdir ? "/" : "",
-                           artifact->tree ? artifact->src.subdir : "");
-    if (!artifact->as_file && !artifact->tree)
-        artifact->dest =
-            nm_arena_printf(artifact->arena, "%s/%s", artifact->dest, artifact->src.name);
+    from = artifact_get_download(artifact);
+    artifact->dest = artifact_get_target(artifact);
     if (!artifact->tree || artifact_can_merge_tree(artifact))
         artifact_merge(artifact, from, artifact->dest); /* also to another file system */
     else if (template_sources_refresh(artifact->task->alloc, artifact->folder, from,
@@ -519,6 +531,12 @@ static void artifact_stage(struct client_artifact *artifact)
     slot->folder = nm_arena_str(slot->arena, artifact->folder);
     slot->request = nm_arena_str(slot->arena, artifact->request);
     slot->archive = nm_arena_str(slot->arena, artifact->src.archive);
+    slot->contents = nm_arena_str(slot->arena, artifact->is_unpacked
+                                                   ? artifact_unpack_folder(artifact)
+                                                   : artifact_get_download(artifact));
+    slot->target = nm_arena_str(slot->arena, artifact_has_no_content(artifact)
+                                                 ? ""
+                                                 : artifact_get_target(artifact));
     alloc_memory_record(artifact->task->alloc, slot->arena);
     slot->tree = artifact->tree;
     slot->is_unpacked = artifact->is_unpacked;

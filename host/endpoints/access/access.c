@@ -504,6 +504,25 @@ int endpoint_resolve_token(struct server *server, const char *token,
     return 0;
 }
 
+struct endpoint_who endpoint_predict_workload(struct server *server,
+                                              const struct nm_job *job, const char *group,
+                                              const char *task, struct nm_arena *arena)
+{
+    const char *job_id = nm_empty(job->parent_id) ? job->id : job->parent_id;
+    struct nm_value *claims = nm_value_map(arena);
+    struct nm_alloc *alloc = NM_NEW(arena, nm_alloc);
+    struct endpoint_who caller = { .claims = claims, .alloc = alloc };
+    nomad_strings names = { 0 };
+
+    alloc->task_group = group;
+    nm_value_put(arena, claims, "nomad_namespace", nm_value_str(arena, job->namespace));
+    nm_value_put(arena, claims, "nomad_job_id", nm_value_str(arena, job_id));
+    nm_value_put(arena, claims, "nomad_task", nm_value_str(arena, task));
+    workload_add_policies(server, &caller, arena, &names);
+    caller.acl = access_get_acl(server, &names, arena);
+    return caller;
+}
+
 /* ---- for those who write the objects ----------------------------------------------- */
 nm_bytes endpoint_hash_texts(struct nm_arena *arena, const nomad_strings *texts)
 {

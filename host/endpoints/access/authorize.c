@@ -91,14 +91,20 @@ static bool workload_owns_variable(const struct endpoint_who *caller, const char
     return false;
 }
 
+bool endpoint_caller_may_var(const struct endpoint_who *caller, const char *ns,
+                             const char *path, int cap)
+{
+    if (caller->acl == acl_nothing) /* an unreadable policy can deny own variables */
+        return false;
+    return acl_allows_variable(caller->acl, ns, path, (enum acl_var)cap) ||
+           (caller->claims && !acl_has_variable_rule(caller->acl, ns, path) &&
+            workload_owns_variable(caller, ns, path, cap));
+}
+
 bool endpoint_may_var(const struct endpoint_call *call, const char *ns, const char *path,
                       int cap)
 {
-    if (call->caller.acl == acl_nothing) /* an unreadable policy can deny own variables */
-        return false;
-    return acl_allows_variable(call->caller.acl, ns, path, (enum acl_var)cap) ||
-           (call->caller.claims && !acl_has_variable_rule(call->caller.acl, ns, path) &&
-            workload_owns_variable(&call->caller, ns, path, cap));
+    return endpoint_caller_may_var(&call->caller, ns, path, cap);
 }
 
 bool endpoint_may_see_row(const struct endpoint_call *call,

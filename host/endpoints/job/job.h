@@ -108,6 +108,13 @@ int job_schedule_dry(struct endpoint_call *call, const struct nm_job *job,
  * Otherwise calls `done`, possibly before it returns. (job_drivers.c) */
 void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call));
+/* Returns why a task of the group cannot read a variable that it needs, or NULL. `work`
+ * starts at 0, and limits the searches in all groups of a job. (job_variables.c) */
+const char *job_find_denied_variable(struct endpoint_call *call, const struct nm_job *job,
+                                     const struct nm_task_group *group, size_t *work);
+/* Adds a warning for each group with such a task. (job_variables.c) */
+void job_warn_of_variables(struct endpoint_call *call, const struct nm_job *job,
+                           nomad_strings *warnings);
 /* Returns the printable text for a node's answer to ClientAllocations.Validate. */
 const char *job_format_rejection(struct nm_arena *arena, const char *node_id,
                                  const char *answer);

@@ -393,6 +393,8 @@ static void check_add_warnings(struct endpoint_call *call, struct job_admit_chec
 {
     job_warn_memory_max(call, check->job, &check->found.warnings);
     claims_warn(call, check->job, &check->found.warnings);
+    if (!check->found.errors.n)
+        job_warn_of_variables(call, check->job, &check->found.warnings);
     for (uint32_t i = 0; i < call->warnings.n; i++)
         nm_strings_push(call->arena, &check->found.warnings, call->warnings.v[i]);
 }

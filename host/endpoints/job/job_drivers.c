@@ -10,7 +10,10 @@
  * If the plan lacks a group, the pool must have its drivers, and the present nodes of the
  * job check only the schema of each config. Job.Plan downloads no image. The full check
  * can create containers, so a caller that cannot register the job gets only that of the
- * schema. Only nodes of the job's pool are asked. */
+ * schema. Only nodes of the job's pool are asked.
+ *
+ * A group also fails if its task cannot read a variable (job_variables.c), or if it is
+ * new and the pool lacks its catalog or secret store. */
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
@@ -237,12 +240,17 @@ static nm_list check_list_present_nodes(struct update_check *check)
     return allocs;
 }
 
+static struct store_iter pool_list_nodes(const struct store *store, const char *pool)
+{
+    return nm_streq(pool, "all") ? store_nodes(store, NULL)
+                                 : store_nodes_by_pool(store, pool);
+}
+
 /* Returns true if the pool has nodes, and none has the task's driver, healthy or not. */
 static bool pool_lacks_driver(const struct store *store, const char *pool,
                               const struct nm_task *task)
 {
-    struct store_iter nodes = nm_streq(pool, "all") ? store_nodes(store, NULL)
-                                                    : store_nodes_by_pool(store, pool);
+    struct store_iter nodes = pool_list_nodes(store, pool);
     const struct nm_node *node;
     bool has_nodes = false;
 
@@ -274,6 +282,69 @@ static const char *group_check_drivers(const struct update_check *check,
         nm_places_put(found, task->driver, 0);
     }
     return NULL;
+}
+
+/* Returns true if the pool has nodes, and none has the attribute. */
+static bool pool_lacks_attribute(const struct store *store, const char *pool,
+                                 const char *name)
+{
+    struct store_iter nodes = pool_list_nodes(store, pool);
+    const struct nm_node *node;
+    bool has_nodes = false;
+
+    while ((node = store_next(&nodes)) != NULL) {
+        if (nm_map_value(&node->attributes, name))
+            return false;
+        has_nodes = true;
+    }
+    return has_nodes;
+}
+
+static const char *constraints_check_providers(const struct update_check *check,
+                                               const nm_list *constraints,
+                                               struct nm_places *found)
+{
+    static const char prefix[] = "${attr.";
+
+    for (uint32_t i = 0; i < constraints->n; i++) {
+        const struct nm_constraint *constraint = constraints->v[i];
+        const char *target = nm_s(constraint->l_target);
+        _cleanup_free_ char *name = NULL;
+
+        if (!nm_has_prefix(target, prefix) || !nm_has_suffix(target, "}") ||
+            nm_places_get(found, target) != NM_NOWHERE ||
+            (!nm_streq(constraint->operand, "is_set") &&
+             !nm_streq(constraint->operand, "semver")))
+            continue;
+        name = nm_strdup(target + strlen(prefix));
+        name[strlen(name) - 1] = '\0';
+        if (!jobspec_attribute_describes_provider(name))
+            continue;
+        if (pool_lacks_attribute(endpoint_store(check->call), check->job->node_pool,
+                                 name))
+            return nm_arena_printf(
+                check->arena,
+                "no node of the pool \"%s\" has the provider of a "
+                "service or secret (attribute \"%.128s\"); set another "
+                "provider, or add it to a node",
+                check->job->node_pool, name);
+        nm_places_put(found, target, 0);
+    }
+    return NULL;
+}
+
+/* Does the same as group_check_drivers() for catalogs and secret stores. The implied
+ * constraints name these providers. */
+static const char *group_check_providers(const struct update_check *check,
+                                         const struct nm_task_group *group,
+                                         struct nm_places *found)
+{
+    const char *reason = constraints_check_providers(check, &group->constraints, found);
+
+    for (uint32_t i = 0; i < group->tasks.n && !reason; i++)
+        reason = constraints_check_providers(
+            check, &NM_AT(nm_task, group->tasks, i)->constraints, found);
+    return reason;
 }
 
 /* ---- stops without a successor ----------------------------------------------------- */
@@ -455,11 +526,11 @@ static size_t check_get_group_limit(const struct update_check *check)
 
 static void check_ask_nodes(struct update_check *check)
 {
-    _cleanup_(nm_places_done) struct nm_places drivers = { 0 };
+    _cleanup_(nm_places_done) struct nm_places drivers = { 0 }, providers = { 0 };
     _cleanup_free_ int64_t *shares =
         job_get_failover_shares(endpoint_store(check->call), check->job);
     nm_list present = check_list_present_nodes(check);
-    size_t asked = 0, limit = check_get_group_limit(check);
+    size_t asked = 0, variable_work = 0, limit = check_get_group_limit(check);
     const struct nm_plan *plan = check->output.plan;
     int64_t kept_count = plan ? check_read_plan(check, plan) : 0;
 
@@ -474,8 +545,13 @@ static void check_ask_nodes(struct update_check *check)
             continue;
         if (!group->is_planned) {
             group->rejection = group_check_drivers(check, group->group, &drivers);
+            if (!group->rejection && !sched_group(check->old, group->group->name))
+                group->rejection = group_check_providers(check, group->group, &providers);
             group->allocs = present;
         }
+        if (!group->rejection)
+            group->rejection = job_find_denied_variable(check->call, check->job,
+                                                        group->group, &variable_work);
         if (group->rejection)
             return;
         for (uint32_t k = 0; k < group->allocs.n; k++)

@@ -4,6 +4,8 @@
 
 #include <ctype.h>
 
+#include "jobspec/validate/validate.h"
+
 #define SPACES " \t\r\n"
 /* Delimiters are compared at each position, so their length multiplies the work. */
 #define DELIMITER_BYTES_MAX 32
@@ -41,11 +43,23 @@ static void text_copy(char *to, size_t size, const char *start, const char *end)
     to[length] = '\0';
 }
 
+static void template_calls_track_blocks(struct template_calls *calls)
+{
+    calls->is_always_reached = !calls->depth && !calls->can_skip_rest;
+    if (ONE_OF(calls->function, "else", "and", "or"))
+        calls->can_skip_rest = true;
+    else if (ONE_OF(calls->function, "if", "with", "range", "define", "block"))
+        calls->opens_block = !calls->can_skip_rest; /* `else if` shares its `end`. */
+    else if (nm_streq(calls->function, "end") && calls->depth)
+        calls->depth--;
+}
+
 static void template_calls_read_call(struct template_calls *calls)
 {
     const char *end = word_find_end(calls->position), *next = end + strspn(end, SPACES);
 
     text_copy(calls->function, sizeof calls->function, calls->position, end);
+    template_calls_track_blocks(calls);
     calls->position = end;
     calls->argument[0] = '\0';
     calls->has_more_arguments = false;
@@ -69,6 +83,8 @@ static bool template_calls_read_token(struct template_calls *calls)
     if (*text == *delimiter && nm_has_prefix(text, delimiter)) {
         calls->position = text + strlen(delimiter);
         calls->is_in_action = !calls->is_in_action;
+        calls->depth += calls->opens_block;
+        calls->opens_block = calls->can_skip_rest = false;
     } else if (!calls->is_in_action) {
         return false;
     } else if (strchr("\"'`", *text)) {
@@ -99,7 +115,8 @@ bool template_calls_next(struct template_calls *calls)
         template = calls->task->templates.v[calls->next_template++];
         calls->left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
         calls->right = nm_empty(template->right_delim) ? "}}" : template->right_delim;
-        calls->is_in_action = false;
+        calls->is_in_action = calls->opens_block = calls->can_skip_rest = false;
+        calls->depth = 0;
         if (NM_MAX(strlen(calls->left), strlen(calls->right)) <= DELIMITER_BYTES_MAX)
             calls->position = template->embedded_tmpl;
     }

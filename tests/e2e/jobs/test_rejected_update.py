@@ -700,7 +700,7 @@ def test_node_checks_archives_and_destinations_before_the_stop():
     pathlib.Path('/srv/files/page.zip').write_text('<html>Sign in</html>')
     for name in 'one', 'two':
         pathlib.Path('/srv/files', name).write_text(f'text {name}')
-    subprocess.run('tar czf all.tgz one two && gzip -k one', shell=True, cwd='/srv/files', check=True)
+    subprocess.run('ln -s data link && tar czf all.tgz one two data link && gzip -k one', shell=True, cwd='/srv/files', check=True)
     url = folder_serve('/srv/files')
     launcher_allow(folders='/srv/files/data')
     agent = Agent(config='client {\n host_volume "v" { path = "/srv/files/data" }\n}').start()
@@ -718,6 +718,10 @@ def test_node_checks_archives_and_destinations_before_the_stop():
     wait_for_event(agent, old, 'Started')
     identity = {'Name': 'i', 'Audience': ['a'], 'File': True, 'Filepath': 'secrets/'}
     templated = {'Templates': [TEMPLATE]}
+
+    def written(path):
+        return {'Templates': [TEMPLATE | {'DestPath': path}]}
+
     for task, event, reason in [(artifact('page.zip'), 'Prefetch Failed', 'cannot unpack'),
                                 (artifact('all.tgz', GetterMode='file'), 'Prefetch Failed', 'cannot unpack'),
                                 (artifact('one', GetterMode='file', RelativeDest='local/'), 'Prefetch Failed', 'is a folder'),
@@ -725,12 +729,15 @@ def test_node_checks_archives_and_destinations_before_the_stop():
                                 (artifact('one', RelativeDest='local/env') | templated, 'Failed Validation', 'folder of an artifact'),
                                 (artifact('one', GetterMode='file', RelativeDest='local/env/a') | templated, 'Failed Validation',
                                  'folder of an artifact'),
+                                *((artifact(name) | written(path), 'Failed Validation', 'below a downloaded file')
+                                  for name, path in (('one', 'local/one/a'), ('all.tgz', 'local/one/a'), ('all.tgz', 'local/data'))),
                                 ({'Artifacts': artifact('one')['Artifacts'] + artifact('none')['Artifacts']}, 'Prefetch Failed', '404'),
                                 *((mounted(path), 'Failed Validation', 'volume_mount') for path in ('', '/', './', '../a'))]:
         check_contains(wait_for_event(agent, submit(task), event), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     show = {'Config': {'command': '/bin/sh', 'args': ['-c', 'cat local/two; sleep 600']}}
-    agent.wait_for_log(submit(show | artifact('all.tgz') | mounted('./a..b')), 'text two')
+    beside = {'Templates': [TEMPLATE | {'DestPath': f'local/{path}'} for path in ('one', 'data/a', 'link', 'twofold/a')]}
+    agent.wait_for_log(submit(show | artifact('all.tgz') | mounted('./a..b') | beside), 'text two')
     agent.wait_for_log(submit(show | artifact('one.gz', GetterMode='file', RelativeDest='local/two')), 'text one')
     # A template can replace a downloaded file. The network changes the header, so the start downloads the file again.
     task = artifact('one', GetterMode='file', RelativeDest='local/two', GetterHeaders={'A': '${NOMAD_ALLOC_IP_own}'})
@@ -1328,6 +1335,45 @@ def test_update_waits_for_the_sources_of_its_templates():
         other = make_task('other') | {'Name': 'other'}
         new = update_submit(agent, {}, Tasks=[make_task(text), other])
         agent.until(lambda: 'other' in agent.cli('alloc', 'logs', new, 'other'), 'the other task')
+
+
+def test_servers_check_variables_and_providers_of_a_renamed_group():
+    agent = Agent().start()
+    for path in 'nomad/jobs/j/g', 'nomad/jobs/j/h/t':
+        agent.put(f'/v1/var/{path}', {'Items': {'key': 'swordfish'}})
+
+    def job_file(group, block):
+        task = f'task "t" {{\n driver = "exec"\n config {{\n command = "/bin/sh"\n args = ["-c", "cat local/a; sleep 600"]\n }}\n {block}\n }}'
+        return agent.job_file(f'job "j" {{\n group "{group}" {{\n {task}\n }}\n}}\n')
+
+    def template(text):
+        return f'template {{\n destination = "local/a"\n data = {json.dumps(text)}\n}}'
+
+    def secret(provider, path):
+        return f'secret "s" {{\n provider = "{provider}"\n path = "{path}"\n}}'
+
+    own = template('{{ with nomadVar "nomad/jobs/j/g" }}{{ .key }}{{ end }}')
+    assert 'cannot start' not in agent.cli('job', 'run', '-detach', job_file('g', own))
+    old = agent.wait_for_alloc('j')['ID']
+    agent.wait_for_log(old, 'swordfish')
+    late = template('{{ if 0 }}{{ else if 1 }}{{ end }}{{ nomadVarExists "/nomad/jobs/j@other" }}')
+    for block, reason in ((own, 'variable "nomad/jobs/j/g"'), (late, 'namespace "other"'), (secret('nomad', 'a/b'), 'variable "a/b"'),
+                          (secret('absent', 'a'), 'secrets.absent'), ('service {\n name = "s"\n provider = "consul"\n}', 'consul.version')):
+        for command, code in ('validate', 1), ('plan', 255), ('run', 1):
+            check_contains(agent.cli('job', command, job_file('h', block), code=code), reason, 'prefetch = false')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+    # If the node can keep the old task, the policy can follow the job.
+    check_contains(agent.cli('job', 'validate', job_file('g', late)), 'cannot start yet', 'acl policy apply')
+    for text in ('{{ if 0 }}{{ if 1 }}{{ end }}{{ nomadVar "a" }}{{ end }}', '{{ if 1 }}{{ else if nomadVar "a" }}{{ end }}',
+                 '{{ or 1 (nomadVar "a") }}', '{{ define "d" }}{{ nomadVar "a" }}{{ end }}', '{{/* nomadVar "a" */}} nomadVar "a"',
+                 '{{ nomadVar "nomad/jobs/\\x6a" }}{{ nomadVar "/nomad/jobs/j/h/t@default" }}{{ nomadVarList "a" }}'):
+        assert 'cannot start' not in agent.cli('job', 'validate', job_file('h', template(text)))
+    assert 'cannot start' not in agent.cli('job', 'validate', job_file('h', secret('nomad', 'nomad/jobs/$${NOMAD_JOB_ID}')))
+    agent.cli('acl', 'policy', 'apply', '-namespace', 'default', '-job', 'j', '-group', 'h', '-task', 't', 'reader', '-',
+              stdin='namespace "default" {\n variables {\n path "nomad/jobs/j/*" { capabilities = ["read"] }\n }\n}\n')
+    agent.cli('job', 'run', '-detach', job_file('h', own))
+    agent.wait_for_log(agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['TaskGroup'] == 'h'), None), 'group h'), 'swordfish')
 
 
 def test_node_checks_literal_calls_of_each_library():
