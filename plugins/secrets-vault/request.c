@@ -37,7 +37,8 @@ static const struct nomad_field cluster_rows[] = {
     CLUSTER(server_name, NULL,
             "Name in the server's certificate, if it differs from the host name."),
     CLUSTER(insecure, "false", "Accept any certificate of the server."),
-    NODE_IDENTITY_FIELD(struct vault_cluster, "jwt_file or cert_file to log in"),
+    NODE_IDENTITY_FIELD(struct vault_cluster,
+                        "jwt_file or cert_file to log in, and token to revoke leases"),
     CLUSTER(agent_only, "false", "Refuse the logins of tasks."),
 };
 static const struct nomad_schema cluster_schema =

@@ -187,12 +187,16 @@ static int vault_renew(struct nomad_instance *in,
 }
 
 /* Revokes a lease with the task's token, or with the agent's if the task's policy does
- * not allow it. */
+ * not allow it. A job can get the ID of another task's lease into an answer, so the
+ * agent's token needs a listed namespace. */
 static int revoke_lease(struct nomad_instance *in, const struct vault_cluster *cluster,
                         const struct nomad_secrets_session *session, const char *lease)
 {
+    bool is_listed = node_identity_is_allowed(&cluster->namespaces, session->job_ns);
     struct nomad_secret *own =
-        *cluster->token ? in->host->secret(cluster->token, strlen(cluster->token)) : NULL;
+        *cluster->token && is_listed
+            ? in->host->secret(cluster->token, strlen(cluster->token))
+            : NULL;
     const struct nomad_secret *who[] = { session->credential, own };
     int r = -EACCES;
 
@@ -213,7 +217,10 @@ static int revoke_lease(struct nomad_instance *in, const struct vault_cluster *c
         return nomad_fail(
             in, r,
             "the task's Vault policy does not allow revoking the lease: add \"update\" "
-            "for sys/leases/revoke. The lease expires automatically");
+            "for sys/leases/revoke%s. The lease expires automatically",
+            *cluster->token && !is_listed
+                ? ", or list the job's namespace in namespaces of the plugin \"vault\""
+                : "");
     return r == -EINVAL || r == -ENOENT ? 0 : r;
 }
 

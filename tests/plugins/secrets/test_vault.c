@@ -230,7 +230,7 @@ static void foreign_responses_are_temporary_errors(void **state)
 }
 
 /* If a policy does not permit the task to revoke its leases, the agent uses its own
- * token, and otherwise reports the reason. */
+ * token for a listed namespace, and otherwise reports the reason. */
 static void leases_are_revoked(void **state)
 {
     static const struct answer no[] = { { "PUT /v1/sys/leases/revoke", 403,
@@ -246,10 +246,17 @@ static void leases_are_revoked(void **state)
     cluster.token = "agent";
     mock = mock_new_with_answers(no);
     assert_int_equal(nomad_mock_revoke(mock, "tok", "l/1"), -EACCES);
+    assert_string_equal(requests, "PUT /v1/sys/leases/revoke\n");
+    assert_non_null(strstr(nomad_mock_reason(mock), "namespaces"));
+    nomad_mock_free(mock);
+    cluster.namespaces = (nomad_strings){ 1, (const char *[]){ "default" } };
+    mock = mock_new_with_answers(no);
+    assert_int_equal(nomad_mock_revoke(mock, "tok", "l/1"), -EACCES);
     assert_string_equal(requests,
                         "PUT /v1/sys/leases/revoke\nPUT /v1/sys/leases/revoke\n");
     nomad_mock_free(mock);
     cluster.token = "";
+    cluster.namespaces = (nomad_strings){ 0 };
 }
 
 /* After a rate limit error, no request is sent for some time. */
