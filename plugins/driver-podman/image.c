@@ -11,6 +11,8 @@
 #include "common/text/linux_options.h"
 #include "podman.h"
 
+#define PULL_ERRORS_MAX 1024
+
 static const char login_advice[] =
     "; to use the registry logins of the node, add the job's namespace to namespaces of "
     "the agent's plugin \"podman\"";
@@ -67,10 +69,24 @@ static bool image_is_usable(struct nomad_task *task, const char *name)
            !(settings->hardened && image_is_withheld(task, name));
 }
 
+/* Fails a pull, and adds its error to `errors`, which has PULL_ERRORS_MAX bytes. Only the
+ * first error is followed by `advice`. */
+static int image_fail_pull(struct nomad_task *task, const char *image,
+                           const char *message, const char *advice, char *errors)
+{
+    size_t length = strlen(errors);
+
+    snprintf(errors + length, PULL_ERRORS_MAX - length, "%s%s%s%s",
+             length ? "; without the logins of the node: " : "",
+             engine_explain_error(message), message, length ? "" : advice);
+    return nomad_fail(task, -EIO, "Failed to pull `%s`: %s", image, errors);
+}
+
 /* Checks the response of a pull, which has a JSON line for each step. An error is one of
- * these lines. `advice` follows its text. */
+ * these lines. */
 static int image_check_pull(struct nomad_task *task, const char *image,
-                            const struct nomad_http_response *rs, const char *advice)
+                            const struct nomad_http_response *rs, const char *advice,
+                            char *errors)
 {
     const char *p = rs->body ? rs->body : "", *end = p + rs->body_n;
     char message[1024];
@@ -78,8 +94,7 @@ static int image_check_pull(struct nomad_task *task, const char *image,
 
     if (rs->status >= 300) {
         engine_read_error(rs->body, rs->body_n, message, sizeof message);
-        return nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s%s", image,
-                          engine_explain_error(message), message, advice);
+        return image_fail_pull(task, image, message, advice, errors);
     }
     while (r == 0 && p < end) {
         const char *line = memchr(p, '\n', (size_t)(end - p));
@@ -87,9 +102,7 @@ static int image_check_pull(struct nomad_task *task, const char *image,
         json_t *object = json_loadb(p, n, 0, NULL);
 
         if (*json_text(object, "error"))
-            r = nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s%s", image,
-                           engine_explain_error(json_text(object, "error")),
-                           json_text(object, "error"), advice);
+            r = image_fail_pull(task, image, json_text(object, "error"), advice, errors);
         json_decref(object);
         p += n + 1;
     }
@@ -114,7 +127,8 @@ static bool task_skips_verification(const struct nomad_task *task)
 /* Sends one request for a pull. `anonymous_advice` is NULL, or the reason why the pull
  * must not use the logins of the node. */
 static int image_send_pull(struct nomad_task *task, const char *image,
-                           const struct auth *auth, const char *anonymous_advice)
+                           const struct auth *auth, const char *anonymous_advice,
+                           char *errors)
 {
     const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
@@ -140,8 +154,7 @@ static int image_send_pull(struct nomad_task *task, const char *image,
     if (task_skips_verification(task)) {
         verification = "&tlsVerify=false";
         if (settings->hardened &&
-            (!(object || is_anonymous) ||
-             image_may_have_mirror(task, image, image_has_registry(image)))) {
+            (!(object || is_anonymous) || image_may_have_mirror(task, image))) {
             verification = "";
             advice = tls_advice;
         }
@@ -165,7 +178,7 @@ static int image_send_pull(struct nomad_task *task, const char *image,
                        "Failed to pull `%s`: it took longer than image_pull_timeout",
                        image);
     else if (r == 0)
-        r = image_check_pull(task, image, &rs, advice);
+        r = image_check_pull(task, image, &rs, advice, errors);
     if (r == 0 && settings->hardened)
         r = image_record_pull(task, image, !is_anonymous);
     private_pull_end(task, private_pull, r);
@@ -181,15 +194,16 @@ static int image_send_pull(struct nomad_task *task, const char *image,
 static int image_pull(struct nomad_task *task, const char *image, const struct auth *auth)
 {
     const struct settings *settings = task->instance->config;
+    char errors[PULL_ERRORS_MAX] = "";
     int code;
 
     if (!settings->hardened || (auth && *auth->username))
-        return image_send_pull(task, image, auth, settings->hardened ? "" : NULL);
+        return image_send_pull(task, image, auth, settings->hardened ? "" : NULL, errors);
     if (!node_identity_is_allowed(&settings->namespaces, task->ns))
-        return image_send_pull(task, image, NULL, login_advice);
-    code = image_send_pull(task, image, NULL, NULL);
+        return image_send_pull(task, image, NULL, login_advice, errors);
+    code = image_send_pull(task, image, NULL, NULL, errors);
     if (code == -EIO && task_skips_verification(task))
-        code = image_send_pull(task, image, NULL, tls_advice);
+        code = image_send_pull(task, image, NULL, tls_advice, errors);
     return code;
 }
 

@@ -122,23 +122,28 @@ static json_t *info_read(struct nomad_instance *instance, void *ref,
     return *ret_code == -ETIMEDOUT ? info_read_saved(instance, path) : info;
 }
 
-bool image_may_have_mirror(struct nomad_task *task, const char *name, bool has_registry)
+bool image_may_have_mirror(struct nomad_task *task, const char *name)
 {
     int code;
     json_auto_t *info = info_read(task->instance, task, engine_poll_task, &code);
     const char *prefix;
     json_t *entry;
 
+    if (!info)
+        return true;
+    lost = false; /* Podman has answered at least a ping. */
+    if (code < 0) /* The saved answer can be older than registries.conf. */
+        return true;
     json_object_foreach (json_object_get(info, "registries"), prefix, entry) {
         const char *location = json_text(entry, "Location");
         const char *host = prefix + (*prefix == '*');
 
         if ((json_array_size(json_object_get(entry, "Mirrors")) ||
              (*location && strcmp(location, prefix) != 0)) &&
-            (!has_registry || memmem(name, strlen(name), host, strcspn(host, "/"))))
+            memmem(name, strcspn(name, "/"), host, strcspn(host, "/")))
             return true;
     }
-    return !info;
+    return false;
 }
 
 /* Saves the first response, and each one with another control group manager or defect. */

@@ -93,8 +93,8 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
  */
 int task_check_engine(struct nomad_task *task);
 /* podman.c: returns true if registries.conf can direct the pull of an image to another
- * registry, or if Podman does not answer. A name without a registry matches each rule. */
-bool image_may_have_mirror(struct nomad_task *task, const char *name, bool has_registry);
+ * registry, or if Podman does not describe itself now. `name` begins with a registry. */
+bool image_may_have_mirror(struct nomad_task *task, const char *name);
 
 /* image.c: makes the task's image available. *ret is Podman's name for it, which the
  * caller frees. */

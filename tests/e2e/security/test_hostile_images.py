@@ -415,7 +415,9 @@ def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     not_utf8 = 'template {\n destination = "local/env"\n env = true\n data = "NAME={{ `/w==` | base64Decode }}"\n}'
     check_contains(node.run(image, login='username = "${NAME}"\n', task=not_utf8), 'config.auth.username: the text is not valid UTF-8')
     # Only the operator can send the login over a connection without verified TLS. A job can still pull anonymously.
-    check_contains(node.run(image, namespace='trusted'), 'registries.conf')
+    events = node.run(image, namespace='trusted')
+    for reason in 'Get "https://', 'without the logins of the node:', 'registries.conf':
+        check_contains(events, reason)
     assert image not in node.list_images()
     check_contains(node.run(Registry().add_image('public'), namespace='trusted'), SUCCESS)
     (tmp_path / '.config/containers').mkdir(parents=True, exist_ok=True)

@@ -301,6 +301,70 @@ static void hanging_container_does_not_disable_the_driver(void **state)
     nomad_mock_free(mock);
 }
 
+struct pull_case {
+    const char *image;
+    bool info_hangs, skips_verification;
+    int pull_count;
+};
+
+/* Answers as a Podman that has a mirror for docker.io and no images. */
+static int podman_refuse_pull(void *arg, const struct nomad_http_request *request,
+                              struct nomad_http_response *response)
+{
+    struct pull_case *pull = arg;
+
+    response->status = strstr(request->url, "/_ping") ? 200 : 404;
+    if (strstr(request->url, "/info")) {
+        if (pull->info_hangs)
+            return -ETIMEDOUT;
+        response->status = 200;
+        nomad_mock_body(response,
+                        "{\"host\": {\"cgroupManager\": \"systemd\"}, "
+                        "\"registries\": {\"docker.io\": {\"Mirrors\": [{}]}}}");
+    } else if (strstr(request->url, "/images/pull")) {
+        assert_int_equal(++pull->pull_count, 1);
+        assert_int_equal(strstr(request->url, "tlsVerify=false") != NULL,
+                         pull->skips_verification);
+    }
+    return 0;
+}
+
+static void only_a_current_answer_excludes_a_mirror(void **state)
+{
+    static struct pull_case rows[] = {
+        { "docker.io/library/web:1", .skips_verification = false },
+        { "own.test/web:1", .skips_verification = true },
+        { "own.test/docker.io/web:1", .skips_verification = true },
+        { "own.test/web:1", .info_hangs = true },
+    };
+    const struct nomad_driver *driver = nomad_plugin.ops;
+    const char *registries[] = { "own.test", "docker.io" };
+    struct settings settings = { .hardened = true,
+                                 .allow_registries = { 2, registries } };
+    struct config config = { .auth = &(struct auth){ "user", "password", false } };
+    bool is_healthy;
+    struct nomad_fingerprint result = { .size = sizeof result,
+                                        .ref = &is_healthy,
+                                        .set = attribute_ignore,
+                                        .health = health_store };
+    struct nomad_network network = { .size = sizeof network };
+    struct nomad_mock *mock;
+
+    (void)state;
+    object_set_empty_texts(&settings_schema, &settings);
+    object_set_empty_texts(&config_schema, &config);
+    mock = nomad_mock_new(&nomad_plugin, &settings);
+    nomad_mock_http(mock, podman_refuse_pull, &rows[0]);
+    assert_int_equal(driver->fingerprint(nomad_mock_instance(mock), &result), 0);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        config.image = rows[i].image;
+        nomad_mock_http(mock, podman_refuse_pull, &rows[i]);
+        assert_int_equal(driver->start(nomad_mock_task(mock, &config), &network), -EIO);
+        assert_int_equal(rows[i].pull_count, 1);
+    }
+    nomad_mock_free(mock);
+}
+
 static int podman_record_timeout(void *timeout, const struct nomad_http_request *request,
                                  struct nomad_http_response *response)
 {
@@ -334,6 +398,7 @@ int main(void)
         cmocka_unit_test(interrupted_start_runs_the_task_once),
         cmocka_unit_test(old_engine_finishes_only_trusted_starts),
         cmocka_unit_test(hanging_container_does_not_disable_the_driver),
+        cmocka_unit_test(only_a_current_answer_excludes_a_mirror),
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(volumes_keep_their_options),
         cmocka_unit_test(requests_use_client_http_timeout),
