@@ -33,6 +33,10 @@ static const struct nomad_field settings_rows[] = {
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct http_settings, settings_rows);
 
+static const char insecure_advice[] =
+    "; with insecure, the download lacks the certificate of this node. The operator can "
+    "set ca_file in the settings of plugin \"fetch-http\"";
+
 static int fetch_http_fetch(struct nomad_instance *in,
                             const struct nomad_fetch_request *rq,
                             struct nomad_fetch_result *ret)
@@ -57,10 +61,12 @@ static int fetch_http_fetch(struct nomad_instance *in,
         .insecure = rq->insecure,
         .ca_file = settings->ca_file[0] ? settings->ca_file : NULL,
     };
+    bool has_certificate = *settings->cert_file &&
+                           node_identity_is_allowed(&settings->namespaces, rq->job_ns);
     int r;
 
-    if (node_identity_is_allowed(&settings->namespaces, rq->job_ns)) {
-        hr.cert_file = settings->cert_file[0] ? settings->cert_file : NULL;
+    if (has_certificate && !rq->insecure) {
+        hr.cert_file = settings->cert_file;
         hr.key_file = settings->key_file[0] ? settings->key_file : NULL;
     }
     r = download_open(in, &download, rq);
@@ -71,8 +77,9 @@ static int fetch_http_fetch(struct nomad_instance *in,
     r = in->host->http(in, &hr, &rs);
     free(url);
     if (r >= 0 && (rs.status < 200 || rs.status > 299))
-        r = nomad_fail(in, rs.status == 404 ? -ENOENT : -EIO, "bad response code: %lld",
-                       (long long)rs.status);
+        r = nomad_fail(in, rs.status == 404 ? -ENOENT : -EIO, "bad response code: %lld%s",
+                       (long long)rs.status,
+                       has_certificate && rq->insecure ? insecure_advice : "");
     if (r >= 0 && download_get_size(&download) > download.done)
         r = nomad_fail(in, -EIO,
                        "the response of %s is incomplete: it ended after %lld bytes",

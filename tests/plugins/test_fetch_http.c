@@ -54,6 +54,7 @@ static void certificate_needs_a_listed_namespace(void **state)
         { "team", "default", .has_certificate = false },
         { "team", "team-2", .has_certificate = false },
         { "team", "default", .insecure = true },
+        { "team", "team", .insecure = true },
     };
     const struct nomad_fetch *ops = nomad_plugin.ops;
     char folder[] = "/tmp/nomad-http-XXXXXX", path[64];

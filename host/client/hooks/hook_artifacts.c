@@ -743,10 +743,25 @@ static enum fetch_metadata alloc_get_metadata_rule(const struct alloc_runner *al
                                               : FETCH_METADATA_DENY;
 }
 
+/* Returns the job's headers without Host, which Nomad also ignores. A proxy or a server
+ * could select another destination by this header than the checked one of the URL. */
+static nomad_map artifact_get_headers(const struct client_artifact *artifact,
+                                      struct nm_arena *arena)
+{
+    const nomad_map *given = &artifact->interpolated->getter_headers;
+    nomad_map headers = { 0 };
+
+    for (uint32_t i = 0; i < given->n; i++)
+        if (!nm_strcaseeq(given->k[i], "Host"))
+            nm_map_add(arena, &headers, given->k[i], given->v[i]);
+    return headers;
+}
+
 static void artifact_fetch(struct client_artifact *artifact, const char *scheme,
                            const char *url, const char *to, int64_t bytes_max,
                            plugin_fetch_cb *cb)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct plugin *plugin =
         plugins_fetcher(artifact->task->alloc->client->plugins, scheme);
     struct nm_error error = { 0 };
@@ -754,7 +769,7 @@ static void artifact_fetch(struct client_artifact *artifact, const char *scheme,
         .size = sizeof rq,
         .url = url,
         .dest = to,
-        .headers = artifact->interpolated->getter_headers,
+        .headers = artifact_get_headers(artifact, arena),
         .options = artifact->interpolated->getter_options,
         .insecure = artifact->spec->getter_insecure,
         .max_bytes = bytes_max,

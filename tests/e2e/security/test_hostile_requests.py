@@ -307,7 +307,7 @@ def test_depth_of_submodules_is_limited():
 
 
 def test_metadata_is_not_reached_through_proxy():
-    """Downloads use the operator's proxy on the loopback interface, and do not ask it for a metadata service. They announce no body."""
+    """Downloads use the operator's proxy on the loopback interface, and do not ask it for a metadata service. They announce no body and no other host."""
     agent = agent_create()
     trap = Trap()
     repository_create(agent.dir / 'site/plain')
@@ -316,12 +316,14 @@ def test_metadata_is_not_reached_through_proxy():
     agent.start()
     tasks_check(agent, 'proxy', [
         (download('http://outside.test/plain/file'), None), (download('git::http://outside.test/plain/.git'), None),
-        (download('http://outside.test/plain/file', GetterHeaders={'content-length': '200', 'Transfer-Encoding': 'chunked', 'X-Kept': 'a'}), None),
+        (download('http://outside.test/plain/file', GetterHeaders={'content-length': '200', 'Transfer-Encoding': 'chunked', 'X-Kept': 'a',
+                                                                   'hOst': METADATA}), None),
         *((download(source), SETTING) for source in (
             f'http://{METADATA}/file', f'http://outside.test/to/metadata.test:{TRAP_PORT}/file', f'git::http://{METADATA}/x',
             'http://127.0.0.1:3128/plain/file'))])
     check_equal([request for request in requests if not request.startswith(('http://outside.test/', 'CONNECT outside.test:80', '/plain/.git/'))], [])
-    check_equal([('length' in request.lower(), 'chunked' in request) for request in requests if 'X-Kept' in request], [(False, False)])
+    check_equal([('length' in request.lower(), 'chunked' in request, METADATA in request) for request in requests if 'X-Kept' in request],
+                [(False, False, False)])
     check_equal(trap.reached, [])
 
 
