@@ -10,7 +10,8 @@
 /* A worker thread looks up the user, because a directory service can be slow. */
 struct user_lookup {
     struct task_runner *task;
-    char *user; /* "user" or "user:group" */
+    char *user;     /* "user" or "user:group" */
+    bool has_image; /* a number without a group is an ID, not the name of an account */
     bool is_known;
     struct nm_work work;
 };
@@ -23,9 +24,10 @@ static void user_lookup_run(void *arg)
     struct passwd entry;
     char buffer[16384];
 
-    lookup->is_known =
-        task_user_parse(lookup->user, &user) && (!user.group || user.gid >= 0) &&
-        (user.uid >= 0 || task_user_find(&user, &entry, buffer, sizeof buffer));
+    lookup->is_known = task_user_parse(lookup->user, &user) &&
+                       (!user.group || user.gid >= 0) &&
+                       ((user.uid >= 0 && (user.group || lookup->has_image)) ||
+                        task_user_find(&user, &entry, buffer, sizeof buffer));
 }
 
 static void user_lookup_on_done(void *arg)
@@ -43,6 +45,7 @@ static void user_lookup_on_done(void *arg)
 void hook_task_dir_start(struct task_runner *task)
 {
     struct nm_env *env = task->alloc->client->env;
+    const struct plugin *driver = task_driver(task);
     struct user_lookup *lookup;
 
     task_runner_message(task, "Task Setup", "Building Task Directory");
@@ -54,6 +57,7 @@ void hook_task_dir_start(struct task_runner *task)
     *lookup = (struct user_lookup){
         .task = task,
         .user = nm_strdup(task->task->user),
+        .has_image = driver && plugin_driver_isolation(driver) == NOMAD_FS_IMAGE,
         .work = { .run = user_lookup_run, .done = user_lookup_on_done, .arg = lookup },
     };
     task_runner_request_begin(task);

@@ -123,8 +123,11 @@ static void user_check_run(void *arg)
     struct user_account account;
 
     account_find(check->user, &account);
-    if (option_list_has(denylist, check->user, strlen(check->user)) ||
-        account_is_listed(&account, denylist))
+    if (!*check->user)
+        check->refusal = "the client's option \"user.denylist\" has an empty entry; set "
+                         "the user of the task";
+    else if (option_list_has(denylist, check->user, strlen(check->user)) ||
+             account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
     /* A container engine could read a malformed text or an invalid ID as root. */
     else if (account.uid < 0 && (!*account.user.name || account.user.is_number))
@@ -171,6 +174,21 @@ static bool task_user_is_checked(const struct task_runner *task)
     return option_list_has(checked, task->task->driver, strlen(task->task->driver));
 }
 
+/* As in Nomad, an empty entry, such as the last one of "root,", denies tasks without a
+ * user. Otherwise the driver chooses their user, which can be root. */
+static bool list_has_empty_entry(const char *list)
+{
+    if (nm_empty(list))
+        return false;
+    for (const char *entry = list;; entry++) {
+        entry += strspn(entry, " ");
+        if (!*entry || *entry == ',')
+            return true;
+        if (!(entry = strchr(entry, ',')))
+            return false;
+    }
+}
+
 struct user_check *hook_user_check(struct task_runner *task, const char *user,
                                    void (*done)(const struct nm_error *error, void *arg),
                                    void *arg)
@@ -182,7 +200,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     struct user_check *check;
     struct nm_arena *arena;
 
-    if (!*user || !task_user_is_checked(task))
+    if ((!*user && !list_has_empty_entry(denylist)) || !task_user_is_checked(task))
         return NULL;
     arena = nm_arena_new();
     check = NM_GET(arena, struct user_check);

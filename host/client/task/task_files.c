@@ -68,17 +68,19 @@ const char *hook_owner(struct task_runner *task, struct nm_arena *arena)
 {
     const struct plugin *driver = task_driver(task);
     const char *owner = task->task->user, *remote = hook_remote_owner(task, arena);
+    bool has_image = driver && plugin_driver_isolation(driver) == NOMAD_FS_IMAGE;
 
     if (nm_empty(owner))
         return "";
     if (remote)
         return remote;
-    if (!strchr(owner, ':'))
-        owner = nm_arena_printf(arena, "%s:0", owner);
-    if (driver && plugin_driver_isolation(driver) == NOMAD_FS_IMAGE &&
-        !task->user_is_known)
+    if (has_image && !task->user_is_known)
         return "";
-    return owner;
+    /* With a group, the launcher would read a numeric name of an account as an ID. */
+    if (strchr(owner, ':') ||
+        (!has_image && task->user_is_known && !owner[strspn(owner, "+-0123456789")]))
+        return owner;
+    return nm_arena_printf(arena, "%s:0", owner);
 }
 
 unsigned hook_secret_mode(const char *owner)

@@ -250,7 +250,19 @@ def test_allowlist_of_users_has_no_gaps(options):
     results = {'late': '"user.allowlist"', '700100': '"user.allowlist"', '700200': 'Exit Code: 72', 'nobody': 'Exit Code: 34',
                '20270000001:54321': '"user.allowlist"', '20270000002:54321': 'unknown user', '20270000002': 'Exit Code: 75'}
     for number, user in enumerate(results):
-        job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), task=f'user = "{user}"')
+        job_submit(agent, f'j{number}', shell('cat secrets/nomad_token && exit $(expr $(id -u) % 100)'),
+                   task=f'user = "{user}"\n identity {{\n file = true\n}}')
+    for number, result in enumerate(results.values()):
+        check_contains(job_events(agent, f'j{number}'), result)
+
+
+def test_empty_entry_of_denylist_demands_a_user():
+    """Without a user, raw_exec would run the task as root. A template can also make the user empty."""
+    agent = agent_create(True, 'client {\n options {\n "user.denylist" = "root,"\n "user.checked_drivers" = "raw_exec"\n}\n}', raw_exec=True).start()
+    empty = 'user = "${NAME}"\n template {\n destination = "local/env"\n env = true\n data = "NAME="\n}'
+    results = {'': '"user.denylist"', empty: '"user.denylist"', 'user = "nobody"': 'Exit Code: 34'}
+    for number, task in enumerate(results):
+        job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), driver='raw_exec', task=task)
     for number, result in enumerate(results.values()):
         check_contains(job_events(agent, f'j{number}'), result)
 
