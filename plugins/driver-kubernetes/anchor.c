@@ -24,6 +24,35 @@ void instance_format_hash(const struct nomad_task *task, char ret[HASH_SIZE])
     snprintf(ret, HASH_SIZE, "%016llx", (unsigned long long)hash);
 }
 
+/* A job can choose names that have the same hashes as those of another job. */
+static bool anchor_is_foreign(const struct nomad_task *task, const json_t *anchor)
+{
+    const json_t *meta = json_object_get(anchor, "metadata");
+    const char *tenant = json_text(json_object_get(meta, "annotations"), TENANT_NOTE);
+
+    return *tenant && strcmp(tenant, task->ns) != 0;
+}
+
+static int anchor_check_owner(struct nomad_task *task, const char *namespace,
+                              const char *name)
+{
+    struct http_answer answer;
+    int r = 0;
+
+    kube_request(task, task->instance, "GET", NULL, &answer, CONFIG_MAPS "/%s", namespace,
+                 name);
+    if (answer.status != 200 && answer.status != 404)
+        r = nomad_fail(task, -EAGAIN, "cannot read the config map '%s': %s", name,
+                       answer.message);
+    else if (anchor_is_foreign(task, answer.json))
+        r = nomad_fail(task, -EEXIST,
+                       "the config map '%s' belongs to another Nomad namespace: rename "
+                       "the task",
+                       name);
+    answer_done(&answer);
+    return r;
+}
+
 int anchor_apply(struct nomad_task *task, const char *namespace, const json_t *references,
                  struct kubernetes_owner *ret)
 {
@@ -46,6 +75,11 @@ int anchor_apply(struct nomad_task *task, const char *namespace, const json_t *r
     ret->kind = "ConfigMap";
     snprintf(ret->name, sizeof ret->name, ANCHOR_PREFIX "%s-%016llx", instance,
              (unsigned long long)hash);
+    r = anchor_check_owner(task, namespace, ret->name);
+    if (r < 0) {
+        json_decref(paths);
+        return r;
+    }
     /* The ID of the task changes the version, which cancels a pending anchor_remove(). */
     anchor = json_pack("{s:s,s:s,s:o,s:{s:s,s:{s:s,s:s},s:{s:s,s:s,s:s}}}", "apiVersion",
                        "v1", "kind", ret->kind, "data", paths, "metadata", "name",
@@ -139,7 +173,7 @@ void anchors_remove_outdated(struct nomad_task *task, const char *namespace,
     json_array_foreach (json_object_get(answer.json, "items"), i, anchor) {
         const json_t *meta = json_object_get(anchor, "metadata");
 
-        if (strcmp(json_text(meta, "name"), current))
+        if (strcmp(json_text(meta, "name"), current) && !anchor_is_foreign(task, anchor))
             anchor_remove(task->instance, namespace, json_text(meta, "name"),
                           json_text(meta, "resourceVersion"));
     }

@@ -707,6 +707,49 @@ static void objects_of_other_nomad_namespaces_are_not_replaced(void **state)
     nomad_mock_free(mock);
 }
 
+struct anchor_cluster {
+    const char *tenant; /* the Nomad namespace of each anchor */
+    int write_count;
+};
+
+static int cluster_send_anchor(void *arg, const struct nomad_http_request *request,
+                               struct nomad_http_response *response)
+{
+    bool is_list = strstr(request->url, "labelSelector") != NULL;
+    struct anchor_cluster *cluster = arg;
+    char body[300];
+
+    cluster->write_count += strcmp(request->method, "GET") != 0;
+    snprintf(body, sizeof body,
+             "%s{\"metadata\":{\"name\":\"old\",\"resourceVersion\":\"1\","
+             "\"annotations\":{\"" TENANT_NOTE "\":\"%s\"}}}%s",
+             is_list ? "{\"items\":[" : "", cluster->tenant, is_list ? "]}" : "");
+    response->status = 200;
+    nomad_mock_body(response, body);
+    return 0;
+}
+
+static void anchors_of_other_nomad_namespaces_are_kept(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    struct anchor_cluster cluster = { "shop", 0 };
+    struct kubernetes_owner anchor;
+
+    (void)state;
+    nomad_mock_http(mock, cluster_send_anchor, &cluster);
+    task->ns = "default";
+    anchors_remove_outdated(task, "jobs", "new");
+    assert_int_equal(cluster.write_count, 0);
+    assert_int_equal(anchor_apply(task, "jobs", NULL, &anchor), -EEXIST);
+    assert_int_equal(cluster.write_count, 0);
+    task->ns = "shop";
+    anchors_remove_outdated(task, "jobs", "new");
+    assert_int_equal(anchor_apply(task, "jobs", NULL, &anchor), 0);
+    assert_int_equal(cluster.write_count, 2);
+    nomad_mock_free(mock);
+}
+
 static int cluster_check_escapes(void *arg, const struct nomad_http_request *request,
                                  struct nomad_http_response *response)
 {
@@ -1140,6 +1183,7 @@ int main(void)
         cmocka_unit_test(unlisted_fields_are_rejected),
         cmocka_unit_test(manifest_with_a_foreign_object_creates_nothing),
         cmocka_unit_test(objects_of_other_nomad_namespaces_are_not_replaced),
+        cmocka_unit_test(anchors_of_other_nomad_namespaces_are_kept),
         cmocka_unit_test(applied_json_is_also_yaml),
         cmocka_unit_test(stop_does_not_wait_for_the_manifest),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
