@@ -339,6 +339,7 @@ static int consul_init(struct nomad_instance *in)
     }
     pthread_mutex_init(&state->lock, NULL);
     state->definitions = json_object();
+    state->homes = json_object();
     state->namespaces = json_object();
     state->searched = json_object();
     state->maintenance = json_object();
@@ -350,6 +351,7 @@ static void consul_fini(struct nomad_instance *in)
     struct consul_state *state = in->state;
 
     json_decref(state->definitions);
+    json_decref(state->homes);
     json_decref(state->namespaces);
     json_decref(state->searched);
     json_decref(state->maintenance);

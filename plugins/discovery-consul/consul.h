@@ -39,6 +39,7 @@ struct consul_state {
     struct net_peer peers[CONSUL_PEERS];
     pthread_mutex_t lock; /* protects the following members */
     json_t *definitions;  /* service ID -> result of definition_new() */
+    json_t *homes;        /* service ID -> namespace of its last registration */
     /* The keys of these objects are the names of clusters (lists.c). */
     json_t *namespaces;  /* further namespaces with services of this node */
     json_t *searched;    /* set if no registration has followed the last search */
@@ -93,7 +94,7 @@ void definitions_remove_changed(struct consul_state *state,
 /* lists.c */
 /* The entries of the node's Consul agent in all namespaces that this node uses. */
 struct consul_lists {
-    json_t *services, *checks; /* by ID */
+    json_t *services, *checks; /* by ID; further checks with this ID by NAMESPACE/ID */
     json_t *namespaces; /* The keys omit the namespace of the agent's own requests. */
 };
 int lists_read_services(struct nomad_instance *in, const struct consul_cluster *cluster,
@@ -104,8 +105,12 @@ int lists_read_checks(struct nomad_instance *in, const struct consul_cluster *cl
 void lists_done(struct consul_lists *lists);
 /* Lets the next list search all namespaces. */
 void namespaces_forget(struct consul_state *state, const struct consul_cluster *cluster);
-/* Returns a new array with the IDs of the service's checks if the last list has shown the
- * service or its proxy in maintenance. Otherwise returns NULL. */
+/* Lets lists prefer the namespace `ns` for this service ID. NULL: no namespace. */
+void service_set_home(struct consul_state *state, const char *id, const char *ns);
+/* Returns true if a service or check names another namespace than `ns`. */
+bool entry_is_outside(const json_t *entry, const char *ns);
+/* Returns a new array with CheckID and Namespace of the service's checks if the last list
+ * has shown the service or its proxy in maintenance. Otherwise returns NULL. */
 json_t *maintenance_find(struct nomad_instance *in, const struct consul_cluster *cluster,
                          const char *id);
 bool check_is_maintenance(const json_t *check);

@@ -4,7 +4,9 @@
  *
  * The agent lists one namespace in each request, and accepts no wildcard. All namespaces
  * are searched at the start and after a registration, because a token can also choose
- * the namespace. Other lists read only the namespaces with services of this node. */
+ * the namespace. Other lists read only the namespaces with services of this node.
+ *
+ * An ID is unique only in its namespace, and tasks can choose IDs in their own one. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,11 +29,38 @@ void namespaces_forget(struct consul_state *state, const struct consul_cluster *
     pthread_mutex_unlock(&state->lock);
 }
 
+void service_set_home(struct consul_state *state, const char *id, const char *ns)
+{
+    pthread_mutex_lock(&state->lock);
+    json_object_del(state->homes, id);
+    json_put_text(state->homes, id, ns);
+    pthread_mutex_unlock(&state->lock);
+}
+
+static bool service_has_home(struct consul_state *state, const char *id, const char *ns)
+{
+    bool is_home;
+
+    pthread_mutex_lock(&state->lock);
+    is_home = !strcmp(json_text(state->homes, id), ns);
+    pthread_mutex_unlock(&state->lock);
+    return is_home;
+}
+
+bool entry_is_outside(const json_t *entry, const char *ns)
+{
+    const char *own = json_text(entry, "Namespace");
+
+    return *own && *ns && strcmp(own, ns) != 0;
+}
+
 /* Returns the namespaces in which the node can have services, as keys of a new object. */
 static json_t *namespaces_find(struct nomad_instance *in,
                                const struct consul_cluster *cluster)
 {
-    const struct consul_call call = { cluster, "GET", "namespaces", NULL, NULL, NULL };
+    const struct consul_call call = {
+        cluster, "GET", "namespaces?stale", NULL, NULL, NULL
+    };
     struct consul_state *state = in->state;
     json_t *names, *all = NULL, *entry;
     bool is_searched;
@@ -73,9 +102,13 @@ static int lists_add_namespace(struct nomad_instance *in,
     bool is_used = false;
     const char *id;
 
-    json_object_foreach (services, id, service)
+    json_object_foreach (services, id, service) {
+        if (entry_is_outside(json_object_get(lists->services, id), ns) &&
+            service_has_home(in->state, id, ns))
+            json_object_del(lists->services, id);
         is_used |=
             service_is_of_this_node(in, service) && !json_object_get(lists->services, id);
+    }
     if (is_used)
         json_object_update_missing(lists->services, services);
     else
@@ -119,7 +152,8 @@ bool check_is_maintenance(const json_t *check)
 }
 
 /* Returns an object that maps the ID of each service in maintenance to an array with the
- * IDs of its other checks. The maintenance of a proxy counts for its service. */
+ * IDs and namespaces of its other checks. The maintenance of a proxy counts for its
+ * service. */
 static json_t *checks_find_maintenance(json_t *checks)
 {
     const size_t suffix_length = strlen(CONSUL_SIDECAR_SUFFIX);
@@ -145,9 +179,25 @@ static json_t *checks_find_maintenance(json_t *checks)
         json_t *others = json_object_get(services, json_text(check, "ServiceID"));
 
         if (others && !check_is_maintenance(check))
-            json_array_append_new(others, json_string(id));
+            json_array_append_new(
+                others, json_pack("{s:s,s:s}", "CheckID", json_text(check, "CheckID"),
+                                  "Namespace", json_text(check, "Namespace")));
     }
     return services;
+}
+
+static void lists_add_checks(struct consul_lists *lists, const char *ns, json_t *checks)
+{
+    const char *id;
+    json_t *check;
+
+    json_object_foreach (checks, id, check) {
+        bool is_taken = entry_is_outside(json_object_get(lists->checks, id), ns);
+        json_t *key = is_taken ? json_sprintf("%s/%s", ns, id) : json_string(id);
+
+        json_object_set(lists->checks, json_string_value(key), check);
+        json_decref(key);
+    }
 }
 
 int lists_read_checks(struct nomad_instance *in, const struct consul_cluster *cluster,
@@ -163,7 +213,7 @@ int lists_read_checks(struct nomad_instance *in, const struct consul_cluster *cl
 
         if (r == 0)
             r = namespace_read(in, cluster, "agent/checks", ns, &checks);
-        json_object_update_missing(lists->checks, checks);
+        lists_add_checks(lists, ns, checks);
         json_decref(checks);
     }
     if (r < 0)

@@ -268,7 +268,7 @@ static int registration_send(struct nomad_instance *in,
                              const struct nomad_service *service, const char *token,
                              time_t start_s, json_t *body_take)
 {
-    json_t *former = maintenance_find(in, cluster, service->id), *id;
+    json_t *former = maintenance_find(in, cluster, service->id), *check;
     struct consul_call call = { cluster,     "PUT",     "agent/service/register",
                                 service->ns, body_take, token };
     size_t i;
@@ -277,17 +277,21 @@ static int registration_send(struct nomad_instance *in,
     if (!former)
         call.path = "agent/service/register?replace-existing-checks=true";
     r = consul_call(in, &call, NULL);
-    namespaces_forget(in->state, cluster);
+    if (r == 0 || r == -EAGAIN) { /* The client repeats a refused one after each list. */
+        namespaces_forget(in->state, cluster);
+        service_set_home(in->state, service->id, service->ns);
+    }
     call.body_take = NULL;
     /* If a check remains, the client finds it in the next list, and registers again. */
-    json_array_foreach (former, i, id) {
+    json_array_foreach (former, i, check) {
+        const char *id = json_text(check, "CheckID");
         char *path;
 
         if (r < 0 || time(NULL) > start_s + CHECKS_BUDGET_S ||
-            service_has_check(service, json_string_value(id)))
+            service_has_check(service, id))
             continue;
-        call.path = path =
-            text_url_format("agent/check/deregister/%s", json_string_value(id));
+        call.path = path = text_url_format("agent/check/deregister/%s", id);
+        call.ns = json_text(check, "Namespace");
         consul_call(in, &call, NULL);
         free(path);
     }
@@ -368,6 +372,7 @@ static int service_deregister(struct nomad_instance *in,
     int r;
 
     definition_set(in->state, service->id, NULL);
+    service_set_home(in->state, service->id, NULL);
     if (service_check_id(in, cluster, service, token) == -EINVAL)
         return 0; /* service_register() has refused it */
     path = text_url_format("agent/service/deregister/%s", service->id);
@@ -507,7 +512,7 @@ static void service_add_check(struct found_services *services, const json_t *k)
     const char *of = json_text(k, "ServiceID");
     bool is_own = *of && !strcmp(of, services->s.id);
 
-    if (services->s.checks.n == 64 ||
+    if (services->s.checks.n == 64 || (*of && entry_is_outside(k, services->s.ns)) ||
         (*of && !is_own && !check_judges_proxy(k, of, services->s.id)))
         return;
     *to = (struct nomad_check){ .size = sizeof *to,
@@ -659,15 +664,15 @@ static void server_view_read(struct nomad_instance *in,
 }
 
 static enum omission server_view_find_omission(const struct server_view *view,
-                                               const char *id)
+                                               const char *id, const char *ns)
 {
-    struct found_services found = { .s.id = id };
+    struct found_services found = { .s.id = id, .s.ns = ns };
     json_t *service;
     size_t i;
 
     service_add_checks(&found, view->checks);
     json_array_foreach (json_object_get(view->node, "Services"), i, service) {
-        if (strcmp(json_text(service, "ID"), id) != 0)
+        if (strcmp(json_text(service, "ID"), id) != 0 || entry_is_outside(service, ns))
             continue;
         if (found.has_other_fault)
             return OMISSION_OTHER_FAULT;
@@ -749,11 +754,12 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
             definitions_remove_changed(in->state, cluster, lists.services, lists.checks);
         json_object_foreach (lists.services, id, s)
             if (r == 0 && service_is_of_this_node(in, s))
-                service_report(cluster, s, lists.checks,
-                               !strncmp(id, TASK, ALLOC_AT)
-                                   ? server_view_find_omission(&view, id)
-                                   : OMISSION_NONE,
-                               out);
+                service_report(
+                    cluster, s, lists.checks,
+                    !strncmp(id, TASK, ALLOC_AT)
+                        ? server_view_find_omission(&view, id, json_text(s, "Namespace"))
+                        : OMISSION_NONE,
+                    out);
         json_decref(view.node);
         json_decref(view.checks);
         lists_done(&lists);

@@ -752,6 +752,30 @@ def test_service_in_another_namespace(identity):
     agent.close()
 
 
+@pytest.mark.parametrize('namespace', ['default', 'team'])
+def test_equal_ids_in_another_namespace_have_no_effect(namespace):
+    """IDs are unique only in a namespace. A task can register any of them in its own one."""
+    consuls = {name: Consul().start() for name in ('other', *{'default', namespace})}
+    own, other = consuls[namespace], consuls['other']
+    agent = agent_start(namespaces_start(**consuls))
+    job_submit(agent, 'j', f'consul {{\nnamespace = "{namespace}"\n}}' + WEB)
+    health_wait(agent, 'j', "'healthy'")
+    (service, _), = own.service_health('web')
+    page, = (name for name, check in own.call('GET', 'agent/checks').items() if check['ServiceID'] == service['ID'])
+    own.call('PUT', 'agent/service/register', {'Name': 'foreign', 'Check': {'CheckID': 'foreign', 'TTL': '1h'}})
+    other.call('PUT', 'agent/service/register', {'ID': service['ID'], 'Name': 'copy', 'Meta': service['Meta'],
+                                                 'Checks': [{'CheckID': name, 'TTL': '1h'} for name in (page, 'foreign')]})
+    other.call('PUT', f'agent/service/maintenance/{service["ID"]}?enable=true')
+    job_submit(agent, 'k', 'consul {\nnamespace = "other"\n}' + WEB)
+    health_wait(agent, 'k', "'healthy'")
+    own.call('PUT', f'agent/check/deregister/{page}')
+    own.until(lambda: page in own.call('GET', 'agent/checks'), 'the repair of the service')
+    own.until(lambda: service_passes(own, 'web'), 'a service that passes its checks')
+    fail_unless('foreign' in own.call('GET', 'agent/checks'), 'the client has removed the check of another service')
+    health_wait(agent, 'j', "'healthy'")
+    agent.close()
+
+
 def test_services_of_other_plugin():
     """A job selects another discovery plugin, the template of the SDK, which writes healthy services into a hosts file."""
     job = JOB % {'name': 'j', 'group': WEB.replace('port =', 'provider = "template"\n      port =', 1), 'task': ''}

@@ -234,11 +234,13 @@ class NamespaceHandler(http.server.BaseHTTPRequestHandler):
         if not set(names) <= set(consuls):
             raise Failure(f': 400 invalid namespace {namespace}')
         answers = [consuls[name].call(self.command, f'{path}?{urllib.parse.urlencode(query)}', body) for name in names]
-        if path == 'agent/services':
-            return {key: service | {'Namespace': namespace} for key, service in answers[0].items()}
+        if path in ('agent/services', 'agent/checks'):
+            return {key: entry | {'Namespace': namespace} for key, entry in answers[0].items()}
         if path.startswith('catalog/node-services/'):
-            return {'Services': [service for answer in answers for service in answer['Services'] or []]}
-        return sum(answers[1:], answers[0])
+            return {'Services': [service | {'Namespace': name} for name, answer in zip(names, answers) for service in answer['Services'] or []]}
+        if path.startswith('health/node/'):
+            return [check | {'Namespace': name} for name, answer in zip(names, answers) for check in answer]
+        return answers[0]
 
     def do_GET(self):
         url = urllib.parse.urlsplit(self.path)
