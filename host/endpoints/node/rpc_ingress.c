@@ -272,6 +272,7 @@ uint64_t rpc_ingress_get_routes_index(struct server *server)
     ingress_certificates_refresh(views->certificates);
     views->index = NM_MAX(store_index(store, STORE_SERVICES), 1);
     views->index = NM_MAX(store_index(store, STORE_JOBS), views->index);
+    views->index = NM_MAX(store_index(store, STORE_NODES), views->index);
     views->index = NM_MAX(store_index(store, STORE_NAMESPACES), views->index);
     views->index = NM_MAX(store_index(store, STORE_VARIABLES), views->index);
     views->arena = nm_arena_new();

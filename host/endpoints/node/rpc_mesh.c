@@ -255,17 +255,25 @@ view_resolve_upstream(struct endpoint_call *call, const struct nm_mesh_upstream 
     struct store_iter it = store_services_by_name(
         endpoint_store(call), nm_s(upstream->namespace), nm_s(upstream->name));
     const struct nm_service_registration *registration;
-    nm_list canaries = { 0 };
+    nm_list canaries = { 0 }, disconnected = { 0 };
 
     found->namespace = upstream->namespace;
     found->name = upstream->name;
-    while ((registration = store_next(&it)) != NULL)
-        if (registration->proxy)
-            nm_list_push(call->arena,
-                         registration->proxy->canary ? &canaries : &found->endpoints,
-                         NM_COPY(call->arena, nm_mesh_endpoint, registration->proxy));
+    while ((registration = store_next(&it)) != NULL) {
+        const struct nm_node *node;
+        nm_list *list;
+
+        if (!registration->proxy)
+            continue;
+        list = registration->proxy->canary ? &canaries : &found->endpoints;
+        node = store_node(endpoint_store(call), nm_s(registration->node_id));
+        if (node && nm_state_is(node->status, NM_NODE_DISCONNECTED))
+            list = &disconnected;
+        nm_list_push(call->arena, list,
+                     NM_COPY(call->arena, nm_mesh_endpoint, registration->proxy));
+    }
     if (!found->endpoints.n)
-        found->endpoints = canaries;
+        found->endpoints = canaries.n ? canaries : disconnected;
     return found;
 }
 
@@ -325,8 +333,10 @@ static int view_run(struct endpoint_call *call, struct nm_error *error)
     if (view_resolve_upstreams(call, &response->upstreams, error) < 0)
         return error->code;
     endpoint_set_index_from_one(call, STORE_INTENTIONS);
-    if (in->upstreams.n)
+    if (in->upstreams.n) {
         endpoint_set_index_of_table(call, STORE_SERVICES);
+        endpoint_set_index_of_table(call, STORE_NODES);
+    }
     return 0;
 }
 

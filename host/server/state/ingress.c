@@ -200,7 +200,7 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
  * passing checks are first. Canaries are second, so that they take over at once when
  * their promotion stops the old instances. Instances with pending checks are third: after
  * an in-place update the checks of all instances are pending at the same time, and this
- * must not cause an outage. */
+ * must not cause an outage. The checks on a disconnected node count as pending. */
 enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
 
 /* Each endpoint of an entry or a route is the first member of this struct. */
@@ -342,6 +342,11 @@ static bool instance_is_backend(const struct nm_service_registration *instance)
     return nm_streq(instance->ingress_role, NM_INGRESS_BACKEND) && instance->ingress;
 }
 
+static bool node_is_disconnected(const struct nm_node *node)
+{
+    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
+}
+
 /* The health of jobs relies on this function, so it must reject each instance that
  * reader_add_instance() omits. */
 bool ingress_instance_is_usable(const struct nm_service_registration *instance)
@@ -445,6 +450,8 @@ static void reader_add_instance(struct ingress_reader *reader,
 
     if (rank == RANK_UNUSABLE || !instance_owns_address(reader, instance))
         return;
+    if (node_is_disconnected(store_node(reader->store, nm_s(instance->node_id))))
+        rank = RANK_PENDING;
     endpoint = NM_GET(arena, struct ingress_endpoint);
     nm_object_init(&nm_mesh_endpoint_schema, &endpoint->object, arena);
     endpoint->object.address = nm_arena_str(arena, instance->address);
@@ -722,6 +729,12 @@ void ingress_cache_on_change(int table, const void *old, const void *new_, uint6
         ingress_cache_touch(cache, new_, 1);
     if (table == STORE_SERVICES && old)
         ingress_cache_touch(cache, old, -1);
+    if (table == STORE_NODES && node_is_disconnected(old) != node_is_disconnected(new_)) {
+        const struct nm_node *node = new_ ? new_ : old;
+
+        ingress_cache_touch_all(
+            cache, store_services_by_node(cache->server->store, node->id), 0);
+    }
     if (table == STORE_ALLOCS && nm_map_count(cache->jobs)) {
         const struct store_alloc *before = old, *alloc = new_ ? new_ : old;
 

@@ -938,6 +938,96 @@ static void assert_far_health(struct world *world, const char *state, const char
     assert_string_equal(health->reason, reason);
 }
 
+static void toy_set_status(struct world *world, const struct toy *toy, const char *status)
+{
+    struct nm_node_update_status_request *request =
+        REQ(world, nm_node_update_status_request);
+
+    request->node_id = toy->id;
+    request->status = status;
+    server_propose(world->server, FSM_node_update_status,
+                   &nm_node_update_status_request_schema, request, NULL, NULL);
+    world_advance(world, NM_SECOND);
+}
+
+static void endpoints_copy_addresses(const nm_list *endpoints, struct nm_buf *text)
+{
+    for (uint32_t i = 0; i < endpoints->n; i++)
+        nm_buf_printf(text, "%s;", NM_AT(nm_mesh_endpoint, *endpoints, i)->address);
+}
+
+static void view_on_routes(const struct nm_error *error, void *resp, void *text)
+{
+    const struct nm_ingress_routes_response *response = resp;
+
+    for (uint32_t i = 0; !error && i < response->routes.n; i++)
+        endpoints_copy_addresses(&NM_AT(nm_ingress_route, response->routes, i)->endpoints,
+                                 text);
+}
+
+static void view_on_upstreams(const struct nm_error *error, void *resp, void *text)
+{
+    const struct nm_mesh_view_response *response = resp;
+
+    if (!error)
+        endpoints_copy_addresses(
+            &NM_AT(nm_mesh_upstream, response->upstreams, 0)->endpoints, text);
+}
+
+/* Adds the instance to the mesh, and registers it. */
+static void instance_register_in_mesh(struct world *world,
+                                      struct nm_service_registration_upsert_request *req)
+{
+    struct nm_service_registration *instance = req->services.v[0];
+
+    instance->proxy = NM_NEW(nm_arena_of(req), nm_mesh_endpoint);
+    instance->proxy->address = instance->address;
+    instance->proxy->canary = instance->ingress->canary;
+    server_propose(world->server, FSM_services_upsert,
+                   &nm_service_registration_upsert_request_schema, req, NULL, NULL);
+    world_advance(world, NM_SECOND);
+}
+
+static void disconnected_instance_is_the_last_choice(void **state)
+{
+    static const char *const steps[][2] = { { "disconnected", "10.0.0.3;10.0.0.3;" },
+                                            { "ready", "10.0.0.2;10.0.0.2;" } };
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_mesh_view_request *mesh = REQ(world, nm_mesh_view_request);
+    struct nm_mesh_upstream *upstream = NM_NEW(nm_arena_of(mesh), nm_mesh_upstream);
+    const struct nm_mesh_view_response *response;
+
+    upstream->namespace = "default";
+    upstream->name = "web";
+    nm_list_push(nm_arena_of(mesh), &mesh->upstreams, upstream);
+    mesh->alloc_id = proxy->alloc_id;
+    mesh->opt.auth_token = proxy->opt.auth_token;
+    world->toy[1].up = false;
+    instance_register_in_mesh(world, far_instance_new(world, proxy, "10.0.0.2"));
+    instance_register_in_mesh(
+        world, instance_new(world, proxy, "a.test", "10.0.0.3", "passing", true));
+    for (size_t i = 0; i < NM_COUNT(steps); i++) {
+        _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+        proxy->opt.min_query_index =
+            CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+        mesh->opt.min_query_index =
+            CALL(world, nm_mesh_view_response, RPC_mesh_view, mesh)->meta.index;
+        rpc_local(world->rpc, RPC_ingress_view, proxy, view_on_routes, &text);
+        rpc_local(world->rpc, RPC_mesh_view, mesh, view_on_upstreams, &text);
+        world_advance(world, NM_SECOND);
+        toy_set_status(world, &world->toy[1], steps[i][0]);
+        assert_string_equal(nm_buf_cstr(&text), steps[i][1]);
+        proxy->opt.min_query_index = mesh->opt.min_query_index = 0;
+    }
+    toy_set_status(world, &world->toy[1], "disconnected");
+    instance_delete(world, proxy, "10.0.0.3");
+    assert_view(world, proxy, "a.test: 10.0.0.2");
+    response = CALL(world, nm_mesh_view_response, RPC_mesh_view, mesh);
+    assert_int_equal(NM_AT(nm_mesh_upstream, response->upstreams, 0)->endpoints.n, 1);
+}
+
 static void local_address_is_used_only_on_its_node(void **state)
 {
     static const char *const addresses[] = {
@@ -1408,6 +1498,7 @@ int main(void)
         WORLD_TEST(live_job_keeps_routes_without_instances),
         WORLD_TEST(new_route_waits_for_its_rollout),
         WORLD_TEST(job_with_count_0_disturbs_nothing),
+        WORLD_TEST(disconnected_instance_is_the_last_choice),
         WORLD_TEST(local_address_is_used_only_on_its_node),
         WORLD_TEST(old_instance_of_a_second_group_wakes_the_proxies),
         WORLD_TEST(proxy_gets_only_its_own_routes),
