@@ -90,6 +90,7 @@ struct group_tally {
     int64_t canaries; /* present allocations that run in addition to the count */
     int64_t surplus;  /* present batch allocations that do no further wanted item */
     int64_t working;  /* allocations that serve or are done */
+    int64_t working_canaries;
     struct health_verdict worst;   /* of the present allocations */
     struct health_verdict excused; /* their worst fault that a start excuses */
     struct health_verdict kept;    /* the worst fault of those that await a successor */
@@ -1382,12 +1383,18 @@ static const struct nm_alloc *alloc_find_successor(const struct store *store,
     return next;
 }
 
+static bool alloc_runs_as_canary(const struct nm_alloc *alloc)
+{
+    return alloc->deployment_status && alloc->deployment_status->canary;
+}
+
 /* Counts an allocation that works according to the last report of its node. */
 static void group_add_working(struct health_tally *tally, struct group_tally *group,
                               const struct nm_alloc *alloc)
 {
     tally->has_working = true;
     group->working++;
+    group->working_canaries += alloc_runs_as_canary(alloc);
     group->unconfirmed += alloc_get_presence(tally, alloc) == NODE_ABSENT;
 }
 
@@ -1430,11 +1437,6 @@ static bool alloc_delays_replacement(const struct health_tally *tally,
     return sched_alloc_was_lost(alloc) && eval &&
            jobspec_group_client_stop_ns(sched_group(alloc->job, alloc->task_group)) &&
            nm_time_to_ns(eval->wait_until) > tally->now_ns;
-}
-
-static bool alloc_runs_as_canary(const struct nm_alloc *alloc)
-{
-    return alloc->deployment_status && alloc->deployment_status->canary;
 }
 
 /* Returns true if an allocation that has ended without success and without a successor
@@ -2730,6 +2732,23 @@ static struct health_verdict job_judge_empty_routes(const struct health_tally *t
     return (struct health_verdict){ HEALTHY, NULL };
 }
 
+/* Returns true if only canaries work in a group with routes, and no route has an
+ * instance. The new hosts and paths of canaries wait for the promotion. */
+static bool job_has_only_unrouted_canaries(const struct health_tally *tally,
+                                           const struct health_routes *routes)
+{
+    if (!routes || routes->judged_services.n || !routes->empty.n)
+        return false;
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
+        const struct group_tally *group = &tally->groups[i];
+
+        if (group->working && group->working == group->working_canaries &&
+            jobspec_group_has_ingress_rules(group->group))
+            return true;
+    }
+    return false;
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
@@ -2751,6 +2770,8 @@ static struct health_verdict job_judge(struct health_tally *tally,
     }
     verdict_merge(&verdict,
                   held); /* The cause comes before the groups that wait for it. */
+    if (verdict.state == DEGRADED && job_has_only_unrouted_canaries(tally, routes))
+        verdict.state = DOWN;
     if (routes && routes->fault)
         verdict_merge(&verdict,
                       (struct health_verdict){ routes->has_working ? DEGRADED : DOWN,
