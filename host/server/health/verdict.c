@@ -2690,14 +2690,17 @@ static struct health_verdict job_judge_excused(const struct health_tally *tally)
     return fault;
 }
 
-/* Returns true if a group that can have this service waits for a working instance. */
-static bool job_awaits_service(const struct health_tally *tally, const char *name)
+/* Returns true if a group that can have this service waits for a working instance. In a
+ * healthy job, a group without one is paused, finished or unused. */
+static bool job_awaits_service(const struct health_tally *tally, const char *name,
+                               bool is_healthy)
 {
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
         if (!group->group->count || group_is_closed(group) ||
-            (group->working && !group->has_starting && group->excused.state == HEALTHY))
+            ((group->working || is_healthy) && !group->has_starting &&
+             group->excused.state == HEALTHY))
             continue;
         for (uint32_t k = 0; k < group->group->services.n; k++) {
             const struct nm_service *service = group->group->services.v[k];
@@ -2713,7 +2716,8 @@ static bool job_awaits_service(const struct health_tally *tally, const char *nam
 
 /* Continues the last fault if it belongs to a route that has no instance now [V3]. */
 static struct health_verdict job_judge_empty_routes(const struct health_tally *tally,
-                                                    const struct health_routes *routes)
+                                                    const struct health_routes *routes,
+                                                    bool is_healthy)
 {
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
 
@@ -2723,7 +2727,7 @@ static struct health_verdict job_judge_empty_routes(const struct health_tally *t
             nm_asprintf(HEALTH_ROUTE_FAULT_FORMAT, route->url, "");
 
         if (nm_has_prefix(nm_s(last->reason), prefix) &&
-            job_awaits_service(tally, route->service))
+            job_awaits_service(tally, route->service, is_healthy))
             return VERDICT(
                 tally, job_was_down(tally) && !routes->has_working ? DOWN : DEGRADED,
                 "%s%s", prefix,
@@ -2778,7 +2782,8 @@ static struct health_verdict job_judge(struct health_tally *tally,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
     if (verdict.state <= PROGRESSING && routes)
-        verdict_merge(&verdict, job_judge_empty_routes(tally, routes));
+        verdict_merge(&verdict,
+                      job_judge_empty_routes(tally, routes, verdict.state == HEALTHY));
     verdict_merge(&verdict, job_judge_excused(tally));
     /* A failing check says more than any start or wait. */
     if (verdict.state == PROGRESSING && tally->early_fault)
