@@ -439,8 +439,12 @@ static void ready_probe_start(struct mesh_hook *hook)
         alloc_open_file(hook->task->alloc, path, O_PATH | O_NOFOLLOW, "open", NM_UNREAD);
     int fd = file < 0 ? file : net_task_connect(hook->share, file);
 
-    if (fd < 0)
+    if (fd < 0) {
+        /* No answer could end a silence that an earlier run of the agent has saved. */
+        if (fd != -EAGAIN)
+            proxy_set_silent(hook->task, false);
         return;
+    }
     hook->silent_seconds = 0;
     hook->probe = net_open_fd(client->o.loop, fd);
     net_start(hook->probe, &ready_ops, hook);

@@ -184,6 +184,8 @@ static void recovery_of_a_proxy_restarts_min_healthy_time(void **state)
 static void first_report_waits_for_the_proxy(void **state)
 {
     struct world *world = *state;
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/alloc/%s/alloc/tmp/proxy_ready-1.sock", world->dir, ALLOC_1);
     _cleanup_close_ int listener = -1;
     struct alloc_runner *alloc;
 
@@ -203,6 +205,14 @@ static void first_report_waits_for_the_proxy(void **state)
     UNTIL(world, alloc->reported_ns);
     world_speed_up(world, 1);
     assert_non_null(strstr(nm_s(alloc->service_fault), "does not answer"));
+
+    /* Without the socket, no answer could end the saved silence. */
+    world_stop_client(world, false);
+    assert_int_equal(unlink(path), 0);
+    world_start_client(world);
+    UNTIL(world, fake_recovered == 4);
+    alloc = client_alloc(world->client, ALLOC_1);
+    UNTIL(world, alloc->reported_ns && !alloc->service_fault);
 }
 
 static const struct nm_task_event *task_find_end_of_wait(const struct task_runner *task)
