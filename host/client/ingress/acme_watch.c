@@ -180,6 +180,20 @@ static bool host_is_due(const struct acme_watch *watch, const struct acme_host *
             host->is_uncertified);
 }
 
+/* Returns true if a host can be overdue, and has no final result yet. */
+static bool acme_has_undecided_host(const struct acme_watch *watch)
+{
+    for (size_t i = 0; i < watch->host_count; i++) {
+        const struct acme_host *host = &watch->hosts[i];
+
+        if (host->is_initial ||
+            (host->failing_ns && !host->is_uncertified &&
+             env_mono(watch->env) - host->failing_ns >= ISSUANCE_WAIT_NS))
+            return true;
+    }
+    return false;
+}
+
 static void acme_check_next(void *arg)
 {
     struct acme_watch *watch = arg;
@@ -193,6 +207,12 @@ static void acme_check_next(void *arg)
         nm_state_is(watch->task->state, NM_TASK_RUNNING)) {
         acme_start_handshake(watch, watch->hosts[watch->position].name, port);
         return;
+    }
+    if (watch->task->alloc->restored && !watch->task->has_examined_hosts &&
+        !acme_has_undecided_host(watch)) {
+        watch->task->has_examined_hosts = true;
+        env_timer_cancel(watch->env, &watch->report_timer);
+        acme_report(watch);
     }
     watch->position = 0;
     watch->round_start_ns = env_mono(watch->env) + ROUND_PAUSE_NS;
@@ -243,6 +263,8 @@ void acme_watch_set_routes(struct acme_watch *watch, const nm_list *routes)
     while (at < watch->host_count)
         host_done(watch, &old[at++]);
     free(old);
+    if (!watch->has_routes)
+        watch->round_start_ns = env_mono(watch->env);
     watch->has_routes = true;
     watch->hosts = hosts;
     watch->host_count = count;

@@ -82,6 +82,7 @@ struct client_services {
     bool registered;  /* the servers have registered them */
     bool job_changed; /* the job has changed: saved results of checks are invalid */
     struct nm_timer retry;
+    struct nm_timer proxy_wait; /* limits registration_awaits_handshakes() */
     unsigned failures;
 };
 
@@ -145,6 +146,9 @@ registration_get_ingress_health(const struct services_registration *registration
  * certificate. Only the port "https" of a proxy reports such hosts. */
 unsigned
 registration_get_uncertified_version(const struct services_registration *registration);
+/* Returns true if the servers must keep the registration of the agent's previous run,
+ * because this run has not examined the certificates of the proxy yet. */
+bool registration_awaits_handshakes(const struct services_registration *registration);
 /* Adds registration->ingress_health and the ingress settings of the service to `to`. */
 void registration_encode_ingress(struct nm_service_registration *to,
                                  struct nm_arena *arena,

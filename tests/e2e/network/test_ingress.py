@@ -323,6 +323,19 @@ def host_gets_no_certificate(w):
     w.run('typo', ingress('www.typo.test', tls='acme'), delay='0s')
 
 
+def check_fault_survives_the_agent(w):
+    def serves_new_route():
+        statuses.update(status for url, status, _ in w.routes('typo') if url == 'https://www.typo.test/')
+        return request(80, 'restart.typo.test')[0] == 200
+
+    statuses = set()
+    w.agent.kill()
+    w.agent.start()
+    w.run('typo', ingress('www.typo.test', tls='acme') + ingress('restart.typo.test'), delay='0s')
+    w.until(serves_new_route, 'a route of the new agent')
+    fail_unless('ready' not in statuses, 'the route was ready without a certificate')
+
+
 def missing_certificate_is_a_fault(w):
     def until_health(job, state, reason='', namespace='default'):
         w.until(lambda: check_equal([(h['State'], h['Reason']) for h in w.agent.get(f'/v1/jobs/health?job={job}&namespace={namespace}')],
@@ -338,6 +351,7 @@ def missing_certificate_is_a_fault(w):
     changes = itertools.count()
     until_health('typo', 'down', 'Route https://www.typo.test/ is not ready: no certificate')
     w.until(lambda: 'Check the DNS record' in w.cli('job', 'status', 'typo'), 'the remedy')
+    check_fault_survives_the_agent(w)
     until_health('public', 'healthy')
     until_health('ingress', 'healthy', namespace='edge')
     dns_set_broken('www.typo.test', False)
