@@ -6,7 +6,10 @@
  * are searched at the start and after a registration, because a token can also choose
  * the namespace. Other lists read only the namespaces with services of this node.
  *
- * An ID is unique only in its namespace, and tasks can choose IDs in their own one. */
+ * An ID is unique only in its namespace, and a task can register any ID in its own one.
+ *
+ * The handling of namespaces follows the API documentation of Consul. The tests use an
+ * imitation, not Consul Enterprise. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

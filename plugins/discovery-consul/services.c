@@ -277,7 +277,8 @@ static int registration_send(struct nomad_instance *in,
     if (!former)
         call.path = "agent/service/register?replace-existing-checks=true";
     r = consul_call(in, &call, NULL);
-    if (r == 0 || r == -EAGAIN) { /* The client repeats a refused one after each list. */
+    /* A refusal must start no search, because the client retries after each list. */
+    if (r == 0 || r == -EAGAIN) {
         namespaces_forget(in->state, cluster);
         service_set_home(in->state, service->id, service->ns);
     }

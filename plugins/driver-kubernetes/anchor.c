@@ -24,7 +24,8 @@ void instance_format_hash(const struct nomad_task *task, char ret[HASH_SIZE])
     snprintf(ret, HASH_SIZE, "%016llx", (unsigned long long)hash);
 }
 
-/* A job can choose names that have the same hashes as those of another job. */
+/* Returns true if the anchor belongs to another Nomad namespace. Its name and label do
+ * not show this, because a job can choose names with the hashes of another job. */
 static bool anchor_is_foreign(const struct nomad_task *task, const json_t *anchor)
 {
     const json_t *meta = json_object_get(anchor, "metadata");

@@ -93,7 +93,7 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
  */
 int task_check_engine(struct nomad_task *task);
 /* podman.c: returns true if registries.conf can direct the pull of an image to another
- * registry, or if Podman does not describe itself now. `name` begins with a registry. */
+ * registry, or if the request for /info fails. `name` must begin with a registry. */
 bool image_may_have_mirror(struct nomad_task *task, const char *name);
 
 /* image.c: makes the task's image available. *ret is Podman's name for it, which the

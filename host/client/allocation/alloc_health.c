@@ -24,7 +24,7 @@ struct alloc_health {
     bool checks;
     /* wall clock time since which everything is healthy; 0: not healthy now */
     int64_t since_ns;
-    bool has_failing_probe;  /* of a proxy or storage plugin, at the last check */
+    bool has_failing_probe;  /* a proxy or storage plugin failed at the last check */
     int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
     struct nm_timer healthy, deadline;
 };

@@ -65,7 +65,8 @@
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 /* Limits the options of a task in a validation, which has no assured memory. */
 #define VALIDATED_BYTES_MAX (512u << 10)
-/* Limits templates times artifacts of a task, because each pair costs a lookup. */
+/* A task with more pairs of a template and an artifact is not checked for collisions,
+ * because each pair costs a lookup. */
 #define COLLISION_PAIRS_MAX 1024
 #define SCRIPT_LINE_MAX 127 /* bytes; every kernel reads the whole of a shorter line */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
@@ -480,9 +481,9 @@ static const char *artifact_predict_path(struct task_runner *task, uint32_t inde
                            source.name);
 }
 
-/* Returns true if the staged downloads put a folder at `path`, or a file at one of its
- * folders. Each download that can contain `path` must do so, because a folder of one
- * artifact can replace a file of another one. */
+/* Returns true if the staged downloads have a folder at `path`, or a file in place of a
+ * parent folder. All downloads that can contain `path` must block it, because a folder of
+ * one artifact can replace a file of another one. */
 static bool artifacts_block_path(struct task_runner *task, int alloc_dir,
                                  const char *path)
 {

@@ -744,7 +744,7 @@ static enum fetch_metadata alloc_get_metadata_rule(const struct alloc_runner *al
 }
 
 /* Returns the job's headers without Host, which Nomad also ignores. A proxy or a server
- * could select another destination by this header than the checked one of the URL. */
+ * could use this header to select a destination that the client has not checked. */
 static nomad_map artifact_get_headers(const struct client_artifact *artifact,
                                       struct nm_arena *arena)
 {

@@ -440,7 +440,8 @@ static void ready_probe_start(struct mesh_hook *hook)
     int fd = file < 0 ? file : net_task_connect(hook->share, file);
 
     if (fd < 0) {
-        /* No answer could end a silence that an earlier run of the agent has saved. */
+        /* Without a socket, no answer could clear a saved `is_silent`. -EAGAIN means
+         * that the socket exists, and that its backlog is full. */
         if (fd != -EAGAIN)
             proxy_set_silent(hook->task, false);
         return;

@@ -174,8 +174,8 @@ static bool task_user_is_checked(const struct task_runner *task)
     return option_list_has(checked, task->task->driver, strlen(task->task->driver));
 }
 
-/* As in Nomad, an empty entry, such as the last one of "root,", denies tasks without a
- * user. Otherwise the driver chooses their user, which can be root. */
+/* Returns true for a list such as "root,". As in Nomad, its empty entry denies tasks
+ * without a user. Otherwise the driver chooses their user, which can be root. */
 static bool list_has_empty_entry(const char *list)
 {
     if (nm_empty(list))

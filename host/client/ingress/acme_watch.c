@@ -180,7 +180,8 @@ static bool host_is_due(const struct acme_watch *watch, const struct acme_host *
             host->is_uncertified);
 }
 
-/* Returns true if a host can be overdue, and has no final result yet. */
+/* Returns true if a host of the first routes has had no handshake yet, or if one more
+ * failed handshake would mark a host as uncertified. */
 static bool acme_has_undecided_host(const struct acme_watch *watch)
 {
     for (size_t i = 0; i < watch->host_count; i++) {

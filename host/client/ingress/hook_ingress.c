@@ -114,7 +114,7 @@ static void ingress_warn(struct ingress_hook *in, const char *text)
 
 static void ingress_set_outdated(struct ingress_hook *in, bool is_outdated)
 {
-    /* Without a watch, nothing would end the silence that an earlier agent has saved. */
+    /* Without a watch, no request is sent, so no answer can clear a saved `is_silent`. */
     if (is_outdated && !in->following && !in->routes_file.loading &&
         !in->certificates_file.loading)
         proxy_set_silent(in->task, false);

@@ -17,7 +17,8 @@
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
-/* After a restart of the agent. The servers can have lost the old registration. */
+/* After a restart of the agent, the registration of a proxy waits at most this long for
+ * the check of its certificates, because the servers can have lost the old one. */
 #define PROXY_WAIT_NS (15 * NM_SECOND)
 #define REMOVE_TRIES 5
 #define FAULT_FAILURE_COUNT 3 /* successive failures after which a refusal is a fault */

@@ -116,8 +116,8 @@ bool hook_file_is_missing(const struct task_runner *task, const char *rel, size_
  * must own the files of such a task, because the driver reads them with its rights. */
 const char *hook_remote_owner(const struct task_runner *task, struct nm_arena *arena);
 /* Returns the owner for files with secrets: the task's user and the group root, or
- * hook_remote_owner(). Returns "" if the task names no user, or a user that only its
- * image knows. */
+ * hook_remote_owner(). An account with a numeric name gets no group here. Returns "" if
+ * the task names no user, or a user that only its image knows. */
 const char *hook_owner(struct task_runner *task, struct nm_arena *arena);
 /* Returns the mode for a file with secrets. If hook_owner() has returned "", the user of
  * the task is unknown, so all users must be able to read the file. */

@@ -333,8 +333,8 @@ static const char *constraints_check_providers(const struct update_check *check,
     return NULL;
 }
 
-/* Does the same as group_check_drivers() for catalogs and secret stores. The implied
- * constraints name these providers. */
+/* Returns the reason if the pool lacks a catalog or secret store of the group, or NULL.
+ * The implied constraints name these providers. `found` caches those that exist. */
 static const char *group_check_providers(const struct update_check *check,
                                          const struct nm_task_group *group,
                                          struct nm_places *found)

@@ -11,8 +11,8 @@
  * [H2] A job rests for a time that is proportional to the work of its tally. However
  *      often it changes, it gets only a fixed share of the leader's time.
  * [H3] A new leader ends no fault or absence before it knows which nodes are connected.
- * [H4] After a service with routes has got its first instance, its job keeps a fault
- *      and does not become healthy until the routes are read again.
+ * [H4] When a service with routes gets its first usable instance, its job keeps an
+ *      existing fault, and does not become healthy, until the routes are read again.
  */
 #include "server/health/absence.h"
 #include "server/health/verdict.h"

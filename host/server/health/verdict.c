@@ -15,8 +15,8 @@
  *      A pass is only valid if it finds a witness whose ID is not above the mark.
  * [V2] An allocation of a service is healthy only if DNS and routes use its instances.
  *      If no other rule knows a cause, the omission itself is the fault.
- * [V3] The loss of its instances ends no fault of a route. The fault continues while the
- *      group waits for a new instance, which then decides about the route.
+ * [V3] If a route with a fault loses its instances, the fault continues while the group
+ *      waits for a new instance. Only that instance shows whether the route works.
  */
 #include "server/health/verdict.h"
 

@@ -29,7 +29,7 @@ struct health_routes {
     const char *fault; /* why one of the routes with instances does not work, or NULL */
     bool has_working;
     nm_list empty;                 /* struct health_empty_route */
-    nomad_strings judged_services; /* of the other routes; names can repeat */
+    nomad_strings judged_services; /* services of routes with instances; can repeat */
 };
 
 /* Creates an empty tally in `arena`, which also keeps the job. `now_ns` is Unix time. */
