@@ -210,6 +210,7 @@ static void health_add_route(struct health_watcher *watcher,
     struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
     struct nm_arena *arena = watcher->routes.arena;
     const char *fault = route->status;
+    bool is_empty = nm_streq(fault, "no instance") || nm_streq(fault, "disconnected");
 
     watcher->routes.object_count += 1 + route->endpoints.n;
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
@@ -219,13 +220,13 @@ static void health_add_route(struct health_watcher *watcher,
     }
     /* The groups report missing instances, and a group with the count 0 needs none. Each
      * allocation whose instance a route omits has a fault (verdict.c [V2]). */
-    if (ingress_route_is_vacant(route) || nm_streq(fault, "no instance")) {
+    if (ingress_route_is_vacant(route) || is_empty) {
         struct health_empty_route *empty = NM_GET(arena, struct health_empty_route);
 
         *empty = (struct health_empty_route){
             .service = nm_arena_str(arena, route->service),
             .url = nm_arena_str(arena, route->url),
-            .fault = nm_streq(fault, "no instance") ? NULL : nm_arena_str(arena, fault),
+            .fault = is_empty ? NULL : nm_arena_str(arena, fault),
         };
         nm_list_push(arena, &routes->empty, empty);
         return;
@@ -641,6 +642,11 @@ static void health_visit_job(void *arg, const void *row)
         job->healthy_ns = server_now(watcher->server);
 }
 
+static bool node_is_disconnected(const struct nm_node *node)
+{
+    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
+}
+
 static void health_on_change(int table, const void *old, const void *new_, uint64_t index,
                              void *arg)
 {
@@ -656,6 +662,8 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
         return;
     if (table == STORE_JOBS && ingress_job_changes_routes(old, new_))
         health_schedule_routes(watcher, COALESCE_NS);
+    if (table == STORE_NODES && node_is_disconnected(old) != node_is_disconnected(new_))
+        health_schedule_routes(watcher, 0); /* before the jobs of the node are judged */
     if (table == STORE_ALLOCS) {
         passing_touch_alloc(watcher->passing, row->id);
         job = health_find_job(watcher, row->namespace, row->job_id);

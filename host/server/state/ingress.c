@@ -208,6 +208,7 @@ struct ingress_endpoint {
     struct nm_mesh_endpoint object;
     const char *node_id;
     bool is_local; /* the address is valid only on this node */
+    bool is_disconnected;
 };
 
 /* One host name and path of one service. */
@@ -450,14 +451,16 @@ static void reader_add_instance(struct ingress_reader *reader,
 
     if (rank == RANK_UNUSABLE || !instance_owns_address(reader, instance))
         return;
-    if (node_is_disconnected(store_node(reader->store, nm_s(instance->node_id))))
-        rank = RANK_PENDING;
     endpoint = NM_GET(arena, struct ingress_endpoint);
     nm_object_init(&nm_mesh_endpoint_schema, &endpoint->object, arena);
     endpoint->object.address = nm_arena_str(arena, instance->address);
     endpoint->object.port = instance->port;
     endpoint->node_id = nm_arena_str(arena, nm_s(instance->node_id));
     endpoint->is_local = nm_destination_is_local(instance->address);
+    endpoint->is_disconnected =
+        node_is_disconnected(store_node(reader->store, endpoint->node_id));
+    if (endpoint->is_disconnected)
+        rank = RANK_PENDING;
     for (uint32_t i = 0; i < entries.n; i++) {
         struct ingress_entry *entry = entries.v[i];
         nm_list *endpoints = &entry->endpoints;
@@ -1090,6 +1093,14 @@ static const char *route_get_reach(const struct server *server,
     return is_reached ? INGRESS_PARTLY_UNREACHABLE : "unreachable";
 }
 
+static bool route_has_connected_endpoint(const struct nm_ingress_route *route)
+{
+    for (uint32_t i = 0; i < route->endpoints.n; i++)
+        if (!NM_AT(ingress_endpoint, route->endpoints, i)->is_disconnected)
+            return true;
+    return false;
+}
+
 /* Returns the route of one service, with its instances of this rank. */
 static struct nm_ingress_route *route_new(const struct server *server,
                                           struct nm_arena *arena,
@@ -1130,6 +1141,8 @@ static struct nm_ingress_route *route_new(const struct server *server,
         route->status = "unsupported";
     else if (!route->endpoints.n)
         route->status = "no instance";
+    else if (!route_has_connected_endpoint(route))
+        route->status = "disconnected";
     else
         route->status = route_get_reach(server, site, route);
     return route;
