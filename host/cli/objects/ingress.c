@@ -16,6 +16,8 @@ static const struct {
       "TCP route, the proxy needs this port." },
     { "proxy outdated", "A proxy has not loaded the newest routes. 'nomad alloc status' "
                         "of the proxy shows the reason." },
+    { "disconnected", "All instances or all proxies of the route are on disconnected "
+                      "nodes. Check 'nomad node status'." },
     { "unreachable", LOCAL_ADDRESS_REMEDY },
     { "partly unreachable", LOCAL_ADDRESS_REMEDY },
     { "denied", "The host or port is not assigned to the namespace. 'nomad job plan' "

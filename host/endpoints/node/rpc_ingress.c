@@ -206,6 +206,31 @@ nm_list rpc_ingress_list_routes(struct server *server, struct nm_arena *arena)
     return routes_list_with_status(server, arena, namespace_is_any, NULL);
 }
 
+static bool route_has_connected_proxy(struct endpoint_call *call,
+                                      const struct nm_ingress_route *route)
+{
+    struct store_iter it = ingress_scan_route_proxies(call->server, route, call->arena);
+    const struct nm_service_registration *proxy;
+
+    while ((proxy = store_next(&it)) != NULL)
+        if (proxy->ingress && !nm_streq(proxy->ingress->health, "failing") &&
+            !ingress_node_is_disconnected(
+                store_node(endpoint_store(call), nm_s(proxy->node_id))))
+            return true;
+    return false;
+}
+
+/* Only lists need this status. The health of jobs examines the proxies' nodes itself. */
+static void routes_mark_disconnected(struct endpoint_call *call, const nm_list *routes)
+{
+    for (uint32_t i = 0; i < routes->n; i++) {
+        struct nm_ingress_route *route = routes->v[i];
+
+        if (nm_streq(route->status, "ready") && !route_has_connected_proxy(call, route))
+            route->status = INGRESS_DISCONNECTED;
+    }
+}
+
 static int routes_run_list(struct endpoint_call *call, struct nm_error *error)
 {
     const struct nm_ingress_list_request *in = call->req;
@@ -220,6 +245,7 @@ static int routes_run_list(struct endpoint_call *call, struct nm_error *error)
         if (nm_empty(in->job_id) ||
             nm_streq(NM_AT(nm_ingress_route, all, i)->job_id, in->job_id))
             nm_list_push(call->arena, &response->routes, all.v[i]);
+    routes_mark_disconnected(call, &response->routes);
     return 0;
 }
 

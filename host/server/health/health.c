@@ -186,15 +186,11 @@ static void health_schedule_routes(struct health_watcher *watcher, int64_t delay
 static enum node_presence route_get_proxy_presence(const struct health_watcher *watcher,
                                                    const struct nm_ingress_route *route)
 {
-    const char *label = nm_streq(route->tls, "none") ? "http" : "https";
+    struct store_iter proxies =
+        ingress_scan_route_proxies(watcher->server, route, watcher->routes.arena);
     const struct nm_service_registration *proxy;
     enum node_presence best = NODE_LOST, presence;
-    struct store_iter proxies;
 
-    if (route->tcp_port)
-        label = nm_arena_printf(watcher->routes.arena, NM_INGRESS_TCP_LABEL "%lld",
-                                (long long)route->tcp_port);
-    proxies = ingress_scan_proxies(watcher->server, route->namespace, label);
     while (best != NODE_PRESENT && (proxy = store_next(&proxies)) != NULL) {
         presence = absences_get_presence(watcher->absences, proxy->node_id);
         if (proxy->ingress && !nm_streq(proxy->ingress->health, "failing"))
@@ -210,7 +206,8 @@ static void health_add_route(struct health_watcher *watcher,
     struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
     struct nm_arena *arena = watcher->routes.arena;
     const char *fault = route->status;
-    bool is_empty = nm_streq(fault, "no instance") || nm_streq(fault, "disconnected");
+    bool is_empty =
+        nm_streq(fault, "no instance") || nm_streq(fault, INGRESS_DISCONNECTED);
 
     watcher->routes.object_count += 1 + route->endpoints.n;
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
@@ -642,11 +639,6 @@ static void health_visit_job(void *arg, const void *row)
         job->healthy_ns = server_now(watcher->server);
 }
 
-static bool node_is_disconnected(const struct nm_node *node)
-{
-    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
-}
-
 static void health_on_change(int table, const void *old, const void *new_, uint64_t index,
                              void *arg)
 {
@@ -662,7 +654,8 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
         return;
     if (table == STORE_JOBS && ingress_job_changes_routes(old, new_))
         health_schedule_routes(watcher, COALESCE_NS);
-    if (table == STORE_NODES && node_is_disconnected(old) != node_is_disconnected(new_))
+    if (table == STORE_NODES &&
+        ingress_node_is_disconnected(old) != ingress_node_is_disconnected(new_))
         health_schedule_routes(watcher, 0); /* before the jobs of the node are judged */
     if (table == STORE_ALLOCS) {
         passing_touch_alloc(watcher->passing, row->id);

@@ -343,7 +343,7 @@ static bool instance_is_backend(const struct nm_service_registration *instance)
     return nm_streq(instance->ingress_role, NM_INGRESS_BACKEND) && instance->ingress;
 }
 
-static bool node_is_disconnected(const struct nm_node *node)
+bool ingress_node_is_disconnected(const struct nm_node *node)
 {
     return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
 }
@@ -458,7 +458,7 @@ static void reader_add_instance(struct ingress_reader *reader,
     endpoint->node_id = nm_arena_str(arena, nm_s(instance->node_id));
     endpoint->is_local = nm_destination_is_local(instance->address);
     endpoint->is_disconnected =
-        node_is_disconnected(store_node(reader->store, endpoint->node_id));
+        ingress_node_is_disconnected(store_node(reader->store, endpoint->node_id));
     if (endpoint->is_disconnected)
         rank = RANK_PENDING;
     for (uint32_t i = 0; i < entries.n; i++) {
@@ -732,7 +732,8 @@ void ingress_cache_on_change(int table, const void *old, const void *new_, uint6
         ingress_cache_touch(cache, new_, 1);
     if (table == STORE_SERVICES && old)
         ingress_cache_touch(cache, old, -1);
-    if (table == STORE_NODES && node_is_disconnected(old) != node_is_disconnected(new_)) {
+    if (table == STORE_NODES &&
+        ingress_node_is_disconnected(old) != ingress_node_is_disconnected(new_)) {
         const struct nm_node *node = new_ ? new_ : old;
 
         ingress_cache_touch_all(
@@ -844,6 +845,18 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
 {
     return store_scan(server->store, STORE_SERVICES_BY_INGRESS, 2, scheme,
                       namespace_get_proxy_namespace(server, ns), NULL);
+}
+
+struct store_iter ingress_scan_route_proxies(const struct server *server,
+                                             const struct nm_ingress_route *route,
+                                             struct nm_arena *arena)
+{
+    const char *label = nm_streq(route->tls, "none") ? "http" : "https";
+
+    if (route->tcp_port)
+        label = nm_arena_printf(arena, NM_INGRESS_TCP_LABEL "%lld",
+                                (long long)route->tcp_port);
+    return ingress_scan_proxies(server, route->namespace, label);
 }
 
 static bool proxy_is_working(const struct nm_service_registration *proxy)
@@ -1142,7 +1155,7 @@ static struct nm_ingress_route *route_new(const struct server *server,
     else if (!route->endpoints.n)
         route->status = "no instance";
     else if (!route_has_connected_endpoint(route))
-        route->status = "disconnected";
+        route->status = INGRESS_DISCONNECTED;
     else
         route->status = route_get_reach(server, site, route);
     return route;
