@@ -704,9 +704,9 @@ def test_scripts_keep_secrets_after_restart():
     agent.close()
 
 
-def test_unchanged_service_is_not_registered_again():
+def test_unchanged_service_is_not_registered_again(tmp_path):
     """A registration would reset the counts of failures. The maintenance mode survives restarts and updates."""
-    consul = Consul().start()
+    consul = Consul(f'log_file = "{tmp_path}/consul.log"').start()
     agent = agent_start(consul)
     script = 'check {\nname = "own"\ntype = "script"\ncommand = "/bin/date"\ninterval = "1s"\ntimeout = "30s"\n}\n'
     job_submit(agent, 'script', task=WEB.replace('meta {', script + 'meta {'))
@@ -718,8 +718,12 @@ def test_unchanged_service_is_not_registered_again():
     def checks(service):
         return {c['Name']: c for c in consul.call('GET', 'agent/checks').values() if c['ServiceName'] == service}
 
-    outputs = set()
+    def registrations_count():
+        return sum(log.read_text().count('/v1/agent/service/register') for log in tmp_path.glob('consul*.log'))
+
+    outputs, first_count = set(), registrations_count()
     consul.until(lambda: outputs.add(checks('web')['own']['Output']) or len(outputs) > 5, 'more results')
+    fail_unless(registrations_count() == first_count >= 2, f'{first_count} registrations, then {registrations_count()}')
     for name in 'web', 'plain':
         fail_unless('Service Maintenance Mode' in checks(name), f'checks: {checks(name)}')
     consul.call('PUT', 'agent/check/deregister/' + checks('web')['page']['CheckID'])
