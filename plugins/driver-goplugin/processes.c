@@ -20,6 +20,9 @@
 #define EXIT_WAIT_MS 10000
 /* Processes that the search cannot suspend could add children forever. */
 #define PASSES_MAX 100
+/* Any process can declare terabytes of its addresses as its environment (PR_SET_MM_MAP),
+ * and the search reads the environment of each process several times. */
+#define ENVIRONMENT_BYTES_MAX (256u << 10)
 
 enum process_mark { MARK_NONE, MARK_THIS_TASK, MARK_OTHER_TASK };
 
@@ -64,20 +67,27 @@ struct goplugin_process process_read(int pid)
 /* `prefix` is the name of the variable with "=". */
 static enum process_mark process_read_mark(int pid, const char *prefix, const char *id)
 {
-    char path[32], *entry = NULL;
-    size_t size = 0, length = strlen(prefix);
+    char path[32], pattern[64] = "", *text = malloc(1 + ENVIRONMENT_BYTES_MAX);
+    size_t length = 1 + (size_t)snprintf(pattern + 1, sizeof pattern - 1, "%s", prefix);
     enum process_mark mark = MARK_NONE;
-    FILE *file;
+    const char *end, *entry;
+    ssize_t size;
+    int fd;
 
+    if (!text)
+        abort();
     snprintf(path, sizeof path, "/proc/%d/environ", pid);
-    file = fopen(path, "re");
-    if (!file)
-        return MARK_NONE;
-    while (mark == MARK_NONE && getdelim(&entry, &size, '\0', file) > 0)
-        if (!strncmp(entry, prefix, length))
-            mark = strcmp(entry + length, id) ? MARK_OTHER_TASK : MARK_THIS_TASK;
-    free(entry);
-    fclose(file);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    size = fd < 0 ? -1 : read(fd, text + 1, ENVIRONMENT_BYTES_MAX);
+    if (fd >= 0)
+        close(fd);
+    /* Each complete entry then stands between two null characters. */
+    text[0] = '\0';
+    end = size > 0 ? memrchr(text, '\0', 1 + (size_t)size) : text;
+    entry = memmem(text, (size_t)(end - text), pattern, length);
+    if (entry)
+        mark = strcmp(entry + length, id) ? MARK_OTHER_TASK : MARK_THIS_TASK;
+    free(text);
     return mark;
 }
 

@@ -519,9 +519,23 @@ def test_refused_recovery_destroys_the_task(restarts_agent):
     agent.until(lambda: 'processes may remain' in str(task_events(agent, alloc)), 'the warning')
 
 
+# Declares a terabyte of zeros as the environment of the process, which needs no privileges.
+ENDLESS_ENVIRONMENT = '''
+import ctypes, mmap, signal, struct
+libc = ctypes.CDLL(None)
+zeros = mmap.mmap(-1, 1 << 40, mmap.MAP_PRIVATE | 0x4000)  # MAP_NORESERVE
+start = ctypes.addressof(ctypes.c_char.from_buffer(zeros))
+code, code_end, stack, data, data_end, heap = (int(open('/proc/self/stat').read().split()[i]) for i in (25, 26, 27, 44, 45, 46))
+ranges = struct.pack('12QIi', code, code_end, data, data_end, heap, heap, stack, start, start, start, start + len(zeros), 0, 0, -1)
+print('ready', libc.prctl(35, 14, ranges, len(ranges), 0), flush=True)  # PR_SET_MM_MAP
+signal.pause()
+'''
+
+
 @pytest.mark.parametrize('as_root', [False, True])
 def test_lost_processes_are_killed(as_root):
-    """The driver loses tasks in WaitTask, RecoverTask and StartTask. Their processes have only the variables, the output or a parent."""
+    """The driver loses tasks in WaitTask, RecoverTask and StartTask. Their processes have only the variables, the output or a parent.
+    The endless environment of another job does not stop the search."""
     if as_root:
         launcher_allow(root_plugins='nomad-driver-script')
     agent = agent_configure().start()
@@ -539,6 +553,8 @@ def test_lost_processes_are_killed(as_root):
         agent.wait_for_alloc(name, 'pending' if more else 'running')
         return folder, [int(pid) for pid in file.read_text().split()]
 
+    job_submit(agent, 'endless', f"exec /usr/bin/python3 - <<'END'{ENDLESS_ENVIRONMENT}END")
+    agent.wait_for_log(agent.wait_for_alloc('endless')['ID'], 'ready')
     jobs = {name: job_start(name) for name in ('other', 'wait', 'recover')} | {'start': job_start('start', 'fail = "hang"')}
     with contextlib.suppress(Failure):  # The task can end before the answer.
         agent.cli('alloc', 'signal', '-s', 'SIGXCPU', jobs['wait'][0].name)
