@@ -28,8 +28,11 @@ static bool label_names_collide(const char *left, const char *right)
  * could pose as another one, or make a collector reject all metrics of the node. */
 static bool label_name_is_free(const struct nm_labels *labels, const char *name)
 {
-    static const char *const reserved[] = { "host", "quantile", "parent_id",
-                                            "periodic_id", "dispatch_id" };
+    /* Prometheus adds "exported_" to the name of a label that its target has too. */
+    static const char *const reserved[] = {
+        "host",        "quantile",     "parent_id",         "periodic_id",
+        "dispatch_id", "exported_job", "exported_namespace"
+    };
 
     for (size_t i = 0; i < NM_COUNT(reserved); i++)
         if (label_names_collide(reserved[i], name))

@@ -288,7 +288,7 @@ telemetry {
 def test_metadata_repeats_no_label():
     """A repeated label could name another namespace, and makes the whole page invalid for Prometheus."""
     agent = Agent(config='telemetry {\n prometheus_metrics = true\n publish_allocation_metrics = true\n include_alloc_metadata_in_metrics = true\n}').start()
-    forged = ''.join(f'{key} = "forged"\n' for key in ('namespace', 'task-group', 'host', 'parent_id', '__name__', 'a_b'))
+    forged = ''.join(f'{key} = "forged"\n' for key in ('namespace', 'task-group', 'host', 'parent_id', '__name__', 'a_b', 'exported-job'))
     text = job_text('m', 'sleep 1000', kind='service').replace('group "g"', f'meta {{\n a-b = "own"\n{forged}}}\n group "g"')
     agent.cli('job', 'run', '-detach', agent.job_file(text))
 
