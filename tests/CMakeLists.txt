@@ -36,7 +36,8 @@ target_link_libraries(unit_endpoints_rpc_login PRIVATE plugin_common PkgConfig::
 
 target_link_options(unit_endpoints_absence PRIVATE -Wl,--wrap=node_locator_start,--wrap=node_locator_cancel,--wrap=health_tally_add_alloc)
 target_link_options(unit_client_acme_watch PRIVATE
-  -Wl,--wrap=net_request_send,--wrap=net_fetch_cancel,--wrap=alloc_find_port,--wrap=alloc_services_update_proxies)
+  -Wl,--wrap=net_request_send,--wrap=net_fetch_cancel,--wrap=alloc_find_port,--wrap=alloc_services_update_proxies
+  -Wl,--wrap=statedb_put,--wrap=statedb_get)
 
 # All cases of this test need root.
 nm_system_test(unit.launcher.isolation unit_launcher_isolation)

@@ -62,6 +62,7 @@ void alloc_runner_free(struct alloc_runner *alloc)
     alloc_memory_done(alloc);
     free(alloc->description_owned);
     free(alloc->service_fault);
+    free(alloc->saved_fault);
     free(alloc->id);
     free(alloc);
 }
@@ -754,7 +755,9 @@ static void alloc_on_dir_removed(struct alloc_runner *alloc)
         snprintf(name, sizeof name, "%s.%zu.task", alloc->id, i);
         statedb_put(client->db, name, NULL, 0);
         template_sources_remove(alloc->tasks[i]);
+        acme_hosts_clear(alloc->tasks[i]);
     }
+    alloc_fault_save(alloc, NULL);
     if (alloc->listed_again)
         watch_restart(client);
     else if (!alloc->forgotten)

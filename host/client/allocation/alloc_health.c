@@ -309,6 +309,48 @@ static uint64_t alloc_hash_service_states(struct alloc_runner *alloc)
     return hash;
 }
 
+void alloc_fault_save(const struct alloc_runner *alloc, const char *fault)
+{
+    _cleanup_free_ char *name = nm_asprintf("%s.fault", alloc->id);
+
+    if (nm_streq(nm_s(fault), NM_SERVICE_FAULT_PENDING))
+        fault = NULL;
+    if (fault || statedb_has(alloc->client->db, name))
+        statedb_put(alloc->client->db, name, fault, strlen(nm_s(fault)));
+}
+
+void alloc_fault_load(struct alloc_runner *alloc)
+{
+    _cleanup_free_ char *name = nm_asprintf("%s.fault", alloc->id);
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    if (statedb_get(alloc->client->db, name, &text) < 0)
+        return;
+    alloc->saved_fault = nm_strdup(nm_buf_cstr(&text));
+    alloc->service_fault = nm_strdup(alloc->saved_fault);
+}
+
+bool alloc_awaits_recovery(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
+            return true;
+    return false;
+}
+
+/* Returns true while this run of the agent lacks a result that can show a fault. Checks
+ * and proxies do not count, because their own results are saved. */
+static bool alloc_lacks_results(const struct alloc_runner *alloc)
+{
+    const char *reason;
+
+    if (alloc->ending || alloc->phase == ALLOC_DEAD)
+        return false;
+    return alloc_awaits_recovery(alloc) || alloc_awaits_catalog_list(alloc) ||
+           alloc_awaits_storage_probe(alloc) ||
+           (!alloc_has_paused_task(alloc) && alloc_service_missing(alloc, &reason));
+}
+
 static void alloc_health_update_fault(struct alloc_runner *alloc)
 {
     _cleanup_free_ char *fault = alloc_find_service_fault(alloc);
@@ -318,6 +360,10 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
 
     if (!fault)
         fault = alloc_find_storage_fault(alloc);
+    if (alloc->saved_fault && !alloc_lacks_results(alloc))
+        free(nm_take(&alloc->saved_fault));
+    if (!fault && alloc->saved_fault)
+        fault = nm_strdup(alloc->saved_fault);
     if (!fault &&
         (is_batch || alloc_has_paused_task(alloc) ||
          alloc_health_ignores_checks(alloc)) &&
@@ -329,6 +375,8 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&
         states_hash == alloc->service_states_hash)
         return;
+    if (!nm_streq(nm_s(fault), nm_s(alloc->service_fault)) && !alloc->detached)
+        alloc_fault_save(alloc, fault);
     alloc->service_states_hash = states_hash;
     free(alloc->service_fault);
     alloc->service_fault = nm_take(&fault);

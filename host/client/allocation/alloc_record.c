@@ -3,6 +3,7 @@
 #include "client/allocation/allocation.h"
 #include "client/fingerprint/fingerprint.h"
 #include "client/fingerprint/warnings.h"
+#include "client/ingress/ingress.h"
 #include "client/network/network.h"
 #include "client/services/services.h"
 #include "client/state/record.h"
@@ -127,6 +128,9 @@ static void alloc_restore_file(const char *name, void *arg)
     alloc_network_add_address(runner, saved->address_ipv6);
     alloc_network_set_dns(runner, saved->dns);
     if (saved->prepared) {
+        alloc_fault_load(runner);
+        for (size_t i = 0; i < runner->tasks_n; i++)
+            acme_hosts_load(runner->tasks[i]);
         alloc_runner_restore(runner);
     } else if (runner->has_health && !runner->healthy) {
         /* A failed update does not repeat the checks that have reported its cause. */
@@ -164,4 +168,6 @@ void client_restore(struct client *client)
     log_places_forget(client);
     statedb_list(client->db, ".task", alloc_remove_orphan_file, client);
     statedb_list(client->db, ".source", alloc_remove_orphan_file, client);
+    statedb_list(client->db, ".hosts", alloc_remove_orphan_file, client);
+    statedb_list(client->db, ".fault", alloc_remove_orphan_file, client);
 }

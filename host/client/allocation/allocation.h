@@ -80,6 +80,11 @@ void alloc_health_start(struct alloc_runner *alloc);
 void alloc_health_update(struct alloc_runner *alloc); /* tasks or checks have changed */
 void alloc_health_set(struct alloc_runner *alloc, bool healthy);
 void alloc_health_stop(struct alloc_runner *alloc);
+/* The record "<allocation ID>.fault" has the reported fault. NULL deletes the record. */
+void alloc_fault_save(const struct alloc_runner *alloc, const char *fault);
+void alloc_fault_load(struct alloc_runner *alloc);
+/* Returns true while a task is recovered, or its services wait for their variables. */
+bool alloc_awaits_recovery(const struct alloc_runner *alloc);
 
 /* ---- alloc_identity.c -------------------------------------------------------------- */
 void alloc_identity_init(struct alloc_runner *alloc);

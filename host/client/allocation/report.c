@@ -9,8 +9,9 @@
  *
  * After a restart of the agent, an allocation lacks its readiness and some of its checks
  * until its tasks are recovered. The servers keep the last report for this time, but at
- * most for RECOVERY_WAIT. Results of catalogs, proxies and storage plugins are not saved.
- * A first report without a fault waits for them, but at most for RESULTS_WAIT.
+ * most for RECOVERY_WAIT. A first report without a new fault also waits for the results
+ * of catalogs, proxies and storage plugins, but at most for RESULTS_WAIT. No limit ends a
+ * known fault, because alloc_health.c saves it.
  *
  * A huge allocation is reported alone, and the oldest report is renewed first. So an
  * allocation whose report the servers refuse does not suppress the others. */
@@ -107,19 +108,12 @@ static bool report_is_urgent(const struct alloc_runner *alloc)
            alloc->has_health != alloc->health_reported || alloc->client->leaving;
 }
 
-static bool report_awaits_recovery(const struct alloc_runner *alloc)
-{
-    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
-            return true;
-    return false;
-}
-
-/* Returns true if the report could end a fault that this run has not examined yet. */
+/* Returns true if the report could replace results that this run does not have yet. */
 static bool report_awaits_results(const struct alloc_runner *alloc)
 {
     if (!alloc->restored || alloc->reported_ns || alloc->ending ||
-        alloc->client->leaving || alloc->is_unready || alloc->service_fault ||
+        alloc->client->leaving || alloc->is_unready ||
+        !nm_streq(nm_s(alloc->service_fault), nm_s(alloc->saved_fault)) ||
         !nm_state_is(alloc->status, NM_ALLOC_RUNNING))
         return false;
     for (size_t i = 0; i < alloc->tasks_n; i++)
@@ -137,7 +131,7 @@ static int64_t report_due_time(const struct alloc_runner *alloc)
 
     if (earliest_ns == INT64_MAX)
         return earliest_ns;
-    if (report_awaits_recovery(alloc))
+    if (alloc_awaits_recovery(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RECOVERY_WAIT);
     if (report_awaits_results(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RESULTS_WAIT);

@@ -3,11 +3,13 @@
  * proxy talks to the authority, so the client makes a TLS handshake for each host. The
  * registration of the port "https" reports the result, which changes neither the checks
  * nor the health of the proxy. While secrets/ lacks space for certificates, the client
- * also checks the other hosts with TLS.
+ * also checks the other hosts with TLS. The client saves the reported hosts, so after a
+ * restart of the agent each of them stays uncertified until a handshake succeeds.
  *
  * One handshake runs at a time, with a pause after it, however many hosts exist. A proxy
  * that does not answer proves nothing about a certificate: its own checks report that. */
 #include "base/destination.h"
+#include "base/text/join.h"
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
 
@@ -45,7 +47,6 @@ struct acme_watch {
     bool has_routes;
     struct net_transfer *handshake;
     struct nm_timer pause, report_timer;
-    struct nm_arena *report_arena; /* owns task->uncertified_hosts */
 };
 
 /* ---- the report -------------------------------------------------------------------- */
@@ -93,15 +94,49 @@ static nomad_strings acme_list_uncertified(struct acme_watch *watch,
     return names;
 }
 
+static char *acme_make_record_name(const struct task_runner *task)
+{
+    return nm_asprintf("%s.%zu.hosts", task->alloc->id, task->index);
+}
+
+void acme_hosts_load(struct task_runner *task)
+{
+    _cleanup_free_ char *name = acme_make_record_name(task);
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    char *rest;
+
+    if (statedb_get(task->alloc->client->db, name, &text) < 0)
+        return;
+    task->uncertified_arena = nm_arena_new();
+    rest = nm_arena_str(task->uncertified_arena, nm_buf_cstr(&text));
+    while (rest)
+        nm_strings_push(task->uncertified_arena, &task->uncertified_hosts,
+                        strsep(&rest, " "));
+}
+
+void acme_hosts_clear(struct task_runner *task)
+{
+    _cleanup_free_ char *name = acme_make_record_name(task);
+
+    if (task->uncertified_hosts.n)
+        statedb_put(task->alloc->client->db, name, NULL, 0);
+    task->uncertified_hosts = (nomad_strings){ 0 };
+    nm_arena_free(nm_take(&task->uncertified_arena));
+}
+
 static void acme_report(void *arg)
 {
     struct acme_watch *watch = arg;
     struct task_runner *task = watch->task;
+    _cleanup_free_ char *name = acme_make_record_name(task);
+    const char *text;
 
-    nm_arena_unref(watch->report_arena);
-    watch->report_arena = nm_arena_new();
-    task->uncertified_hosts = acme_list_uncertified(watch, watch->report_arena);
+    nm_arena_free(task->uncertified_arena);
+    task->uncertified_arena = nm_arena_new();
+    task->uncertified_hosts = acme_list_uncertified(watch, task->uncertified_arena);
     task->uncertified_version++;
+    text = nm_strings_join(task->uncertified_arena, &task->uncertified_hosts, " ");
+    statedb_put(task->alloc->client->db, name, text, strlen(text));
     alloc_services_update_proxies(task->alloc);
 }
 
@@ -180,21 +215,6 @@ static bool host_is_due(const struct acme_watch *watch, const struct acme_host *
             host->is_uncertified);
 }
 
-/* Returns true if a host of the first routes has had no handshake yet, or if one more
- * failed handshake would mark a host as uncertified. */
-static bool acme_has_undecided_host(const struct acme_watch *watch)
-{
-    for (size_t i = 0; i < watch->host_count; i++) {
-        const struct acme_host *host = &watch->hosts[i];
-
-        if (host->is_initial ||
-            (host->failing_ns && !host->is_uncertified &&
-             env_mono(watch->env) - host->failing_ns >= ISSUANCE_WAIT_NS))
-            return true;
-    }
-    return false;
-}
-
 static void acme_check_next(void *arg)
 {
     struct acme_watch *watch = arg;
@@ -208,12 +228,6 @@ static void acme_check_next(void *arg)
         nm_state_is(watch->task->state, NM_TASK_RUNNING)) {
         acme_start_handshake(watch, watch->hosts[watch->position].name, port);
         return;
-    }
-    if (watch->task->alloc->restored && !watch->task->has_examined_hosts &&
-        !acme_has_undecided_host(watch)) {
-        watch->task->has_examined_hosts = true;
-        env_timer_cancel(watch->env, &watch->report_timer);
-        acme_report(watch);
     }
     watch->position = 0;
     watch->round_start_ns = env_mono(watch->env) + ROUND_PAUSE_NS;
@@ -229,6 +243,20 @@ static void host_done(struct acme_watch *watch, struct acme_host *host)
     host_set_uncertified(watch, host, false);
     free(host->name);
     free(host->ns);
+}
+
+/* Continues the report of the agent's previous run. Its hosts can have lost their routes.
+ */
+static void acme_resume_report(struct acme_watch *watch)
+{
+    const nomad_strings *saved = &watch->task->uncertified_hosts;
+
+    if (!saved->n)
+        return;
+    for (size_t i = 0; i < watch->host_count; i++)
+        watch->hosts[i].is_uncertified = bsearch(
+            &watch->hosts[i].name, saved->v, saved->n, sizeof *saved->v, nm_text_compare);
+    env_timer(watch->env, &watch->report_timer, REPORT_COALESCE_NS, acme_report, watch);
 }
 
 /* The round continues at the same host, or frequent answers would starve the last hosts.
@@ -264,12 +292,14 @@ void acme_watch_set_routes(struct acme_watch *watch, const nm_list *routes)
     while (at < watch->host_count)
         host_done(watch, &old[at++]);
     free(old);
-    if (!watch->has_routes)
-        watch->round_start_ns = env_mono(watch->env);
-    watch->has_routes = true;
     watch->hosts = hosts;
     watch->host_count = count;
     watch->position = position;
+    if (!watch->has_routes) {
+        watch->round_start_ns = env_mono(watch->env);
+        acme_resume_report(watch);
+    }
+    watch->has_routes = true;
     if (!watch->handshake && !watch->pause.armed)
         env_timer(watch->env, &watch->pause, HANDSHAKE_PAUSE_NS, acme_check_next, watch);
 }
@@ -300,8 +330,8 @@ void acme_watch_free(struct acme_watch *watch)
         host_done(watch, &watch->hosts[i]);
     env_timer_cancel(watch->env, &watch->pause);
     env_timer_cancel(watch->env, &watch->report_timer);
-    watch->task->uncertified_hosts = (nomad_strings){ 0 };
-    nm_arena_unref(watch->report_arena);
+    if (!watch->task->alloc->detached) /* Otherwise, the proxy outlives the agent. */
+        acme_hosts_clear(watch->task);
     free(watch->hosts);
     free(watch);
 }

@@ -74,6 +74,10 @@ void marker_watch_follow(struct marker_watch *watch);
 void marker_watch_free(struct marker_watch *watch); /* ignores NULL */
 
 /* ---- acme_watch.c ------------------------------------------------------------------ */
+/* Loads task->uncertified_hosts from the record "<allocation ID>.<task index>.hosts". */
+void acme_hosts_load(struct task_runner *task);
+/* Empties this list, and deletes its record. */
+void acme_hosts_clear(struct task_runner *task);
 /* Keeps task->uncertified_hosts up to date. */
 struct acme_watch *acme_watch_new(struct task_runner *task);
 void acme_watch_free(struct acme_watch *watch);

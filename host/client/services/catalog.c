@@ -927,15 +927,15 @@ static bool registration_awaits_proxy(const struct services_registration *regist
 
 static void wish_confirm_sidecar(struct catalog_desired_state *desired, bool is_confirmed)
 {
+    struct alloc_runner *alloc = desired->registration->services->alloc;
     unsigned old = desired->sidecar;
     bool was_listed = desired->is_listed;
 
     desired->sidecar = is_confirmed ? SIDECAR_CONFIRMED : SIDECAR_AWAITED;
     desired->is_listed = !desired->must_register;
     if ((desired->sidecar != old || desired->is_listed != was_listed) &&
-        (desired->registration->mesh ||
-         !desired->registration->services->alloc->reported_ns))
-        alloc_runner_changed(desired->registration->services->alloc);
+        (desired->registration->mesh || !alloc->reported_ns || alloc->saved_fault))
+        alloc_runner_changed(alloc);
 }
 
 /* Reads the health of a service from a list. `listed` is NULL if the list omits it. */
@@ -1023,6 +1023,8 @@ static bool services_await_list(const struct client_services *services)
         const struct catalog_desired_state *desired =
             catalog ? nm_map_get(catalog->wishes, services->list[i].id) : NULL;
 
+        if (desired && catalog_is_missing(&services->list[i]))
+            return true;
         if (desired && desired->sidecar == SIDECAR_UNLISTED &&
             catalog_has_health(catalog) &&
             !(plugin_driver_flags(catalog->plugin) & NOMAD_LISTS_SELDOM))

@@ -111,6 +111,10 @@ void catalog_update(struct client *client, struct plugin *plugin, const nomad_ma
                  health == NOMAD_HEALTHY ? "healthy" : "unhealthy", "reason",
                  nm_s(description), NULL);
     }
+    /* The first call has waited behind this request, which was therefore a timeout. */
+    if (!catalog->health_known && health != NOMAD_HEALTHY && catalog->silent_seconds &&
+        !catalog->failures)
+        catalog->failures = 1;
     catalog->health_known = true;
     catalog->healthy = health == NOMAD_HEALTHY;
     catalog->known |= catalog->healthy;

@@ -127,15 +127,6 @@ registration_get_uncertified_version(const struct services_registration *registr
     return proxy ? proxy->uncertified_version : 0;
 }
 
-bool registration_awaits_handshakes(const struct services_registration *registration)
-{
-    const struct task_runner *proxy = registration_find_https_proxy(registration);
-
-    return proxy && registration->services->proxy_wait.armed &&
-           !proxy->has_examined_hosts &&
-           !nm_streq(registration_get_ingress_health(registration), "failing");
-}
-
 /* Lists the hosts in a rule. Older servers store the rules of a proxy, and ignore them.
  */
 static void instance_add_uncertified(struct nm_ingress_instance *to,

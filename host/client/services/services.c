@@ -17,9 +17,6 @@
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
-/* After a restart of the agent, the registration of a proxy waits at most this long for
- * the check of its certificates, because the servers can have lost the old one. */
-#define PROXY_WAIT_NS (15 * NM_SECOND)
 #define REMOVE_TRIES 5
 #define FAULT_FAILURE_COUNT 3 /* successive failures after which a refusal is a fault */
 #define REPEATED_BYTES_MAX 1024u
@@ -311,8 +308,7 @@ static void services_register(struct client_services *services)
         struct nm_service_registration *to;
 
         services->list[i].is_healthy = registration_is_healthy(&services->list[i]);
-        if (services->list[i].outside ||
-            registration_awaits_handshakes(&services->list[i]))
+        if (services->list[i].outside)
             continue;
         to = NM_NEW(arena, nm_service_registration);
         services->list[i].lacks_task = registration_lacks_task(&services->list[i]);
@@ -363,8 +359,6 @@ static void services_update_health(struct alloc_runner *alloc,
     for (size_t i = 0; services && i < services->n; i++) {
         const struct services_registration *registration = &services->list[i];
 
-        if (registration_awaits_handshakes(registration))
-            continue;
         changed |=
             registration->is_healthy != registration_is_healthy(registration) ||
             registration->lacks_task != registration_lacks_task(registration) ||
@@ -682,7 +676,6 @@ static void services_end(struct client_services *services, bool keep)
     if (!services)
         return;
     env_timer_cancel(services->alloc->client->env, &services->retry);
-    env_timer_cancel(services->alloc->client->env, &services->proxy_wait);
     NM_LIST_EACH (i, &services->alloc->client->service_calls) {
         struct service_call *call = NM_CONTAINER(i, struct service_call, link);
 
@@ -718,11 +711,6 @@ static void services_continue_moves(const struct client_services *services)
         }
 }
 
-static void services_on_proxy_wait_expired(void *alloc)
-{
-    alloc_services_update_proxies(alloc);
-}
-
 void alloc_services_start(struct alloc_runner *alloc)
 {
     if (alloc->services)
@@ -730,10 +718,6 @@ void alloc_services_start(struct alloc_runner *alloc)
     alloc->services = services_new(alloc, NULL, &alloc->tg->services);
     services_charge_memory(alloc->services);
     services_continue_moves(alloc->services);
-    if (alloc->services && alloc->restored &&
-        jobspec_group_find_ingress_plugin(alloc->tg))
-        env_timer(alloc->client->env, &alloc->services->proxy_wait, PROXY_WAIT_NS,
-                  services_on_proxy_wait_expired, alloc);
     services_begin(alloc->services);
 }
 

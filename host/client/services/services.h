@@ -82,7 +82,6 @@ struct client_services {
     bool registered;  /* the servers have registered them */
     bool job_changed; /* the job has changed: saved results of checks are invalid */
     struct nm_timer retry;
-    struct nm_timer proxy_wait; /* limits registration_awaits_handshakes() */
     unsigned failures;
 };
 
@@ -146,9 +145,6 @@ registration_get_ingress_health(const struct services_registration *registration
  * certificate. Only the port "https" of a proxy reports such hosts. */
 unsigned
 registration_get_uncertified_version(const struct services_registration *registration);
-/* Returns true if the servers must keep the registration of the agent's previous run,
- * because this run has not examined the certificates of the proxy yet. */
-bool registration_awaits_handshakes(const struct services_registration *registration);
 /* Adds registration->ingress_health and the ingress settings of the service to `to`. */
 void registration_encode_ingress(struct nm_service_registration *to,
                                  struct nm_arena *arena,
@@ -282,8 +278,8 @@ bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
 /* Returns a check that is not ignored, and for which the catalog that runs it reports no
  * current success, or NULL. Prefers a failing one; the status can be an old success. */
 const struct services_check *alloc_find_unconfirmed_check(struct alloc_runner *alloc);
-/* Returns true until the lists of a catalog that runs checks have decided whether the
- * services of the allocation work. */
+/* Returns true until the catalogs contain the services of the allocation, and those that
+ * run checks have decided whether these services work. */
 bool alloc_awaits_catalog_list(const struct alloc_runner *alloc);
 /* Returns the name of a service whose sidecar gets no connections from its catalog, or
  * NULL. With `needs_current`, no result from before the last registration counts. */

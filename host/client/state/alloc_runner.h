@@ -65,8 +65,9 @@ struct alloc_runner {
     /* wall clock, when the first health check began; 0: not yet */
     int64_t health_since_ns;
     char *service_fault; /* the last result of alloc_find_service_fault(), or NULL */
+    char *saved_fault;   /* of the agent's previous run, until this run has all results */
     uint64_t service_states_hash; /* of the last result of alloc_get_service_states() */
-    bool is_unready;     /* it runs, but a task is down or a check does not pass now */
+    bool is_unready; /* it runs, but a task is down or a check does not pass now */
     struct alloc_health *health;
     struct client_services *services; /* of the group */
     struct nm_list restarts; /* requests that wait for a restart (serve_restart.c) */

@@ -103,7 +103,7 @@ struct task_runner {
      * changes of this list. ingress/acme_watch.c owns both. */
     nomad_strings uncertified_hosts;
     unsigned uncertified_version;
-    bool has_examined_hosts; /* the list is complete again after a restart of the agent */
+    struct nm_arena *uncertified_arena; /* contains the list; can be NULL */
     bool services_wait; /* it was recovered, and variables of its services are unknown */
     struct log_sink *log_sinks; /* plugins that receive its output (log_sinks.h) */
 };

@@ -128,6 +128,7 @@ void task_runner_free(struct task_runner *task)
     free(task->templates_known);
     free(task->changes.digests);
     nm_arena_free(task->certificates_arena);
+    nm_arena_free(task->uncertified_arena);
     free(task->run);
     free(task);
 }

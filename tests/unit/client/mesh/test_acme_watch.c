@@ -17,6 +17,7 @@ static struct {
     struct nm_timer *timers[8], handshake;
     net_response_cb *done;
     bool has_certificates;
+    char record[4096]; /* the saved hosts */
     struct client client;
     struct nm_alloc object;
     struct alloc_runner alloc;
@@ -77,6 +78,8 @@ static void handshake_end(void *arg)
 __typeof__(net_request_send) __wrap_net_request_send;
 __typeof__(net_fetch_cancel) __wrap_net_fetch_cancel;
 __typeof__(alloc_find_port) __wrap_alloc_find_port;
+__typeof__(statedb_put) __wrap_statedb_put;
+__typeof__(statedb_get) __wrap_statedb_get;
 void __wrap_alloc_services_update_proxies(struct alloc_runner *alloc);
 
 struct net_transfer *__wrap_net_request_send(struct net_loop *loop,
@@ -112,6 +115,22 @@ void __wrap_alloc_services_update_proxies(struct alloc_runner *alloc)
     (void)alloc;
 }
 
+void __wrap_statedb_put(struct statedb *db, const char *name, const void *data,
+                        size_t size)
+{
+    (void)db;
+    (void)name;
+    snprintf(world.record, sizeof world.record, "%.*s", (int)size, nm_s(data));
+}
+
+int __wrap_statedb_get(struct statedb *db, const char *name, struct nm_buf *ret)
+{
+    (void)db;
+    (void)name;
+    nm_buf_puts(ret, world.record);
+    return *world.record ? 0 : -ENOENT;
+}
+
 static int watch_setup(void **state)
 {
     (void)state;
@@ -122,6 +141,7 @@ static int watch_setup(void **state)
                                  .timer_cancel = world_cancel_timer };
     world.now_ns = NM_SECOND;
     world.client.env = &world.env;
+    world.alloc.id = (char *)"a";
     world.alloc.client = &world.client;
     world.alloc.alloc = &world.object;
     world.task.alloc = &world.alloc;
@@ -134,6 +154,7 @@ static int watch_teardown(void **state)
 {
     (void)state;
     acme_watch_free(world.watch);
+    assert_string_equal(world.record, "");
     for (size_t i = 0; i < NM_COUNT(world.timers); i++)
         assert_null(world.timers[i]);
     return 0;
@@ -193,6 +214,37 @@ static void hosts_without_acme_are_checked_if_space_is_lacking(void **state)
     assert_int_equal(world.task.uncertified_hosts.n, 0);
 }
 
+static void uncertified_hosts_survive_agent_restart(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_list routes = { 0 };
+
+    (void)state;
+    routes_add(arena, &routes, "a.test", "own");
+    routes_add(arena, &routes, "removed.test", "cluster");
+    acme_watch_set_routes(world.watch, &routes);
+    acme_watch_set_lacks_space(world.watch, true);
+    clock_advance(2 * NM_MINUTE);
+    world.alloc.detached = true;
+    acme_watch_free(world.watch);
+    nm_arena_free(world.task.uncertified_arena);
+    world.alloc.detached = false;
+    world.task = (struct task_runner){ .alloc = &world.alloc, .state = "running" };
+
+    acme_hosts_load(&world.task);
+    assert_int_equal(world.task.uncertified_hosts.n, 2);
+    world.watch = acme_watch_new(&world.task);
+    routes.n = 1;
+    acme_watch_set_routes(world.watch, &routes);
+    clock_advance(10 * NM_SECOND);
+    assert_int_equal(world.task.uncertified_hosts.n, 1);
+    assert_string_equal(world.task.uncertified_hosts.v[0], "a.test");
+    world.has_certificates = true;
+    clock_advance(10 * NM_SECOND);
+    assert_int_equal(world.task.uncertified_hosts.n, 0);
+    assert_string_equal(world.record, "");
+}
+
 /* A new watch for an old task is the state after a restart of the agent. */
 static void old_proxy_gets_time_only_for_new_hosts(void **state)
 {
@@ -231,6 +283,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             hosts_without_acme_are_checked_if_space_is_lacking, watch_setup,
             watch_teardown),
+        cmocka_unit_test_setup_teardown(uncertified_hosts_survive_agent_restart,
+                                        watch_setup, watch_teardown),
         cmocka_unit_test_setup_teardown(old_proxy_gets_time_only_for_new_hosts,
                                         watch_setup, watch_teardown),
         cmocka_unit_test_setup_teardown(new_proxy_gets_time_for_all_hosts, watch_setup,

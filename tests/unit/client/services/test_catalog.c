@@ -369,6 +369,43 @@ static void fault_of_a_list_survives_agent_restart(void **state)
         strstr(alloc_last_report(world, ALLOC_1)->service_fault, "maintenance"));
 }
 
+/* Restarts the agent while the catalog hangs, and returns the first reported fault. */
+static const char *world_restart_without_list(struct world *world)
+{
+    int updates;
+
+    world_stop_client(world, false);
+    fake_catalog.hangs = true;
+    updates = world->updates;
+    world_start_client(world);
+    UNTIL(world, world->updates > updates);
+    fake_catalog.hangs = false;
+    return nm_s(alloc_last_report(world, ALLOC_1)->service_fault);
+}
+
+static void only_a_result_ends_a_saved_fault(void **state)
+{
+    static const uint32_t flags[] = { NOMAD_LISTS_SELDOM, NOMAD_RUNS_CHECKS };
+    struct world *world = *state;
+
+    world_speed_up(world, 30);
+    world_start_client(world);
+    world_run_service(world);
+    for (size_t i = 0; i < NM_COUNT(flags); i++) {
+        world_stop_client(world, false);
+        fake_catalog.flags = flags[i];
+        fake_catalog.refuse = -EACCES;
+        fake_catalog.n = 0;
+        world_start_client(world);
+        UNTIL(world, !nm_empty(alloc_last_report(world, ALLOC_1)->service_fault));
+        assert_non_null(strstr(world_restart_without_list(world), "permission denied"));
+        fake_catalog.refuse = 0;
+        UNTIL(world, nm_empty(alloc_last_report(world, ALLOC_1)->service_fault));
+        assert_string_equal(world_restart_without_list(world), "");
+        UNTIL(world, !fake_catalog.unanswered);
+    }
+}
+
 static void ignored_check_hides_no_other_fault(void **state)
 {
     struct world *world = *state;
@@ -413,6 +450,24 @@ static void silence_is_a_fault_after_one_failure(void **state)
     fake_catalog.hangs = true;
     UNTIL(world, world_has_fault(world, "is unavailable"));
     fake_catalog.hangs = fake_catalog.away = false;
+    UNTIL(world, !world_has_fault(world, "is unavailable"));
+}
+
+/* After a restart of the agent, the first list waits behind the first fingerprint. */
+static void timeout_of_the_first_fingerprint_is_a_failure(void **state)
+{
+    struct world *world = *state;
+    struct service_catalog *catalog;
+
+    world_run_listed_check(world, "tcp");
+    catalog = catalog_find(world->client, "consul");
+    fake_catalog.hangs = true;
+    UNTIL(world, catalog->silent_seconds > 0);
+    catalog->health_known = false;
+    catalog_update(world->client, catalog->plugin, &(nomad_map){ 0 }, NOMAD_UNDETECTED,
+                   "");
+    UNTIL(world, world_has_fault(world, "is unavailable"));
+    fake_catalog.hangs = false;
     UNTIL(world, !world_has_fault(world, "is unavailable"));
 }
 
@@ -1019,8 +1074,10 @@ int main(void)
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
         WORLD_TEST(fault_of_a_list_survives_agent_restart),
+        WORLD_TEST(only_a_result_ends_a_saved_fault),
         WORLD_TEST(ignored_check_hides_no_other_fault),
         WORLD_TEST(silence_is_a_fault_after_one_failure),
+        WORLD_TEST(timeout_of_the_first_fingerprint_is_a_failure),
         WORLD_TEST(unused_catalog_works_after_an_outage),
         WORLD_TEST(catalog_takes_over_a_check),
         WORLD_TEST(refused_result_is_a_fault),

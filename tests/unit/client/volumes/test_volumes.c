@@ -184,7 +184,7 @@ static void unhealthy_storage_plugin_is_a_fault(void **state)
     /* A restart of the agent gives an old plugin no new time to start. */
     world_stop_client(world, false);
     world_start_client(world);
-    UNTIL(world, *plugin_fault(world));
+    UNTIL(world, nm_streq(plugin_fault(world), NM_SERVICE_FAULT_PENDING));
     alloc = client_alloc(world->client, ALLOC_1);
     alloc->tasks[0]->started_ns -= 120 * NM_MINUTE;
     alloc_runner_changed(alloc);
