@@ -79,6 +79,11 @@ const struct nm_node *store_node(const struct store *store, const char *id)
     return index_get_only(store, STORE_BY_NODES, 1, id, NULL);
 }
 
+bool store_node_is_disconnected(const struct nm_node *node)
+{
+    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
+}
+
 const struct nm_acl_policy *store_acl_policy(const struct store *store, const char *name)
 {
     return index_get_only(store, STORE_BY_ACL_POLICIES, 1, name, NULL);

@@ -65,6 +65,9 @@ const struct nomad_schema *store_table_schema(enum store_table table);
 int store_table_find(const char *name);
 size_t store_count(const struct store *store, enum store_table table);
 
+/* Returns true if the node is lost, but keeps its registrations. `node` can be NULL. */
+bool store_node_is_disconnected(const struct nm_node *node);
+
 /* ---- one object --------------------------------------------------------------------
  * These functions return NULL if there is no such object. IDs must match completely. */
 const struct nm_node *store_node(const struct store *store, const char *id);

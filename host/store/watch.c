@@ -169,11 +169,6 @@ void watch_touch_all(struct store *store)
         watch_mark_channel(store, chan->key);
 }
 
-static bool node_is_disconnected(const struct nm_node *node)
-{
-    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
-}
-
 void watch_touch(struct store *store, enum store_table table, const void *old_,
                  const void *new_)
 {
@@ -182,7 +177,7 @@ void watch_touch(struct store *store, enum store_table table, const void *old_,
         return;
     /* A disconnected node keeps its services, but proxies then prefer other instances. */
     if (table == STORE_NODES && new_ &&
-        node_is_disconnected(old_) != node_is_disconnected(new_)) {
+        store_node_is_disconnected(old_) != store_node_is_disconnected(new_)) {
         struct store_iter services =
             store_services_by_node(store, ((const struct nm_node *)new_)->id);
         const struct nm_service_registration *service;

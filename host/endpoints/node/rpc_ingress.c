@@ -159,9 +159,7 @@ static bool route_lacks_certificate(struct server *server,
     bool uses_acme = jobspec_ingress_tls_parse(route->tls) == NM_INGRESS_TLS_ACME;
     bool is_reported = false;
 
-    while ((proxy = store_next(&it)) != NULL) {
-        if (!proxy->ingress || nm_streq(proxy->ingress->health, "failing"))
-            continue;
+    while ((proxy = ingress_next_working_proxy(&it)) != NULL) {
         if (proxy_lacks_certificate(proxy->ingress, route->host))
             is_reported = true;
         else if (uses_acme)
@@ -206,27 +204,14 @@ nm_list rpc_ingress_list_routes(struct server *server, struct nm_arena *arena)
     return routes_list_with_status(server, arena, namespace_is_any, NULL);
 }
 
-static bool route_has_connected_proxy(struct endpoint_call *call,
-                                      const struct nm_ingress_route *route)
-{
-    struct store_iter it = ingress_scan_route_proxies(call->server, route, call->arena);
-    const struct nm_service_registration *proxy;
-
-    while ((proxy = store_next(&it)) != NULL)
-        if (proxy->ingress && !nm_streq(proxy->ingress->health, "failing") &&
-            !ingress_node_is_disconnected(
-                store_node(endpoint_store(call), nm_s(proxy->node_id))))
-            return true;
-    return false;
-}
-
-/* Only lists need this status. The health of jobs examines the proxies' nodes itself. */
+/* Only lists need this status. The health of jobs also distinguishes absent nodes. */
 static void routes_mark_disconnected(struct endpoint_call *call, const nm_list *routes)
 {
     for (uint32_t i = 0; i < routes->n; i++) {
         struct nm_ingress_route *route = routes->v[i];
 
-        if (nm_streq(route->status, "ready") && !route_has_connected_proxy(call, route))
+        if (nm_streq(route->status, "ready") &&
+            server_route_has_lost_proxies(call->server, route))
             route->status = INGRESS_DISCONNECTED;
     }
 }

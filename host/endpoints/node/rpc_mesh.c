@@ -267,7 +267,7 @@ view_resolve_upstream(struct endpoint_call *call, const struct nm_mesh_upstream 
             continue;
         list = registration->proxy->canary ? &canaries : &found->endpoints;
         node = store_node(endpoint_store(call), nm_s(registration->node_id));
-        if (node && nm_state_is(node->status, NM_NODE_DISCONNECTED))
+        if (store_node_is_disconnected(node))
             list = &disconnected;
         nm_list_push(call->arena, list,
                      NM_COPY(call->arena, nm_mesh_endpoint, registration->proxy));

@@ -186,17 +186,28 @@ static void health_schedule_routes(struct health_watcher *watcher, int64_t delay
 static enum node_presence route_get_proxy_presence(const struct health_watcher *watcher,
                                                    const struct nm_ingress_route *route)
 {
-    struct store_iter proxies =
-        ingress_scan_route_proxies(watcher->server, route, watcher->routes.arena);
+    const char *label = nm_streq(route->tls, "none") ? "http" : "https";
     const struct nm_service_registration *proxy;
     enum node_presence best = NODE_LOST, presence;
+    _cleanup_free_ char *tcp_label = NULL;
+    struct store_iter proxies;
 
-    while (best != NODE_PRESENT && (proxy = store_next(&proxies)) != NULL) {
+    if (route->tcp_port)
+        label = tcp_label =
+            nm_asprintf(NM_INGRESS_TCP_LABEL "%lld", (long long)route->tcp_port);
+    proxies = ingress_scan_proxies(watcher->server, route->namespace, label);
+    while (best != NODE_PRESENT &&
+           (proxy = ingress_next_working_proxy(&proxies)) != NULL) {
         presence = absences_get_presence(watcher->absences, proxy->node_id);
-        if (proxy->ingress && !nm_streq(proxy->ingress->health, "failing"))
-            best = NM_MIN(best, presence);
+        best = NM_MIN(best, presence);
     }
     return best;
+}
+
+bool server_route_has_lost_proxies(const struct server *server,
+                                   const struct nm_ingress_route *route)
+{
+    return route_get_proxy_presence(server->health_watcher, route) == NODE_LOST;
 }
 
 static void health_add_route(struct health_watcher *watcher,
@@ -655,7 +666,7 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
     if (table == STORE_JOBS && ingress_job_changes_routes(old, new_))
         health_schedule_routes(watcher, COALESCE_NS);
     if (table == STORE_NODES &&
-        ingress_node_is_disconnected(old) != ingress_node_is_disconnected(new_))
+        store_node_is_disconnected(old) != store_node_is_disconnected(new_))
         health_schedule_routes(watcher, 0); /* before the jobs of the node are judged */
     if (table == STORE_ALLOCS) {
         passing_touch_alloc(watcher->passing, row->id);

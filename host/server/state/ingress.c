@@ -343,11 +343,6 @@ static bool instance_is_backend(const struct nm_service_registration *instance)
     return nm_streq(instance->ingress_role, NM_INGRESS_BACKEND) && instance->ingress;
 }
 
-bool ingress_node_is_disconnected(const struct nm_node *node)
-{
-    return node && nm_state_is(node->status, NM_NODE_DISCONNECTED);
-}
-
 /* The health of jobs relies on this function, so it must reject each instance that
  * reader_add_instance() omits. */
 bool ingress_instance_is_usable(const struct nm_service_registration *instance)
@@ -458,7 +453,7 @@ static void reader_add_instance(struct ingress_reader *reader,
     endpoint->node_id = nm_arena_str(arena, nm_s(instance->node_id));
     endpoint->is_local = nm_destination_is_local(instance->address);
     endpoint->is_disconnected =
-        ingress_node_is_disconnected(store_node(reader->store, endpoint->node_id));
+        store_node_is_disconnected(store_node(reader->store, endpoint->node_id));
     if (endpoint->is_disconnected)
         rank = RANK_PENDING;
     for (uint32_t i = 0; i < entries.n; i++) {
@@ -733,7 +728,7 @@ void ingress_cache_on_change(int table, const void *old, const void *new_, uint6
     if (table == STORE_SERVICES && old)
         ingress_cache_touch(cache, old, -1);
     if (table == STORE_NODES &&
-        ingress_node_is_disconnected(old) != ingress_node_is_disconnected(new_)) {
+        store_node_is_disconnected(old) != store_node_is_disconnected(new_)) {
         const struct nm_node *node = new_ ? new_ : old;
 
         ingress_cache_touch_all(
@@ -847,21 +842,14 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
                       namespace_get_proxy_namespace(server, ns), NULL);
 }
 
-struct store_iter ingress_scan_route_proxies(const struct server *server,
-                                             const struct nm_ingress_route *route,
-                                             struct nm_arena *arena)
+const struct nm_service_registration *ingress_next_working_proxy(struct store_iter *it)
 {
-    const char *label = nm_streq(route->tls, "none") ? "http" : "https";
+    const struct nm_service_registration *proxy;
 
-    if (route->tcp_port)
-        label = nm_arena_printf(arena, NM_INGRESS_TCP_LABEL "%lld",
-                                (long long)route->tcp_port);
-    return ingress_scan_proxies(server, route->namespace, label);
-}
-
-static bool proxy_is_working(const struct nm_service_registration *proxy)
-{
-    return proxy->ingress && !nm_streq(proxy->ingress->health, "failing");
+    do
+        proxy = store_next(it);
+    while (proxy && (!proxy->ingress || nm_streq(proxy->ingress->health, "failing")));
+    return proxy;
 }
 
 /* Returns the public port of a running proxy for the namespace, or 0. */
@@ -869,12 +857,9 @@ static int64_t proxy_find_port(const struct server *server, const char *ns,
                                const char *scheme)
 {
     struct store_iter it = ingress_scan_proxies(server, ns, scheme);
-    const struct nm_service_registration *registration;
+    const struct nm_service_registration *proxy = ingress_next_working_proxy(&it);
 
-    while ((registration = store_next(&it)) != NULL)
-        if (proxy_is_working(registration))
-            return registration->ingress->public_port;
-    return 0;
+    return proxy ? proxy->ingress->public_port : 0;
 }
 
 /* Returns true if all proxies for the namespace have these features. */
@@ -1091,9 +1076,8 @@ static const char *route_get_reach(const struct server *server,
             nm_map_put(addresses, endpoint->object.address, endpoint);
     }
     proxies = ingress_scan_proxies(server, route->namespace, site->port_label);
-    while (!(is_reached && is_missed) && (proxy = store_next(&proxies)) != NULL) {
-        if (!proxy_is_working(proxy))
-            continue;
+    while (!(is_reached && is_missed) &&
+           (proxy = ingress_next_working_proxy(&proxies)) != NULL) {
         if (nm_map_get(nodes, nm_s(proxy->node_id)) ||
             (nm_map_count(addresses) &&
              node_lacks_address(server, proxy->node_id, addresses)))

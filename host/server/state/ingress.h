@@ -26,13 +26,8 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
  * namespace. */
 struct store_iter ingress_scan_proxies(const struct server *server, const char *ns,
                                        const char *scheme);
-/* Returns the registrations of the proxies' port for this route. The iterator is valid as
- * long as `arena`. */
-struct store_iter ingress_scan_route_proxies(const struct server *server,
-                                             const struct nm_ingress_route *route,
-                                             struct nm_arena *arena);
-/* Returns true if the node is lost, but keeps its registrations. `node` can be NULL. */
-bool ingress_node_is_disconnected(const struct nm_node *node);
+/* Returns the next proxy of such a scan that is not failing, or NULL. */
+const struct nm_service_registration *ingress_next_working_proxy(struct store_iter *it);
 
 #define INGRESS_DISCONNECTED "disconnected"
 #define INGRESS_PROXY_OUTDATED "proxy outdated"
