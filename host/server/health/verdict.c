@@ -16,7 +16,9 @@
  * [V2] An allocation of a service is healthy only if DNS and routes use its instances.
  *      If no other rule knows a cause, the omission itself is the fault.
  * [V3] If a route with a fault loses its instances, the fault continues while the group
- *      waits for a new instance. Only that instance shows whether the route works.
+ *      waits for a new instance. Only that instance shows whether the route works. A
+ *      fault that no instance repairs also counts while the new instance waits for a
+ *      stopping one, because a proxy that does not answer prolongs that stop.
  */
 #include "server/health/verdict.h"
 
@@ -103,6 +105,7 @@ struct group_tally {
     bool has_outdated;             /* a live allocation of an older job version */
     bool has_duplicate;            /* a live allocation that has a replacement */
     bool has_starting;             /* a present allocation is progressing */
+    bool has_stopping;             /* a stopped allocation has not ended yet */
     bool has_record;               /* of ended sysbatch work that is not present */
     bool has_unfinished;           /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
@@ -1925,6 +1928,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         else if (can_settle)
             census_settle(tally->census, alloc);
     } else if (!tally->is_batch || !sched_alloc_stays_done(alloc, tally->job)) {
+        group->has_stopping |=
+            sched_alloc_server_terminal(alloc) && !sched_alloc_client_terminal(alloc);
         if (tally->is_system && tally->is_batch)
             group_add_past_work(tally, group, alloc);
         if (gc_alloc_marks_stopped_node(tally->store, alloc, tally->job))
@@ -2714,7 +2719,27 @@ static bool job_awaits_service(const struct health_tally *tally, const char *nam
     return false;
 }
 
-/* Continues the last fault if it belongs to a route that has no instance now [V3]. */
+/* Returns true if a group with this service has a starting and a stopping allocation. */
+static bool job_replaces_service(const struct health_tally *tally, const char *name)
+{
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
+        const struct group_tally *group = &tally->groups[i];
+
+        if (!group->has_starting || !group->has_stopping || !group->count ||
+            group_is_closed(group))
+            continue;
+        for (uint32_t k = 0; k < group->group->services.n; k++) {
+            const struct nm_service *service = group->group->services.v[k];
+
+            if (service->ingress.n && nm_streq(service->name, name))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Judges the routes that have no instance now: continues the last fault if it belongs to
+ * one of them, or else returns a fault that a starting instance will not repair [V3]. */
 static struct health_verdict job_judge_empty_routes(const struct health_tally *tally,
                                                     const struct health_routes *routes,
                                                     bool is_healthy)
@@ -2732,6 +2757,13 @@ static struct health_verdict job_judge_empty_routes(const struct health_tally *t
                 tally, job_was_down(tally) && !routes->has_working ? DOWN : DEGRADED,
                 "%s%s", prefix,
                 route->fault ? route->fault : "no instance" NM_HEALTH_AFTER_FAULT);
+    }
+    for (uint32_t i = 0; i < routes->empty.n; i++) {
+        const struct health_empty_route *route = routes->empty.v[i];
+
+        if (route->fault && job_replaces_service(tally, route->service))
+            return VERDICT(tally, routes->has_working ? DEGRADED : DOWN,
+                           HEALTH_ROUTE_FAULT_FORMAT, route->url, route->fault);
     }
     return (struct health_verdict){ HEALTHY, NULL };
 }
