@@ -37,6 +37,7 @@ static void routes_set_index(struct endpoint_call *call)
 {
     endpoint_set_index_from_one(call, STORE_SERVICES);
     endpoint_set_index_of_table(call, STORE_NAMESPACES);
+    endpoint_set_index_of_table(call, STORE_NODES); /* for disconnected proxies */
     endpoint_set_index(call, rpc_ingress_get_routes_index(call->server));
 }
 
