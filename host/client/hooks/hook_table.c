@@ -112,6 +112,7 @@ const struct task_hooks all_task_hooks = {
     .started = template_mark_known,
     .running = task_hooks_running,
     .prekill = task_hooks_prekill,
+    .exited = hook_ingress_exited,
     .defers_stop = hook_ingress_defers_stop,
     .release = task_hooks_release,
     .add_env = task_hooks_add_env,

@@ -102,7 +102,7 @@ static void ingress_end_hook(struct ingress_hook *in, const struct nm_error *err
 /* ---- what the proxy has loaded ----------------------------------------------------- */
 static bool proxy_is_running(const struct ingress_hook *in)
 {
-    return nm_state_is(in->task->state, NM_TASK_RUNNING);
+    return nm_state_is(in->task->state, NM_TASK_RUNNING) && in->task->st != TASK_CLEANING;
 }
 
 static void ingress_warn(struct ingress_hook *in, const char *text)
@@ -135,6 +135,17 @@ static void ingress_on_outdated(void *arg)
     ingress_set_outdated(in, true);
 }
 
+/* Reports the last answer of Ingress.View as loaded, with the next query. */
+static void ingress_confirm_index(struct ingress_hook *in)
+{
+    if (in->loaded_index == in->index)
+        return;
+    in->loaded_index = in->index;
+    mesh_call_cancel(in->task, &in->watch);
+    env_timer(in->task->alloc->client->env, &in->watch.timer, ROUTES_COALESCE_NS,
+              ingress_watch, in);
+}
+
 /* Marks the last answer of Ingress.View as loaded if the proxy has loaded the routes
  * file. If the proxy is not running, a written file counts as loaded: the proxy forwards
  * no requests, and will start with this file. */
@@ -151,11 +162,7 @@ static void ingress_update_loaded_index(struct ingress_hook *in)
     }
     env_timer_cancel(env, &in->outdated_timer);
     ingress_set_outdated(in, false);
-    if (in->loaded_index == in->index)
-        return;
-    in->loaded_index = in->index;
-    mesh_call_cancel(in->task, &in->watch);
-    env_timer(env, &in->watch.timer, ROUTES_COALESCE_NS, ingress_watch, in);
+    ingress_confirm_index(in);
 }
 
 static void ingress_cancel_release(struct ingress_hook *in)
@@ -688,6 +695,15 @@ void hook_ingress_running(struct task_runner *task)
     ingress_file_await_load(&in->routes_file);
     ingress_file_await_load(&in->certificates_file);
     ingress_update_loaded_index(in);
+}
+
+void hook_ingress_exited(struct task_runner *task)
+{
+    struct ingress_hook *in = task->hook_data[HOOK_ingress];
+
+    /* An outdated proxy stays so: its next run can fail to load the file, too. */
+    if (in && in->routes_file.is_written)
+        ingress_confirm_index(in);
 }
 
 bool task_ingress_awaits_marker(const struct task_runner *task)

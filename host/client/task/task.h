@@ -31,6 +31,7 @@ struct task_hooks {
     void (*started)(struct task_runner *task);
     void (*running)(struct task_runner *task);
     void (*prekill)(struct task_runner *task);
+    void (*exited)(struct task_runner *task); /* the program has ended */
     /* Returns true if the program must not be stopped before TASK_EV_TIMER. */
     bool (*defers_stop)(struct task_runner *task);
     void (*release)(struct task_runner *task); /* the task is being freed */

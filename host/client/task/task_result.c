@@ -50,6 +50,7 @@ void task_result_report(struct task_runner *task)
     task_event_exit(event, exit);
     task_runner_emit(task, event);
     task->hooks->prekill(task);
+    task->hooks->exited(task);
     task_logs_follow(task); /* reads the end of the log */
 }
 

@@ -36,12 +36,16 @@ static struct proxy_indexes *proxy_indexes_new(const struct ingress_drains *drai
 {
     struct proxy_indexes *indexes = NM_GET(arena, struct proxy_indexes);
     struct store_iter it = ingress_scan_proxies(drains->server, ns, "http");
+    const struct store *store = server_store(drains->server);
     const struct nm_service_registration *registration;
     nm_list proxies = { 0 };
 
+    /* A disconnected node can confirm nothing, possibly for days. A failing proxy counts,
+     * because it can still forward requests, and its client still reports. */
     while ((registration = store_next(&it)) != NULL)
-        nm_list_push(arena, &proxies,
-                     nm_map_get(drains->loaded, nm_s(registration->alloc_id)));
+        if (!store_node_is_disconnected(store_node(store, nm_s(registration->node_id))))
+            nm_list_push(arena, &proxies,
+                         nm_map_get(drains->loaded, nm_s(registration->alloc_id)));
     *indexes = (struct proxy_indexes){ .n = proxies.n,
                                        .v = NM_GET_N(arena, proxies.n + 1, uint64_t),
                                        .lowest = UINT64_MAX };

@@ -53,6 +53,38 @@ JOB = '''job "%(name)s" {
   }
 }
 '''
+DEAF_PROXY = '''job "proxy" {
+  group "g" {
+    network {
+      port "http" {}
+      port "https" {}
+    }
+    restart {
+      delay = "10m"
+    }
+    service {
+      provider = "nomad"
+      port     = "http"
+      %s
+    }
+    service {
+      provider = "nomad"
+      port     = "https"
+    }
+    task "t" {
+      driver = "exec"
+      user   = "nobody"
+      ingress_plugin {
+        type = "traefik"
+      }
+      config {
+        command = "/bin/sleep"
+        args    = ["900"]
+      }
+    }
+  }
+}
+'''
 CHECK = 'check {\n name = "alive"\n type = "http"\n path = "/%s"\n interval = "1s"\n timeout = "30s"\n }'
 REASONS = {
     'failing-check': r'Check "alive" of service "failing-check" fails: status 404, .*File not found',
@@ -162,6 +194,29 @@ def test_new_instance_repairs_no_route():
     health_wait(agent, 'shop', 'progressing')
     agent.put('/v1/jobs', {'Job': job | {'TaskGroups': [routed | {'Count': 0}]}})
     health_wait(agent, 'shop', 'healthy')
+
+
+def test_new_start_while_the_proxy_confirms_no_removal():
+    agent = Agent().start()
+    text = JOB % dict(name='shop', node=agent.name, service='ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }', script='exec sleep 900')
+    text = text.replace('network {', 'shutdown_delay = "100ms"\n network {')
+    agent.cli('job', 'run', '-detach', '-', stdin=DEAF_PROXY % (CHECK % ''))
+    proxy = agent.wait_for_alloc('proxy')['ID']
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    old = agent.wait_for_alloc('shop')['ID']
+    health_wait(agent, 'shop', 'down', 'Route')
+    agent.cli('job', 'stop', '-detach', '-yes', 'shop')
+    health_wait(agent, 'shop', 'stopped')
+    agent.until(lambda: not agent.get('/v1/service/shop'), 'the removal of the instance')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('shop.localhost', 'new.localhost'))
+    # The old instance waits for the proxy, and the new one waits for the old one.
+    health_wait(agent, 'shop', 'down', 'Route http://new.localhost/ is not ready: no proxy')
+    check_equal([alloc['ID'] for alloc in agent.allocs('shop', 'running')], [old])
+    # A proxy whose process has ended sends no requests, so the wait ends without a further change of the routes.
+    agent.until(lambda: any('new.localhost' in path.read_text() for path in agent.data.glob('alloc/*/t/secrets/ingress/*')), 'the last routes')
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', proxy)
+    agent.until(lambda: agent.allocs('shop', 'complete'), 'the end of the old instance')
+    assert 'not confirmed' not in json.dumps(agent.get(f'/v1/allocation/{old}')['TaskStates'])
 
 
 def test_silent_node_degrades_while_it_is_ready():

@@ -1028,6 +1028,45 @@ static void disconnected_instance_is_the_last_choice(void **state)
     assert_int_equal(NM_AT(nm_mesh_upstream, response->upstreams, 0)->endpoints.n, 1);
 }
 
+static void list_on_routes(const struct nm_error *error, void *resp, void *text)
+{
+    const struct nm_ingress_routes_response *response = resp;
+
+    if (!error)
+        nm_buf_printf(text, "%s", NM_AT(nm_ingress_route, response->routes, 0)->status);
+}
+
+static void disconnected_proxy_wakes_lists_and_delays_no_drain(void **state)
+{
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_service_registration_upsert_request *far =
+        far_instance_new(world, proxy, "10.0.0.100");
+    struct nm_ingress_drain_request *drain = REQ(world, nm_ingress_drain_request);
+    struct nm_ingress_list_request *list = REQ(world, nm_ingress_list_request);
+    struct nm_service_registration *port = far->services.v[0];
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    port->ingress_role = port->service_name = "http";
+    port->ingress->rules.n = 0;
+    port->ingress->public_port = 80;
+    instance_register_in_mesh(world, far);
+    instance_register(world, proxy, "a.test", "10.0.0.2", "passing", false);
+    list->opt.min_query_index =
+        CALL(world, nm_ingress_routes_response, RPC_ingress_list, list)->meta.index;
+    rpc_local(world->rpc, RPC_ingress_list, list, list_on_routes, &text);
+    world_advance(world, NM_SECOND);
+    world->toy[1].up = false;
+    toy_set_status(world, &world->toy[1], "disconnected");
+    assert_string_equal(nm_buf_cstr(&text), "disconnected");
+
+    instance_delete(world, proxy, "10.0.0.2");
+    drain->alloc_id = proxy->alloc_id;
+    drain->opt.auth_token = proxy->opt.auth_token;
+    assert_true(
+        CALL(world, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
+}
+
 static void local_address_is_used_only_on_its_node(void **state)
 {
     static const char *const addresses[] = {
@@ -1499,6 +1538,7 @@ int main(void)
         WORLD_TEST(new_route_waits_for_its_rollout),
         WORLD_TEST(job_with_count_0_disturbs_nothing),
         WORLD_TEST(disconnected_instance_is_the_last_choice),
+        WORLD_TEST(disconnected_proxy_wakes_lists_and_delays_no_drain),
         WORLD_TEST(local_address_is_used_only_on_its_node),
         WORLD_TEST(old_instance_of_a_second_group_wakes_the_proxies),
         WORLD_TEST(proxy_gets_only_its_own_routes),
