@@ -19,13 +19,17 @@
  *        disconnects all subscribers and empties the ring, which is then outdated.
  *   [V5] Each subscriber gets a copy of the text. The limits of the connections count it
  *        only in a later loop iteration, so subscribers wait in turn for earlier copies.
- *   [V6] The ring keeps purged jobs alive. It has fewer batches if its jobs are large. */
+ *   [V6] The ring keeps purged jobs alive. It has fewer batches if its jobs are large.
+ *   [V7] A server without a leader gets no changes, but the other servers can continue.
+ *        Silence means that the health of a job is unchanged, so such a server ends and
+ *        refuses streams with this topic. */
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
 #include "jobspec/jobspec.h"
 
 #define HEARTBEAT (30 * NM_SECOND)
+#define ELECTION_WAIT_NS (5 * NM_SECOND) /* [V7] */
 #define TEXTS_MAX_BYTES (64u << 20)
 #define QUEUED_MAX_BYTES (32u << 20)     /* [V5] */
 #define JOBS_LIMIT_MIN_BYTES (128 << 20) /* [V6] */
@@ -57,6 +61,7 @@ struct event_broker {
     size_t text_bytes, job_bytes; /* [V1], [V6] */
     struct nm_list subs;
     struct nm_timer flush;
+    struct nm_timer election; /* armed when the leader is lost [V7] */
     bool is_congested;        /* all subscribers wait for `flush` [V5] */
     struct store_watch watch; /* [V4] */
     uint64_t generation;      /* of the state that the ring describes */
@@ -732,6 +737,49 @@ static void subscriber_on_close(struct rpc_stream *st, void *arg)
     subscriber_free(arg);
 }
 
+static bool subscriber_needs_leader(const struct event_subscriber *sub)
+{
+    for (uint32_t i = 0; i < sub->req->topics.n; i++)
+        if (nm_streq(sub->req->topics.k[i], "JobHealth"))
+            return !sub->req->opt.allow_stale;
+    return false;
+}
+
+/* Implements [V7]. */
+static int subscriber_check_leader(const struct event_subscriber *sub,
+                                   struct nm_error *error)
+{
+    if (server_leader_address(sub->ev->server) || !subscriber_needs_leader(sub))
+        return 0;
+    return nm_fail(error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
+}
+
+static void events_on_election_overdue(void *arg)
+{
+    struct event_broker *ev = arg;
+
+    NM_LIST_EACH_SAFE (it, &ev->subs) {
+        struct event_subscriber *sub = NM_CONTAINER(it, struct event_subscriber, node);
+        struct nm_error error = { 0 };
+
+        if (subscriber_check_leader(sub, &error) < 0)
+            subscriber_end(sub, &error);
+    }
+}
+
+void events_on_readiness(struct server *server)
+{
+    struct event_broker *ev = endpoint_methods(server)->events;
+
+    if (!ev)
+        return;
+    if (server_leader_address(server))
+        env_timer_cancel(server_env(server), &ev->election);
+    else if (!ev->election.armed && !nm_list_empty(&ev->subs))
+        env_timer(server_env(server), &ev->election, ELECTION_WAIT_NS,
+                  events_on_election_overdue, ev);
+}
+
 /* Returns the sequence number of the first batch with at least this index. Index 0
  * selects the oldest batch. */
 static uint64_t events_find_start(const struct event_broker *ev, int64_t index)
@@ -767,6 +815,7 @@ static void event_stream_open(struct rpc_stream *st, void *arg)
     sub->req = st->req;
     nm_list_add(&ev->subs, &sub->node);
     if (topics_check_count(&sub->req->topics, &error) < 0 ||
+        subscriber_check_leader(sub, &error) < 0 ||
         subscriber_authorize(sub, &error) < 0) {
         subscriber_free(sub);
         rpc_stream_end(st, &error);
@@ -834,6 +883,7 @@ void events_free(struct server *server)
     if (server_rpc(server))
         rpc_handle_stream(server_rpc(server), RPC_event_stream, NULL, NULL);
     env_timer_cancel(server_env(server), &ev->flush);
+    env_timer_cancel(server_env(server), &ev->election);
     free(ev->ring);
     free(ev);
 }

@@ -515,6 +515,8 @@ void endpoint_get_other_regions(struct endpoint_call *call, nomad_strings *ret);
 /* ---- files ------------------------------------------------------------------------- */
 void events_init(struct server *server);
 void events_free(struct server *server);
+/* Schedules the end of the streams that need a leader, if the server has lost it. */
+void events_on_readiness(struct server *server);
 void replicate_init(struct server *server);
 void replicate_free(struct server *server);
 void rpc_periodic_init(struct server *server);

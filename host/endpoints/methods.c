@@ -178,6 +178,7 @@ static void calls_on_readiness(struct server *server)
 {
     struct endpoints_methods *methods = endpoint_methods(server);
 
+    events_on_readiness(server);
     while (!nm_list_empty(&methods->paused)) {
         struct endpoint_call *call =
             NM_CONTAINER(methods->paused.next, struct endpoint_call, paused);

@@ -230,7 +230,7 @@ const isOutdated = (e) => e.topics.length && e.data !== undefined && e.error
   && (!e.error.status || isTemporary(e.error));
 const isOverdue = (e) => e.busy && e.data !== undefined && Date.now() - e.sentAt > OVERDUE_MS;
 
-const LEADER_POLL_MS = 10000; // The event stream of a server without a leader stays open and silent.
+const LEADER_POLL_MS = 10000; // No event reports that the servers have lost their leader.
 
 // Returns the reason why the data on the page can be out of date, or ''.
 export function outageReason() {
