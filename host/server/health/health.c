@@ -11,8 +11,9 @@
  * [H2] A job rests for a time that is proportional to the work of its tally. However
  *      often it changes, it gets only a fixed share of the leader's time.
  * [H3] A new leader ends no fault or absence before it knows which nodes are connected.
- * [H4] When a service with routes gets its first usable instance, its job keeps an
- *      existing fault, and does not become healthy, until the routes are read again.
+ * [H4] When a service with routes gets its first usable instance, or an instance gets
+ *      other routes, its job keeps an existing fault, and does not become healthy, until
+ *      the routes are read again.
  */
 #include "server/health/absence.h"
 #include "server/health/verdict.h"
@@ -261,15 +262,21 @@ static void health_add_route(struct health_watcher *watcher,
             nm_arena_printf(arena, HEALTH_ROUTE_FAULT_FORMAT, route->url, fault);
 }
 
-/* Notes a usable instance of a service whose routes were read without one [H4]. */
+/* Notes a usable instance of a service whose routes were read without one, or with other
+ * rules [H4]. `old` is the replaced registration, or NULL. */
 static void health_await_routes(struct health_watcher *watcher,
+                                const struct nm_service_registration *old,
                                 const struct nm_service_registration *service)
 {
     _cleanup_free_ char *key = health_make_key(service->namespace, service->job_id);
     const struct health_routes *routes = nm_map_get(watcher->routes.by_job, key);
+    bool is_judged =
+        routes && nm_strings_has(&routes->judged_services, service->service_name);
 
-    if (!(routes && nm_strings_has(&routes->judged_services, service->service_name)) &&
-        ingress_instance_is_usable(service))
+    if (old && old->ingress &&
+        !ingress_rules_are_equal(&old->ingress->rules, &service->ingress->rules))
+        is_judged = false;
+    if (!is_judged && ingress_instance_is_usable(service))
         nm_map_put(watcher->routes.awaited, key, watcher);
 }
 
@@ -841,7 +848,7 @@ static void health_on_fact(struct server *server, uint64_t index,
     case FACT_SERVICE_DELETED:
         health_touch_service(watcher, service, fact->kind == FACT_SERVICE_DELETED);
         if (service->ingress && fact->kind == FACT_SERVICE)
-            health_await_routes(watcher, service);
+            health_await_routes(watcher, old_service, service);
         if (service->ingress || (old_service && old_service->ingress))
             health_schedule_routes(watcher, COALESCE_NS);
         break;

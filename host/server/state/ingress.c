@@ -392,7 +392,7 @@ static void ingress_job_add_rule(struct ingress_job *job, struct ingress_entry *
     }
 }
 
-static bool rules_are_equal(const nm_list *left, const nm_list *right)
+bool ingress_rules_are_equal(const nm_list *left, const nm_list *right)
 {
     bool are_equal = left->n == right->n;
 
@@ -411,7 +411,8 @@ static nm_list reader_add_rules(struct ingress_reader *reader,
     bool is_on_trial = instance_is_on_trial(reader, instance);
     const nm_list *rules = &instance->ingress->rules;
 
-    if (set && set->is_on_trial == is_on_trial && rules_are_equal(set->rules, rules))
+    if (set && set->is_on_trial == is_on_trial &&
+        ingress_rules_are_equal(set->rules, rules))
         return set->entries;
     if (jobspec_ingress_find_fault(rules, reader->arena))
         return (nm_list){ 0 };

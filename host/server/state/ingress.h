@@ -57,6 +57,8 @@ bool ingress_job_changes_routes(const struct nm_job *old, const struct nm_job *j
 /* Returns true if routes can send requests to the instance, provided that its group owns
  * its addresses (jobspec_group_owns_ingress_addresses()). */
 bool ingress_instance_is_usable(const struct nm_service_registration *instance);
+/* Compares two lists of struct nm_ingress. */
+bool ingress_rules_are_equal(const nm_list *left, const nm_list *right);
 
 /* Caches what each job contributes to the routes. The owner sets `server`, and passes
  * ingress_cache_on_change() to store_on_change(). */

@@ -1067,6 +1067,48 @@ static void disconnected_proxy_wakes_lists_and_delays_no_drain(void **state)
         CALL(world, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
 }
 
+/* An in-place update replaces a working route by one that has no proxy. */
+static void changed_route_is_read_before_the_job_is_healthy(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    const struct nm_ingress_view_request *near = world_run_proxy(world);
+    struct nm_ingress_view_request *far = REQ(world, nm_ingress_view_request);
+    struct nm_job_register_request *job = request_new_named(world, "far", "");
+    struct nm_service_registration_upsert_request *request;
+    const struct nm_service_registration *instance;
+    const struct nm_job_health *health;
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+
+    toy_enable_ingress(world, &world->toy[1]);
+    job_run_on(world, job, &world->toy[1]);
+    allocs = store_allocs_by_job(store, "default", "far");
+    alloc = store_next(&allocs);
+    far->alloc_id = nm_arena_str(nm_arena_of(far), alloc->id);
+    far->opt.auth_token = world->toy[1].secret;
+    proxy_register_port(world, near, "passing");
+    world_call(world, RPC_service_upsert, far_instance_new(world, far, "10.0.0.2"));
+    assert_far_health(world, "healthy", "");
+
+    job = REQ(world, nm_job_register_request);
+    job->job = NM_COPY(nm_arena_of(job), nm_job, store_job(store, "default", "far"));
+    job->job->priority++;
+    world_call(world, RPC_job_register, job);
+    request = far_instance_new(world, far, "10.0.0.2");
+    instance = request->services.v[0];
+    NM_AT(nm_ingress, instance->ingress->rules, 0)->tls = "acme";
+    world_call(world, RPC_service_upsert, request);
+    for (int i = 0; i < 100; i++) {
+        world_advance(world, 50 * NM_MILLISECOND);
+        health = store_job_health(store, "default", "far");
+        if (health->job_modify_index ==
+            store_job(store, "default", "far")->job_modify_index)
+            break;
+    }
+    assert_string_equal(health->reason, "Route https://a.test/ is not ready: no proxy");
+}
+
 static void local_address_is_used_only_on_its_node(void **state)
 {
     static const char *const addresses[] = {
@@ -1539,6 +1581,7 @@ int main(void)
         WORLD_TEST(job_with_count_0_disturbs_nothing),
         WORLD_TEST(disconnected_instance_is_the_last_choice),
         WORLD_TEST(disconnected_proxy_wakes_lists_and_delays_no_drain),
+        WORLD_TEST(changed_route_is_read_before_the_job_is_healthy),
         WORLD_TEST(local_address_is_used_only_on_its_node),
         WORLD_TEST(old_instance_of_a_second_group_wakes_the_proxies),
         WORLD_TEST(proxy_gets_only_its_own_routes),
