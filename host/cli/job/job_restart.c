@@ -4,8 +4,8 @@
  *
  * Before the next batch it waits for the checks. Then it waits (-batch-wait) or asks for
  * confirmation. After an error, the command exits (-on-error=fail), asks the user (ask),
- * or reports the error at the end
- * (ask with -yes). */
+ * or reports the error at the end (ask with -yes). Even with -yes, the command exits if
+ * the restart has broken an allocation, because the others would break, too. */
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
@@ -31,6 +31,7 @@ struct job_restart {
     size_t errors_n;
     size_t unstarted_count;     /* allocations whose main tasks have not started */
     bool has_restarted_helpers; /* Lifecycle tasks of such an allocation were running. */
+    bool has_broken_alloc;      /* An allocation ran before its restart, and now fails. */
 };
 
 static bool list_contains(const char *const *list, size_t count, const char *text)
@@ -58,8 +59,11 @@ static void restart_tasks(struct job_restart *restart, const char *id, const cha
     bool all = cli_flag(restart->cli, "all-tasks");
     json_t *body = json_pack("{s:s, s:b}", "TaskName", nm_s(task), "AllTasks", all);
 
-    if (cli_put(restart->cli, body, NULL, "/v1/client/allocation/%s/restart", id) < 0)
+    if (cli_put(restart->cli, body, NULL, "/v1/client/allocation/%s/restart", id) < 0) {
         restart_fail(restart, id, task, restart->cli->err.what);
+        if (strstr(restart->cli->err.what, "did not start again"))
+            restart->has_broken_alloc = true;
+    }
     json_decref(body);
 }
 
@@ -104,8 +108,8 @@ static bool alloc_has_main_task(const json_t *job, const json_t *alloc,
     return false;
 }
 
-/* Restarts each pending task by its name. As in Nomad, a request without a name succeeds
- * even if no task runs. The state can be outdated, so only the node can decide. */
+/* Restarts each pending task by its name, because a request without a name skips such
+ * tasks. The state can be outdated, so only the node can decide. */
 static void alloc_restart_pending(struct job_restart *restart, const json_t *alloc)
 {
     const char *id = json_text(alloc, "ID"), *name;
@@ -266,7 +270,7 @@ static bool alloc_waits_for_limit(struct cli *cli, const json_t *a)
     return waits;
 }
 
-/* Returns the ID of the replacement, or NULL if there is none. */
+/* Returns the ID of the replacement, or NULL if none has started. */
 static const char *alloc_wait_replaced(struct job_restart *restart, const json_t *a)
 {
     const char *id = json_text(a, "ID"), *next = NULL, *status;
@@ -295,12 +299,13 @@ static const char *alloc_wait_replaced(struct job_restart *restart, const json_t
     if (status)
         cli_print_event(cli, "    ", "Allocation \"%s\" is \"%s\"", cli_id(cli, next),
                         status);
-    if (!status || (!nm_state_is(status, NM_ALLOC_RUNNING) &&
-                    !nm_state_is(status, NM_ALLOC_COMPLETE)))
-        restart_fail(restart, id, NULL,
-                     nm_arena_printf(cli->arena, "Replacement \"%s\" is not running: %s",
-                                     cli_id(cli, next), status ? status : cli->err.what));
-    return next;
+    if (status &&
+        (nm_state_is(status, NM_ALLOC_RUNNING) || nm_state_is(status, NM_ALLOC_COMPLETE)))
+        return next;
+    restart_fail(restart, id, NULL,
+                 nm_arena_printf(cli->arena, "Replacement \"%s\" is not running: %s",
+                                 cli_id(cli, next), status ? status : cli->err.what));
+    return NULL;
 }
 
 /* ---- checks ------------------------------------------------------------------------ */
@@ -313,45 +318,67 @@ static json_t *checks_read(struct cli *cli, const char *id)
                                                                             : checks;
 }
 
-/* Returns false if a check does not pass. The check of a group outlasts the restart of a
- * task, so its result must be newer than that in `outdated` (NULL: none). */
-static bool alloc_passes_checks(struct cli *cli, const char *id, const json_t *outdated)
+/* Returns the number of checks, or -1 if one does not pass. The check of a group outlasts
+ * the restart of a task, so its result must be newer than any in `outdated`. */
+static int alloc_count_passing_checks(struct cli *cli, const char *id,
+                                      const json_t *outdated)
 {
     json_t *checks = checks_read(cli, id), *check;
     const char *key;
     bool pass = true;
+    int count = 0;
 
     json_object_foreach (checks, key, check) {
         bool is_new = *json_text(check, "Task") ||
                       json_int(check, "Timestamp") !=
                           json_int(json_member(outdated, key), "Timestamp");
 
-        if (nm_streq(json_text(check, "Mode"), "healthiness"))
-            pass &= is_new && nm_streq(json_text(check, "Status"), "success");
+        if (!nm_streq(json_text(check, "Mode"), "healthiness"))
+            continue;
+        pass &= is_new && nm_streq(json_text(check, "Status"), "success");
+        count++;
     }
     json_decref(checks);
-    return pass;
+    return pass ? count : -1;
 }
 
 /* An allocation of a batch. */
 struct restarted_alloc {
     const char *id;   /* its ID or that of its replacement; NULL: no replacement */
     bool is_stopped;  /* it is being replaced */
-    bool must_pass;   /* the next batch waits for its checks */
+    int check_count;  /* checks for which the next batch waits; -1: it does not wait */
+    int64_t version;  /* of its job before the restart */
     json_t *outdated; /* results of its checks just after the restart in place, or NULL */
 };
 
+/* A node removes the checks of a task that has exited, so this function also waits for
+ * their earlier number. Another version of the job can have fewer checks. */
 static void alloc_wait_for_checks(struct job_restart *restart,
                                   const struct restarted_alloc *alloc)
 {
     int64_t end_ns = nm_now_ns() + REPLACED_MAX_S * NM_SECOND;
+    struct cli *cli = restart->cli;
 
-    while (!alloc_passes_checks(restart->cli, alloc->id, alloc->outdated)) {
-        if (nm_now_ns() >= end_ns) {
+    for (;;) {
+        int count = alloc_count_passing_checks(cli, alloc->id, alloc->outdated);
+        json_auto_t *now = NULL;
+        const json_t *job;
+        bool has_failed;
+
+        if (count >= alloc->check_count)
+            return;
+        (void)cli_get(cli, &now, "/v1/allocation/%s", alloc->id);
+        job = json_member(now, "Job");
+        has_failed = cli_alloc_has_failed(now);
+        if (has_failed || nm_now_ns() >= end_ns) {
             restart_fail(restart, alloc->id, NULL,
-                         "Its checks do not pass after the restart");
+                         has_failed ? "The allocation has failed after the restart"
+                                    : "Its checks do not pass after the restart");
             return;
         }
+        if (nm_state_is(json_text(now, "ClientStatus"), NM_ALLOC_COMPLETE) ||
+            (count >= 0 && job && json_int(job, "Version") != alloc->version))
+            return;
         nanosleep(&(struct timespec){ 0, CHECKS_POLL_NS }, NULL);
     }
 }
@@ -403,6 +430,8 @@ static bool restart_may_continue(struct job_restart *restart, size_t errors_befo
     if (has_failed && !cli_flag(restart->cli, "yes")) {
         if (!restart_confirm_next(restart, "Some allocations could not be restarted."))
             return false;
+    } else if (restart->has_broken_alloc && cli_flag(restart->cli, "yes")) {
+        return false;
     } else if (restart->ask_wait && !restart_confirm_next(restart, "Batch restarted.")) {
         return false;
     }
@@ -423,21 +452,33 @@ static void restart_batch(struct job_restart *restart, json_t *list, size_t from
         const json_t *alloc = json_array_get(list, from + i);
 
         batch[i].id = json_text(alloc, "ID");
-        batch[i].must_pass = to < json_array_size(list) && !cli_alloc_has_failed(alloc) &&
-                             alloc_passes_checks(restart->cli, batch[i].id, NULL);
+        batch[i].version = json_int(alloc, "JobVersion");
+        batch[i].check_count = -1;
+        if (to < json_array_size(list) && !cli_alloc_has_failed(alloc))
+            batch[i].check_count =
+                alloc_count_passing_checks(restart->cli, batch[i].id, NULL);
         if (cli_flag(restart->cli, "reschedule") || cli_alloc_has_failed(alloc)) {
             batch[i].is_stopped = alloc_stop(restart, alloc);
         } else {
+            size_t errors_before = restart->errors_n;
+
             alloc_restart_in_place(restart, alloc);
-            batch[i].outdated =
-                batch[i].must_pass ? checks_read(restart->cli, batch[i].id) : NULL;
+            if (restart->errors_n > errors_before)
+                batch[i].check_count = -1;
+            if (batch[i].check_count >= 0)
+                batch[i].outdated = checks_read(restart->cli, batch[i].id);
         }
     }
     for (size_t i = 0; i < to - from; i++) {
+        const json_t *alloc = json_array_get(list, from + i);
+        size_t errors_before = restart->errors_n;
+
         if (batch[i].is_stopped)
-            batch[i].id = alloc_wait_replaced(restart, json_array_get(list, from + i));
-        if (batch[i].id && batch[i].must_pass)
+            batch[i].id = alloc_wait_replaced(restart, alloc);
+        if (batch[i].id && batch[i].check_count >= 0)
             alloc_wait_for_checks(restart, &batch[i]);
+        if (restart->errors_n > errors_before && !cli_alloc_has_failed(alloc))
+            restart->has_broken_alloc = true;
         json_decref(batch[i].outdated);
     }
 }

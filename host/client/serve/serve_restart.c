@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restarts tasks of an allocation at the request of a user. The answer is sent when the
- * tasks run again, so that the user's next command finds them running. */
+ * tasks run again, so that the user's next command finds them running. If a task does
+ * not start, or if no task was restarted, the answer is an error. */
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
 #include "client/services/services.h"
@@ -35,6 +36,31 @@ static bool restart_is_finished(const struct restarted_task *task)
             runner->started_ns != task->before_ns);
 }
 
+/* Returns true if the task has ended or waits for another attempt without a new start. */
+static bool restart_has_failed(const struct restarted_task *task)
+{
+    const struct task_runner *runner = task->task;
+
+    if (runner->started_ns && runner->started_ns != task->before_ns)
+        return false;
+    return task_runner_is_dead(runner) ||
+           (runner->st == TASK_BACKOFF && runner->start_retry);
+}
+
+/* The error omits the reason, because the caller may lack the right to read events. */
+static void restart_reply(const struct restart_request *request)
+{
+    for (size_t i = 0; i < request->n; i++) {
+        if (!restart_has_failed(&request->v[i]))
+            continue;
+        call_refuse(request->call, 500,
+                    "Task \"%s\" did not start again; its events show the reason",
+                    request->v[i].task->task->name);
+        return;
+    }
+    rpc_reply(request->call);
+}
+
 static void alloc_restarts_answer(struct alloc_runner *alloc, bool over)
 {
     NM_LIST_EACH_SAFE (it, &alloc->restarts) {
@@ -45,7 +71,7 @@ static void alloc_restarts_answer(struct alloc_runner *alloc, bool over)
             i++;
         if (i < request->n && !over)
             continue;
-        rpc_reply(request->call);
+        restart_reply(request);
         restarts_free(request);
     }
 }
@@ -117,6 +143,10 @@ void serve_alloc_restart(struct rpc_call *call, void *arg)
     }
     if (!request->n && alloc_has_paused_task(alloc))
         call_refuse(call, 500, "Task not running: it is paused");
+    else if (!request->n)
+        call_refuse(call, 500,
+                    "Task not running: all tasks wait for their start. To end the "
+                    "delay before a task's next attempt, restart this task by its name");
     else if (errors.n == 1)
         call_refuse(call, 500, "%s", errors.v[0]);
     else if (errors.n)

@@ -204,6 +204,7 @@ def test_restart_of_pending_tasks(agent):
     agent.cli('job', 'run', '-detach', agent.job_file(with_template(job, '{{ with nomadVar "nomad/jobs/waits" }}{{ .k }}{{ end }}')))
     agent.until(lambda: 'Create the variable' in cli_with_hints(agent, 'job', 'status', 'waits'), 'the waiting task')
     check_contains(agent.cli('job', 'restart', '-yes', 'waits', code=1), 'Skipping allocation', 'Nothing was restarted')
+    check_contains(agent.cli('alloc', 'restart', agent.allocs('waits')[0]['ID'], code=1), 'wait for their start')
 
     job = JOB % ('again', 'service', '', unwatched, '[ -e local/ran ] && exec sleep 900; touch local/ran')
     agent.cli('job', 'run', '-detach', agent.job_file(job.replace('attempts = 0', 'attempts = 1\n delay = "1h"\n interval = "24h"')))
@@ -213,6 +214,19 @@ def test_restart_of_pending_tasks(agent):
     agent.until(lambda: task().get('Restarts') and task()['State'] == 'pending', 'the delay')
     check_contains(agent.cli('job', 'restart', '-yes', 'again'), 'successfully')
     agent.until(lambda: task()['State'] == 'running', 'the restart')
+
+
+def test_restart_of_a_task_that_cannot_start(agent):
+    program = agent.dir / 'shell'
+    program.symlink_to('/bin/sh')
+    job = JOB % ('two', 'service', '', f'count = 2\n{QUICK}\n{NEVER_AGAIN}', 'exec sleep 900')
+    agent.cli('job', 'run', agent.job_file(job.replace('/bin/sh', str(program))))
+    program.unlink()
+    check_contains(agent.cli('job', 'restart', '-yes', 'two', code=1), 'did not start again', '1 of 2 allocations were not restarted')
+    agent.wait_for_alloc('two', 'failed')
+    spared = agent.wait_for_alloc('two')['ID']
+    check_contains(agent.cli('alloc', 'exec', '-i=false', spared, 'echo', 'alive'), 'alive')
+    check_contains(agent.cli('alloc', 'restart', spared, code=1), 'did not start again')
 
 
 def test_restart_with_a_sidecar_and_a_pending_main_task(agent):

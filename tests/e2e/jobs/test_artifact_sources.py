@@ -371,7 +371,7 @@ def test_refresh_of_a_repository():
     agent.cli('alloc', 'restart', '-all-tasks', alloc)
     agent.wait_for_log(alloc, 'read=1222 222 end', '-task', 't')
     publish('3', 'b', 'a')
-    agent.cli('alloc', 'restart', '-task', 't', alloc)
+    fail_unless('did not start again' in agent.cli('alloc', 'restart', '-task', 't', alloc, code=1), 'the restart reports no failure')
     fail_unless('has the name of a folder' in job_events(agent, 'j'), 'the event does not name the cause')
     fail_unless('a new destination' in job_events(agent, 'j'), 'the event does not name the remedy')
     fail_unless(agent.cli('alloc', 'fs', alloc, 't/local/b/file') == '1', 'the folder is lost')

@@ -120,6 +120,22 @@ def test_job_restart_waits_for_checks():
     agent.close()
 
 
+@pytest.mark.parametrize('options', [[], ['-reschedule']])
+def test_job_restart_ends_at_a_crashed_task(options):
+    """A failed allocation has no checks any more, which must not count as passing."""
+    agent = Agent().start()
+    record, broken = agent.dir / 'record', agent.dir / 'broken'
+    record.touch()
+    record.chmod(0o666)
+    job_submit(agent, 'web', f'[ -e {broken} ] && echo crash >> {record} && sleep 0.5 && exit 1; touch local/page; '
+               'exec busybox httpd -f -p $NOMAD_ADDR_http -h local', group=CHECKED_PAIR)
+    wait_for_deployment(agent, 'web', 0, 'successful')
+    broken.touch()
+    output = agent.cli('job', 'restart', '-yes', *options, 'web', code=1)
+    assert '1 of 2 allocations were not restarted' in output, output
+    check_equal(record.read_text().split(), ['crash'])
+
+
 @pytest.mark.parametrize('clients', [1, 2])
 def test_restored_release_waits_for_the_newer_one(clients):
     (server,), _ = cluster_start(clients=clients)
