@@ -330,14 +330,6 @@ void alloc_fault_load(struct alloc_runner *alloc)
     alloc->service_fault = nm_strdup(alloc->saved_fault);
 }
 
-bool alloc_awaits_recovery(const struct alloc_runner *alloc)
-{
-    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
-            return true;
-    return false;
-}
-
 /* Returns true while this run of the agent lacks a result that can show a fault. Checks
  * and proxies do not count, because their own results are saved. */
 static bool alloc_lacks_results(const struct alloc_runner *alloc)
@@ -346,8 +338,15 @@ static bool alloc_lacks_results(const struct alloc_runner *alloc)
 
     if (alloc->ending || alloc->phase == ALLOC_DEAD)
         return false;
-    return alloc_awaits_recovery(alloc) || alloc_awaits_catalog_list(alloc) ||
-           alloc_awaits_storage_probe(alloc) ||
+    /* A recovery can be endless, and the services of the group do not need it. */
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (task->task->services.n &&
+            (task->st == TASK_RECOVERING || task->services_wait))
+            return true;
+    }
+    return alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc) ||
            (!alloc_has_paused_task(alloc) && alloc_service_missing(alloc, &reason));
 }
 

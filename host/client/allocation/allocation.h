@@ -83,8 +83,6 @@ void alloc_health_stop(struct alloc_runner *alloc);
 /* The record "<allocation ID>.fault" has the reported fault. NULL deletes the record. */
 void alloc_fault_save(const struct alloc_runner *alloc, const char *fault);
 void alloc_fault_load(struct alloc_runner *alloc);
-/* Returns true while a task is recovered, or its services wait for their variables. */
-bool alloc_awaits_recovery(const struct alloc_runner *alloc);
 
 /* ---- alloc_identity.c -------------------------------------------------------------- */
 void alloc_identity_init(struct alloc_runner *alloc);

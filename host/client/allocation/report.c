@@ -108,6 +108,14 @@ static bool report_is_urgent(const struct alloc_runner *alloc)
            alloc->has_health != alloc->health_reported || alloc->client->leaving;
 }
 
+static bool report_awaits_recovery(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
+            return true;
+    return false;
+}
+
 /* Returns true if the report could replace results that this run does not have yet. */
 static bool report_awaits_results(const struct alloc_runner *alloc)
 {
@@ -131,7 +139,7 @@ static int64_t report_due_time(const struct alloc_runner *alloc)
 
     if (earliest_ns == INT64_MAX)
         return earliest_ns;
-    if (alloc_awaits_recovery(alloc))
+    if (report_awaits_recovery(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RECOVERY_WAIT);
     if (report_awaits_results(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RESULTS_WAIT);

@@ -10,6 +10,7 @@
 #include "client/volumes/storage.h"
 #include "model/service_fault.h"
 
+#define HEALTHY_EVENT "Plugin became healthy"
 #define HEALTH_WAIT (30 * NM_SECOND)
 #define INSIDE "/local/csi" /* default path of the volumes inside the task */
 
@@ -300,19 +301,23 @@ static void storage_on_health_changed(struct client_storage *storage, void *arg)
     if (storage->healthy)
         env_timer_cancel(storage->client->env, &supervisor->patience);
     if (storage->healthy != supervisor->well)
-        task_runner_message(
-            supervisor->task,
-            storage->healthy ? "Plugin became healthy" : "Plugin became unhealthy", text);
+        task_runner_message(supervisor->task,
+                            storage->healthy ? HEALTHY_EVENT : "Plugin became unhealthy",
+                            text);
     supervisor->well = storage->healthy;
     alloc_runner_changed(supervisor->task->alloc);
 }
 
-/* A restart of the agent arms the timer again, also for a plugin that started long ago.
- */
+/* A restart of the agent arms the timer again, also for a plugin that started long ago
+ * or has been healthy. */
 static bool storage_is_starting(const struct storage_supervisor *supervisor)
 {
     const struct task_runner *task = supervisor->task;
 
+    for (size_t i = 0; i < task->events_n; i++)
+        if (task->events[i]->time > task->started_ns &&
+            nm_streq(task->events[i]->type, HEALTHY_EVENT))
+            return false;
     return supervisor->patience.armed &&
            env_now(task->alloc->client->env) - task->started_ns <
                storage_get_health_timeout_ns(task);

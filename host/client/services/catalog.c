@@ -918,7 +918,8 @@ static bool registration_awaits_proxy(const struct services_registration *regist
         /* The restarts of a helper must not prolong the wait. */
         if (task->task->lifecycle && nm_empty(task->task->kind))
             continue;
-        if ((!nm_empty(task->task->kind) && task->st != TASK_RUNNING) ||
+        if ((!nm_empty(task->task->kind) && task->st != TASK_RUNNING &&
+             task->st != TASK_RECOVERING) ||
             env_now(alloc->client->env) - task->started_ns < PROXY_GRACE_NS)
             return true;
     }

@@ -237,7 +237,15 @@ def test_health_follows_maintenance():
         consul.call('PUT', path + '?enable=false')
     consul.stop()
     health_wait(agent, 'j', 'is unavailable')
-    agent.close()
+    # A saved fault ends with a result of Consul, even if the task cannot be recovered.
+    agent.stop()
+    consul.start()
+    plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
+    plugin.unlink()
+    agent.start()
+    agent.until(lambda: 'catalog' not in agent.get('/v1/jobs/health')[0]['Reason'], 'the end of the fault')
+    consul.until(lambda: consul.call('GET', 'health/service/web?passing'), 'the service')
+    agent.kill()
 
 
 def test_health_follows_the_servers_of_consul():

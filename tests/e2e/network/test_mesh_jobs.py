@@ -8,6 +8,8 @@ import http.client
 import http.server
 import json
 import os
+import pathlib
+import signal
 import socket
 import ssl
 import subprocess
@@ -261,6 +263,22 @@ def test_health_follows_the_proxy():
     check_equal(health[0]['State'], 'down')
     check_contains(health[0]['Reason'], 'a failing check of its proxy')
     check_equal(consul.call('GET', 'health/connect/web?passing'), [])
+    # A slow recovery is no new start of the proxy.
+    plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
+    agent.stop()
+    hidden = plugin.rename(plugin.with_suffix('.hidden'))
+    agent.start()
+    stream = agent.open(f'/v1/event/stream?topic=JobHealth&index={health[0]["ModifyIndex"]}', timeout=60)
+    agent.until(lambda: 'without its driver' in str(agent.allocs('mesh')), 'the first report')
+    hidden.rename(plugin)
+    agent.proc.send_signal(signal.SIGHUP)
+    agent.until(lambda: agent.log.read_text().count('a running task was recovered') == 2, 'the recovery')
+    job_run(agent, 'later', 'update { min_healthy_time = "1s" }\ngroup "g" {\ntask "t" {\ndriver = "raw_exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["600"]\n}\n}\n}\n')
+    for health in (event['Payload']['JobHealth'] for line in stream for event in json.loads(line).get('Events', [])):
+        if (health['JobID'], health['State']) == ('later', 'healthy'):
+            break
+        fail_unless(health['JobID'] == 'later' or 'is starting' not in health['Reason'], str(health))
+    check_contains(agent.get('/v1/jobs/health?job=mesh')[0]['Reason'], 'a failing check of its proxy')
     agent.close()
 
 

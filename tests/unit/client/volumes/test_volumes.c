@@ -177,10 +177,6 @@ static void unhealthy_storage_plugin_is_a_fault(void **state)
     world_start_client(world);
     world_put_plugin(world, "3600000000000");
     UNTIL(world, nm_streq(plugin_fault(world), NM_SERVICE_FAULT_PENDING));
-    plugin_set_health(world, true);
-    UNTIL(world, !*plugin_fault(world));
-    plugin_set_health(world, false);
-    UNTIL(world, strstr(plugin_fault(world), "Storage plugin \"disks\" is not healthy"));
     /* A restart of the agent gives an old plugin no new time to start. */
     world_stop_client(world, false);
     world_start_client(world);
@@ -189,6 +185,16 @@ static void unhealthy_storage_plugin_is_a_fault(void **state)
     alloc->tasks[0]->started_ns -= 120 * NM_MINUTE;
     alloc_runner_changed(alloc);
     UNTIL(world, strstr(plugin_fault(world), "is not healthy"));
+    alloc->tasks[0]->started_ns += 120 * NM_MINUTE;
+    plugin_set_health(world, true);
+    UNTIL(world, !*plugin_fault(world));
+    plugin_set_health(world, false);
+    UNTIL(world, strstr(plugin_fault(world), "Storage plugin \"disks\" is not healthy"));
+    /* The same applies to a young plugin that has been healthy. */
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, (alloc = client_alloc(world->client, ALLOC_1)) && !alloc->saved_fault);
+    assert_non_null(strstr(plugin_fault(world), "is not healthy"));
     plugin_set_health(world, true);
     UNTIL(world, !*plugin_fault(world));
 }
