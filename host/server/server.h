@@ -374,7 +374,7 @@ struct rpc_server *server_rpc(const struct server *server);
 /* Reports that another server searches for the connection of a node. The leader then
  * checks whether the node has any, for the health of its jobs. */
 void server_suspect_node(struct server *server, const char *node_id);
-/* Returns true if all working proxies of the route are on lost or disconnected nodes. */
+/* Returns true if the route could work, but all its proxies are on lost nodes. */
 bool server_route_has_lost_proxies(const struct server *server,
                                    const struct nm_ingress_route *route);
 /* Returns the arena whose memory lives as long as the server. */

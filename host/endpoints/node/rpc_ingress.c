@@ -211,8 +211,7 @@ static void routes_mark_disconnected(struct endpoint_call *call, const nm_list *
     for (uint32_t i = 0; i < routes->n; i++) {
         struct nm_ingress_route *route = routes->v[i];
 
-        if (nm_streq(route->status, "ready") &&
-            server_route_has_lost_proxies(call->server, route))
+        if (server_route_has_lost_proxies(call->server, route))
             route->status = INGRESS_DISCONNECTED;
     }
 }

@@ -205,10 +205,19 @@ static enum node_presence route_get_proxy_presence(const struct health_watcher *
     return best;
 }
 
+/* Returns true if the status of the route lets at least one proxy serve it. */
+static bool route_can_work(const struct nm_ingress_route *route)
+{
+    return nm_streq(route->status, "ready") ||
+           nm_streq(route->status, INGRESS_PROXY_OUTDATED) ||
+           nm_streq(route->status, INGRESS_PARTLY_UNREACHABLE);
+}
+
 bool server_route_has_lost_proxies(const struct server *server,
                                    const struct nm_ingress_route *route)
 {
-    return route_get_proxy_presence(server->health_watcher, route) == NODE_LOST;
+    return route_can_work(route) &&
+           route_get_proxy_presence(server->health_watcher, route) == NODE_LOST;
 }
 
 static void health_add_route(struct health_watcher *watcher,
@@ -243,8 +252,7 @@ static void health_add_route(struct health_watcher *watcher,
     nm_strings_push(arena, &routes->judged_services, nm_arena_str(arena, route->service));
     if (nm_streq(fault, "ready"))
         fault = NULL;
-    if (!fault || nm_streq(fault, INGRESS_PROXY_OUTDATED) ||
-        nm_streq(fault, INGRESS_PARTLY_UNREACHABLE)) {
+    if (route_can_work(route)) {
         enum node_presence presence = route_get_proxy_presence(watcher, route);
 
         if (presence == NODE_ABSENT &&

@@ -1050,6 +1050,7 @@ static void disconnected_proxy_wakes_lists_and_delays_no_drain(void **state)
     port->ingress_role = port->service_name = "http";
     port->ingress->rules.n = 0;
     port->ingress->public_port = 80;
+    port->ingress->health = NM_INGRESS_OUTDATED; /* The disconnection has precedence. */
     instance_register_in_mesh(world, far);
     instance_register(world, proxy, "a.test", "10.0.0.2", "passing", false);
     list->opt.min_query_index =
