@@ -131,6 +131,17 @@ static bool report_awaits_results(const struct alloc_runner *alloc)
     return alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc);
 }
 
+/* Returns true if an outdated status "running" could stop a replacement. A driver reports
+ * an earlier exit only after it has recovered the task. */
+static bool report_awaits_earlier_exits(const struct alloc_runner *alloc)
+{
+    const struct nm_disconnect_strategy *disconnect = alloc->tg->disconnect;
+
+    return alloc->restored && !alloc->reported_ns && !alloc->ending &&
+           !alloc->client->leaving && nm_state_is(alloc->status, NM_ALLOC_RUNNING) &&
+           disconnect && disconnect->lost_after.ns > 0;
+}
+
 /* Returns the monotonic time at which the allocation must be reported, or INT64_MAX. */
 static int64_t report_due_time(const struct alloc_runner *alloc)
 {
@@ -139,7 +150,7 @@ static int64_t report_due_time(const struct alloc_runner *alloc)
 
     if (earliest_ns == INT64_MAX)
         return earliest_ns;
-    if (report_awaits_recovery(alloc))
+    if (report_awaits_recovery(alloc) || report_awaits_earlier_exits(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RECOVERY_WAIT);
     if (report_awaits_results(alloc))
         earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RESULTS_WAIT);

@@ -75,7 +75,10 @@ static unsigned alloc_class(const struct reconciler *reconciler,
     const struct nm_node *node = store_node(reconciler->context->st, alloc->node_id);
     const struct nm_task_group *tg = sched_alloc_group(alloc);
     bool supports = task_group_lost_after_ns(tg) > 0;
-    bool candidate = alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN) ||
+    /* A reconnected allocation is pending while its tasks wait for a restart. */
+    bool candidate = (alloc_has_client_status(alloc, NM_ALLOC_PENDING) &&
+                      !sched_alloc_server_terminal(alloc)) ||
+                     alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN) ||
                      alloc_has_client_status(alloc, NM_ALLOC_RUNNING) ||
                      alloc_has_client_status(alloc, NM_ALLOC_FAILED);
     bool disconnects = supports || !task_group_replaces_lost(tg);

@@ -219,6 +219,24 @@ def test_new_start_while_the_proxy_confirms_no_removal():
     assert 'not confirmed' not in json.dumps(agent.get(f'/v1/allocation/{old}')['TaskStates'])
 
 
+def test_task_that_crashed_without_its_agent_displaces_no_replacement():
+    (server,), (first, second) = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "3s"\n}')
+    text = JOB % dict(name='web', node='none', service='', script='echo $$; exec sleep 900')
+    text = text.replace('value ', 'operator = "!="\n value ').replace('"2s"', '"5s"')
+    text = text.replace('network {', 'disconnect {\n lost_after = "1h"\n reconcile = "longest_running"\n }\n reschedule {\n delay = "5s"\n }\n network {')
+    server.cli('job', 'run', '-detach', '-', stdin=text)
+    original = server.wait_for_alloc('web')
+    client = first if original['NodeName'] == first.name else second
+    pid = server.until(lambda: int((client.data / 'alloc' / original['ID'] / 'alloc/logs/t.stdout.0').read_text() or 0), 'the process')
+    health_wait(server, 'web', 'healthy')
+    client.kill()
+    os.kill(pid, signal.SIGKILL)
+    server.until(lambda: [alloc for alloc in server.allocs('web', 'running') if alloc['ID'] != original['ID']], 'the replacement')
+    client.start()
+    stopped = server.until(lambda: [alloc['ID'] for alloc in server.allocs('web') if alloc['DesiredStatus'] == 'stop'], 'the decision')
+    check_equal(stopped, [original['ID']])
+
+
 def test_silent_node_degrades_while_it_is_ready():
     """A stopped process closes no connection, like a machine without power. The last two nodes are also servers."""
     servers, (client,) = cluster_start(3, 1, jobs=True, server_config='server {\n heartbeat_grace = "1h"\n}')

@@ -538,6 +538,41 @@ static void reconnected_alloc_replaces_its_replacement(void **state)
     world_done(&world);
 }
 
+/* An allocation is pending while its task waits for a restart. */
+static void restarting_original_follows_the_reconcile_strategy(void **state)
+{
+    static const char *const strategies[] = { "keep_original", "keep_replacement",
+                                              "best_score", "longest_running" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(strategies); i++) {
+        _cleanup_free_ char *original = NULL, *node = NULL;
+        struct nm_job *job = job_new("service", 1);
+        struct world world;
+
+        world_init(&world);
+        world_add_nodes(&world, 2);
+        job_group(job)->disconnect = NM_NEW(nm_arena_of(job), nm_disconnect_strategy);
+        job_group(job)->disconnect->lost_after.ns = NM_HOUR;
+        job_group(job)->disconnect->reconcile = strategies[i];
+        job_add_reschedule(job, 0, true, 0);
+        world_put_job(&world, job);
+        world_evaluate_job(&world, "job-register");
+        world_report_all(&world, "running");
+        original = strdup(world_find_alloc(&world, 0)->id);
+        node = strdup(world_find_alloc(&world, 0)->node_id);
+        world_set_node_status(&world, node, "disconnected");
+        world_evaluate_job(&world, "node-update");
+        world_set_node_status(&world, node, "ready");
+        world_report_all(&world, "running");
+        world_report_alloc(&world, store_alloc(world.st, original), "pending");
+        world_evaluate_job(&world, "reconnect");
+        assert_int_equal(world_count_running(&world), 1);
+        assert_int_equal(nm_streq(world_find_alloc(&world, 0)->id, original), i == 0);
+        world_done(&world);
+    }
+}
+
 /* The version in which the job was stopped is no longer stored. Allocations that failed
  * before it must not be rescheduled now. */
 static void failures_before_a_stop_are_not_rescheduled(void **state)
@@ -784,6 +819,7 @@ int main(void)
         cmocka_unit_test(completed_batch_work_runs_only_in_new_versions),
         cmocka_unit_test(drained_alloc_migrates_when_marked),
         cmocka_unit_test(reconnected_alloc_replaces_its_replacement),
+        cmocka_unit_test(restarting_original_follows_the_reconcile_strategy),
         cmocka_unit_test(tasks_without_devices_avoid_device_nodes),
     };
 
