@@ -476,6 +476,7 @@ bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
 /* Prints the health of the job's current version, if it has a fault. `has_failed` is the
  * result of the command's monitor. Gives the leader a moment to judge the change. */
 void cli_hint_submitted_health(struct cli *cli, const char *job_id, bool has_failed);
+bool cli_job_has_ingress(const json_t *job);
 /* Returns a failing check of an allocation with its last output, or NULL. */
 const char *cli_read_failing_check(struct cli *cli, const char *alloc_id);
 /* Returns the failing check of an unhealthy allocation with its last output, or NULL. */

@@ -240,9 +240,9 @@ static int registration_report(struct cli *cli, const json_t *job, const json_t 
         return 0;
     }
     r = job_monitor_start(cli, job, eval);
-    if (r == 0)
-        cli_print_job_ingress(cli, job);
     cli_hint_submitted_health(cli, json_text(job, "ID"), r != 0);
+    if (r == 0) /* The routes can change during the wait for the health. */
+        cli_print_job_ingress(cli, job);
     return r;
 }
 

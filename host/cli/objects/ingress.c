@@ -88,24 +88,11 @@ int cli_ingress_list(struct cli *cli)
     return r;
 }
 
-static bool job_has_ingress(const json_t *job)
-{
-    json_t *group, *service;
-    size_t i, k;
-
-    json_array_foreach (json_member(job, "TaskGroups"), i, group)
-        json_array_foreach (json_member(group, "Services"), k, service) {
-            if (json_array_size(json_member(service, "Ingress")))
-                return true;
-        }
-    return false;
-}
-
 void cli_print_job_ingress(struct cli *cli, const json_t *job)
 {
     json_t *routes = NULL;
 
-    if (!job_has_ingress(job))
+    if (!cli_job_has_ingress(job))
         return;
     cli_heading("Ingress");
     if (cli_get(cli, &routes, "/v1/ingress/routes?job=%s",

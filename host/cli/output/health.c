@@ -323,8 +323,22 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
     } while (!is_decided && waited_ns < wait_ns);
 }
 
+bool cli_job_has_ingress(const json_t *job)
+{
+    json_t *group, *service;
+    size_t i, k;
+
+    json_array_foreach (json_member(job, "TaskGroups"), i, group)
+        json_array_foreach (json_member(group, "Services"), k, service) {
+            if (json_array_size(json_member(service, "Ingress")))
+                return true;
+        }
+    return false;
+}
+
 /* Returns true if a successful monitor does not show that the job works. A system job can
- * have no nodes, and a group of a service can have no deployment. */
+ * have no nodes, a group of a service can have no deployment, and no deployment waits for
+ * routes. */
 static bool job_needs_verdict(const json_t *job)
 {
     json_t *group;
@@ -335,7 +349,7 @@ static bool job_needs_verdict(const json_t *job)
     json_array_foreach (json_member(job, "TaskGroups"), i, group)
         if (!json_int(json_member(group, "Update"), "MaxParallel"))
             return true;
-    return false;
+    return cli_job_has_ingress(job);
 }
 
 /* Prints the health after a successful change, if it has a problem or replaces an earlier

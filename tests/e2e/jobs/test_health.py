@@ -764,11 +764,22 @@ def test_run_names_a_fault_while_the_deployment_is_paused():
 def test_run_waits_for_the_verdict_about_a_service_without_a_deployment():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }', script='exec sleep 900')
-    text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0')
+    text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0').replace('network {', 'shutdown_delay = "100ms"\n network {')
     agent.cli('job', 'run', '-detach', '-', stdin=text)
     health_wait(agent, 'web', 'down', 'Route')
     output = agent.cli('job', 'run', '-', stdin=text.replace('update {', 'priority = 60\nupdate {'), NOMAD_CLI_SHOW_HINTS='')
     check_contains(output, 'Job "web" is down: Route http://shop.localhost/ is not ready')
+    output = agent.cli('job', 'run', '-', stdin=text.replace('shop.', 'new.').replace('sleep 900', 'sleep 901'), NOMAD_CLI_SHOW_HINTS='')
+    assert re.search(r'http://new.localhost/ .* 1 +no proxy', output), output
+
+
+def test_run_waits_for_the_verdict_about_routes_after_a_short_deployment():
+    agent = Agent().start()
+    text = JOB % dict(name='web', node=agent.name, service='ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }', script='exec sleep 900')
+    text = text.replace('min_healthy_time = "1s"', 'min_healthy_time = "0s"')
+    for host in 'shop', 'new':
+        output = agent.cli('job', 'run', '-', stdin=text.replace('shop.', f'{host}.'), NOMAD_CLI_SHOW_HINTS='')
+        check_contains(output, f'Job "web" is down: Route http://{host}.localhost/ is not ready')
 
 
 def test_page_follows_jobs_without_their_events():
