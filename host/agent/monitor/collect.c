@@ -32,9 +32,9 @@ struct metrics_collector {
     bool has_hook;
     struct mallinfo2 heap;
     size_t heap_skips; /* intervals until `heap` is measured again */
-    /* The store index and the start time of the metrics interval at which the job
-     * summaries were last measured. */
-    uint64_t summaries_index;
+    /* The index and generation of the store, and the start time of the metrics interval,
+     * at which the job summaries were last measured. */
+    uint64_t summaries_index, summaries_generation;
     int64_t summaries_interval;
 };
 
@@ -322,6 +322,12 @@ static void summaries_measure_changed(struct agent *ag, const struct store *stor
     uint64_t min_index =
         interval == collector->summaries_interval ? collector->summaries_index + 1 : 0;
 
+    /* A restore reports no deleted jobs, and its rows can have lower indexes. */
+    if (collector->summaries_generation != store_generation(store)) {
+        metrics_remove_job_health(ag->metrics);
+        min_index = 0;
+    }
+    collector->summaries_generation = store_generation(store);
     collector->summaries_interval = interval;
     collector->summaries_index = store_latest_index(store);
     /* Without a leader, the stored health can be outdated for any time. */

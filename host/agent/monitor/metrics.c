@@ -304,6 +304,18 @@ int64_t metrics_get_interval_start(struct agent_metrics *metrics)
     return metrics->now.start;
 }
 
+void metrics_remove_job_health(struct agent_metrics *metrics)
+{
+    for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);) {
+        const struct metrics_entry *entry = it.val;
+
+        if (!nm_streq(entry->name, nm_metric_row(NM_M_JOB_HEALTH)->name))
+            continue;
+        entry_free(nm_map_del(metrics->now.entries, it.key));
+        metrics->now.own_count--; /* [I2] */
+    }
+}
+
 /* Appends n bytes, or as many as fit, to the text of `length` bytes in a buffer of `size`
  * bytes. Returns the new length. Each request records several metrics, for which
  * snprintf() is too slow. */

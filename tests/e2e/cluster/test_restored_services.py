@@ -54,6 +54,24 @@ def test_restore_keeps_the_current_health():
     agent.until(lambda: 'service "broken" fails' in agent.get('/v1/jobs/health')[0]['Reason'], 'the current health of the job')
 
 
+def test_restore_replaces_the_health_in_the_metrics():
+    agent = Agent(config='telemetry {\n in_memory_collection_interval = "1h"\n}').start()
+
+    def wait_for_metric(wanted):
+        agent.until(lambda: {gauge['Labels']['job']: gauge['Value'] for gauge in agent.get('/v1/metrics')['Gauges']
+                             if gauge['Name'] == 'nomad.nomad.job_health'} == wanted, f'the metric {wanted}', timeout=20)
+
+    text = JOB.replace('group "g"', 'datacenters = ["nowhere"]\n group "g"')
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    wait_for_metric({'web': 3})
+    agent.cli('operator', 'snapshot', 'save', 'old.snap')
+    agent.cli('job', 'stop', '-detach', '-yes', 'web')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('"web"', '"later"'))
+    wait_for_metric({'web': 0, 'later': 3})
+    agent.cli('operator', 'snapshot', 'restore', 'old.snap')
+    wait_for_metric({'web': 3})
+
+
 def test_restore_keeps_the_current_state_of_an_empty_node():
     agent = Agent().start()
 
