@@ -42,6 +42,8 @@
 #define RESTART_STABLE_NS NM_MINUTE
 /* A node reports its tasks and its services separately, at most this far apart. */
 #define REGISTRATION_GRACE_NS (5 * NM_SECOND)
+/* A node has this time to recover its tasks after their driver has returned. */
+#define RECOVERY_GRACE_NS (10 * NM_SECOND)
 /* Changes of other jobs cause no new verdict, so their instances are read again. */
 #define CATALOG_POLL_NS (5 * NM_SECOND)
 #define REASON_BYTES_MAX 400
@@ -720,6 +722,33 @@ static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_st
             task_find_event(task, "Terminated") >= 0);
 }
 
+/* Returns `unready`, unless a faulty driver explains it: a restarted agent cannot recover
+ * a running task without its driver. The state of the task is then unknown, which
+ * alloc_describe_driver_fault() reports. */
+static bool alloc_is_known_unready(const struct health_tally *tally,
+                                   const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group;
+    const struct nm_node *node;
+    bool lacks_driver = false;
+
+    if (!alloc->unready || sched_alloc_terminal(alloc))
+        return alloc->unready;
+    group = sched_group(alloc->job, alloc->task_group);
+    node = store_node(tally->store, alloc->node_id);
+    for (uint32_t i = 0; node && group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (!state || !nm_state_is(state->state, NM_TASK_RUNNING))
+            continue;
+        if (task_is_ending(alloc, state))
+            return true;
+        lacks_driver |= sched_find_faulty_driver(node, task, state) != NULL;
+    }
+    return !lacks_driver;
+}
+
 /* Returns true if DNS omits one of these services because its batch work is over. */
 static bool services_have_finished(const struct health_tally *tally,
                                    const nm_list *services,
@@ -1087,7 +1116,8 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
         }
     }
     /* If no task explains `unready`, a check has no result yet. */
-    return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
+    return has_main &&
+           (lacks_task || tally->is_batch || !alloc_is_known_unready(tally, alloc)) &&
            nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
            !alloc_find_unregistered(tally->store, alloc) &&
            !alloc_find_abandoned_service(tally, alloc) &&
@@ -1233,9 +1263,9 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     if (abandoned)
         return alloc_judge_abandoned(tally, alloc, abandoned);
     /* A pause, or the end of the first batch task, also makes an allocation unready. */
-    if (!tasks.reason &&
-        (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
-         (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
+    if (!tasks.reason && (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
+                          (!tally->is_batch && alloc_is_known_unready(tally, alloc)) ||
+                          alloc_awaits_check(tally, alloc)))
         return alloc_judge_start(tally, alloc);
     service = alloc_find_unregistered(tally->store, alloc);
     if (service)
@@ -1292,6 +1322,29 @@ static bool alloc_works(struct health_tally *tally, const struct nm_alloc *alloc
     return alloc_serves(tally, alloc); /* A task starts or is paused. */
 }
 
+/* Returns the time until which the node can be recovering a running task whose driver has
+ * returned after the last report, or 0. */
+static int64_t alloc_get_recovery_deadline(const struct health_tally *tally,
+                                           const struct nm_task_group *group,
+                                           const struct nm_alloc *alloc)
+{
+    const struct nm_node *node = store_node(tally->store, alloc->node_id);
+    int64_t deadline_ns = 0;
+
+    for (uint32_t i = 0; node && alloc->unready && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_driver_info *info = nm_dict_get(&node->drivers, task->driver);
+        int64_t since_ns = info ? nm_time_to_ns(info->update_time) : 0;
+
+        /* The upper limit ignores a node whose clock is far ahead. */
+        if (since_ns > alloc->modify_time &&
+            since_ns < tally->now_ns + RECOVERY_GRACE_NS && info->healthy &&
+            task_runs_steadily(alloc, task->name))
+            deadline_ns = NM_MAX(deadline_ns, since_ns + RECOVERY_GRACE_NS);
+    }
+    return deadline_ns;
+}
+
 /* Returns true if a start has outlasted the healthy_deadline, and otherwise records that
  * time. After the first task has started, the time counts from the last report. The
  * node's own timer covers neither restarts nor the waits for predecessors and volumes. */
@@ -1313,6 +1366,8 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
         limit_ns = group->migrate->healthy_deadline.ns;
     if (limit_ns <= 0 || __builtin_add_overflow(since_ns, limit_ns, &at_ns))
         return false;
+    if (at_ns <= tally->now_ns)
+        at_ns = alloc_get_recovery_deadline(tally, group, alloc);
     if (at_ns <= tally->now_ns)
         return true;
     tally_limit_validity(tally, at_ns - tally->now_ns);

@@ -243,7 +243,7 @@ def test_health_follows_maintenance():
     plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
     plugin.unlink()
     agent.start()
-    agent.until(lambda: 'catalog' not in agent.get('/v1/jobs/health')[0]['Reason'], 'the end of the fault')
+    health_wait(agent, 'j', """'degraded', 'Reason': 'Driver "raw_exec" is not healthy""")
     consul.until(lambda: consul.call('GET', 'health/service/web?passing'), 'the service')
     agent.kill()
 
