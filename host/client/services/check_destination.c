@@ -22,13 +22,13 @@ static bool task_can_use_node_network(const struct task_runner *task)
     const struct nm_network_resource *network = alloc_network_config(task->alloc);
     const struct plugin *driver = task_driver(task);
 
-    if (!driver || task_runs_elsewhere(task))
+    if (driver ? task_runs_elsewhere(task) : !task_is_unrecovered_process(task))
         return false;
     if (jobspec_task_implies_host_mode(task->alloc->tg, task->task))
         return true;
     if (network)
         return nm_empty(network->mode) || nm_streq(network->mode, "host");
-    return !nm_streq(plugin_fact(driver, FACT_NETWORK), "own");
+    return driver && !nm_streq(plugin_fact(driver, FACT_NETWORK), "own");
 }
 
 bool alloc_has_confined_checks(const struct alloc_runner *alloc)

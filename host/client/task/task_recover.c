@@ -77,6 +77,11 @@ void task_note_supervision(struct task_runner *task)
         boot_id_read(task->run->boot_id);
 }
 
+bool task_is_unrecovered_process(const struct task_runner *task)
+{
+    return task->st == TASK_RECOVERING && task->run->is_supervised && *task->run->boot_id;
+}
+
 /* Returns true if the task may still run, and only its driver can kill it. */
 static bool task_needs_driver(const struct task_runner *task)
 {

@@ -69,6 +69,9 @@ void task_restart_guests(struct task_runner *owner);
 
 /* Records what ends the attempt if a later run of the agent lacks its driver. */
 void task_note_supervision(struct task_runner *task);
+/* Returns true if the task awaits its recovery, and was started as a supervised process
+ * of this machine. The result needs no driver. */
+bool task_is_unrecovered_process(const struct task_runner *task);
 /* Makes a task that could not be recovered wait for the servers' list of allocations
  * before it starts. (task_recover.c) */
 void task_wait_for_servers(struct task_runner *task);

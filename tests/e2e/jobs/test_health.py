@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import pathlib
 import re
 import signal
 import subprocess
@@ -136,6 +137,24 @@ def health_wait(server, job, state, reason='', timeout=90):
         check_contains(f'{health["State"]}: {health["Reason"]}', f'{state}: {reason}')
         return True
     server.until(has_health, f'the health of {job}', timeout=timeout)
+
+
+def test_checks_continue_without_the_driver():
+    agent = Agent().start()
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Update': {'MaxParallel': 0},
+        'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', 'Checks': [{'Type': 'tcp', 'Interval': 10**9, 'Timeout': 30 * 10**9}]}],
+        'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/usr/bin/python3', 'args': ['-m', 'http.server', '${NOMAD_PORT_p}']}}]}]}})
+    health_wait(agent, 'j', 'healthy')
+    agent.stop()
+    plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
+    plugin.unlink()
+    agent.start()
+    alloc, = agent.until(lambda: [a for a in agent.allocs('j') if 'without its driver' in str(a)], 'the first report')
+    check, = agent.get(f'/v1/client/allocation/{alloc["ID"]}/checks').values()
+    assert check['Output'] == 'nomad: tcp ok'
+    health_wait(agent, 'j', 'degraded', 'Driver "raw_exec" is not healthy')
+    agent.kill()
 
 
 def test_restart_of_the_agent_changes_no_state():
