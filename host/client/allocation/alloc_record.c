@@ -170,4 +170,5 @@ void client_restore(struct client *client)
     statedb_list(client->db, ".source", alloc_remove_orphan_file, client);
     statedb_list(client->db, ".hosts", alloc_remove_orphan_file, client);
     statedb_list(client->db, ".fault", alloc_remove_orphan_file, client);
+    statedb_list(client->db, ".service", alloc_remove_orphan_file, client);
 }

@@ -13,7 +13,9 @@
  * [I1] A service is dirty if its entry in the catalog differs from its wish, or if its
  * state there is unknown.
  * [I2] The version of a wish distinguishes the plugin's answers about an older wish from
- * its answers about the current wish. */
+ * its answers about the current wish.
+ * [I3] If a catalog runs no checks, its outage is a fault only for missing services. So
+ * the client saves which services such a catalog has, for the next run of the agent. */
 #include "base/backoff.h"
 #include "client/node/node.h"
 #include "client/services/catalog.h"
@@ -72,6 +74,64 @@ static void wish_free(struct catalog_desired_state *desired)
 static void catalog_remove_wish(struct service_catalog *catalog, const char *id)
 {
     wish_free(nm_map_del(catalog->wishes, id));
+}
+
+/* ---- saved registrations [I3] ------------------------------------------------------ */
+static char *catalog_get_record_name(const struct service_catalog *catalog,
+                                     const char *alloc_id, const char *service_id)
+{
+    _cleanup_free_ char *key =
+        nm_asprintf("%s/%s", plugin_name(catalog->plugin), service_id);
+
+    return nm_asprintf("%s.%016llx.service", alloc_id,
+                       (unsigned long long)nm_hash64(key, strlen(key), 0));
+}
+
+static char *service_get_record_text(const struct nomad_service *service)
+{
+    return nm_asprintf("%s %lld", nm_s(service->address), (long long)service->port);
+}
+
+/* Saves that the catalog has the service, or deletes this record. */
+static void wish_save(const struct catalog_desired_state *desired)
+{
+    const struct nomad_service *service = desired->service;
+    struct statedb *db = desired->catalog->client->db;
+    _cleanup_free_ char *name = NULL, *text = NULL;
+
+    if ((plugin_driver_flags(desired->catalog->plugin) & NOMAD_RUNS_CHECKS) ||
+        (!desired->registration && !desired->remove))
+        return;
+    name =
+        catalog_get_record_name(desired->catalog, service->owner->alloc_id, service->id);
+    if (!desired->remove && desired->registered && desired->registration->registered)
+        text = service_get_record_text(service);
+    if (statedb_has(db, name) != (text != NULL))
+        statedb_put(db, name, text, strlen(nm_s(text)));
+}
+
+static void registration_remove_record(const struct services_registration *registration)
+{
+    struct statedb *db = registration->outside->client->db;
+    _cleanup_free_ char *name = catalog_get_record_name(
+        registration->outside, registration->services->alloc->id, registration->id);
+
+    if (statedb_has(db, name))
+        statedb_put(db, name, NULL, 0);
+}
+
+/* Returns true if the last run of the agent has registered the service in this form. */
+static bool wish_is_saved(const struct catalog_desired_state *desired)
+{
+    const struct nomad_service *service = desired->service;
+    _cleanup_free_ char *text = service_get_record_text(service);
+    _cleanup_free_ char *name =
+        catalog_get_record_name(desired->catalog, service->owner->alloc_id, service->id);
+    _cleanup_(nm_buf_done) struct nm_buf saved = { 0 };
+
+    return !desired->registration->services->job_changed &&
+           statedb_get(desired->catalog->client->db, name, &saved) == 0 &&
+           nm_streq(nm_buf_cstr(&saved), text);
 }
 
 /* ---- wishes ------------------------------------------------------------------------ */
@@ -231,8 +291,12 @@ void catalog_register(struct services_registration *registration)
      * contain all settings, so a comparison could miss the change. */
     desired->must_register =
         registration->services->job_changed && !registration->registered;
-    if (!registration->since)
+    if (!registration->since) {
         registration->since = desired->version;
+        registration->registered = wish_is_saved(desired);
+        if (!registration->registered)
+            registration_remove_record(registration);
+    }
     catalog_schedule_run(registration->outside);
 }
 
@@ -331,6 +395,7 @@ void catalog_remove(struct services_registration *registration)
     struct catalog_login *login =
         nm_map_del(registration->outside->logins, registration->id);
 
+    registration_remove_record(registration);
     if (login && desired && login_get_identity(login))
         desired->identity = nm_strdup(login_get_identity(login));
     if (login)
@@ -553,6 +618,7 @@ static void catalog_on_applied(const struct nm_error *error, const int *codes,
             desired->refusal_logged = false;
             if (catalog->registers[i])
                 wish_set_registered(desired, catalog->versions[i]);
+            wish_save(desired);
         }
         if (!desired || desired->version != catalog->versions[i] || codes[i] == -EAGAIN)
             continue;
@@ -1153,10 +1219,13 @@ static void catalog_compare(struct service_catalog *catalog,
         struct catalog_desired_state *desired = iter.val;
 
         desired->refused = false;
-        if (desired->seen)
+        if (desired->seen) {
+            wish_save(desired);
             continue;
+        }
         wish_read_health(desired, NULL);
         desired->registered = false;
+        wish_save(desired);
         /* A wish to remove stays dirty, so that catalog_on_applied deletes it. */
         desired->dirty = wish_must_exist(catalog, desired) || desired->remove;
         if (desired->from_earlier_run && !desired->remove)

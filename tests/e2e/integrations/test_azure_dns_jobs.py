@@ -230,6 +230,27 @@ def test_service_changes_provider():
     agent.close()
 
 
+def test_restart_during_an_outage():
+    """Only the service without records has a fault, although the last run of the agent had not noticed the outage."""
+    def health(namespace):
+        return agent.get(f'/v1/jobs/health?namespace={namespace}')[0]
+
+    azure = Azure()
+    agent = agent_start(azure)
+    register(agent, 'default', old='10.0.0.1')
+    agent.until(lambda: ('A', 'old') in azure.manager.names() and health('default')['State'] == 'healthy', 'the first service')
+    agent.until(lambda: agent.allocs('j')[0]['DeploymentStatus'], 'the confirmed registration')
+    before = health('default')
+    azure.faults += [403] * 1000
+    register(agent, 'second', new='10.0.0.2')
+    agent.until(lambda: agent.get('/v1/allocations?namespace=second')[0]['ClientStatus'] == 'running', 'the second task')
+    agent.stop()
+    agent.start()
+    agent.until(lambda: 'service "new"' in health('second')['Reason'], 'the fault of the second service')
+    assert health('default') == before
+    agent.kill()
+
+
 def test_plugin_passes_conformance():
     """The plugin passes the conformance test, and leaves no records."""
     azure = Azure()
