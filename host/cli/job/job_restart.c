@@ -31,7 +31,8 @@ struct job_restart {
     size_t errors_n;
     size_t unstarted_count;     /* allocations whose main tasks have not started */
     bool has_restarted_helpers; /* Lifecycle tasks of such an allocation were running. */
-    bool has_broken_alloc;      /* An allocation ran before its restart, and now fails. */
+    size_t broken_count;        /* errors of allocations that ran before, and now fail */
+    size_t pending_count;       /* allocations that -reschedule does not replace */
 };
 
 static bool list_contains(const char *const *list, size_t count, const char *text)
@@ -62,7 +63,7 @@ static void restart_tasks(struct job_restart *restart, const char *id, const cha
     if (cli_put(restart->cli, body, NULL, "/v1/client/allocation/%s/restart", id) < 0) {
         restart_fail(restart, id, task, restart->cli->err.what);
         if (strstr(restart->cli->err.what, "did not start again"))
-            restart->has_broken_alloc = true;
+            restart->broken_count++;
     }
     json_decref(body);
 }
@@ -80,6 +81,12 @@ static bool alloc_has_only_pending_tasks(const json_t *alloc)
         is_pending |= nm_state_is(json_text(task, "State"), NM_TASK_PENDING);
     }
     return is_pending;
+}
+
+static bool task_is_paused(const json_t *state)
+{
+    return nm_state_is(json_text(state, "State"), NM_TASK_PENDING) &&
+           nm_has_suffix(json_text(state, "Paused"), "_pause");
 }
 
 static bool task_is_main(const json_t *job, const json_t *alloc, const char *name)
@@ -320,10 +327,9 @@ static json_t *checks_read(struct cli *cli, const char *id)
 
 /* Returns the number of checks, or -1 if one does not pass. The check of a group outlasts
  * the restart of a task, so its result must be newer than any in `outdated`. */
-static int alloc_count_passing_checks(struct cli *cli, const char *id,
-                                      const json_t *outdated)
+static int checks_count_passing(json_t *checks, const json_t *outdated)
 {
-    json_t *checks = checks_read(cli, id), *check;
+    json_t *check;
     const char *key;
     bool pass = true;
     int count = 0;
@@ -338,16 +344,37 @@ static int alloc_count_passing_checks(struct cli *cli, const char *id,
         pass &= is_new && nm_streq(json_text(check, "Status"), "success");
         count++;
     }
-    json_decref(checks);
     return pass ? count : -1;
+}
+
+/* Returns the number of earlier checks that must pass again. A task that is paused or has
+ * finished its work has no checks. `alloc` is the present state, or NULL. */
+static int checks_count_expected(json_t *earlier, const json_t *alloc)
+{
+    json_t *states = json_member(alloc, "TaskStates"), *state, *check;
+    bool has_failed_task = false; /* The failure also ends the other tasks. */
+    const char *key;
+    int count = 0;
+
+    json_object_foreach (states, key, state)
+        has_failed_task |= json_bool(state, "Failed");
+    json_object_foreach (earlier, key, check) {
+        state = json_member(states, json_text(check, "Task"));
+        if (!has_failed_task && (task_is_paused(state) ||
+                                 nm_state_is(json_text(state, "State"), NM_TASK_DEAD)))
+            continue;
+        count += nm_streq(json_text(check, "Mode"), "healthiness");
+    }
+    return count;
 }
 
 /* An allocation of a batch. */
 struct restarted_alloc {
     const char *id;   /* its ID or that of its replacement; NULL: no replacement */
     bool is_stopped;  /* it is being replaced */
-    int check_count;  /* checks for which the next batch waits; -1: it does not wait */
+    bool must_pass;   /* the next batch waits for its checks */
     int64_t version;  /* of its job before the restart */
+    json_t *earlier;  /* results of its checks before the restart, or NULL */
     json_t *outdated; /* results of its checks just after the restart in place, or NULL */
 };
 
@@ -360,12 +387,13 @@ static void alloc_wait_for_checks(struct job_restart *restart,
     struct cli *cli = restart->cli;
 
     for (;;) {
-        int count = alloc_count_passing_checks(cli, alloc->id, alloc->outdated);
+        json_auto_t *checks = checks_read(cli, alloc->id);
+        int count = checks_count_passing(checks, alloc->outdated);
         json_auto_t *now = NULL;
         const json_t *job;
         bool has_failed;
 
-        if (count >= alloc->check_count)
+        if (count >= checks_count_expected(alloc->earlier, NULL))
             return;
         (void)cli_get(cli, &now, "/v1/allocation/%s", alloc->id);
         job = json_member(now, "Job");
@@ -377,6 +405,7 @@ static void alloc_wait_for_checks(struct job_restart *restart,
             return;
         }
         if (nm_state_is(json_text(now, "ClientStatus"), NM_ALLOC_COMPLETE) ||
+            count >= checks_count_expected(alloc->earlier, now) ||
             (count >= 0 && job && json_int(job, "Version") != alloc->version))
             return;
         nanosleep(&(struct timespec){ 0, CHECKS_POLL_NS }, NULL);
@@ -430,7 +459,7 @@ static bool restart_may_continue(struct job_restart *restart, size_t errors_befo
     if (has_failed && !cli_flag(restart->cli, "yes")) {
         if (!restart_confirm_next(restart, "Some allocations could not be restarted."))
             return false;
-    } else if (restart->has_broken_alloc && cli_flag(restart->cli, "yes")) {
+    } else if (restart->broken_count && cli_flag(restart->cli, "yes")) {
         return false;
     } else if (restart->ask_wait && !restart_confirm_next(restart, "Batch restarted.")) {
         return false;
@@ -453,19 +482,19 @@ static void restart_batch(struct job_restart *restart, json_t *list, size_t from
 
         batch[i].id = json_text(alloc, "ID");
         batch[i].version = json_int(alloc, "JobVersion");
-        batch[i].check_count = -1;
-        if (to < json_array_size(list) && !cli_alloc_has_failed(alloc))
-            batch[i].check_count =
-                alloc_count_passing_checks(restart->cli, batch[i].id, NULL);
+        if (to < json_array_size(list) && !cli_alloc_has_failed(alloc)) {
+            batch[i].earlier = checks_read(restart->cli, batch[i].id);
+            batch[i].must_pass = checks_count_passing(batch[i].earlier, NULL) >= 0;
+        }
         if (cli_flag(restart->cli, "reschedule") || cli_alloc_has_failed(alloc)) {
             batch[i].is_stopped = alloc_stop(restart, alloc);
         } else {
-            size_t errors_before = restart->errors_n;
+            size_t broken_before = restart->broken_count;
 
+            /* After another error, some tasks can have restarted nevertheless. */
             alloc_restart_in_place(restart, alloc);
-            if (restart->errors_n > errors_before)
-                batch[i].check_count = -1;
-            if (batch[i].check_count >= 0)
+            batch[i].must_pass &= restart->broken_count == broken_before;
+            if (batch[i].must_pass)
                 batch[i].outdated = checks_read(restart->cli, batch[i].id);
         }
     }
@@ -475,10 +504,11 @@ static void restart_batch(struct job_restart *restart, json_t *list, size_t from
 
         if (batch[i].is_stopped)
             batch[i].id = alloc_wait_replaced(restart, alloc);
-        if (batch[i].id && batch[i].check_count >= 0)
+        if (batch[i].id && batch[i].must_pass)
             alloc_wait_for_checks(restart, &batch[i]);
         if (restart->errors_n > errors_before && !cli_alloc_has_failed(alloc))
-            restart->has_broken_alloc = true;
+            restart->broken_count++;
+        json_decref(batch[i].earlier);
         json_decref(batch[i].outdated);
     }
 }
@@ -562,9 +592,9 @@ static int restart_all(struct job_restart *restart, const char *job, json_t *lis
                         cli_format_object(restart->cli, restart->cli->ns, job));
     if (!restart->errors_n) {
         cli_print_event(restart->cli, "==> ", "Job restart finished");
-        if (restart->unstarted_count)
+        if (restart->unstarted_count || restart->pending_count)
             printf("\n%zu of %zu allocations were restarted.\n",
-                   n - restart->unstarted_count, n);
+                   n - restart->unstarted_count, n + restart->pending_count);
         else
             puts("\nJob restarted successfully!");
         fflush(stdout);
@@ -648,13 +678,15 @@ static int options_check(struct cli *cli, struct job_restart *restart, bool *per
 static bool alloc_is_selected(const struct job_restart *restart, const json_t *a)
 {
     bool anew = cli_flag(restart->cli, "reschedule") && !cli_alloc_has_failed(a);
+    const char *status = json_text(a, "ClientStatus");
     bool task = restart->tasks_n == 0;
 
     for (size_t i = 0; i < restart->tasks_n; i++)
         task |= json_member(json_member(a, "TaskStates"), restart->tasks[i]) != NULL;
     return task && !*json_text(a, "NextAllocation") &&
-           !strcmp(json_text(a, anew ? "ClientStatus" : "DesiredStatus"),
-                   anew ? "running" : "run") &&
+           nm_state_is(json_text(a, "DesiredStatus"), NM_DESIRED_RUN) &&
+           (!anew || nm_state_is(status, NM_ALLOC_RUNNING) ||
+            nm_state_is(status, NM_ALLOC_PENDING)) &&
            list_contains(restart->groups, restart->groups_n, json_text(a, "TaskGroup"));
 }
 
@@ -689,8 +721,7 @@ static bool alloc_is_paused(const json_t *alloc)
     json_t *task;
 
     json_object_foreach (json_member(alloc, "TaskStates"), name, task)
-        is_paused |= nm_state_is(json_text(task, "State"), NM_TASK_PENDING) &&
-                     nm_has_suffix(json_text(task, "Paused"), "_pause");
+        is_paused |= task_is_paused(task);
     return is_paused && alloc_has_only_pending_tasks(alloc) &&
            !cli_alloc_has_failed(alloc);
 }
@@ -714,6 +745,27 @@ static int allocs_skip_paused(struct cli *cli, json_t *allocs)
         return cli_fail("Nothing was restarted, because the tasks are paused. To start "
                         "them, use 'nomad alloc pause -state=run'. They then ignore "
                         "their schedule until you set -state=scheduled");
+    return 0;
+}
+
+/* Removes the pending allocations from the list, because their replacements would
+ * probably wait, too. Returns an exit code. */
+static int allocs_skip_pending(struct job_restart *restart, json_t *allocs)
+{
+    for (size_t i = json_array_size(allocs); i-- > 0;) {
+        const json_t *alloc = json_array_get(allocs, i);
+
+        if (!nm_state_is(json_text(alloc, "ClientStatus"), NM_ALLOC_PENDING) ||
+            cli_alloc_has_failed(alloc))
+            continue;
+        cli_print_event(restart->cli, "==> ", "Skipping allocation \"%s\": it is pending",
+                        cli_id(restart->cli, json_text(alloc, "ID")));
+        json_array_remove(allocs, i);
+        restart->pending_count++;
+    }
+    if (restart->pending_count && !json_array_size(allocs))
+        return cli_fail("Nothing was rescheduled, because the allocations are pending. "
+                        "To replace one of a service or batch job: nomad alloc stop ID");
     return 0;
 }
 
@@ -761,6 +813,8 @@ int cli_job_restart(struct cli *cli)
     some = allocs_select(&restart, job, list);
     if (code == 0 && !cli_flag(cli, "reschedule"))
         code = allocs_skip_paused(cli, some);
+    else if (code == 0)
+        code = allocs_skip_pending(&restart, some);
     if (percent)
         restart.batch =
             (int64_t)ceil((double)json_array_size(some) * (double)restart.batch / 100);

@@ -36,22 +36,46 @@ static bool restart_is_finished(const struct restarted_task *task)
             runner->started_ns != task->before_ns);
 }
 
+static bool restart_has_started(const struct restarted_task *task)
+{
+    return task->task->started_ns && task->task->started_ns != task->before_ns;
+}
+
 /* Returns true if the task has ended or waits for another attempt without a new start. */
 static bool restart_has_failed(const struct restarted_task *task)
 {
     const struct task_runner *runner = task->task;
 
-    if (runner->started_ns && runner->started_ns != task->before_ns)
+    if (restart_has_started(task))
         return false;
     return task_runner_is_dead(runner) ||
            (runner->st == TASK_BACKOFF && runner->start_retry);
 }
 
+/* Returns true if a restarted task has finished its work, and so has ended the allocation
+ * without a failure. The other tasks, such as sidecars, then need no new start. */
+static bool restart_has_completed_work(const struct restart_request *request,
+                                       const struct alloc_runner *alloc)
+{
+    if (!alloc->ending || alloc->timed_out || alloc_is_stopped_by_servers(alloc))
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->failed)
+            return false;
+    for (size_t i = 0; i < request->n; i++)
+        if (restart_has_started(&request->v[i]) &&
+            task_runner_is_dead(request->v[i].task))
+            return true;
+    return false;
+}
+
 /* The error omits the reason, because the caller may lack the right to read events. */
-static void restart_reply(const struct restart_request *request)
+static void restart_reply(const struct restart_request *request,
+                          const struct alloc_runner *alloc)
 {
     for (size_t i = 0; i < request->n; i++) {
-        if (!restart_has_failed(&request->v[i]))
+        if (!restart_has_failed(&request->v[i]) ||
+            restart_has_completed_work(request, alloc))
             continue;
         call_refuse(request->call, 500,
                     "Task \"%s\" did not start again; its events show the reason",
@@ -71,7 +95,7 @@ static void alloc_restarts_answer(struct alloc_runner *alloc, bool over)
             i++;
         if (i < request->n && !over)
             continue;
-        restart_reply(request);
+        restart_reply(request, alloc);
         restarts_free(request);
     }
 }

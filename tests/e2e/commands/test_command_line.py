@@ -205,6 +205,7 @@ def test_restart_of_pending_tasks(agent):
     agent.until(lambda: 'Create the variable' in cli_with_hints(agent, 'job', 'status', 'waits'), 'the waiting task')
     check_contains(agent.cli('job', 'restart', '-yes', 'waits', code=1), 'Skipping allocation', 'Nothing was restarted')
     check_contains(agent.cli('alloc', 'restart', agent.allocs('waits')[0]['ID'], code=1), 'wait for their start')
+    check_contains(agent.cli('job', 'restart', '-yes', '-reschedule', 'waits', code=1), 'it is pending', 'Nothing was rescheduled')
 
     job = JOB % ('again', 'service', '', unwatched, '[ -e local/ran ] && exec sleep 900; touch local/ran')
     agent.cli('job', 'run', '-detach', agent.job_file(job.replace('attempts = 0', 'attempts = 1\n delay = "1h"\n interval = "24h"')))

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Routine operations do not deploy a held release, stop the last working instance, or discard data and settings."""
 import re
+import time
 
 import pytest
 
@@ -105,19 +106,48 @@ def test_client_for_nomad_erases_no_setting():
     agent.close()
 
 
+def count_passing_allocs(agent, job, since=0):
+    return sum(any(check['Status'] == 'success' and check['Timestamp'] > since
+                   for check in agent.get(f'/v1/client/allocation/{alloc}/checks').values()) for alloc in running_ids(agent, job))
+
+
+def other_task(name, script, blocks):
+    return (f'task "{name}" {{\ndriver = "raw_exec"\n{blocks}\nresources {{\ncpu = 10\nmemory = 32\n}}\n'
+            f'config {{\ncommand = "/bin/sh"\nargs = ["-c", "{script}"]\n}}\n}}\n')
+
+
 def test_job_restart_waits_for_checks():
     agent = Agent().start()
     record = agent.dir / 'record'
     record.touch()
     record.chmod(0o666)
     job_submit(agent, 'web', f'echo start >> {record}; sleep 1; echo ready >> {record}; touch local/page; '
-               'exec busybox httpd -f -p $NOMAD_ADDR_http -h local', group=CHECKED_PAIR)
+               'exec busybox httpd -f -p $NOMAD_ADDR_http -h local',
+               group=CHECKED_PAIR + other_task('ended', 'true', 'lifecycle {\nhook = "prestart"\n}'))
     wait_for_deployment(agent, 'web', 0, 'successful')
-    record.write_text('')
-    agent.cli('job', 'restart', '-yes', 'web')
-    agent.until(lambda: record.read_text().count('ready') == 2, 'both restarts')
-    check_equal(record.read_text().split(), ['start', 'ready'] * 2)
+    for options, code in ([], 0), (['-task=ended', '-task=t'], 1):  # The error of one task must not end the wait.
+        since = time.time()  # The check of a group keeps its result during a restart.
+        agent.until(lambda: count_passing_allocs(agent, 'web', since) == 2, 'new results of the checks')
+        record.write_text('')
+        agent.cli('job', 'restart', '-yes', *options, 'web', code=code)
+        agent.until(lambda: record.read_text().count('ready') == 2, 'both restarts')
+        check_equal(record.read_text().split(), ['start', 'ready'] * 2)
     agent.close()
+
+
+def test_job_restart_of_work_that_finishes():
+    """A task that finishes after its restart loses its checks, and ends a sidecar that is still stopping."""
+    agent = Agent().start()
+    once = '[ -e local/ran ] && exit 0; touch local/ran local/page; exec busybox httpd -f -p $NOMAD_ADDR_http -h local'
+    network = 'count = 2\nnetwork {\nport "http" {}\n}\n'
+    service = 'service {\nprovider = "nomad"\nport = "http"\ncheck {\ntype = "tcp"\ninterval = "1s"\ntimeout = "30s"\n}\n}'
+    others = {'main': '', 'sidecar': 'lifecycle {\nhook = "prestart"\nsidecar = true\n}\nshutdown_delay = "1s"'}
+    for name, blocks in others.items():
+        job_submit(agent, name, once, kind='batch', task=service, group=network + other_task(name, 'exec sleep 900', blocks))
+    for name in others:
+        agent.until(lambda: count_passing_allocs(agent, name) == 2, 'the checks')
+        check_contains(agent.cli('job', 'restart', '-yes', name), 'successfully')
+        agent.until(lambda: all(alloc['TaskStates']['t']['State'] == 'dead' for alloc in agent.allocs(name)), 'the end of the work')
 
 
 @pytest.mark.parametrize('options', [[], ['-reschedule']])
