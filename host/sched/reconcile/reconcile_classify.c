@@ -24,7 +24,10 @@ static unsigned alloc_class_if_disconnected(const struct nm_alloc *alloc, bool s
     }
     if (alloc_has_client_status(alloc, NM_ALLOC_RUNNING))
         return RA_DISCONNECTING;
-    return alloc_has_client_status(alloc, NM_ALLOC_PENDING) ? RA_LOST : 0;
+    if (!alloc_has_client_status(alloc, NM_ALLOC_PENDING))
+        return 0;
+    /* The report of a returning client can arrive before its heartbeat. */
+    return alloc_was_unknown(alloc) ? RA_DISCONNECTING : RA_LOST;
 }
 
 /* Returns the class of an allocation whose node is down or was deleted. */

@@ -145,6 +145,9 @@ void group_handle_disconnected(struct reconcile_group *group)
 
         alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) |
                        (replaced && attempt_is_due(group, at) ? RA_NOW : RA_UNTAINTED);
+        /* Reported before its node has returned: the replacement is no excess. */
+        if (alloc_was_unknown(alloc->alloc) && group_alloc_is_replaced(group, alloc))
+            alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_IGNORE;
         if (replaced && !attempt_is_due(group, at))
             delayed[later++] = alloc;
         alloc->at_ns = now + lost_after;
@@ -229,16 +232,6 @@ static int64_t alloc_running_since(const struct nm_alloc *alloc)
     return oldest;
 }
 
-static bool alloc_replacement_is_better(const struct nm_alloc *orig,
-                                        const struct nm_alloc *rep)
-{
-    if (!alloc_has_client_status(rep, NM_ALLOC_RUNNING) &&
-        alloc_has_client_status(orig, NM_ALLOC_RUNNING))
-        return false;
-    return !alloc_has_client_status(orig, NM_ALLOC_RUNNING) ||
-           alloc_norm_score(rep) > alloc_norm_score(orig);
-}
-
 static bool alloc_keeps_replacement(const struct nm_alloc *orig,
                                     const struct nm_alloc *rep)
 {
@@ -254,6 +247,8 @@ static bool alloc_keeps_replacement(const struct nm_alloc *orig,
         return false;
     if (nm_streq(how, "keep_replacement"))
         return true;
+    if (!alloc_has_client_status(rep, NM_ALLOC_RUNNING))
+        return false;
     if (nm_streq(how, "longest_running")) {
         o = alloc_running_since(orig);
         p = alloc_running_since(rep);
@@ -262,7 +257,20 @@ static bool alloc_keeps_replacement(const struct nm_alloc *orig,
         if (o != p)
             return false;
     }
-    return alloc_replacement_is_better(orig, rep);
+    return !alloc_has_client_status(orig, NM_ALLOC_RUNNING) ||
+           alloc_norm_score(rep) > alloc_norm_score(orig);
+}
+
+/* Returns true if the reconnected allocation must stop for `other`. The older of the two
+ * is the original, which wins only if its client is in contact. */
+static bool alloc_yields_to(const struct group_alloc *reconnected,
+                            const struct group_alloc *other)
+{
+    if (other > reconnected)
+        return alloc_keeps_replacement(reconnected->alloc, other->alloc);
+    return (other->marks & RA_UNTAINTED) &&
+           !alloc_has_client_status(other->alloc, NM_ALLOC_UNKNOWN) &&
+           !alloc_keeps_replacement(other->alloc, reconnected->alloc);
 }
 
 static bool alloc_must_stop(const struct reconcile_group *group,
@@ -377,7 +385,7 @@ static void alloc_reconcile_reconnected(struct reconcile_group *group,
             continue;
         if (sched_alloc_has_failed(alloc->alloc) || sched_alloc_terminal(member->alloc) ||
             (!sched_alloc_has_succeeded(alloc->alloc) &&
-             alloc_keeps_replacement(alloc->alloc, member->alloc))) {
+             alloc_yields_to(alloc, member))) {
             group_stop_copy(group, alloc, "", WHY_RECONNECTED);
             return;
         }

@@ -538,39 +538,157 @@ static void reconnected_alloc_replaces_its_replacement(void **state)
     world_done(&world);
 }
 
+enum copy { ORIGINAL, REPLACEMENT };
+
+/* Runs one instance, disconnects its node, and stores the original and its replacement
+ * in `ret`. Without `replaces`, there is no replacement. */
+static void world_disconnect_original(struct world *world, const char *type,
+                                      const char *strategy, bool replaces,
+                                      const struct nm_alloc *ret[2])
+{
+    struct nm_job *job = job_new(type, 1);
+    struct nm_disconnect_strategy *disconnect =
+        NM_NEW(nm_arena_of(job), nm_disconnect_strategy);
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+
+    world_init(world);
+    world_add_nodes(world, 2);
+    disconnect->lost_after.ns = NM_HOUR;
+    disconnect->reconcile = strategy;
+    disconnect->replace = replaces;
+    NM_SET(nm_disconnect_strategy, disconnect, replace);
+    job_group(job)->disconnect = disconnect;
+    job_add_reschedule(job, 0, false, 1);
+    world_put_job(world, job);
+    world_evaluate_job(world, "job-register");
+    world_report_all(world, "running");
+    ret[ORIGINAL] = NM_COPY(NULL, nm_alloc, world_find_alloc(world, 0));
+    ret[REPLACEMENT] = NULL;
+    world->now += NM_MINUTE;
+    world_set_node_status(world, ret[ORIGINAL]->node_id, "disconnected");
+    world_evaluate_job(world, "node-update");
+    allocs = store_allocs_by_job(world->st, "default", "j");
+    while ((alloc = store_next(&allocs)) != NULL)
+        if (!nm_streq(alloc->id, ret[ORIGINAL]->id))
+            ret[REPLACEMENT] = NM_COPY(NULL, nm_alloc, alloc);
+    assert_int_equal(ret[REPLACEMENT] != NULL, replaces);
+}
+
+/* Returns 'O' or 'R' if only the original or its replacement is left, and otherwise '?'.
+ * Checks that a further evaluation changes nothing, and releases everything. */
+static char world_finish_reconnection(struct world *world,
+                                      const struct nm_alloc *copies[2])
+{
+    uint64_t index = store_index(world->st, STORE_ALLOCS);
+    char kept = '?';
+
+    world_evaluate_job(world, "node-update");
+    assert_int_equal(store_index(world->st, STORE_ALLOCS), index);
+    for (int i = ORIGINAL; i <= REPLACEMENT && copies[i]; i++) {
+        if (world_count_running(world) == 1 &&
+            nm_streq(world_find_alloc(world, 0)->id, copies[i]->id))
+            kept = "OR"[i];
+        nm_unref(copies[i]);
+    }
+    world_done(world);
+    return kept;
+}
+
 /* An allocation is pending while its task waits for a restart. */
-static void restarting_original_follows_the_reconcile_strategy(void **state)
+static void reconnected_copies_follow_the_reconcile_strategy(void **state)
 {
     static const char *const strategies[] = { "keep_original", "keep_replacement",
                                               "best_score", "longest_running" };
+    static const struct {
+        bool both_disconnect;
+        const char *reports[2]; /* NULL: the node does not return */
+        const char *kept;       /* for each strategy */
+    } cases[] = {
+        { false, { "pending", "running" }, "ORRR" },
+        { false, { "pending", "pending" }, "OROO" },
+        { false, { "pending", "failed" }, "OOOO" },
+        { true, { "pending", NULL }, "OROO" },
+        { true, { NULL, "pending" }, "RRRR" },
+        { true, { NULL, "running" }, "RRRR" },
+        { true, { "pending", "running" }, "ORRR" },
+        { true, { "running", "pending" }, "OROO" },
+    };
+    int wrong = 0;
 
     (void)state;
-    for (size_t i = 0; i < NM_COUNT(strategies); i++) {
-        _cleanup_free_ char *original = NULL, *node = NULL;
-        struct nm_job *job = job_new("service", 1);
-        struct world world;
+    for (size_t i = 0; i < 2 * NM_COUNT(cases); i++) {
+        const char *const *reports = cases[i / 2].reports;
+        char kept[NM_COUNT(strategies) + 1] = "";
 
-        world_init(&world);
-        world_add_nodes(&world, 2);
-        job_group(job)->disconnect = NM_NEW(nm_arena_of(job), nm_disconnect_strategy);
-        job_group(job)->disconnect->lost_after.ns = NM_HOUR;
-        job_group(job)->disconnect->reconcile = strategies[i];
-        job_add_reschedule(job, 0, true, 0);
-        world_put_job(&world, job);
-        world_evaluate_job(&world, "job-register");
-        world_report_all(&world, "running");
-        original = strdup(world_find_alloc(&world, 0)->id);
-        node = strdup(world_find_alloc(&world, 0)->node_id);
-        world_set_node_status(&world, node, "disconnected");
-        world_evaluate_job(&world, "node-update");
-        world_set_node_status(&world, node, "ready");
-        world_report_all(&world, "running");
-        world_report_alloc(&world, store_alloc(world.st, original), "pending");
-        world_evaluate_job(&world, "reconnect");
-        assert_int_equal(world_count_running(&world), 1);
-        assert_int_equal(nm_streq(world_find_alloc(&world, 0)->id, original), i == 0);
-        world_done(&world);
+        for (size_t k = 0; k < NM_COUNT(strategies); k++) {
+            const struct nm_alloc *copies[2];
+            struct world world;
+
+            world_disconnect_original(&world, i % 2 ? "batch" : "service", strategies[k],
+                                      true, copies);
+            if (cases[i / 2].both_disconnect) {
+                world_report_alloc(&world, copies[REPLACEMENT], "running");
+                world_set_node_status(&world, copies[REPLACEMENT]->node_id,
+                                      "disconnected");
+                world_evaluate_job(&world, "node-update");
+            }
+            for (int copy = ORIGINAL; copy <= REPLACEMENT; copy++) {
+                if (!reports[copy])
+                    continue;
+                world_set_node_status(&world, copies[copy]->node_id, "ready");
+                world_report_alloc(&world, copies[copy], reports[copy]);
+            }
+            world_evaluate_job(&world, "reconnect");
+            kept[k] = world_finish_reconnection(&world, copies);
+        }
+        if (!nm_streq(kept, cases[i / 2].kept)) {
+            print_error("case %zu keeps %s\n", i / 2, kept);
+            wrong++;
+        }
     }
+    assert_int_equal(wrong, 0);
+}
+
+/* After a partition, the report and the heartbeat arrive in either order. */
+static void original_can_be_reported_before_its_node(void **state)
+{
+    static const struct {
+        const char *strategy;
+        bool replaces;
+        const char *report;
+        char kept;
+    } cases[] = {
+        { "keep_original", false, "pending", 'O' },
+        { "keep_original", true, "pending", 'O' },
+        { "keep_original", true, "running", 'O' },
+        { "best_score", true, "pending", 'R' },
+        { "keep_replacement", true, "pending", 'R' },
+        { "keep_replacement", true, "running", 'R' },
+    };
+    int wrong = 0;
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        const struct nm_alloc *copies[2];
+        struct world world;
+        char kept;
+
+        world_disconnect_original(&world, "service", cases[i].strategy, cases[i].replaces,
+                                  copies);
+        world_report_all(&world, "running");
+        world_report_alloc(&world, copies[ORIGINAL], cases[i].report);
+        world_evaluate_job(&world, "reconnect");
+        world_set_node_status(&world, copies[ORIGINAL]->node_id, "initializing");
+        world_report_alloc(&world, copies[ORIGINAL], cases[i].report);
+        world_evaluate_job(&world, "reconnect");
+        kept = world_finish_reconnection(&world, copies);
+        if (kept != cases[i].kept) {
+            print_error("case %zu keeps %c\n", i, kept);
+            wrong++;
+        }
+    }
+    assert_int_equal(wrong, 0);
 }
 
 /* The version in which the job was stopped is no longer stored. Allocations that failed
@@ -819,7 +937,8 @@ int main(void)
         cmocka_unit_test(completed_batch_work_runs_only_in_new_versions),
         cmocka_unit_test(drained_alloc_migrates_when_marked),
         cmocka_unit_test(reconnected_alloc_replaces_its_replacement),
-        cmocka_unit_test(restarting_original_follows_the_reconcile_strategy),
+        cmocka_unit_test(reconnected_copies_follow_the_reconcile_strategy),
+        cmocka_unit_test(original_can_be_reported_before_its_node),
         cmocka_unit_test(tasks_without_devices_avoid_device_nodes),
     };
 
