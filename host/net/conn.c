@@ -23,6 +23,7 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -411,6 +412,16 @@ void net_throttle(struct net_conn *conn, bool pause)
 uint64_t net_bytes_moved(const struct net_conn *conn)
 {
     return conn->moved - uv_stream_get_write_queue_size(&conn->u.s);
+}
+
+void net_set_send_timeout(struct net_conn *conn, int64_t timeout_ns)
+{
+    unsigned timeout_ms = (unsigned)(timeout_ns / NM_MILLISECOND);
+    uv_os_fd_t fd;
+
+    if (uv_fileno(&conn->u.h, &fd) == 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms,
+                         sizeof timeout_ms);
 }
 
 static void conn_on_discard_timeout(void *arg)

@@ -129,6 +129,10 @@ void net_finish_discard(struct net_conn *conn);
 /* Returns the number of bytes received plus those accepted by the kernel for sending.
  * Compare two values to see whether a connection makes progress. */
 uint64_t net_bytes_moved(const struct net_conn *conn);
+/* Closes a TCP connection if sent data stays unacknowledged, or the peer accepts none,
+ * for `timeout_ns` (the user timeout of RFC 9293). Otherwise, the pauses between
+ * retransmissions grow to two minutes, and outlast the outage that has caused them. */
+void net_set_send_timeout(struct net_conn *conn, int64_t timeout_ns);
 void net_close(struct net_conn *conn);             /* closes now; queued data is lost */
 const char *net_peer(const struct net_conn *conn); /* "127.0.0.1:50123" or "unix" */
 

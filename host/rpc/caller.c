@@ -320,6 +320,8 @@ static void caller_on_dialed(struct net_conn *conn, const struct nm_error *error
             yamux_lift_stream_limit(caller->session->yamux);
         if (caller->fail_fast)
             yamux_set_ping_interval(caller->session->yamux, REGION_PING);
+        else if (caller->is_server_link)
+            net_set_send_timeout(conn, LINK_SEND_TIMEOUT_NS);
         caller_probe(caller);
         caller_check_session(caller);
         return;

@@ -8,7 +8,10 @@
  *
  * [M1] A message arrives completely or not at all, in order while the connection exists.
  *      The sender must tolerate losses, as Raft does.
- * [M2] At most BACKLOG bytes are queued for a server that is too slow. */
+ * [M2] At most BACKLOG bytes are queued for a server that is too slow.
+ * [M3] The sender replaces a connection that delivers nothing, and the receiver notices
+ *      its end only later. That end is not reported: a follower would forget its leader,
+ *      whose lease relies on the answers to the newer connection. */
 #include "base/backoff.h"
 #include "rpc/wire.h"
 
@@ -83,6 +86,7 @@ static void peer_on_connected(struct net_conn *conn, const struct nm_error *erro
     peer->conn = conn;
     peer->pause = 0;
     net_set_ops(conn, &ops, peer);
+    net_set_send_timeout(conn, LINK_SEND_TIMEOUT_NS);
     net_write(conn, "", 1); /* a zero byte selects the message protocol */
     net_write(conn, peer->waiting.p, peer->waiting.n);
     nm_buf_done(&peer->waiting);
@@ -240,7 +244,7 @@ static void link_on_closed(struct net_conn *conn, int err, void *arg)
 
     (void)conn;
     (void)err;
-    if (options->disconnected && session->server->listeners_n)
+    if (options->disconnected && session->server->listeners_n && !session->is_replaced)
         options->disconnected(session->server_id, options->arg);
     session->closed(session, session->arg);
 }
@@ -250,6 +254,12 @@ void link_serve(struct wire_session *session, struct net_conn *conn, struct nm_b
     static const struct net_conn_ops ops = { .data = link_on_messages,
                                              .closed = link_on_closed };
 
+    NM_LIST_EACH (i, &session->server->sessions) {
+        struct wire_session *other = NM_CONTAINER(i, struct wire_session, item);
+
+        if (other->server_id == session->server_id)
+            other->is_replaced = other != session; /* [M3] */
+    }
     net_set_ops(conn, &ops, session);
     link_on_messages(conn, in, session);
 }

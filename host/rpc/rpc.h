@@ -378,7 +378,7 @@ struct rpc_links_options {
     void (*proved)(uint64_t id, const char *address, void *arg);
     /* The connection for messages to server `id` has closed. May be NULL. */
     void (*lost)(uint64_t id, void *arg);
-    /* The connection for messages from server `id` has closed. May be NULL. */
+    /* The newest connection for messages from server `id` has closed. May be NULL. */
     void (*disconnected)(uint64_t id, void *arg);
     /* Returns the addresses of the other servers of this region, and their number. */
     size_t (*others)(const char *out[RPC_OTHERS_MAX], void *arg);

@@ -88,6 +88,7 @@ struct wire_session {
     struct nm_timer probe;     /* runs while nodes use the session */
     int64_t probe_ns;          /* monotonic time of the last probe */
     bool is_silent;            /* the answer to that probe is late */
+    bool is_replaced;          /* its server sends messages over a newer connection */
     void (*closed)(struct wire_session *session, void *arg);
     void *arg;
 };
@@ -151,6 +152,8 @@ struct wire_links {
     struct nm_map *regions; /* name of another region -> struct rpc_caller */
     struct nm_map *refused; /* refused servers with the reason; each is reported once */
 };
+/* net_set_send_timeout() of the connections to the other servers of the region */
+#define LINK_SEND_TIMEOUT_NS (10 * NM_SECOND)
 void links_free(struct wire_links *links);
 void links_close(struct wire_links *links);
 void link_report_refused(struct rpc_server *server, const char *who, const char *reason);

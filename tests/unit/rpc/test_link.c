@@ -21,7 +21,7 @@ struct side {
     bool member;
     char address[64];
     uint64_t from;
-    size_t messages, bytes, refused;
+    size_t messages, bytes, refused, disconnects;
     uint64_t proved; /* ID of the server at the tested address */
     char why[128];
     /* name and servers of the other region */
@@ -73,6 +73,12 @@ static void side_on_message(uint64_t from, const void *data, size_t size, void *
     side->bytes += size;
 }
 
+static void side_on_disconnected(uint64_t id, void *arg)
+{
+    (void)id;
+    ((struct side *)arg)->disconnects++;
+}
+
 static void on_verified(uint64_t id, const char *address, void *arg)
 {
     assert_non_null(strstr(address, "127.0.0.1:"));
@@ -104,6 +110,7 @@ static void side_init(struct side *side, struct net_loop *loop, uint64_t id,
                                           .keys = get_keys,
                                           .member = server_is_member,
                                           .message = side_on_message,
+                                          .disconnected = side_on_disconnected,
                                           .proved = on_verified,
                                           .region_others = get_region_servers,
                                           .region_of = get_region,
@@ -156,6 +163,29 @@ static void messages_arrive(void **state)
     assert_int_equal(b.bytes, 5 + 8 * sizeof big);
     assert_int_equal(a.from, 22);
     sides_close(&a, &b, loop);
+}
+
+static void end_of_a_replaced_connection_is_not_reported(void **state)
+{
+    struct net_loop *loop = net_loop_new();
+    struct side old, again, receiver;
+
+    (void)state;
+    sides_connect(&old, &receiver, loop, "global", NULL, NULL, true);
+    side_init(&again, loop, old.o.id, "global", NULL, true);
+    for (size_t count = 2; count <= 4; count++) {
+        if (count == 3)
+            side_done(&old);
+        rpc_link_send(again.rpc, 22, receiver.address, "", 0);
+        while (receiver.messages < count)
+            net_loop_run_once(loop);
+    }
+    assert_int_equal(receiver.disconnects, 0);
+    side_done(&again);
+    while (!receiver.disconnects)
+        net_loop_run_once(loop);
+    side_done(&receiver);
+    net_loop_free(loop);
 }
 
 /* A process that claims to be a server must prove it. */
@@ -732,6 +762,7 @@ int main(void)
         cmocka_unit_test(forwarded_streams_are_charged_to_their_origin),
         cmocka_unit_test(long_answers_wait_unencoded),
         cmocka_unit_test(messages_arrive),
+        cmocka_unit_test(end_of_a_replaced_connection_is_not_reported),
         cmocka_unit_test(server_forwards_more_calls_than_one_sender_can_open),
         cmocka_unit_test(server_must_prove_its_identity),
         cmocka_unit_test(members_can_connect_without_keys),

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Scenarios in which links between servers fail, wholly or in part."""
+import subprocess
 import time
 
 from lib import Failure, fail_unless
@@ -67,6 +68,33 @@ def leader_cut_off_in_one_direction(rng):
         seen.append(f'{way}: {took:.1f} s')
     check_state(c)
     return 'new leader after ' + ', '.join(seen)
+
+
+def count_retransmitting_links(server):
+    """Returns the number of connections on which TCP has postponed its next attempt to reach the RPC port of another server."""
+    return subprocess.run([*server.prefix, 'ss', '-Htin', 'state', 'established', f'dport = :{server.rpc}'],
+                          check=True, capture_output=True, text=True).stdout.count('backoff:')
+
+
+@scenario(short=True)
+def all_links_cut(rng):
+    """No server reaches another one. The servers give up their connections, because TCP would resume them only after minutes."""
+    c = Cluster().start()
+    follower = c.followers()[0]
+    keep_writing_variable(follower, 'before')
+    for s in c.servers:
+        s.cut_network()
+    fail_unless(write_is_rejected(follower, 'during'), 'a server that is cut off acknowledges a write')
+    wait_until(lambda: not any(map(count_retransmitting_links, c.servers)), 'the end of the old connections', 30)
+    for s in c.servers:
+        s.restore_network()
+    began = time.monotonic()
+    for i, s in enumerate(c.servers):
+        keep_writing_variable(s, f'after{i}')
+    took = time.monotonic() - began
+    check_variables(c, ['before', 'after0', 'after1', 'after2'])
+    check_state(c)
+    return f'writes at all servers {took:.1f} s after the outage'
 
 
 @scenario()
