@@ -3,7 +3,10 @@
  * listens on. Forwarding rules would redirect its clients to a task, and a hold would
  * delay them. */
 #include <arpa/inet.h>
+#include <libmnl/libmnl.h>
 #include <limits.h>
+#include <linux/inet_diag.h>
+#include <linux/sock_diag.h>
 #include <unistd.h>
 
 #include "launcher/network/firewall.h"
@@ -47,18 +50,113 @@ static struct nm_ip address_unmap(struct nm_ip address)
     return address;
 }
 
-/* Returns true if a socket can receive traffic for the forwarded address. The kernel
- * prints the address of a socket as words of 32 bits, each in the machine's byte order.
- */
-static bool listener_has_address(const char *hex, struct nm_ip forwarded)
-{
-    struct nm_ip bound = { 0 };
-    unsigned word;
+/* ---- the sockets of the node ------------------------------------------------------- */
+/* A listening TCP socket, or any UDP socket. */
+struct port_listener {
+    struct nm_ip address;
+    int port;
+    unsigned long uid;
+};
 
-    for (; strlen(hex) >= 8 && sscanf(hex, "%8x", &word) == 1; hex += 8) {
-        bound.addr = bound.addr << 32 | ntohl(word);
-        bound.width += 32;
+struct listener_list {
+    struct port_listener *v;
+    size_t n, capacity;
+};
+
+static void listeners_done(struct listener_list *list)
+{
+    free(list->v);
+}
+
+static void listeners_add(struct listener_list *list, int family,
+                          const uint32_t address[4], int port, unsigned long uid)
+{
+    struct nm_ip ip = { .width = family == AF_INET ? 32 : 128 };
+
+    for (int i = 0; i < ip.width / 32; i++)
+        ip.addr = ip.addr << 32 | ntohl(address[i]);
+    if (list->n == list->capacity) {
+        list->capacity = list->capacity ? 2 * list->capacity : 64;
+        list->v = nm_realloc(list->v, list->capacity, sizeof *list->v);
     }
+    list->v[list->n++] = (struct port_listener){ ip, port, uid };
+}
+
+/* Adds the sockets that sock_diag(7) reports. Returns false if the list is incomplete. */
+static bool listeners_ask_kernel(struct listener_list *list, int family, int protocol)
+{
+    _cleanup_close_ int fd =
+        socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
+    _Alignas(struct nlmsghdr) char answer[32768];
+    const struct {
+        struct nlmsghdr header;
+        struct inet_diag_req_v2 body;
+    } request = {
+        { .nlmsg_len = sizeof request,
+          .nlmsg_type = SOCK_DIAG_BY_FAMILY,
+          .nlmsg_flags = NLM_F_REQUEST | NLM_F_DUMP },
+        { .sdiag_family = (uint8_t)family,
+          .sdiag_protocol = (uint8_t)protocol,
+          .idiag_states = protocol == IPPROTO_TCP ? 1u << TCP_LISTEN : ~0u },
+    };
+    int size;
+
+    if (fd < 0 || send(fd, &request, sizeof request, 0) < 0)
+        return false;
+    while ((size = (int)TEMP_FAILURE_RETRY(recv(fd, answer, sizeof answer, 0))) > 0)
+        for (const struct nlmsghdr *message = (void *)answer; mnl_nlmsg_ok(message, size);
+             message = mnl_nlmsg_next(message, &size)) {
+            const struct inet_diag_msg *entry = mnl_nlmsg_get_payload(message);
+
+            /* The last message has the error code, also that of a missing module. */
+            if (message->nlmsg_type != SOCK_DIAG_BY_FAMILY)
+                return message->nlmsg_type == NLMSG_DONE &&
+                       *(const int *)mnl_nlmsg_get_payload(message) == 0;
+            listeners_add(list, family, entry->id.idiag_src, ntohs(entry->id.idiag_sport),
+                          entry->idiag_uid);
+        }
+    return false;
+}
+
+/* Reads lines of /proc/net/tcp: "0: 00000000:0016 00000000:0000 0A 0:0 0:0 0 <uid> ...".
+ * An address has words of 32 bits, each in the machine's byte order. */
+static void listeners_read_table(struct listener_list *list, int family, int protocol)
+{
+    _cleanup_free_ char *path =
+        nm_asprintf("/proc/net/%s%s", protocol == IPPROTO_TCP ? "tcp" : "udp",
+                    family == AF_INET ? "" : "6");
+    _cleanup_(nm_fclosep) FILE *stream = fopen(path, "re");
+    uint32_t words[4] = { 0 };
+    unsigned port, state;
+    unsigned long uid;
+    char line[512], address[33];
+
+    while (stream && fgets(line, sizeof line, stream)) {
+        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*s %x %*s %*s %*s %lu", address, &port,
+                   &state, &uid) != 4)
+            continue;
+        if (protocol == IPPROTO_TCP && state != TCP_LISTEN)
+            break; /* the kernel lists the listening sockets first */
+        if (sscanf(address, "%8x%8x%8x%8x", words, words + 1, words + 2, words + 3) > 0)
+            listeners_add(list, family, words, (int)port, uid);
+    }
+}
+
+/* Tasks can open many sockets, and the time to read a table in /proc grows with the
+ * square of their number. The tables are only for kernels without sock_diag(7). */
+static void listeners_collect(struct listener_list *list, int protocol)
+{
+    static const int families[] = { AF_INET, AF_INET6 };
+
+    for (size_t i = 0; i < NM_COUNT(families); i++)
+        if (!listeners_ask_kernel(list, families[i], protocol))
+            listeners_read_table(list, families[i], protocol);
+}
+
+/* ---- checks ------------------------------------------------------------------------ */
+/* Returns true if a socket can receive traffic for the forwarded address. */
+static bool listener_has_address(struct nm_ip bound, struct nm_ip forwarded)
+{
     bound = address_unmap(bound);
     forwarded = address_unmap(forwarded);
     if (!forwarded.addr)
@@ -68,38 +166,22 @@ static bool listener_has_address(const char *hex, struct nm_ip forwarded)
     return bound.width == forwarded.width && bound.addr == forwarded.addr;
 }
 
-/* Returns a port on which another user listens, or 0. Reads lines of /proc/net/tcp: "0:
- * 00000000:0016 00000000:0000 0A 0:0 0:0 0 <uid> ..." */
-static int ports_find_foreign(const struct launcher_state *launcher, const char *file,
-                              bool tcp, const struct port_map *p, size_t n)
-{
-    _cleanup_(nm_fclosep) FILE *stream = fopen(file, "re");
-    unsigned port, state;
-    unsigned long uid;
-    char line[512], address[33];
-
-    while (stream && fgets(line, sizeof line, stream)) {
-        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*s %x %*s %*s %*s %lu", address, &port,
-                   &state, &uid) != 4 ||
-            (tcp && state != TCP_LISTEN))
-            continue;
-        for (size_t i = 0; i < n; i++)
-            if ((unsigned)p[i].port == port && listener_has_address(address, p[i].host) &&
-                !ports_user_is_allowed(launcher, uid))
-                return (int)port;
-    }
-    return 0;
-}
-
 int ports_check_unused(const struct launcher_state *launcher, const struct port_map *map,
                        size_t n, struct nm_error *error)
 {
-    static const char *const files[] = { "/proc/net/tcp", "/proc/net/tcp6",
-                                         "/proc/net/udp", "/proc/net/udp6" };
+    _cleanup_(listeners_done) struct listener_list list = { 0 };
     int port = 0;
 
-    for (size_t i = 0; i < NM_COUNT(files) && !port && n; i++)
-        port = ports_find_foreign(launcher, files[i], i < 2, map, n);
+    if (!n)
+        return 0;
+    listeners_collect(&list, IPPROTO_TCP);
+    listeners_collect(&list, IPPROTO_UDP);
+    for (size_t k = 0; k < list.n && !port; k++)
+        for (size_t i = 0; i < n && !port; i++)
+            if (map[i].port == list.v[k].port &&
+                listener_has_address(list.v[k].address, map[i].host) &&
+                !ports_user_is_allowed(launcher, list.v[k].uid))
+                port = map[i].port;
     if (!port)
         return 0;
     return nm_fail(error, -EADDRINUSE,
@@ -110,39 +192,21 @@ int ports_check_unused(const struct launcher_state *launcher, const struct port_
                                     : "a client with the option \"driver.hardened\"");
 }
 
-/* Returns false if a socket listens on the port at a single address, or belongs to
- * another user than *uid. Sets *uid if it is ULONG_MAX. */
-static bool ports_match_listeners(const char *file, int wanted, unsigned long *uid)
-{
-    _cleanup_(nm_fclosep) FILE *stream = fopen(file, "re");
-    unsigned long owner;
-    unsigned port, state;
-    char line[512], address[33];
-
-    while (stream && fgets(line, sizeof line, stream)) {
-        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*s %x %*s %*s %*s %lu", address, &port,
-                   &state, &owner) != 4)
-            continue;
-        if (state != TCP_LISTEN)
-            break; /* the kernel lists the listening sockets first */
-        if (port != (unsigned)wanted)
-            continue;
-        if (address[strspn(address, "0")] || (*uid != ULONG_MAX && *uid != owner))
-            return false;
-        *uid = owner;
-    }
-    return true;
-}
-
 int port_check_exclusive(int port, struct nm_error *error)
 {
+    _cleanup_(listeners_done) struct listener_list list = { 0 };
     unsigned long uid = ULONG_MAX;
 
-    if (ports_match_listeners("/proc/net/tcp", port, &uid) &&
-        ports_match_listeners("/proc/net/tcp6", port, &uid))
-        return 0;
-    return nm_fail(error, -EADDRINUSE,
-                   "a program listens on port %d at one address instead of all, or "
-                   "several users listen on it",
-                   port);
+    listeners_collect(&list, IPPROTO_TCP);
+    for (size_t i = 0; i < list.n; i++) {
+        if (list.v[i].port != port)
+            continue;
+        if (list.v[i].address.addr || (uid != ULONG_MAX && uid != list.v[i].uid))
+            return nm_fail(error, -EADDRINUSE,
+                           "a program listens on port %d at one address instead of all, "
+                           "or several users listen on it",
+                           port);
+        uid = list.v[i].uid;
+    }
+    return 0;
 }

@@ -417,6 +417,33 @@ def test_ports_of_node_are_not_taken(as_root, own_filter_group):
         check_contains(agent.wait_for_log(alloc, 'the end'), results + 'the end')
 
 
+MANY_SOCKETS = """
+import os, resource, signal, socket
+limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+sockets = []
+for i in range(120000):
+    if len(sockets) == limit - 20:
+        if os.fork():
+            signal.pause()
+        sockets.clear()
+    sockets.append(socket.socket(type=socket.SOCK_DGRAM))
+    sockets[-1].bind(('127.1.0.%d' % (1 + i // 20000), 40000 + i % 20000))
+print('ready', flush=True)
+signal.pause()
+"""
+
+
+def test_sockets_of_job_do_not_delay_other_jobs():
+    """The kernel needs half a minute to print these sockets in /proc/net/udp."""
+    ethernet_create()
+    agent = agent_create(False, CLIENT_CONFIG).start()
+    job_submit(agent, 'sockets', f'command = "/usr/bin/python3"\n args = ["-c", {json.dumps(MANY_SOCKETS)}]', memory=600)
+    agent.wait_for_log(agent.wait_for_alloc('sockets')['ID'], 'ready')
+    job_submit(agent, 'other', shell('true'), group='network {\n mode = "bridge"\n port "web" {}\n}')
+    agent.until(lambda: agent.allocs('other', 'complete'), 'the end of the other job', timeout=20)
+
+
 def test_ports_of_stopped_services_are_not_taken(own_filter_group):
     """A task that listens on such a port would receive the tokens of the agent and of other tasks."""
     ethernet_create()
