@@ -730,11 +730,19 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     latest = !strcmp(ref.tag, "latest");
     if (*config->load) {
         r = rights_check_archive(task, settings->hardened, &settings->archive_namespaces);
-        if (r == 0 && !config->force_pull && !latest)
+        if (r == 0)
             r = image_inspect(task, name, ret_id);
-        loaded = r == 0 && !*ret_id;
-        if (loaded)
+        if (r == 0 && (!*ret_id || config->force_pull || latest)) {
+            char *old_id = *ret_id;
+
+            *ret_id = NULL;
             r = image_load_archive(task, config);
+            if (r == 0)
+                r = image_inspect(task, name, ret_id);
+            /* An image that the name already had can belong to the operator. */
+            loaded = *ret_id && (!old_id || strcmp(old_id, *ret_id));
+            free(old_id);
+        }
         if (r < 0)
             return r;
     } else if (config->force_pull ||

@@ -23,6 +23,7 @@ from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry
+from lib.script_jobs import folder_serve
 
 pytestmark = pytest.mark.engines('current')
 ENGINES = {'docker': Engine, 'podman': Podman}
@@ -486,12 +487,20 @@ def test_common_base_is_not_withheld(driver):
 
 
 def test_image_of_operator_is_not_collected():
-    registry, node = Registry(), Node('docker', 'gc {\n image_delay = "1s"\n}')
-    node.engine.create_image('loaded:1')
-    check_contains(node.run('loaded:1'), SUCCESS)
+    """A job that names the operator's image and loads another one does not make it removable."""
+    registry, node = Registry(), Node('docker', 'archive_namespaces = ["default"]\n gc {\n image_delay = "1s"\n}')
+    for name in 'loaded:1', 'archived:1':
+        node.engine.create_image(name)
+    node.engine.run_client('save', '-o', str(node.agent.dir / 'image.bin'), 'archived:1')
+    node.engine.run_client('rmi', 'archived:1')
+    artifact = f'artifact {{\n source = "{folder_serve(node.agent.dir)}/image.bin"\n}}'
+    load = 'load = "image.bin"\n force_pull = true\n' + shell('true')
+    check_contains(node.run('archived:1', load, task=artifact), SUCCESS)
+    node.agent.until(lambda: 'archived:1' not in node.list_images(), 'the removal of the image of the archive')
+    check_contains(node.run('loaded:1', load, task=artifact), SUCCESS)
     pulled = registry.add_image('pulled')
     check_contains(node.run(pulled), SUCCESS)
-    node.agent.until(lambda: 'is no longer used and was removed' in node.agent.log.read_text(), 'the removal of an image')
+    node.agent.until(lambda: node.agent.log.read_text().count('is no longer used and was removed') > 1, 'the removal of an image')
     names = node.list_images()
     assert 'loaded:1' in names and pulled not in names
 
