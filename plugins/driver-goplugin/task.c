@@ -518,9 +518,13 @@ static void *events_run_stream(void *arg)
     const struct grpc_call call =
         peer_call(DRIVER "TaskEvents", &go__event__descriptor, 0);
     Go__Nothing nothing = GO__NOTHING__INIT;
+    struct pollfd canceled = { call.cancel->fd, POLLIN, 0 };
     struct grpc_status st;
 
-    grpc_stream(&call, &nothing, task_on_event, NULL, &st);
+    /* One event that is invalid or too large ends the stream of all tasks. */
+    do
+        grpc_stream(&call, &nothing, task_on_event, NULL, &st);
+    while (st.code != GRPC_UNIMPLEMENTED && poll(&canceled, 1, WAIT_RETRY_MS) <= 0);
     return arg;
 }
 

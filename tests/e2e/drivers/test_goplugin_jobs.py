@@ -143,6 +143,13 @@ def test_task_features():
     agent.cli('alloc', 'signal', '-s', 'SIGUSR1', alloc['ID'])
     agent.wait_for_log(alloc['ID'], 'signalled')
     check_contains(agent.cli('alloc', 'signal', '-s', 'SIGHUP', alloc['ID'], code=1), 'SIGHUP is not known')
+
+    def later_event_arrives():
+        agent.cli('alloc', 'signal', '-s', 'SIGWINCH', alloc['ID'])
+        return 'a later event' in task_events(agent, alloc)
+
+    agent.cli('alloc', 'signal', '-s', 'SIGXFSZ', alloc['ID'])
+    agent.until(later_event_arrives, 'an event after one that was too large')
     agent.until(lambda: agent.get(f'/v1/client/allocation/{alloc["ID"]}/stats')
                 ['ResourceUsage']['MemoryStats']['RSS'] == 7340032, 'the memory usage of the task')
     agent.cli('job', 'stop', '-detach', 'talk')

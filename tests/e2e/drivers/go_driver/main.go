@@ -328,6 +328,14 @@ func signal(in object) (object, error) {
 		go server.Stop()
 		return object{}, nil
 	}
+	if in["signal"] == "SIGXFSZ" { // The event is too large, which ends the stream.
+		events <- object{"taskId": in["taskId"], "message": strings.Repeat("x", 5<<20)}
+		return object{}, nil
+	}
+	if in["signal"] == "SIGWINCH" {
+		events <- object{"taskId": in["taskId"], "message": "a later event"}
+		return object{}, nil
+	}
 	known := map[any]syscall.Signal{"SIGUSR1": syscall.SIGUSR1, "SIGCONT": syscall.SIGCONT}
 	if known[in["signal"]] == 0 {
 		return nil, fmt.Errorf("%v is not known", in["signal"])
