@@ -140,13 +140,15 @@ void group_handle_disconnected(struct reconcile_group *group)
     group->desired->disconnect += (int64_t)n;
     for (size_t i = 0; i < n; i++) {
         struct group_alloc *alloc = v[i];
-        bool replaced = alloc_replacement_time(group, alloc, now, &at);
+        bool stopped = sched_alloc_server_terminal(alloc->alloc);
+        bool replaced = !stopped && alloc_replacement_time(group, alloc, now, &at);
         int64_t lost_after = task_group_lost_after_ns(sched_alloc_group(alloc->alloc));
 
         alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) |
                        (replaced && attempt_is_due(group, at) ? RA_NOW : RA_UNTAINTED);
-        /* Reported before its node has returned: the replacement is no excess. */
-        if (alloc_was_unknown(alloc->alloc) && group_alloc_is_replaced(group, alloc))
+        /* Reported before its node has returned: another copy counts in its place. */
+        if (stopped ||
+            (alloc_was_unknown(alloc->alloc) && group_alloc_is_replaced(group, alloc)))
             alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_IGNORE;
         if (replaced && !attempt_is_due(group, at))
             delayed[later++] = alloc;
@@ -377,10 +379,14 @@ static void group_discard_failed_copies(struct reconcile_group *group,
 static void alloc_reconcile_reconnected(struct reconcile_group *group,
                                         struct group_alloc *alloc)
 {
+    /* A later reconnected copy makes the choice itself, but ignores ended originals. */
+    unsigned skipped = RA_STOP | RA_GONE |
+                       (sched_alloc_has_succeeded(alloc->alloc) ? 0 : RA_RECONNECTING);
+
     for (size_t i = 0; i < group->n; i++) {
         struct group_alloc *member = &group->v[i];
 
-        if (member == alloc || member->marks & (RA_STOP | RA_GONE | RA_RECONNECTING) ||
+        if (member == alloc || (member->marks & skipped) ||
             !allocs_do_same_work(group, alloc, member))
             continue;
         if (sched_alloc_has_failed(alloc->alloc) || sched_alloc_terminal(member->alloc) ||

@@ -28,8 +28,10 @@ bool group_alloc_is_replaced(const struct reconcile_group *group,
     for (const struct group_alloc *member = alloc + 1;
          member < group->v + group->n && member->index == alloc->index; member++) {
         bool apart = group_has_unpromoted_canaries(group) && (member->marks & RA_CANARY);
+        /* A copy that this plan stops as lost gets a successor of its own. */
+        bool ends = (member->marks & (RA_STOP | RA_GONE)) && !(member->marks & RA_LOST);
 
-        if (!apart && !(member->marks & (RA_STOP | RA_GONE)) &&
+        if (!apart && !ends &&
             (!sched_alloc_server_terminal(member->alloc) ||
              (group->reconciler->batch && sched_alloc_has_succeeded(member->alloc))))
             return true;

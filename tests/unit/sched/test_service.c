@@ -541,9 +541,9 @@ static void reconnected_alloc_replaces_its_replacement(void **state)
 enum copy { ORIGINAL, REPLACEMENT };
 
 /* Runs one instance, disconnects its node, and stores the original and its replacement
- * in `ret`. Without `replaces`, there is no replacement. */
+ * in `ret`. Without `attempts`, the job has `replace = false`. */
 static void world_disconnect_original(struct world *world, const char *type,
-                                      const char *strategy, bool replaces,
+                                      const char *strategy, int attempts,
                                       const struct nm_alloc *ret[2])
 {
     struct nm_job *job = job_new(type, 1);
@@ -556,10 +556,10 @@ static void world_disconnect_original(struct world *world, const char *type,
     world_add_nodes(world, 2);
     disconnect->lost_after.ns = NM_HOUR;
     disconnect->reconcile = strategy;
-    disconnect->replace = replaces;
+    disconnect->replace = attempts > 0;
     NM_SET(nm_disconnect_strategy, disconnect, replace);
     job_group(job)->disconnect = disconnect;
-    job_add_reschedule(job, 0, false, 1);
+    job_add_reschedule(job, 0, false, attempts);
     world_put_job(world, job);
     world_evaluate_job(world, "job-register");
     world_report_all(world, "running");
@@ -572,7 +572,7 @@ static void world_disconnect_original(struct world *world, const char *type,
     while ((alloc = store_next(&allocs)) != NULL)
         if (!nm_streq(alloc->id, ret[ORIGINAL]->id))
             ret[REPLACEMENT] = NM_COPY(NULL, nm_alloc, alloc);
-    assert_int_equal(ret[REPLACEMENT] != NULL, replaces);
+    assert_int_equal(ret[REPLACEMENT] != NULL, attempts > 0);
 }
 
 /* Returns 'O' or 'R' if only the original or its replacement is left, and otherwise '?'.
@@ -626,7 +626,7 @@ static void reconnected_copies_follow_the_reconcile_strategy(void **state)
             struct world world;
 
             world_disconnect_original(&world, i % 2 ? "batch" : "service", strategies[k],
-                                      true, copies);
+                                      1, copies);
             if (cases[i / 2].both_disconnect) {
                 world_report_alloc(&world, copies[REPLACEMENT], "running");
                 world_set_node_status(&world, copies[REPLACEMENT]->node_id,
@@ -689,6 +689,68 @@ static void original_can_be_reported_before_its_node(void **state)
         }
     }
     assert_int_equal(wrong, 0);
+}
+
+static void lost_replacement_of_an_unknown_original_is_replaced(void **state)
+{
+    const struct nm_alloc *copies[2];
+    struct world world;
+
+    (void)state;
+    world_disconnect_original(&world, "service", "best_score", 1, copies);
+    world_put_node(&world, node_new("n3"));
+    world_set_node_status(&world, copies[REPLACEMENT]->node_id, "disconnected");
+    world_evaluate_job(&world, "node-update");
+    assert_int_equal(world_count_on_node(&world, "n3"), 1);
+    world_finish_reconnection(&world, copies);
+}
+
+static void completed_original_stops_a_copy_that_returns_with_it(void **state)
+{
+    const struct nm_alloc *copies[2];
+    struct world world;
+
+    (void)state;
+    world_disconnect_original(&world, "batch", "best_score", 1, copies);
+    world_report_alloc(&world, copies[REPLACEMENT], "running");
+    world_set_node_status(&world, copies[REPLACEMENT]->node_id, "disconnected");
+    world_evaluate_job(&world, "node-update");
+    for (int copy = ORIGINAL; copy <= REPLACEMENT; copy++) {
+        world_set_node_status(&world, copies[copy]->node_id, "ready");
+        world_report_alloc(&world, copies[copy], copy ? "running" : "complete");
+    }
+    world_evaluate_job(&world, "reconnect");
+    assert_int_equal(world_count_running(&world), 0);
+    world_finish_reconnection(&world, copies);
+}
+
+/* A successor would take the place of another index, which would never run. */
+static void stopped_copy_that_is_reported_early_gets_no_successor(void **state)
+{
+    const struct nm_alloc *copies[2];
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_disconnect_original(&world, "service", "keep_original", 9, copies);
+    world_report_alloc(&world, copies[REPLACEMENT], "running");
+    world_set_node_status(&world, copies[REPLACEMENT]->node_id, "disconnected");
+    world_evaluate_job(&world, "node-update");
+    world_set_node_status(&world, copies[ORIGINAL]->node_id, "ready");
+    world_report_alloc(&world, copies[ORIGINAL], "running");
+    world_evaluate_job(&world, "reconnect");
+    world_put_node(&world, node_new("n3"));
+    job = world_copy_job(&world);
+    job_group(job)->count = 2;
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-scaling");
+    assert_string_equal(world_find_alloc(&world, 1)->node_id, "n3");
+    world_set_node_status(&world, "n3", "disconnected");
+    world_report_alloc(&world, copies[REPLACEMENT], "running");
+    world_evaluate_job(&world, "reconnect");
+    assert_non_null(world_find_alloc(&world, 1));
+    assert_int_equal(world_count_running(&world), 2);
+    world_finish_reconnection(&world, copies);
 }
 
 /* The version in which the job was stopped is no longer stored. Allocations that failed
@@ -939,6 +1001,9 @@ int main(void)
         cmocka_unit_test(reconnected_alloc_replaces_its_replacement),
         cmocka_unit_test(reconnected_copies_follow_the_reconcile_strategy),
         cmocka_unit_test(original_can_be_reported_before_its_node),
+        cmocka_unit_test(lost_replacement_of_an_unknown_original_is_replaced),
+        cmocka_unit_test(completed_original_stops_a_copy_that_returns_with_it),
+        cmocka_unit_test(stopped_copy_that_is_reported_early_gets_no_successor),
         cmocka_unit_test(tasks_without_devices_avoid_device_nodes),
     };
 
