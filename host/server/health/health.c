@@ -28,8 +28,9 @@
 #define UPGRADE_POLL_NS (5 * NM_SECOND) /* no event reports that all servers are new */
 #define UNVERIFIED_POLL_NS NM_SECOND    /* [H3] */
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
-#define STEPS_MAX 64u    /* allocations and jobs in one loop iteration */
-#define RESULTS_MAX 128u /* in one log entry */
+#define CLOCK_LAG_MIN_NS (5 * NM_SECOND) /* less can be the delay of a report */
+#define STEPS_MAX 64u                    /* allocations and jobs in one loop iteration */
+#define RESULTS_MAX 128u                 /* in one log entry */
 /* An entry gets no further result after this many bytes of counts. The last result always
  * fits, because the group names of a job have at most half the size of an entry. */
 #define COUNTS_BYTES_MAX (256u << 10)
@@ -42,6 +43,7 @@ struct health_job {
     bool has_changed;        /* since its last tally began */
     struct nm_list link;     /* in health_watcher.due during JOB_DUE */
     struct nm_map *removals; /* see health_tally_set_removal_times() */
+    struct nm_map *lags;     /* see health_tally_set_clock_lags() */
     int64_t healthy_ns;      /* Unix time at which the last healthy tally began, or 0 */
     struct nm_timer rest, expiry;
     struct census census;   /* A job with settled allocations is not forgotten. */
@@ -124,6 +126,9 @@ static void health_job_free(struct health_job *job)
     for (struct nm_map_iter iter = { 0 }; nm_map_next(job->removals, &iter);)
         free(iter.val);
     nm_map_free(job->removals);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(job->lags, &iter);)
+        free(iter.val);
+    nm_map_free(job->lags);
     free(job->key);
     free(job->namespace);
     free(job);
@@ -148,6 +153,7 @@ static void health_touch_key(struct health_watcher *watcher, const char *key)
         job = nm_alloc(sizeof *job);
         job->watcher = watcher;
         job->removals = nm_map_new();
+        job->lags = nm_map_new();
         job->key = nm_strdup(key);
         job->id = strchr(job->key, '\n') + 1;
         job->namespace = nm_asprintf("%.*s", (int)(job->id - job->key - 1), key);
@@ -414,6 +420,7 @@ static void health_begin_job(struct health_watcher *watcher)
     health_tally_begin_census(watcher->current.tally, &job->census);
     health_tally_set_passing(watcher->current.tally, watcher->passing);
     health_tally_set_removal_times(watcher->current.tally, job->removals);
+    health_tally_set_clock_lags(watcher->current.tally, job->lags);
     health_tally_set_healthy_time(watcher->current.tally, job->healthy_ns);
     health_tally_set_outages(watcher->current.tally, job->outages);
     health_tally_set_launch_failure(watcher->current.tally,
@@ -688,8 +695,10 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
         job = health_find_job(watcher, row->namespace, row->job_id);
         if (job)
             census_on_change(&job->census, old, new_);
-        if (job && !new_)
+        if (job && !new_) {
             free(nm_map_del(job->removals, row->id));
+            free(nm_map_del(job->lags, row->id));
+        }
     } else if (table == STORE_SERVICES) {
         passing_touch_alloc(watcher->passing, service->alloc_id);
     } else if (table == STORE_JOBS && !new_) {
@@ -728,6 +737,49 @@ static void health_touch_service(struct health_watcher *watcher,
 
         *removal_ns = server_now(watcher->server);
         free(nm_map_put(job->removals, row->id, removal_ns));
+    }
+}
+
+/* Returns the time from the last event of the task to the last report, or 0. */
+static int64_t task_get_report_delay(const struct nm_alloc *alloc,
+                                     const struct nm_task_state *task)
+{
+    const struct nm_task_event *event =
+        task->events.n ? task->events.v[task->events.n - 1] : NULL;
+
+    return event && event->time > 0 && event->time < alloc->modify_time
+               ? alloc->modify_time - event->time
+               : 0;
+}
+
+/* Measures at the start of a task how far the clock of its node is behind. Otherwise, a
+ * task that has just crashed would seem to have run for long. One late report proves
+ * nothing, so the report before the start must agree. `old` can be NULL. */
+static void health_measure_clock(struct health_watcher *watcher,
+                                 const struct nm_alloc *old, const struct nm_alloc *alloc)
+{
+    struct health_job *job = health_find_job(watcher, alloc->namespace, alloc->job_id);
+
+    if (!old || nm_state_is(old->client_status, NM_ALLOC_UNKNOWN))
+        return;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i], *before;
+        int64_t *lag_ns;
+
+        if (!task || !nm_state_is(task->state, NM_TASK_RUNNING))
+            continue;
+        before = nm_dict_get(&old->task_states, alloc->task_states.k[i]);
+        if (before && !nm_state_is(before->state, NM_TASK_PENDING))
+            continue;
+        lag_ns = nm_alloc(sizeof *lag_ns);
+        /* No task starts before its allocation exists. */
+        *lag_ns = before ? task_get_report_delay(old, before)
+                         : task_get_report_delay(alloc, task) -
+                               NM_MAX(alloc->modify_time - alloc->create_time, 0);
+        *lag_ns = NM_MIN(*lag_ns, task_get_report_delay(alloc, task));
+        free(nm_map_put(job->lags, alloc->id, lag_ns));
+        if (*lag_ns < CLOCK_LAG_MIN_NS)
+            free(nm_map_del(job->lags, alloc->id));
     }
 }
 
@@ -841,6 +893,8 @@ static void health_on_fact(struct server *server, uint64_t index,
     case FACT_ALLOC:
     case FACT_ALLOC_CLIENT:
         health_touch(watcher, alloc->namespace, alloc->job_id);
+        if (fact->kind == FACT_ALLOC_CLIENT)
+            health_measure_clock(watcher, fact->old, alloc);
         break;
     case FACT_EVAL:
         health_touch(watcher, eval->namespace, eval->job_id);

@@ -140,6 +140,7 @@ struct health_tally {
     const struct nm_job *job;
     int64_t now_ns, valid_ns, healthy_ns;
     const struct nm_map *removals; /* see health_tally_set_removal_times() */
+    const struct nm_map *lags;     /* see health_tally_set_clock_lags() */
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     const struct passing_index *passing;
@@ -315,8 +316,11 @@ static enum node_presence alloc_get_presence(const struct health_tally *tally,
 static bool task_is_younger(struct health_tally *tally, const struct nm_alloc *alloc,
                             const struct nm_task_state *task, int64_t span_ns)
 {
+    const int64_t *lag_ns = tally->lags ? nm_map_get(tally->lags, alloc->id) : NULL;
     int64_t started_ns = NM_MIN(nm_time_to_ns(task->started_at), alloc->modify_time);
 
+    if (lag_ns && started_ns > 0)
+        started_ns += NM_MIN(*lag_ns, alloc->modify_time - started_ns);
     if (started_ns <= tally->now_ns - span_ns)
         return false;
     tally_limit_validity(tally, span_ns - NM_MAX(tally->now_ns - started_ns, 0));
@@ -2602,6 +2606,11 @@ void health_tally_set_removal_times(struct health_tally *tally,
                                     const struct nm_map *removals)
 {
     tally->removals = removals;
+}
+
+void health_tally_set_clock_lags(struct health_tally *tally, const struct nm_map *lags)
+{
+    tally->lags = lags;
 }
 
 void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns)

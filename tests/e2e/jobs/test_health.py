@@ -15,6 +15,7 @@ import pytest
 
 from lib import Agent, check_contains, check_equal, free_ports
 from lib.browser import Browser
+from lib.clock import clock_create, clock_set
 from lib.installed import cluster_start
 from lib.servers import Cluster
 
@@ -254,6 +255,19 @@ def test_task_that_crashed_without_its_agent_displaces_no_replacement():
     client.start()
     stopped = server.until(lambda: [alloc['ID'] for alloc in server.allocs('web') if alloc['DesiredStatus'] == 'stop'], 'the decision')
     check_equal(stopped, [original['ID']])
+
+
+def test_crash_loop_on_a_node_whose_clock_is_behind():
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='late', join=server)
+    clock = pathlib.Path('/srv/clock')
+    clock.mkdir()
+    client.env |= clock_create(clock)
+    client.start()
+    clock_set(clock, -90)
+    script = 'test -e local/again && exec sleep 900; touch local/again; sleep 1; exit 3'
+    server.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=client.name, service='', script=script))
+    health_wait(server, 'web', 'degraded', 'Task "t" fails', timeout=30)
 
 
 def test_silent_node_degrades_while_it_is_ready():
