@@ -499,6 +499,8 @@ struct plugin *plugins_configured(struct plugins *all, int kind, size_t index);
 /* Returns a setting as text, or `dflt` if it is not set. Commas join a list. */
 const char *plugin_setting(const struct plugin *plugin, const char *name,
                            const char *dflt, struct nm_arena *arena);
+/* Returns a hash of all settings, which is the same in each run of the agent. */
+uint64_t plugin_hash_settings(const struct plugin *plugin);
 
 /* Returns the schema of task configurations of a driver in this directory, in arena
  * `arena`. Returns NULL if there is none. Starts a worker and blocks: only for programs

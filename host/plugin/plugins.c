@@ -771,6 +771,11 @@ const char *plugin_setting(const struct plugin *plugin, const char *name,
     return value && value->type == NM_STRING ? value->s : dflt;
 }
 
+uint64_t plugin_hash_settings(const struct plugin *plugin)
+{
+    return plugin->config.n ? nm_hash64(plugin->config.p, plugin->config.n, 0) : 0;
+}
+
 bool plugin_has(const struct plugin *plugin, const char *op)
 {
     for (uint32_t i = 0; plugin->desc && i < plugin->desc->ops.n; i++)

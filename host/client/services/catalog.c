@@ -87,9 +87,13 @@ static char *catalog_get_record_name(const struct service_catalog *catalog,
                        (unsigned long long)nm_hash64(key, strlen(key), 0));
 }
 
-static char *service_get_record_text(const struct nomad_service *service)
+/* The text covers the plugin's settings, because these select the catalog. */
+static char *wish_get_record_text(const struct catalog_desired_state *desired)
 {
-    return nm_asprintf("%s %lld", nm_s(service->address), (long long)service->port);
+    return nm_asprintf(
+        "%s %lld %016llx", nm_s(desired->service->address),
+        (long long)desired->service->port,
+        (unsigned long long)plugin_hash_settings(desired->catalog->plugin));
 }
 
 /* Saves that the catalog has the service, or deletes this record. */
@@ -105,7 +109,7 @@ static void wish_save(const struct catalog_desired_state *desired)
     name =
         catalog_get_record_name(desired->catalog, service->owner->alloc_id, service->id);
     if (!desired->remove && desired->registered && desired->registration->registered)
-        text = service_get_record_text(service);
+        text = wish_get_record_text(desired);
     if (statedb_has(db, name) != (text != NULL))
         statedb_put(db, name, text, strlen(nm_s(text)));
 }
@@ -124,7 +128,7 @@ static void registration_remove_record(const struct services_registration *regis
 static bool wish_is_saved(const struct catalog_desired_state *desired)
 {
     const struct nomad_service *service = desired->service;
-    _cleanup_free_ char *text = service_get_record_text(service);
+    _cleanup_free_ char *text = wish_get_record_text(desired);
     _cleanup_free_ char *name =
         catalog_get_record_name(desired->catalog, service->owner->alloc_id, service->id);
     _cleanup_(nm_buf_done) struct nm_buf saved = { 0 };

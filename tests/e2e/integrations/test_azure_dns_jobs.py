@@ -248,6 +248,10 @@ def test_restart_during_an_outage():
     agent.start()
     agent.until(lambda: 'service "new"' in health('second')['Reason'], 'the fault of the second service')
     assert health('default') == before
+    agent.stop()
+    agent.config.write_text(azure.dns_block(zone='other.test.internal'))
+    agent.start()
+    agent.until(lambda: 'service "old"' in health('default')['Reason'], 'the fault of a service that only the previous zone has')
     agent.kill()
 
 

@@ -211,6 +211,12 @@ bool plugin_is_described(const struct plugin *plugin)
     return true;
 }
 
+uint64_t plugin_hash_settings(const struct plugin *plugin)
+{
+    (void)plugin;
+    return 0;
+}
+
 const char *plugin_setting(const struct plugin *plugin, const char *name,
                            const char *dflt, struct nm_arena *arena)
 {
