@@ -1252,6 +1252,26 @@ static void catalog_expire_results(struct service_catalog *catalog)
     }
 }
 
+/* Returns true if a reload can have selected another catalog, such as another zone. */
+static bool catalog_has_new_settings(const struct service_catalog *catalog)
+{
+    return !catalog_has_health(catalog) &&
+           catalog->listed_settings != plugin_hash_settings(catalog->plugin);
+}
+
+/* Makes all services count as missing, until a list shows them again [I3]. */
+static void catalog_forget_registrations(struct service_catalog *catalog)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
+        const struct catalog_desired_state *desired = iter.val;
+
+        if (!desired->registration || !desired->registration->registered)
+            continue;
+        desired->registration->registered = false;
+        alloc_runner_changed(desired->registration->services->alloc);
+    }
+}
+
 static void catalog_on_listed(const struct nm_error *error,
                               const struct catalog_found *found, void *arg)
 {
@@ -1262,9 +1282,12 @@ static void catalog_on_listed(const struct nm_error *error,
         return;
     if (error) {
         catalog_expire_results(catalog);
+        if (catalog_has_new_settings(catalog))
+            catalog_forget_registrations(catalog);
         catalog_on_failure(catalog, error->code, error->what);
     } else {
         catalog->list_ns = env_mono(catalog->client->env);
+        catalog->listed_settings = plugin_hash_settings(catalog->plugin);
         /* The leader can list a copy, so only a change shows that a failure has ended. */
         if (!plugin_catalog_has_one_writer(catalog->plugin))
             catalog_clear_failures(catalog);
@@ -1315,7 +1338,8 @@ static void catalog_run(void *arg)
     if (catalog->busy || catalog->stopped ||
         (catalog->health_known && !catalog->healthy && !nm_map_count(catalog->wishes)))
         return;
-    if (!catalog->list_ns || now >= catalog->list_ns + period) {
+    if (!catalog->list_ns || now >= catalog->list_ns + period ||
+        catalog_has_new_settings(catalog)) {
         catalog_begin_call(catalog);
         plugin_catalog_list(catalog->plugin, catalog_on_listed, catalog);
     } else if (!catalog_apply_changes(catalog)) {
@@ -1337,6 +1361,7 @@ struct service_catalog *catalog_get(struct client *client, struct plugin *plugin
                                          .wishes = nm_map_new(),
                                          .arena = nm_arena_new() };
     catalog->logins = nm_map_new();
+    catalog->listed_settings = plugin_hash_settings(plugin);
     nm_map_put(client->catalogs, plugin_name(plugin), catalog);
     catalog_load(catalog);
     return catalog;

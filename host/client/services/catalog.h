@@ -55,7 +55,8 @@ struct service_catalog {
     bool attrs_are_saved; /* attrs are those of an earlier run */
     bool was_known;       /* the value of `known` in the earlier run */
     struct nm_timer timer;
-    int64_t list_ns; /* monotonic time at which the last list has ended */
+    int64_t list_ns;          /* monotonic time at which the last list has ended */
+    uint64_t listed_settings; /* plugin_hash_settings() at the last successful list */
     uint64_t version;
     unsigned failures;
     /* Seconds for which calls and their retries have had no success. They are counted as

@@ -2,6 +2,7 @@
 """Services of jobs as records of a private DNS zone in Azure, which azure.py imitates."""
 import json
 import os
+import signal
 import subprocess
 
 import pytest
@@ -252,6 +253,11 @@ def test_restart_during_an_outage():
     agent.config.write_text(azure.dns_block(zone='other.test.internal'))
     agent.start()
     agent.until(lambda: 'service "old"' in health('default')['Reason'], 'the fault of a service that only the previous zone has')
+    azure.faults.clear()
+    for settings, state in ({}, 'healthy'), ({'zone': 'other.test.internal'}, 'down'):
+        agent.config.write_text(azure.dns_block(**settings))
+        agent.proc.send_signal(signal.SIGHUP)
+        agent.until(lambda: health('default')['State'] == state, f'the state {state} after a reload')
     agent.kill()
 
 
