@@ -87,13 +87,14 @@ struct latest_message {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     pthread_t thread;
-    bool running, over;
+    bool running, over;  /* over: a stream has ended, and no message has followed */
+    time_t over_since_s; /* monotonic */
     void *message;
     char error[300];
 };
 void latest_start(struct latest_message *message, struct nomad_instance *in);
 /* Returns the latest message, which does not change until latest_release(), or NULL with
- * the reason in message->error. */
+ * the reason in message->error. A message expires soon after the end of its stream. */
 const void *latest_hold(struct latest_message *message);
 void latest_release(struct latest_message *message);
 void latest_end(struct latest_message *message); /* called after peer_leave() */

@@ -1,10 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads a gRPC stream of an external plugin program, and keeps the latest message until
  * the host asks for it. */
+#include <poll.h>
+
 #include "goplugin.h"
 
 /* seconds to wait for the first message: the driver may depend on another service */
 #define FIRST_S 5
+#define REOPEN_MS 1000
+
+static time_t clock_read_s(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return now.tv_sec;
+}
 
 static void *message_copy(const void *message, const ProtobufCMessageDescriptor *type)
 {
@@ -28,6 +39,7 @@ static bool latest_on_message(void *ref, const void *message)
     pthread_mutex_lock(&latest_message->lock);
     grpc_free(latest_message->message);
     latest_message->message = fresh;
+    latest_message->over = false;
     pthread_cond_broadcast(&latest_message->changed);
     pthread_mutex_unlock(&latest_message->lock);
     /* notify the host only for streams without an interval: a periodic message does not
@@ -37,22 +49,44 @@ static bool latest_on_message(void *ref, const void *message)
     return true;
 }
 
+/* The message outlives one end of the stream, so that a short interruption does not
+ * change the node. */
+static void latest_on_end(struct latest_message *message, const struct grpc_status *st)
+{
+    bool has_expired;
+
+    pthread_mutex_lock(&message->lock);
+    has_expired = message->over && message->message;
+    if (has_expired) {
+        grpc_free(message->message);
+        message->message = NULL;
+    }
+    if (!message->over)
+        message->over_since_s = clock_read_s();
+    message->over = true;
+    snprintf(message->error, sizeof message->error, "%s",
+             st->code ? st->message : "the plugin has ended its reports");
+    pthread_cond_broadcast(&message->changed);
+    pthread_mutex_unlock(&message->lock);
+    if (has_expired && !message->interval_ns && st->code != GRPC_CANCELLED)
+        message->in->host->changed(message->in);
+}
+
 static void *latest_run_stream(void *arg)
 {
     struct latest_message *message = arg;
     const struct grpc_call call = peer_call(message->method, message->type, 0);
     Go__Interval m = GO__INTERVAL__INIT;
     Go__Duration d = GO__DURATION__INIT;
+    struct pollfd canceled = { call.cancel->fd, POLLIN, 0 };
     struct grpc_status st;
 
     d.seconds = message->interval_ns / SECOND;
     m.interval = message->interval_ns ? &d : NULL;
-    grpc_stream(&call, &m, latest_on_message, message, &st);
-    pthread_mutex_lock(&message->lock);
-    message->over = true;
-    snprintf(message->error, sizeof message->error, "%s", st.message);
-    pthread_cond_broadcast(&message->changed);
-    pthread_mutex_unlock(&message->lock);
+    do {
+        grpc_stream(&call, &m, latest_on_message, message, &st);
+        latest_on_end(message, &st);
+    } while (st.code != GRPC_UNIMPLEMENTED && poll(&canceled, 1, REOPEN_MS) <= 0);
     return NULL;
 }
 
@@ -77,6 +111,9 @@ const void *latest_hold(struct latest_message *message)
     while (message->running && !message->message && !message->over &&
            pthread_cond_timedwait(&message->changed, &message->lock, &until) != ETIMEDOUT)
         ;
+    /* The new stream can stay silent. */
+    if (message->over && clock_read_s() - message->over_since_s > FIRST_S)
+        return NULL;
     return message->message;
 }
 

@@ -106,12 +106,18 @@ int task_stats(struct nomad_task *task, struct nomad_stats *ret)
     struct timespec until;
     int error;
 
+    pthread_mutex_lock(&goplugin_task->lock);
+    if (goplugin_task->measure_error) { /* the stream has ended: open another one */
+        pthread_join(goplugin_task->measurer, NULL);
+        goplugin_task->measurer_on = false;
+        goplugin_task->measure_error = 0;
+        goplugin_task->stats.size = 0; /* the totals continue */
+    }
     if (!goplugin_task->measurer_on)
         goplugin_task->measurer_on = pthread_create(&goplugin_task->measurer, NULL,
                                                     stats_collect, goplugin_task) == 0;
     clock_gettime(CLOCK_REALTIME, &until);
     until.tv_sec += FIRST_S;
-    pthread_mutex_lock(&goplugin_task->lock);
     while (goplugin_task->measurer_on && !goplugin_task->stats.size &&
            !goplugin_task->measure_error &&
            pthread_cond_timedwait(&goplugin_task->changed, &goplugin_task->lock,

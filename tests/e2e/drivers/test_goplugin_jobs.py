@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import time
 import urllib.request
 
 import pytest
@@ -235,7 +236,8 @@ def test_plugins_pass_conformance():
 
 
 def test_task_gets_device():
-    """A task gets a healthy device that matches its constraint, and the agent has its statistics."""
+    """A task gets a healthy device that matches its constraint, and the agent has its statistics.
+    Reports of the plugins expire while their streams fail, and return afterward."""
     agent = agent_configure()
     driver_install(agent.etc / 'plugins/nomad-device-toys')
     agent.start()
@@ -252,6 +254,22 @@ def test_task_gets_device():
     alloc = agent.wait_for_alloc('plays')
     agent.wait_for_log(alloc['ID'], '[red]')
     agent.until(lambda: '7 / 9 m' in agent.cli('alloc', 'status', '-stats', alloc['ID']), 'the statistics of the device')
+
+    def reports_read():
+        age_ns = time.time_ns() - agent.get(f'/v1/client/allocation/{alloc["ID"]}/stats')['Timestamp']
+        units = [unit for group in node_get(agent)['NodeResources']['Devices'] or [] for unit in group['Instances']]
+        return {'driver': driver_is_healthy(agent), 'device': any(unit['Healthy'] for unit in units), 'usage': age_ns < 1e9}
+
+    outages = [agent.etc / f'plugins/{name}.outage' for name in ('nomad-driver-script', 'nomad-device-toys')]
+    for file in outages:
+        file.touch()
+    agent.until(lambda: not any(reports_read().values()), 'the end of the reports')
+    check_contains(node_get(agent)['Drivers']['script']['HealthDescription'], 'the engine is down')
+    for file in outages:
+        file.unlink()
+    agent.until(lambda: all(reports_read().values()), 'new reports')
+    agent.until(lambda: '7 / 9 m' in agent.cli('alloc', 'status', '-stats', alloc['ID']), 'new statistics of the device')
+    wait_for_task(agent, alloc)
     agent.close()
 
 

@@ -623,6 +623,26 @@ func receive(s grpc.ServerStream, name string) (object, error) {
 	return toObject(m), err
 }
 
+// breakable ends a stream with an error while the file PROGRAM.outage exists.
+func breakable(call func(grpc.ServerStream) error) func(grpc.ServerStream) error {
+	return func(s grpc.ServerStream) error {
+		done := make(chan error, 1)
+		for started := false; ; started = true {
+			if _, err := os.Stat(os.Args[0] + ".outage"); err == nil {
+				return errors.New("the engine is down")
+			}
+			if !started {
+				go func() { done <- call(s) }()
+			}
+			select {
+			case err := <-done:
+				return err
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}
+}
+
 func service(name string, calls map[string]unary, streams map[string]func(grpc.ServerStream) error) *grpc.ServiceDesc {
 	d := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil)}
 	for method, u := range calls {
@@ -657,12 +677,12 @@ func (served) GRPCServer(_ *plugin.GRPCBroker, s *grpc.Server) error {
 			"version": "3.2.1", "name": "toys"})}
 		s.RegisterService(service("hashicorp.nomad.plugins.device.DevicePlugin",
 			map[string]unary{"Reserve": {"Reserve", "Reserved", reserve}},
-			map[string]func(grpc.ServerStream) error{"Fingerprint": toys, "Stats": play}), struct{}{})
+			map[string]func(grpc.ServerStream) error{"Fingerprint": breakable(toys), "Stats": breakable(play)}), struct{}{})
 	}
 	s.RegisterService(service("hashicorp.nomad.plugins.base.proto.BasePlugin", base, nil), struct{}{})
 	s.RegisterService(service("hashicorp.nomad.plugins.drivers.proto.Driver", driver,
-		map[string]func(grpc.ServerStream) error{"Fingerprint": fingerprint, "TaskEvents": taskEvents,
-			"TaskStats": stats, "ExecTaskStreaming": execute}), struct{}{})
+		map[string]func(grpc.ServerStream) error{"Fingerprint": breakable(fingerprint), "TaskEvents": taskEvents,
+			"TaskStats": breakable(stats), "ExecTaskStreaming": execute}), struct{}{})
 	return nil
 }
 
