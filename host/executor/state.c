@@ -178,7 +178,7 @@ int proc_read_stat(int64_t pid, struct proc_stat *ret)
 {
     char path[64], text[1024];
     const char *p;
-    long long parent;
+    long long parent, threads;
     unsigned long long user, sys, start, rss;
     ssize_t n;
 
@@ -190,9 +190,12 @@ int proc_read_stat(int64_t pid, struct proc_stat *ret)
     p = strrchr(text, ')');
     if (!p || sscanf(p + 1,
                      " %c %lld %*s %*s %*s %*s %*s %*s %*s %*s %*s %llu %llu %*s %*s "
-                     "%*s %*s %*s %*s %llu %*s %llu",
-                     &ret->state, &parent, &user, &sys, &start, &rss) != 6)
+                     "%*s %*s %lld %*s %llu %*s %llu",
+                     &ret->state, &parent, &user, &sys, &threads, &start, &rss) != 7)
         return -EINVAL;
+    /* The kernel reports the state of the main thread, which can exit before others. */
+    if (ret->state == 'Z' && threads > 1)
+        ret->state = 'S';
     ret->parent = parent;
     ret->user_ticks = user;
     ret->system_ticks = sys;

@@ -172,6 +172,7 @@ void output_forget(const struct nomad_task *task);
 struct goplugin_process {
     int pid, parent;
     unsigned long long started; /* in clock ticks; 0 if the process has ended */
+    bool lacks_main_thread;
 };
 struct goplugin_process process_read(int pid);
 /* Call this function before the host learns of the end: the worker can exit afterward. */

@@ -47,21 +47,42 @@ struct process_search {
 struct goplugin_process process_read(int pid)
 {
     struct goplugin_process process = { .pid = pid };
-    char path[32], text[1024] = "", *p;
+    char path[32], text[1024] = "", *p, state;
     FILE *file;
+    int threads;
 
     snprintf(path, sizeof path, "/proc/%d/stat", pid);
     file = fopen(path, "re");
-    if (file && fread(text, 1, sizeof text - 1, file) && (p = strrchr(text, ')')) &&
-        p[1] && p[2] != 'Z' &&
-        sscanf(p + 2,
-               "%*c %d %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s "
-               "%*s %*s %llu",
-               &process.parent, &process.started) != 2)
-        process.started = 0;
+    /* The state is that of the main thread, which can exit before the others. */
+    if (!file || !fread(text, 1, sizeof text - 1, file) || !(p = strrchr(text, ')')) ||
+        sscanf(p + 1,
+               " %c %d %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s "
+               "%d %*s %llu",
+               &state, &process.parent, &threads, &process.started) != 4 ||
+        (state == 'Z' && threads <= 1))
+        process = (struct goplugin_process){ .pid = pid };
+    else
+        process.lacks_main_thread = state == 'Z';
     if (file)
         fclose(file);
     return process;
+}
+
+/* Returns the ID of a thread under which /proc shows the variables and the files. */
+static int process_find_thread(int pid)
+{
+    int thread = pid;
+    char path[32];
+    DIR *folder;
+
+    snprintf(path, sizeof path, "/proc/%d/task", pid);
+    if (!process_read(pid).lacks_main_thread || !(folder = opendir(path)))
+        return pid;
+    for (const struct dirent *entry; thread == pid && (entry = readdir(folder));)
+        if (*entry->d_name != '.')
+            thread = atoi(entry->d_name);
+    closedir(folder);
+    return thread;
 }
 
 /* `prefix` is the name of the variable with "=". */
@@ -179,11 +200,12 @@ static void search_add_other_pipes(struct process_search *search, int pid)
 /* Returns the first mark of a process: its variable, its stdout or its stderr. */
 static enum process_mark search_get_mark(const struct process_search *search, int pid)
 {
-    enum process_mark mark = process_read_mark(pid, RUN_VARIABLE "=", search->task_id);
+    const int thread = process_find_thread(pid);
+    enum process_mark mark = process_read_mark(thread, RUN_VARIABLE "=", search->task_id);
     struct statx file;
 
     for (int fd = 1; mark == MARK_NONE && fd <= 2; fd++) {
-        if (!process_identify_pipe(pid, fd, &file))
+        if (!process_identify_pipe(thread, fd, &file))
             continue;
         for (size_t i = 0; mark == MARK_NONE && i < search->pipe_count; i++)
             if (file.stx_ino == search->pipes[i].file.stx_ino &&

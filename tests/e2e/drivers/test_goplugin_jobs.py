@@ -592,6 +592,24 @@ def test_lost_processes_are_killed(as_root):
     assert alive == {'other': 4, 'wait': 0, 'recover': 0, 'start': 0}
 
 
+def test_lost_process_without_main_thread_is_killed():
+    """The kernel shows the process as a zombie without variables and files, although a thread runs."""
+    agent = agent_configure().start()
+    job_submit(agent, 'j', """exec /usr/bin/python3 -c 'import ctypes, os, threading, time
+thread = threading.Thread(target=time.sleep, args=[600])
+thread.start()
+print(os.getpid(), thread.native_id, "ready", flush=True)
+ctypes.CDLL(None).pthread_exit(None)'""")
+    alloc = agent.wait_for_alloc('j')['ID']
+    pid, thread = map(int, agent.wait_for_log(alloc, 'ready').split()[:2])
+    agent.until(lambda: not process_is_alive(pid), 'the end of the main thread')
+    assert process_is_alive(thread)
+    with contextlib.suppress(Failure):  # The task can end before the answer.
+        agent.cli('alloc', 'signal', '-s', 'SIGXCPU', alloc)
+    agent.wait_for_alloc('j', 'failed')
+    assert not process_is_alive(thread)
+
+
 @pytest.mark.parametrize('as_root', [False, True])
 def test_shared_daemon_survives_a_lost_task(as_root):
     """Daemons have the output of a lost task. Their children have the variable or the output of another task."""

@@ -8,14 +8,17 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "executor/state.h"
 #include "executor/supervisor.h"
 #include "executor/tree.h"
 
@@ -110,6 +113,43 @@ static void cost_does_not_depend_on_other_processes(void **state)
     assert_int_equal(WEXITSTATUS(status), 0);
 }
 
+static void *thread_outlive_main(void *ready)
+{
+    char text[1024] = "";
+
+    while (!strstr(text, ") Z "))
+        (void)file_read(AT_FDCWD, "/proc/self/stat", text, sizeof text);
+    (void)!write(*(int *)ready, "x", 1);
+    sleep(5);
+    _exit(0);
+}
+
+/* The kernel shows such a process as a zombie, although its other threads run. */
+static void process_without_main_thread_is_killed(void **state)
+{
+    static int ready[2];
+    pthread_t thread;
+    siginfo_t info;
+    pid_t pid;
+    char c;
+
+    (void)state;
+    assert_return_code(pipe(ready), errno);
+    pid = fork();
+    if (pid == 0) {
+        pthread_create(&thread, NULL, thread_outlive_main, &ready[1]);
+        syscall(SYS_exit, 0);
+    }
+    assert_int_equal(read(ready[0], &c, 1), 1);
+    assert_int_equal(tree_kill(), 1);
+    assert_return_code(waitid(P_PID, (id_t)pid, &info, WEXITED | WNOWAIT), errno);
+    assert_int_equal(info.si_code, CLD_KILLED);
+    assert_int_equal(tree_kill(), 0);
+    assert_int_equal(waitpid(pid, NULL, 0), pid);
+    close(ready[0]);
+    close(ready[1]);
+}
+
 /* A task can stop or delay a process of the supervisor before it executes its program. */
 static void stalled_child_is_killed(void **state)
 {
@@ -143,6 +183,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(cost_does_not_depend_on_other_processes),
+        cmocka_unit_test(process_without_main_thread_is_killed),
         cmocka_unit_test(stalled_child_is_killed),
     };
 
