@@ -457,6 +457,9 @@ static void update_batch_add(struct update_batch *batch, const struct nm_alloc *
         copy->service_states = (nomad_map){ 0 };
     if (copy->deployment_status) /* the scheduler chooses the canaries */
         copy->deployment_status->canary = false;
+    /* The progress deadline counts from this time, and expires by the leader's clock. */
+    if (copy->deployment_status && !nm_time_is_zero(copy->deployment_status->timestamp))
+        copy->deployment_status->timestamp = nm_time_from_ns(now);
     /* A lost allocation can run again, so one that has finished must not become lost. */
     if (endpoint_alloc_has_finished(stored) &&
         nm_state_is(rep->client_status, NM_ALLOC_LOST))

@@ -141,7 +141,8 @@ static void health_job_on_rested(void *arg)
     job->phase = JOB_IDLE;
     if (job->has_changed)
         health_job_set_due(job);
-    else if (!job->expiry.armed && !census_has_settled(&job->census) && !job->outages)
+    else if (!job->expiry.armed && !census_has_settled(&job->census) && !job->outages &&
+             !nm_map_count(job->lags))
         health_job_free(job);
 }
 
@@ -740,45 +741,61 @@ static void health_touch_service(struct health_watcher *watcher,
     }
 }
 
-/* Returns the time from the last event of the task to the last report, or 0. */
-static int64_t task_get_report_delay(const struct nm_alloc *alloc,
-                                     const struct nm_task_state *task)
+/* Returns the time from the last event of any task to the last report, or 0. The event of
+ * a waiting task can be much older than a punctual report about another task. */
+static int64_t alloc_get_report_delay(const struct nm_alloc *alloc)
 {
-    const struct nm_task_event *event =
-        task->events.n ? task->events.v[task->events.n - 1] : NULL;
+    int64_t last_ns = 0;
 
-    return event && event->time > 0 && event->time < alloc->modify_time
-               ? alloc->modify_time - event->time
-               : 0;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+        const struct nm_task_event *event =
+            task && task->events.n ? task->events.v[task->events.n - 1] : NULL;
+
+        if (event)
+            last_ns = NM_MAX(last_ns, event->time);
+    }
+    return last_ns && last_ns < alloc->modify_time ? alloc->modify_time - last_ns : 0;
 }
 
-/* Measures at the start of a task how far the clock of its node is behind. Otherwise, a
- * task that has just crashed would seem to have run for long. One late report proves
- * nothing, so the report before the start must agree. `old` can be NULL. */
+/* Measures at the start of a task how far the clock of its node is behind, or ahead if
+ * the result is negative. One late report proves nothing, so the report before the start
+ * must agree. `old` can be NULL. */
 static void health_measure_clock(struct health_watcher *watcher,
                                  const struct nm_alloc *old, const struct nm_alloc *alloc)
 {
     struct health_job *job = health_find_job(watcher, alloc->namespace, alloc->job_id);
 
-    if (!old || nm_state_is(old->client_status, NM_ALLOC_UNKNOWN))
+    if (!old)
         return;
     for (uint32_t i = 0; i < alloc->task_states.n; i++) {
         const struct nm_task_state *task = alloc->task_states.v[i], *before;
-        int64_t *lag_ns;
+        int64_t *lag_ns, started_ns, delay_ns;
+        const int64_t *known_ns;
+        bool has_waited;
 
         if (!task || !nm_state_is(task->state, NM_TASK_RUNNING))
             continue;
         before = nm_dict_get(&old->task_states, alloc->task_states.k[i]);
-        if (before && !nm_state_is(before->state, NM_TASK_PENDING))
+        has_waited = !before || nm_state_is(before->state, NM_TASK_PENDING);
+        started_ns = nm_time_to_ns(task->started_at);
+        if (!has_waited && started_ns == nm_time_to_ns(before->started_at))
             continue;
+        known_ns = nm_map_get(job->lags, alloc->id);
+        delay_ns = alloc_get_report_delay(alloc);
         lag_ns = nm_alloc(sizeof *lag_ns);
-        /* No task starts before its allocation exists. */
-        *lag_ns = before ? task_get_report_delay(old, before)
-                         : task_get_report_delay(alloc, task) -
-                               NM_MAX(alloc->modify_time - alloc->create_time, 0);
-        *lag_ns = NM_MIN(*lag_ns, task_get_report_delay(alloc, task));
+        if (started_ns > alloc->modify_time)
+            *lag_ns = alloc->modify_time - started_ns;
+        else if (!has_waited || nm_state_is(old->client_status, NM_ALLOC_UNKNOWN))
+            *lag_ns = known_ns ? NM_MAX(*known_ns, 0) : 0;
+        else if (before)
+            *lag_ns = alloc_get_report_delay(old);
+        else /* No task starts before its allocation exists. */
+            *lag_ns =
+                NM_MAX(delay_ns - NM_MAX(alloc->modify_time - alloc->create_time, 0), 0);
+        *lag_ns = NM_MIN(*lag_ns, delay_ns);
         free(nm_map_put(job->lags, alloc->id, lag_ns));
-        if (*lag_ns < CLOCK_LAG_MIN_NS)
+        if (*lag_ns > -CLOCK_LAG_MIN_NS && *lag_ns < CLOCK_LAG_MIN_NS)
             free(nm_map_del(job->lags, alloc->id));
     }
 }

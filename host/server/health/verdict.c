@@ -317,10 +317,11 @@ static bool task_is_younger(struct health_tally *tally, const struct nm_alloc *a
                             const struct nm_task_state *task, int64_t span_ns)
 {
     const int64_t *lag_ns = tally->lags ? nm_map_get(tally->lags, alloc->id) : NULL;
-    int64_t started_ns = NM_MIN(nm_time_to_ns(task->started_at), alloc->modify_time);
+    int64_t started_ns = nm_time_to_ns(task->started_at);
 
     if (lag_ns && started_ns > 0)
         started_ns += NM_MIN(*lag_ns, alloc->modify_time - started_ns);
+    started_ns = NM_MIN(started_ns, alloc->modify_time);
     if (started_ns <= tally->now_ns - span_ns)
         return false;
     tally_limit_validity(tally, span_ns - NM_MAX(tally->now_ns - started_ns, 0));

@@ -53,7 +53,7 @@ void health_tally_set_passing(struct health_tally *tally,
 void health_tally_set_removal_times(struct health_tally *tally,
                                     const struct nm_map *removals);
 /* Sets the spans (int64_t) by which the clocks of nodes are known to be behind, by the ID
- * of an allocation. The map must outlive the tally. */
+ * of an allocation. A negative span means ahead. The map must outlive the tally. */
 void health_tally_set_clock_lags(struct health_tally *tally, const struct nm_map *lags);
 /* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their
  * start. While this time can matter, each verdict has a limited validity. */

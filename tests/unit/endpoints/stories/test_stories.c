@@ -15,7 +15,7 @@
  *   $job            the job that the step "run" would submit
  *   $schedule       a schedule that is closed during the minute after the step "minute"
  *   $soon           the date one minute after the step "minute"
- *   $now            the present time
+ *   $now, $now_ns   the present time, as a date and as a number
  *   $own            the attributes of a node with this program's client
  *   $root           the management token */
 #include <fnmatch.h>
@@ -672,6 +672,8 @@ static void story_run_step(struct story *story, const char *line)
 
     nm_time_rfc3339(nm_time_from_ns(server_now(story->world->server)), now);
     nm_value_put(story->arena, story->variables, "$now", nm_value_str(story->arena, now));
+    nm_value_put(story->arena, story->variables, "$now_ns",
+                 nm_value_int(story->arena, server_now(story->world->server)));
     for (size_t count = 0; *line; line += strspn(line, " \n"), to++) {
         assert_true(count < WORDS_MAX - 1);
         for (words[count++] = to; *line && (is_quoted || !strchr(" \n", *line)); line++) {
