@@ -225,10 +225,10 @@ static bool alloc_has_successor(const struct reconcile_group *group,
     if (!sched_alloc_terminal(alloc->alloc))
         return false;
     /* A new version of the job repeats a stopped item without a link to its allocation.
-     * If both succeed, they must not count as two items. */
+     * An unknown original can lack the link, too. If both copies succeed, they must not
+     * count as two items. */
     if (nm_empty(alloc->alloc->next_allocation))
-        return group->reconciler->batch && sched_alloc_server_terminal(alloc->alloc) &&
-               sched_alloc_has_succeeded(alloc->alloc) &&
+        return group->reconciler->batch && sched_alloc_has_succeeded(alloc->alloc) &&
                group_alloc_is_replaced(group, alloc);
     /* Exception: if a batch allocation completed its work while its client was out of
      * contact, its replacement may have been stopped. Then it has no successor. */

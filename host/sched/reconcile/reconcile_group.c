@@ -115,6 +115,17 @@ static size_t group_find_unknown_excess(const struct reconcile_group *group)
     return position;
 }
 
+static bool alloc_is_disconnecting(const struct reconcile_group *group,
+                                   const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < group->reconciler->disconnect.n; i++) {
+        if (nm_streq(((struct nm_alloc *)group->reconciler->disconnect.v[i])->id,
+                     alloc->id))
+            return true;
+    }
+    return false;
+}
+
 /* Adds the unknown allocations that need a stop instead of an update to `excess`. */
 static void group_find_updates(struct reconcile_group *group, nm_list *excess)
 {
@@ -159,6 +170,11 @@ static void group_find_updates(struct reconcile_group *group, nm_list *excess)
             break;
         case UPDATE_INPLACE:
             assert(updated);
+            /* The updated copy would erase the record of the disconnection. */
+            if (alloc_is_disconnecting(group, alloc->alloc)) {
+                group->desired->ignore++;
+                break;
+            }
             alloc->marks |= RA_INPLACE;
             group->desired->in_place_update++;
             nm_list_push(group->reconciler->context->arena, &group->reconciler->inplace,
@@ -627,17 +643,6 @@ static void group_find_placements(struct reconcile_group *group,
     }
     assert(to->n && wanted >= 0);
     to->more = to->v[to->n - 1].more = wanted;
-}
-
-static bool alloc_is_disconnecting(const struct reconcile_group *group,
-                                   const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; i < group->reconciler->disconnect.n; i++) {
-        if (nm_streq(((struct nm_alloc *)group->reconciler->disconnect.v[i])->id,
-                     alloc->id))
-            return true;
-    }
-    return false;
 }
 
 static void group_add_placement(struct reconcile_group *group,

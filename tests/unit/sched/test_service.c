@@ -724,6 +724,30 @@ static void completed_original_stops_a_copy_that_returns_with_it(void **state)
     world_finish_reconnection(&world, copies);
 }
 
+static void two_succeeded_copies_count_as_one_item(void **state)
+{
+    const struct nm_alloc *copies[2];
+    struct world world;
+    struct nm_job *job;
+
+    (void)state;
+    world_disconnect_original(&world, "batch", "best_score", 1, copies);
+    /* With this order of nodes, the plan has overwritten the link to the replacement. */
+    assert_true(strcmp(copies[REPLACEMENT]->node_id, copies[ORIGINAL]->node_id) < 0);
+    world_set_node_status(&world, copies[ORIGINAL]->node_id, "ready");
+    world_report_all(&world, "complete");
+    world_evaluate_job(&world, "reconnect");
+    job = world_copy_job(&world);
+    job_group(job)->count = 2;
+    job->adjustments = 1;
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-scaling");
+    assert_non_null(world_find_alloc(&world, 1));
+    nm_unref(copies[ORIGINAL]);
+    nm_unref(copies[REPLACEMENT]);
+    world_done(&world);
+}
+
 /* A successor would take the place of another index, which would never run. */
 static void stopped_copy_that_is_reported_early_gets_no_successor(void **state)
 {
@@ -1002,6 +1026,7 @@ int main(void)
         cmocka_unit_test(reconnected_copies_follow_the_reconcile_strategy),
         cmocka_unit_test(original_can_be_reported_before_its_node),
         cmocka_unit_test(lost_replacement_of_an_unknown_original_is_replaced),
+        cmocka_unit_test(two_succeeded_copies_count_as_one_item),
         cmocka_unit_test(completed_original_stops_a_copy_that_returns_with_it),
         cmocka_unit_test(stopped_copy_that_is_reported_early_gets_no_successor),
         cmocka_unit_test(tasks_without_devices_avoid_device_nodes),
