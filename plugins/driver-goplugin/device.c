@@ -6,7 +6,8 @@
 #define STATS_S 5
 
 static struct latest_message groups = { .method = DEVICE "Fingerprint",
-                                        .type = &go__devices__descriptor };
+                                        .type = &go__devices__descriptor,
+                                        .is_sent_once = true };
 static struct latest_message readings = { .method = DEVICE "Stats",
                                           .type = &go__device_stats__descriptor,
                                           .interval_ns = STATS_S * SECOND };

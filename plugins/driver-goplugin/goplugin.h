@@ -77,18 +77,20 @@ void *peer_ask(const struct grpc_call *call, const void *request, struct grpc_st
 
 /* ---- streams of updates (latest_message.c) ----------------------------------------- */
 /* The latest message of a stream: the driver sends one after each change, and the host
- * reads the latest one when it needs it. All members after the first three are private to
+ * reads the latest one when it needs it. All members after the first four are private to
  * latest_message.c. */
 struct latest_message {
     const char *method;
     const ProtobufCMessageDescriptor *type;
     int64_t interval_ns; /* 0: the request has no interval */
+    bool is_sent_once;   /* a new stream need not repeat an unchanged message */
     struct nomad_instance *in;
     pthread_mutex_t lock;
     pthread_cond_t changed;
     pthread_t thread;
-    bool running, over;  /* over: a stream has ended, and no message has followed */
-    time_t over_since_s; /* monotonic */
+    bool running;
+    unsigned end_count; /* successive streams that have ended without a later message */
+    time_t ended_s;     /* monotonic time of the last end */
     void *message;
     char error[300];
 };

@@ -39,7 +39,7 @@ static bool latest_on_message(void *ref, const void *message)
     pthread_mutex_lock(&latest_message->lock);
     grpc_free(latest_message->message);
     latest_message->message = fresh;
-    latest_message->over = false;
+    latest_message->end_count = 0;
     pthread_cond_broadcast(&latest_message->changed);
     pthread_mutex_unlock(&latest_message->lock);
     /* notify the host only for streams without an interval: a periodic message does not
@@ -49,21 +49,29 @@ static bool latest_on_message(void *ref, const void *message)
     return true;
 }
 
+static bool latest_has_silent_stream(const struct latest_message *message)
+{
+    return message->end_count && clock_read_s() - message->ended_s > FIRST_S;
+}
+
 /* The message outlives one end of the stream, so that a short interruption does not
  * change the node. */
+static bool latest_has_expired(const struct latest_message *message)
+{
+    if (latest_has_silent_stream(message))
+        return !message->is_sent_once;
+    return message->end_count > 1;
+}
+
 static void latest_on_end(struct latest_message *message, const struct grpc_status *st)
 {
     bool has_expired;
 
     pthread_mutex_lock(&message->lock);
-    has_expired = message->over && message->message;
-    if (has_expired) {
-        grpc_free(message->message);
-        message->message = NULL;
-    }
-    if (!message->over)
-        message->over_since_s = clock_read_s();
-    message->over = true;
+    if (message->is_sent_once && latest_has_silent_stream(message))
+        message->end_count = 0;
+    has_expired = ++message->end_count == 2;
+    message->ended_s = clock_read_s();
     snprintf(message->error, sizeof message->error, "%s",
              st->code ? st->message : "the plugin has ended its reports");
     pthread_cond_broadcast(&message->changed);
@@ -108,13 +116,10 @@ const void *latest_hold(struct latest_message *message)
     clock_gettime(CLOCK_REALTIME, &until);
     until.tv_sec += FIRST_S;
     pthread_mutex_lock(&message->lock);
-    while (message->running && !message->message && !message->over &&
+    while (message->running && !message->message && !message->end_count &&
            pthread_cond_timedwait(&message->changed, &message->lock, &until) != ETIMEDOUT)
         ;
-    /* The new stream can stay silent. */
-    if (message->over && clock_read_s() - message->over_since_s > FIRST_S)
-        return NULL;
-    return message->message;
+    return latest_has_expired(message) ? NULL : message->message;
 }
 
 void latest_release(struct latest_message *message)

@@ -267,7 +267,7 @@ def test_task_gets_device():
     check_contains(node_get(agent)['Drivers']['script']['HealthDescription'], 'the engine is down')
     for file in outages:
         file.unlink()
-    agent.until(lambda: all(reports_read().values()), 'new reports')
+    agent.until(lambda: all(reports_read().values()), 'new reports', timeout=60)  # Devices are read every 30 s.
     agent.until(lambda: '7 / 9 m' in agent.cli('alloc', 'status', '-stats', alloc['ID']), 'new statistics of the device')
     wait_for_task(agent, alloc)
     agent.close()

@@ -433,10 +433,15 @@ func reserve(in object) (object, error) {
 	return object{"grant": object{"env": []object{{"key": "TOYS", "value": ids}}}}, nil
 }
 
-func toys(s grpc.ServerStream) error {
-	err := send(s, "Devices", object{"groups": []object{{"vendor": "acme", "type": "toy", "name": "ball",
-		"units":      []object{{"id": "red", "healthy": true}, {"id": "flat", "description": "no air"}},
-		"attributes": []object{{"key": "size", "value": object{"integer": 30, "unit": "MiB"}}}}}})
+var toysReported sync.Once
+
+// toys reports only changes, so a second stream stays silent.
+func toys(s grpc.ServerStream) (err error) {
+	toysReported.Do(func() {
+		err = send(s, "Devices", object{"groups": []object{{"vendor": "acme", "type": "toy", "name": "ball",
+			"units":      []object{{"id": "red", "healthy": true}, {"id": "flat", "description": "no air"}},
+			"attributes": []object{{"key": "size", "value": object{"integer": 30, "unit": "MiB"}}}}}})
+	})
 	if err == nil {
 		<-s.Context().Done()
 	}
