@@ -119,8 +119,9 @@ static void *thread_outlive_main(void *ready)
 
     while (!strstr(text, ") Z "))
         (void)file_read(AT_FDCWD, "/proc/self/stat", text, sizeof text);
+    prctl(PR_SET_PDEATHSIG, SIGKILL); /* ends the process after a failed test */
     (void)!write(*(int *)ready, "x", 1);
-    sleep(5);
+    pause();
     _exit(0);
 }
 
