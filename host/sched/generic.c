@@ -370,8 +370,8 @@ static bool placement_postpones_stop(const struct sched_context *context,
            (placement->stop && !nm_streq(working->node_id, node->id));
 }
 
-static bool alloc_is_unreachable(const struct sched_context *context,
-                                 const struct nm_alloc *alloc)
+bool alloc_is_unreachable(const struct sched_context *context,
+                          const struct nm_alloc *alloc)
 {
     const struct nm_node *node = store_node(context->st, alloc->node_id);
 
@@ -469,6 +469,25 @@ static void placement_postpone(struct sched_context *context,
     plan_place_alloc(context, copy, alloc_own_job(context, copy->id), false);
 }
 
+/* Links the plan's copy of a disconnecting allocation to its replacement. The FSM sets
+ * this link, too, but the copy overwrites it if its node comes later in the plan. */
+static void plan_link_disconnecting(struct sched_context *context,
+                                    const struct nm_alloc *previous, const char *next_id)
+{
+    const nm_list *copies;
+
+    if (sched_alloc_terminal(previous) || !alloc_is_unreachable(context, previous))
+        return;
+    copies = plan_node_list(&context->plan->node_allocation, previous->node_id);
+    for (uint32_t i = 0; copies && i < copies->n; i++) {
+        struct nm_alloc *copy = copies->v[i];
+
+        if (nm_streq(copy->id, previous->id))
+            copy->next_allocation = next_id;
+    }
+    ctx_count_work(context, copies ? copies->n * WORK_VISIT / 16 : 0);
+}
+
 static void placement_commit(struct sched_context *context,
                              const struct reconcile_placement *placement,
                              const struct node_choice *ch, const struct nm_task_group *tg,
@@ -491,6 +510,8 @@ static void placement_commit(struct sched_context *context,
         al->deployment_status->canary = true;
         al->deployment_status->timestamp.sec = NM_TIME_ZERO_SEC;
     }
+    if (placement->prev)
+        plan_link_disconnecting(context, placement->prev, al->id);
     placement_preempt_victims(context, al, ch);
     volumes_add_claims(context, al, tg, context->v->node[ch->slot].node);
     plan_place_alloc(context, al, other, true);

@@ -158,6 +158,10 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
  * succeeded. */
 bool alloc_keeps_remote_work(const struct sched_context *context,
                              const struct nm_alloc *alloc);
+/* Returns true if the node of the allocation is disconnected, down or deleted. Runs in
+ * the thread of the evaluation, and keeps no pointer. */
+bool alloc_is_unreachable(const struct sched_context *context,
+                          const struct nm_alloc *alloc);
 
 /* ---- deployments, for system jobs, too --------------------------------------------- */
 enum alloc_health { ALLOC_HEALTH_UNKNOWN, ALLOC_HEALTHY, ALLOC_UNHEALTHY };

@@ -225,8 +225,7 @@ static bool alloc_has_successor(const struct reconcile_group *group,
     if (!sched_alloc_terminal(alloc->alloc))
         return false;
     /* A new version of the job repeats a stopped item without a link to its allocation.
-     * An unknown original can lack the link, too. If both copies succeed, they must not
-     * count as two items. */
+     * If both copies succeed, they must not count as two items. */
     if (nm_empty(alloc->alloc->next_allocation))
         return group->reconciler->batch && sched_alloc_has_succeeded(alloc->alloc) &&
                group_alloc_is_replaced(group, alloc);

@@ -27,11 +27,16 @@ bool group_alloc_is_replaced(const struct reconcile_group *group,
     /* Allocations with the same name are adjacent in the array, the oldest first. */
     for (const struct group_alloc *member = alloc + 1;
          member < group->v + group->n && member->index == alloc->index; member++) {
-        bool apart = group_has_unpromoted_canaries(group) && (member->marks & RA_CANARY);
+        bool apart = group_has_unpromoted_canaries(group) &&
+                     ((member->marks ^ alloc->marks) & RA_CANARY);
         /* A copy that this plan stops as lost gets a successor of its own. */
         bool ends = (member->marks & (RA_STOP | RA_GONE)) && !(member->marks & RA_LOST);
+        /* A copy that has failed without contact is not stopped, but its successor
+         * decides. */
+        bool is_superseded = sched_alloc_has_failed(member->alloc) &&
+                             !nm_empty(member->alloc->next_allocation);
 
-        if (!apart && !ends &&
+        if (!apart && !ends && !is_superseded &&
             (!sched_alloc_server_terminal(member->alloc) ||
              (group->reconciler->batch && sched_alloc_has_succeeded(member->alloc))))
             return true;
@@ -86,10 +91,14 @@ static void group_stop_alloc(struct reconcile_group *group, struct group_alloc *
 
     assert(
         !(alloc->marks & (RA_STOP | RA_GONE))); /* an allocation is stopped only once */
+    alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_STOP;
+    /* A failed allocation keeps an attempt that has found no node, even after its stop.
+     */
+    if (sched_alloc_server_terminal(alloc->alloc))
+        return;
     reconciler_stop_alloc(group->reconciler, alloc->alloc, "",
                           of_region ? WHY_REGION_BACK : WHY_NOT_NEEDED, "");
     group->desired->stop++;
-    alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_STOP;
 }
 
 static bool alloc_shares_name_with_canary(const struct reconcile_group *group,

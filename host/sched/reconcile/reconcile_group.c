@@ -574,14 +574,15 @@ static void group_find_placements(struct reconcile_group *group,
         *placement = placement_to_replace(group, group->v[i].alloc);
         placement->reschedule = true;
         placement->forced = alloc_is_forced(group->v[i].alloc);
-        existing++;
+        existing +=
+            !(group_has_unpromoted_canaries(group) && (group->v[i].marks & RA_CANARY));
     }
     for (size_t i = 0; i < group->n && existing < group->tg->count; i++) {
         struct reconcile_placement *placement;
 
         if (!(group->v[i].marks & RA_LOST))
             continue;
-        if (nm_state_is(group->v[i].alloc->client_status, NM_ALLOC_UNKNOWN) &&
+        if (alloc_was_unknown(group->v[i].alloc) &&
             group_alloc_is_replaced(group, &group->v[i]))
             continue; /* it was replaced before its lost_after had passed */
         if (reconciler->batch && group_has_dropped(group, &group->v[i]))
@@ -928,11 +929,27 @@ static bool group_is_healthy(const struct reconcile_group *group)
 
 /* ---- the whole group --------------------------------------------------------------- */
 
+/* Counts an unknown canary and its replacement as one. */
+static int64_t group_count_canaries(const struct reconcile_group *group)
+{
+    int64_t count = 0;
+
+    for (size_t i = 0; i < group->n; i++) {
+        const struct group_alloc *item = &group->v[i];
+
+        count += (item->marks & RA_CANARY) && !(item->marks & RA_STOP) &&
+                 !alloc_was_discarded(item->alloc) &&
+                 !(alloc_was_unknown(item->alloc) && !item->is_reconnected &&
+                   group_alloc_is_replaced(group, item));
+    }
+    return count;
+}
+
 static bool group_place_canaries(struct reconcile_group *group,
                                  struct reconcile_names *names)
 {
     struct reconciler *reconciler = group->reconciler;
-    int64_t have = (int64_t)group_count_live(group, RA_CANARY), n;
+    int64_t have = group_count_canaries(group), n;
     /* Without a deployment, nothing could promote a canary. */
     int64_t wanted =
         task_group_uses_deployments(group->tg) ? group->tg->update->canary : 0;
@@ -1030,12 +1047,24 @@ static void group_count_ignored(struct reconcile_group *group)
         group->desired->ignore += (group->v[i].marks & RA_IGNORE) != 0;
 }
 
-/* Marks unknown allocations as lost if their lost_after has passed. */
+/* Marks unknown allocations as lost if their lost_after has passed. A stopped one no
+ * longer counts for its group, so it needs no replacement and holds no name. */
 static void group_expire_unknown(struct reconcile_group *group)
 {
     for (size_t i = 0; i < group->n; i++) {
-        if (group->v[i].marks & RA_EXPIRING)
-            group->v[i].marks = (group->v[i].marks & ~(unsigned)RA_CLASSES) | RA_LOST;
+        struct group_alloc *alloc = &group->v[i];
+
+        if (!(alloc->marks & RA_EXPIRING))
+            continue;
+        alloc->marks &= ~(unsigned)RA_CLASSES;
+        if (!sched_alloc_server_terminal(alloc->alloc)) {
+            alloc->marks |= RA_LOST;
+            continue;
+        }
+        reconciler_stop_alloc(group->reconciler, alloc->alloc,
+                              nm_state_text(NM_ALLOC_LOST), WHY_LOST, "");
+        group->desired->stop++;
+        alloc->marks |= RA_STOP;
     }
 }
 
