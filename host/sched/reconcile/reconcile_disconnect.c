@@ -89,16 +89,12 @@ static bool attempt_is_due(const struct reconcile_group *group, int64_t at_ns)
 
 void group_replace_unknown(struct reconcile_group *group, struct group_alloc *alloc)
 {
-    const struct nm_node *node =
-        store_node(group->reconciler->context->st, alloc->alloc->node_id);
-    bool silent = !node || nm_state_is(node->status, NM_NODE_DISCONNECTED) ||
-                  nm_state_is(node->status, NM_NODE_DOWN);
     int64_t at;
 
     assert(alloc_has_client_status(alloc->alloc, NM_ALLOC_UNKNOWN));
     /* Replace it only while the client is out of contact: a reconnected client will
      * report the allocation soon. */
-    if (silent &&
+    if (alloc_is_unreachable(group->reconciler->context, alloc->alloc) &&
         alloc_replacement_time(group, alloc, alloc_unknown_since_ns(alloc->alloc), &at) &&
         attempt_is_due(group, at))
         alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_NOW;
@@ -234,7 +230,26 @@ static int64_t alloc_running_since(const struct nm_alloc *alloc)
     return oldest;
 }
 
-static bool alloc_keeps_replacement(const struct nm_alloc *orig,
+/* Returns true if the allocation runs, and no main task waits for its start. The status
+ * alone is also "running" if only a sidecar runs, or if the report is outdated. */
+static bool alloc_runs_now(const struct sched_context *context,
+                           const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *tg = sched_alloc_group(alloc);
+
+    for (uint32_t i = 0; tg && i < tg->tasks.n; i++) {
+        const struct nm_task *task = NM_AT(nm_task, tg->tasks, i);
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (!task->lifecycle && state && nm_state_is(state->state, NM_TASK_PENDING))
+            return false;
+    }
+    return alloc_has_client_status(alloc, NM_ALLOC_RUNNING) &&
+           !alloc_is_unreachable(context, alloc);
+}
+
+static bool alloc_keeps_replacement(const struct sched_context *context,
+                                    const struct nm_alloc *orig,
                                     const struct nm_alloc *rep)
 {
     const struct nm_task_group *tg = sched_alloc_group(orig);
@@ -249,8 +264,10 @@ static bool alloc_keeps_replacement(const struct nm_alloc *orig,
         return false;
     if (nm_streq(how, "keep_replacement"))
         return true;
-    if (!alloc_has_client_status(rep, NM_ALLOC_RUNNING))
+    if (!alloc_runs_now(context, rep))
         return false;
+    if (!alloc_runs_now(context, orig))
+        return true;
     if (nm_streq(how, "longest_running")) {
         o = alloc_running_since(orig);
         p = alloc_running_since(rep);
@@ -259,20 +276,22 @@ static bool alloc_keeps_replacement(const struct nm_alloc *orig,
         if (o != p)
             return false;
     }
-    return !alloc_has_client_status(orig, NM_ALLOC_RUNNING) ||
-           alloc_norm_score(rep) > alloc_norm_score(orig);
+    return alloc_norm_score(rep) > alloc_norm_score(orig);
 }
 
 /* Returns true if the reconnected allocation must stop for `other`. The older of the two
  * is the original, which wins only if its client is in contact. */
-static bool alloc_yields_to(const struct group_alloc *reconnected,
+static bool alloc_yields_to(const struct sched_context *context,
+                            const struct group_alloc *reconnected,
                             const struct group_alloc *other)
 {
+    if (other->marks & (RA_LOST | RA_EXPIRING))
+        return false;
     if (other > reconnected)
-        return alloc_keeps_replacement(reconnected->alloc, other->alloc);
+        return alloc_keeps_replacement(context, reconnected->alloc, other->alloc);
     return (other->marks & RA_UNTAINTED) &&
            !alloc_has_client_status(other->alloc, NM_ALLOC_UNKNOWN) &&
-           !alloc_keeps_replacement(other->alloc, reconnected->alloc);
+           !alloc_keeps_replacement(context, other->alloc, reconnected->alloc);
 }
 
 static bool alloc_must_stop(const struct reconcile_group *group,
@@ -391,7 +410,7 @@ static void alloc_reconcile_reconnected(struct reconcile_group *group,
             continue;
         if (sched_alloc_has_failed(alloc->alloc) || sched_alloc_terminal(member->alloc) ||
             (!sched_alloc_has_succeeded(alloc->alloc) &&
-             alloc_yields_to(alloc, member))) {
+             alloc_yields_to(group->reconciler->context, alloc, member))) {
             group_stop_copy(group, alloc, "", WHY_RECONNECTED);
             return;
         }

@@ -650,6 +650,54 @@ static void reconnected_copies_follow_the_reconcile_strategy(void **state)
     assert_int_equal(wrong, 0);
 }
 
+/* The last report of the replacement is "running", and the original waits for a restart.
+ */
+static void original_stays_if_its_replacement_has_just_lost_contact(void **state)
+{
+    static const char *const cases[][2] = { { "best_score", "disconnected" },
+                                            { "longest_running", "disconnected" },
+                                            { "keep_replacement", "down" } };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        const struct nm_alloc *copies[2];
+        struct world world;
+
+        world_disconnect_original(&world, "service", cases[i][0], 1, copies);
+        world_report_alloc(&world, copies[REPLACEMENT], "running");
+        world_set_node_status(&world, copies[REPLACEMENT]->node_id, cases[i][1]);
+        world_set_node_status(&world, copies[ORIGINAL]->node_id, "ready");
+        world_report_alloc(&world, copies[ORIGINAL], "pending");
+        world_evaluate_job(&world, "reconnect");
+        assert_int_equal(world_finish_reconnection(&world, copies), 'O');
+    }
+}
+
+/* A sidecar keeps the status "running" while the main task waits for a restart. */
+static void original_with_a_crashed_main_task_displaces_no_replacement(void **state)
+{
+    static const char *const strategies[] = { "best_score", "longest_running" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(strategies); i++) {
+        const struct nm_alloc *copies[2];
+        struct nm_task_state *task;
+        struct nm_alloc *original;
+        struct world world;
+
+        world_disconnect_original(&world, "service", strategies[i], 1, copies);
+        world_report_alloc(&world, copies[REPLACEMENT], "running");
+        world_set_node_status(&world, copies[ORIGINAL]->node_id, "ready");
+        world_report_alloc(&world, copies[ORIGINAL], "running");
+        original = world_copy_alloc(&world, copies[ORIGINAL]->id);
+        task = nm_dict_get(&original->task_states, "t");
+        task->state = "pending";
+        world_put_alloc(&world, original);
+        world_evaluate_job(&world, "reconnect");
+        assert_int_equal(world_finish_reconnection(&world, copies), 'R');
+    }
+}
+
 /* After a partition, the report and the heartbeat arrive in either order. */
 static void original_can_be_reported_before_its_node(void **state)
 {
@@ -1024,6 +1072,8 @@ int main(void)
         cmocka_unit_test(drained_alloc_migrates_when_marked),
         cmocka_unit_test(reconnected_alloc_replaces_its_replacement),
         cmocka_unit_test(reconnected_copies_follow_the_reconcile_strategy),
+        cmocka_unit_test(original_stays_if_its_replacement_has_just_lost_contact),
+        cmocka_unit_test(original_with_a_crashed_main_task_displaces_no_replacement),
         cmocka_unit_test(original_can_be_reported_before_its_node),
         cmocka_unit_test(lost_replacement_of_an_unknown_original_is_replaced),
         cmocka_unit_test(two_succeeded_copies_count_as_one_item),
