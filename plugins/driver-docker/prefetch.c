@@ -2,6 +2,7 @@
 /* Pulls the image of an update, and finds the mistakes that would make its start fail,
  * while the previous allocation still runs. */
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <fnmatch.h>
 #include <unistd.h>
 
@@ -22,7 +23,7 @@ static int bind_check(struct nomad_task *task, const char *bind, json_t *targets
                                 "rprivate,slave,rslave,shared,rshared,";
     const char *target = strchr(bind, ':') + 1;
     size_t length = strcspn(target, ":");
-    int code = targets_add(task, targets, target, length);
+    int code = targets_add(task, targets, target, length), access_count = 0;
 
     for (const char *mode = target + length; code == 0 && *mode; mode += length) {
         char word[32];
@@ -33,6 +34,12 @@ static int bind_check(struct nomad_task *task, const char *bind, json_t *targets
             code = nomad_fail(task, -EINVAL,
                               "Docker does not know the mode \"%.*s\" of a mount; write "
                               "ro or rw",
+                              (int)length, mode);
+        access_count += !strcmp(word, ",ro,") || !strcmp(word, ",rw,");
+        if (access_count > 1 || (*bind == '/' && !strcmp(word, ",nocopy,")))
+            code = nomad_fail(task, -EINVAL,
+                              "the mode \"%.*s\" does not fit this mount; write either "
+                              "ro or rw, and nocopy only for a named volume",
                               (int)length, mode);
     }
     return code;
@@ -46,6 +53,14 @@ static bool host_entry_is_valid(const char *entry)
     return sscanf(entry, "%*[^:]: %63s", address) == 1 &&
            (!strcmp(address, "host-gateway") ||
             inet_pton(strchr(address, ':') ? AF_INET6 : AF_INET, address, &bytes) == 1);
+}
+
+/* Modes with a colon name a container, or a namespace of Podman. */
+static bool ipc_mode_is_valid(const char *mode)
+{
+    return !*mode || strchr(mode, ':') || !strcmp(mode, "host") ||
+           !strcmp(mode, "private") || !strcmp(mode, "shareable") ||
+           !strcmp(mode, "none");
 }
 
 /* Fails if a container would change parameters of the node's network. Another runtime,
@@ -75,6 +90,9 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
         return nomad_fail(task, -EINVAL, "work_dir must be absolute; begin it with /");
     if (*cgroups && strcmp(cgroups, "host") && strcmp(cgroups, "private"))
         return nomad_fail(task, -EINVAL, "cgroupns is invalid; write host or private");
+    if (!ipc_mode_is_valid(json_text(host, "IpcMode")))
+        return nomad_fail(task, -EINVAL,
+                          "ipc_mode is invalid; write host, private, shareable or none");
     if (json_integer_value(json_object_get(host, "ShmSize")) < 0)
         return nomad_fail(task, -EINVAL, "shm_size is negative; write a number of bytes");
     json_array_foreach (json_object_get(request, "Env"), i, item)
@@ -98,24 +116,71 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
     return 0;
 }
 
-/* Lets the engine check the options whose valid values only it knows. The engine does so
- * before it searches the image, so this request creates no container. */
-static int request_probe(struct nomad_task *task, const struct config *config,
-                         const json_t *host)
+/* Returns true if a text has the 12 digits of an Ethernet address, and separators. */
+static bool mac_address_is_valid(const char *text)
 {
-    static const char *const keys[] = { "CapAdd", "CapDrop", "Isolation", "OomScoreAdj" };
+    size_t digit_count = 0;
+
+    for (; isxdigit((unsigned char)*text) || strspn(text, ":-."); text++)
+        digit_count += !strchr(":-.", *text);
+    return !*text && digit_count == 12;
+}
+
+/* Fails for the settings of the network that an engine can reject as late as the start.
+ * No probe can try them, because the previous container has the same addresses. */
+static int addresses_check(struct nomad_task *task, const struct config *config,
+                           const json_t *request)
+{
+    const char *mode = json_text(json_object_get(request, "HostConfig"), "NetworkMode");
+    const char *mac = json_text(request, "MacAddress");
+    struct in6_addr bytes;
+
+    if (!strcmp(mode, "host") || !strcmp(mode, "none") ||
+        !strncmp(mode, "container:", strlen("container:"))) {
+        if (!config->extra_networks.n)
+            return 0;
+        return nomad_fail(task, -EINVAL,
+                          "extra_networks needs a container with a network of its own; "
+                          "write the name of a network in network_mode");
+    }
+    if (*mac && !mac_address_is_valid(mac))
+        return nomad_fail(task, -EINVAL,
+                          "mac_address is invalid; write six pairs of digits, such as "
+                          "\"02:42:ac:11:00:05\"");
+    if ((*config->ipv4_address &&
+         inet_pton(AF_INET, config->ipv4_address, &bytes) != 1) ||
+        (*config->ipv6_address && inet_pton(AF_INET6, config->ipv6_address, &bytes) != 1))
+        return nomad_fail(task, -EINVAL,
+                          "ipv4_address or ipv6_address is invalid; write one address "
+                          "without a prefix length");
+    return 0;
+}
+
+static void members_copy(json_t *to, const json_t *from, const char *const *keys)
+{
+    for (; *keys; keys++)
+        if (json_object_get(from, *keys))
+            json_object_set(to, *keys, json_object_get(from, *keys));
+}
+
+/* Lets the engine check the options whose valid values and combinations only it knows.
+ * The engine does so before it searches the image, so this request creates no container.
+ */
+static int request_probe(struct nomad_task *task, const struct config *config,
+                         const json_t *request)
+{
+    static const char *const keys[] = { "Hostname", "MacAddress", NULL };
+    static const char *const host_keys[] = { "CapAdd",      "CapDrop",     "Dns",
+                                             "ExtraHosts",  "IpcMode",     "Isolation",
+                                             "NetworkMode", "OomScoreAdj", "PidMode",
+                                             "UTSMode",     NULL };
+    json_t *options = engine_cpus(config->cpuset_cpus), *body;
     struct http_answer answer = { 0 };
-    json_t *options, *body;
     int code;
 
-    if (!config->cap_add.n && !config->cap_drop.n && !*config->isolation &&
-        !config->oom_score_adj && !*config->cpuset_cpus)
-        return 0;
-    options = engine_cpus(config->cpuset_cpus);
-    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
-        if (json_object_get(host, keys[i]))
-            json_object_set(options, keys[i], json_object_get(host, keys[i]));
+    members_copy(options, json_object_get(request, "HostConfig"), host_keys);
     body = json_pack("{s:s,s:o}", "Image", NO_IMAGE, "HostConfig", options);
+    members_copy(body, request, keys);
     code =
         engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
     if (code == 0 && answer.status == 400)
@@ -126,32 +191,46 @@ static int request_probe(struct nomad_task *task, const struct config *config,
     return code;
 }
 
-/* Creates and removes a container with these options of the storage driver. */
-static int storage_probe(struct nomad_task *task, const char *image,
-                         const nomad_map *options)
+/* Creates and removes a container with one member of HostConfig, which can be NULL. */
+static int option_probe(struct nomad_task *task, const char *image, const char *key,
+                        json_t *value, const char *failure)
 {
-    json_t *body =
-        json_pack("{s:s,s:[s],s:{s:s,s:o}}", "Image", image, "Cmd", "/none", "HostConfig",
-                  "NetworkMode", "none", "StorageOpt", json_from_map(options));
+    json_t *body = json_pack("{s:s,s:[s],s:{s:s,s:O*}}", "Image", image, "Cmd", "/none",
+                             "HostConfig", "NetworkMode", "none", key, value);
     char id[HELPER_ID_SIZE];
-    int code = helper_create(task, body,
-                             "the engine rejects storage_opt; correct or remove it", id);
+    int code = helper_create(task, body, failure, id);
 
     if (code == 0)
         engine_remove(task, id);
     return code;
 }
 
-/* Fails if the engine creates a container without storage_opt, but none with it. The
- * engine does not report which options its file system supports. */
-static int storage_check(struct nomad_task *task, const nomad_map *options)
+/* Fails if the engine creates a container without an option, but none with it. The engine
+ * checks such options only while it creates a container. Takes over `value`. */
+static int option_check(struct nomad_task *task, const char *key, json_t *value,
+                        const char *failure)
 {
     char image[KEEPER_IMAGE_ID];
+    int code = 0;
 
-    if (!options->n || keeper_get_image(task, image) < 0 ||
-        storage_probe(task, image, &(nomad_map){ 0 }) < 0)
-        return 0;
-    return storage_probe(task, image, options);
+    if ((json_object_size(value) || json_array_size(value)) &&
+        keeper_get_image(task, image) >= 0 &&
+        option_probe(task, image, key, value, failure) < 0 &&
+        option_probe(task, image, key, NULL, failure) == 0)
+        code = option_probe(task, image, key, value, failure);
+    json_decref(value);
+    return code;
+}
+
+/* Returns the options of security_opt that name no file. */
+static json_t *security_select_plain(const nomad_strings *options)
+{
+    json_t *list = json_array();
+
+    for (uint32_t i = 0; i < options->n; i++)
+        if (!seccomp_get_path(options->v[i]))
+            json_array_append_new(list, json_string(options->v[i]));
+    return list;
 }
 
 static bool network_is_built_in(const char *name)
@@ -187,6 +266,55 @@ static int network_check(struct nomad_task *task, const char *name)
                       "create' on the node, or correct network_mode or extra_networks; "
                       "if a task of the group creates it, set update.prefetch = false",
                       name);
+}
+
+/* Returns true if a subnet of the form ADDRESS/LENGTH contains an address. */
+static bool subnet_contains(int family, const char *subnet, const char *address)
+{
+    unsigned char first[sizeof(struct in6_addr)] = { 0 }, bytes[sizeof first] = { 0 };
+    const char *slash = strchr(subnet, '/');
+    char text[INET6_ADDRSTRLEN];
+    size_t bit_count;
+
+    if (!slash)
+        return false;
+    snprintf(text, sizeof text, "%.*s", (int)(slash - subnet), subnet);
+    if (inet_pton(family, text, first) != 1 || inet_pton(family, address, bytes) != 1)
+        return false;
+    bit_count = strtoul(slash + 1, NULL, 10);
+    for (size_t i = 0; i < bit_count && i / 8 < sizeof first; i++)
+        if ((first[i / 8] ^ bytes[i / 8]) & (0x80 >> i % 8))
+            return false;
+    return true;
+}
+
+/* Fails if the network lists subnets, and none of them contains a fixed address. */
+static int subnet_check(struct nomad_task *task, const char *network, int family,
+                        const char *address)
+{
+    struct http_answer answer = { 0 };
+    bool has_subnet = false, is_inside = false;
+    const json_t *ipam, *range;
+    size_t i;
+
+    if (!*address || !*network || network_is_built_in(network))
+        return 0;
+    engine_request(task, task->instance, "GET", NULL, &answer, "/networks/%s", network);
+    ipam = json_object_get(answer.json, "IPAM");
+    json_array_foreach (json_object_get(ipam, "Config"), i, range) {
+        const char *subnet = json_text(range, "Subnet");
+
+        has_subnet |= *subnet && (strchr(subnet, ':') != NULL) == (family == AF_INET6);
+        is_inside |= subnet_contains(family, subnet, address);
+    }
+    has_subnet &= !strcmp(json_text(ipam, "Driver"), "default");
+    answer_done(&answer);
+    if (!has_subnet || is_inside)
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "the address %s is in no subnet of the Docker network \"%s\"; "
+                      "correct ipv4_address or ipv6_address",
+                      address, network);
 }
 
 static bool task_mounts_are_known(const struct nomad_task *task)
@@ -347,32 +475,50 @@ static int image_check_process(struct nomad_task *task, const char *id,
     return code;
 }
 
-/* Fails if the node lacks the source of a bind mount. The engine can have other files
- * than this driver, and checks them before it searches the image. */
-static int mount_check_source(struct nomad_task *task, const struct mount *mount)
+/* Returns true if the node lacks an absolute path. The engine can have other files than
+ * this driver, and checks the source of a mount before it searches the image. */
+static bool node_lacks_path(struct nomad_task *task, const char *path)
 {
     struct http_answer answer = { 0 };
     char source[PATH_MAX];
+    bool is_missing;
     json_t *body;
-    int code = 0;
 
-    if (strcmp(mount->type, "bind") || *mount->source != '/' ||
-        strstr(mount->source, task->alloc_id))
-        return 0;
-    snprintf(source, sizeof source, "%s", mount->source);
+    if (*path != '/' || strstr(path, task->alloc_id))
+        return false;
+    snprintf(source, sizeof source, "%s", path);
     engine_normalize_path(source);
     body = json_pack("{s:s,s:{s:[{s:s,s:s,s:s}]}}", "Image", NO_IMAGE, "HostConfig",
                      "Mounts", "Type", "bind", "Source", source, "Target", "/probe");
     engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
-    if (strstr(answer.message, "bind source path does not exist"))
-        code = nomad_fail(task, -ENOENT,
-                          "the source %s of a mount does not exist on the node; create "
-                          "it, or correct source; if a task of the group creates it, set "
-                          "update.prefetch = false",
-                          source);
+    is_missing = strstr(answer.message, "bind source path does not exist");
     answer_done(&answer);
     json_decref(body);
-    return code;
+    return is_missing;
+}
+
+static int mount_check_source(struct nomad_task *task, const struct mount *mount)
+{
+    if (strcmp(mount->type, "bind") || !node_lacks_path(task, mount->source))
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "the source %s of a mount does not exist on the node; create it, "
+                      "or correct source; if a task of the group creates it, set "
+                      "update.prefetch = false",
+                      mount->source);
+}
+
+/* The engine can ignore the devices of a privileged container. */
+static int device_check_source(struct nomad_task *task, const struct config *config,
+                               const struct device *device)
+{
+    if (config->privileged || !node_lacks_path(task, device->host_path))
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "the device %s does not exist on the node; connect it, or correct "
+                      "host_path; if a task of the group creates it, set "
+                      "update.prefetch = false",
+                      device->host_path);
 }
 
 /* Fails if the engine certainly lacks the runtime of the task. */
@@ -539,9 +685,43 @@ static struct config config_select_known(const struct config *config)
     if (lacks_network) {
         known.network_mode = "none";
         known.ipv4_address = known.ipv6_address = known.mac_address = "";
-        known.network_aliases.n = 0;
+        known.network_aliases.n = known.extra_networks.n = 0;
     }
     return known;
+}
+
+/* Fails if the node lacks something that the task needs. These failures count as
+ * downloads, because an earlier task can repair them, or they can be temporary. */
+static int node_check_needs(struct nomad_task *task, const struct config *known)
+{
+    const struct config *config = task->config;
+    const char *network = known->network_mode;
+    int code = runtime_check(task, config);
+
+    if (code == 0)
+        code = profiles_check(task, &config->security_opt);
+    if (code == 0)
+        code = network_check(task, network);
+    if (code == 0)
+        code = subnet_check(task, network, AF_INET, known->ipv4_address);
+    if (code == 0)
+        code = subnet_check(task, network, AF_INET6, known->ipv6_address);
+    for (uint32_t i = 0; code == 0 && i < config->extra_networks.n; i++)
+        code = network_check(task, config->extra_networks.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->mount.n; i++)
+        code = mount_check_source(task, config->mount.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->mounts.n; i++)
+        code = mount_check_source(task, config->mounts.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->devices.n; i++)
+        code = device_check_source(task, config, config->devices.v[i]);
+    if (code == 0)
+        code = option_check(task, "StorageOpt", json_from_map(&config->storage_opt),
+                            "the engine rejects storage_opt; correct or remove it");
+    if (code == 0)
+        code = option_check(task, "SecurityOpt",
+                            security_select_plain(&config->security_opt),
+                            "the engine rejects security_opt; correct or remove it");
+    return code;
 }
 
 static int task_prefetch(struct nomad_task *task)
@@ -559,6 +739,8 @@ static int task_prefetch(struct nomad_task *task)
     if (code == 0)
         code = sysctls_check(task, &known);
     if (code == 0)
+        code = addresses_check(task, &known, request);
+    if (code == 0)
         code = limits_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))
         code = volumes_populate(task, request);
@@ -568,7 +750,7 @@ static int task_prefetch(struct nomad_task *task)
     if (code < 0)
         code = -EINVAL; /* The client repeats other failures as downloads. */
     else
-        code = request_probe(task, config, json_object_get(request, "HostConfig"));
+        code = request_probe(task, config, request);
     if (code == 0)
         code = endpoint_check(task, request);
     if (code == 0)
@@ -588,21 +770,8 @@ static int task_prefetch(struct nomad_task *task)
             code = image_check_process(task, id, request, targets);
         image_release(task->instance, id);
     }
-    /* These failures count as downloads, because an earlier task can repair them. */
     if (code == 0)
-        code = runtime_check(task, config);
-    if (code == 0)
-        code = profiles_check(task, &config->security_opt);
-    if (code == 0)
-        code = network_check(task, known.network_mode);
-    for (uint32_t i = 0; code == 0 && i < config->extra_networks.n; i++)
-        code = network_check(task, config->extra_networks.v[i]);
-    for (uint32_t i = 0; code == 0 && i < config->mount.n; i++)
-        code = mount_check_source(task, config->mount.v[i]);
-    for (uint32_t i = 0; code == 0 && i < config->mounts.n; i++)
-        code = mount_check_source(task, config->mounts.v[i]);
-    if (code == 0) /* The engine has the same status for temporary failures. */
-        code = storage_check(task, &config->storage_opt);
+        code = node_check_needs(task, &known);
     free(id);
     json_decref(targets);
     json_decref(request);

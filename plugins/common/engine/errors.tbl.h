@@ -74,6 +74,8 @@ E("an address is invalid; correct ipv4_address, ipv6_address or mac_address, and
   "invalid IPv4 address", "invalid IPv6 address", "invalid MAC address")
 E("a mode of a namespace is invalid; write \"host\" in ipc_mode, pid_mode or uts_mode, or remove the setting",
   "invalid IPC mode", "invalid PID mode", "invalid UTS mode")
+E("two options exclude each other; remove hostname, mac_address, dns_servers or extra_hosts, or change network_mode or uts_mode",
+  "conflicting options")
 E("an entry of volumes is invalid; write source:target, or source:target:modes with commas between the modes",
   "invalid volume specification")
 E("the tag or the digest is invalid; correct image",

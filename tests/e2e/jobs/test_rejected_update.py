@@ -685,6 +685,31 @@ def test_engine_checks_aliases_and_addresses_before_the_stop():
     agent.wait_for_log(update_submit(agent, {'Driver': 'docker', 'Config': config | {'network_aliases': ['db']}}, Networks=[{'Mode': 'bridge'}]), 'up')
 
 
+def test_engine_checks_options_and_devices_before_the_stop():
+    engine = Engine(bridge=True).start()
+    engine.create_image('web:1')
+    engine.run_client('network', 'create', '--subnet=10.77.0.0/23', 'front')
+    agent = Agent(config='plugin "docker" {\n config { allow_privileged = true }\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    config = {'image': 'web:1', 'network_mode': 'front', 'args': ['sh', '-c', 'echo up; sleep 600']}
+    invalid, failed = 'Failed Validation', 'Prefetch Failed'
+    for change, event, reason in [({'mac_address': '02:42:ac:11:00'}, invalid, 'mac_address is invalid'),
+                                  ({'ipv4_address': '10.77.0.5/23'}, invalid, 'prefix length'),
+                                  ({'network_mode': 'host', 'extra_networks': ['front']}, invalid, 'network of its own'),
+                                  ({'network_mode': 'container:other', 'hostname': 'a'}, invalid, 'options exclude each other'),
+                                  ({'ipc_mode': 'shared'}, invalid, 'ipc_mode is invalid'),
+                                  ({'volumes': ['local:/a:ro,rw']}, invalid, 'either ro or rw'),
+                                  ({'ipv4_address': '10.77.2.5'}, failed, 'in no subnet'),
+                                  ({'devices': [{'host_path': '/dev/ttyUSB77'}]}, failed, 'does not exist'),
+                                  ({'security_opt': ['no-new-privilege']}, failed, 'rejects security_opt')]:
+        check_contains(wait_for_event(agent, update_submit(agent, {'Driver': 'docker', 'Config': config | change}), event), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    config |= {'mac_address': '02-42-AC-11-00-05', 'ipv4_address': '10.77.1.5', 'hostname': 'a', 'ipc_mode': 'shareable',
+               'devices': [{'host_path': '/dev/null', 'container_path': '/dev/a'}], 'security_opt': ['no-new-privileges']}
+    agent.wait_for_log(update_submit(agent, {'Driver': 'docker', 'Config': config}), 'up')
+
+
 def test_docker_raises_a_small_cpu_limit():
     engine = Engine().start()
     engine.create_image('web:1')

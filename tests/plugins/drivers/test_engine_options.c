@@ -165,7 +165,8 @@ static void *world_allocate(size_t size)
 static int engine_answer(void *unused, const struct nomad_http_request *request,
                          struct nomad_http_response *response)
 {
-    bool is_pull = !strcmp(request->method, "POST");
+    bool is_pull =
+        !strcmp(request->method, "POST") && !strstr(request->url, "/containers/create");
 
     (void)unused;
     world.pull_count += is_pull;
