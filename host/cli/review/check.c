@@ -3,6 +3,7 @@
  * or almost never mean what their author intends. */
 #include "cli/review/review.h"
 
+#include <ctype.h>
 #include <signal.h>
 
 #include "base/clock.h"
@@ -144,18 +145,103 @@ static void template_check(struct job_review *review, const struct job_setting *
                            "program, set left_delimiter and right_delimiter.");
 }
 
-/* Reports an env template without actions that the node cannot parse, and returns true.
- */
+/* Returns the right delimiter of the action whose text begins at `at`, or NULL. */
+static const char *action_find_end(const char *at, const char *right)
+{
+    while (at && *at && !nm_has_prefix(at, right)) {
+        if (nm_has_prefix(at, "/*")) {
+            at = strstr(at, "*/");
+        } else if (strchr("\"'`", *at)) {
+            char quote = *at++;
+
+            while (*at && *at != quote)
+                at += 1 + (*at == '\\' && at[1] && quote != '`');
+        }
+        if (at && *at)
+            at++;
+    }
+    return at && *at ? at : NULL;
+}
+
+/* Returns the first line that no env file can have, in a text between two actions, or
+ * NULL. `is_first` and `is_last` mean that the text begins or ends the template. */
+static const char *variables_find_invalid_line(struct nm_arena *arena, char *text,
+                                               bool is_first, bool is_last)
+{
+    if (!is_first)
+        strsep(&text, "\n"); /* The action before the text begins this line. */
+    for (const char *line; (line = strsep(&text, "\n"));) {
+        size_t length = strlen(line);
+        nomad_map variables = { 0 };
+        const char *file;
+
+        if (!text && !is_last) /* An action completes this line, so only a name counts. */
+            length = strchr(line, '=') ? strcspn(line, "=") + 1 : 0;
+        /* An indented line can continue the value of an earlier one. */
+        file = nm_arena_printf(arena, "A=\n%.*s", (int)length, line);
+        if (envfile_parse(file, strlen(file), arena, &variables, NM_UNREAD) < 0)
+            return line;
+    }
+    return NULL;
+}
+
+/* Reports an invalid line that no action writes, and returns true. The failure is certain
+ * only outside of the body of `if`, `with` and similar actions. */
+static bool template_check_fixed_lines(struct job_review *review,
+                                       const struct job_setting *data, const char *left,
+                                       const char *right)
+{
+    struct nm_arena *arena = review->cli->arena;
+    char *copy = nm_arena_str(arena, data->text);
+    int depth = 0;
+
+    for (char *text = copy; text;) {
+        char *end = strstr(text, left), *action = end ? end + strlen(left) : NULL;
+        const char *close = action_find_end(action, right), *line;
+        unsigned number = 1;
+
+        if (end && action[0] == '-' && isspace((unsigned char)action[1]))
+            while (end > text && isspace((unsigned char)end[-1]))
+                end--;
+        if (end)
+            *end = '\0';
+        line = variables_find_invalid_line(arena, text, text == copy, !end);
+        for (ptrdiff_t i = 0; line && i < line - copy; i++)
+            number += data->text[i] == '\n';
+        if (line)
+            review_report(review, depth ? HCL_WARNING : HCL_ERROR, data,
+                          "The task will fail when it reads line %u of this template. A "
+                          "template with env = true is not YAML or a script. Write lines "
+                          "of the form NAME=value, with only letters, digits and _ in "
+                          "the name, and close each quote in its line.",
+                          number);
+        if (line || !close)
+            return line != NULL;
+        text = action + (close - action) + strlen(right);
+        if (close[-1] == '-')
+            text += strspn(text, " \t\r\n");
+        action = nm_arena_strn(arena, action, (size_t)(close - action));
+        depth += review_pattern_matches("^-?\\s*(if|with|range|define|block)\\b", action);
+        depth -= review_pattern_matches("^-?\\s*end\\b", action);
+    }
+    return false;
+}
+
+/* Reports an env template that the node cannot parse, and returns true. */
 static bool template_check_variables(struct job_review *review,
                                      const struct job_setting *data)
 {
     const struct nm_template *template = data->parent->object;
     const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
+    const char *right = nm_empty(template->right_delim) ? "}}" : template->right_delim;
     struct nm_error error = { 0 };
     nomad_map variables = { 0 };
 
-    if (!template->envvars || strstr(data->text, left) ||
-        envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
+    if (!template->envvars)
+        return false;
+    if (strstr(data->text, left))
+        return template_check_fixed_lines(review, data, left, right);
+    if (envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
                       &error) == 0)
         return false;
     review_report(review, HCL_ERROR, data,
@@ -267,12 +353,15 @@ static void capability_check(struct job_review *review, const struct job_setting
 /* Another runtime, such as gVisor, can have parameters of its own. */
 static void sysctl_check(struct job_review *review, const struct job_setting *setting)
 {
+    static const char namespaced[] =
+        "^fs\\.mqueue\\.|^kernel\\.(msg|sem|shm|domainname|hostname)|\\$";
     const struct nm_value *config = setting->task->config;
 
     if (!review_pattern_matches("^(docker|podman)$", setting->task->driver) ||
         nm_value_get(config, "runtime"))
         return;
-    if (review_pattern_matches("^vm\\.|^fs\\.(file-max|inotify\\.)", setting->name))
+    if (review_pattern_matches("^(vm|fs|kernel)\\.", setting->name) &&
+        !review_pattern_matches(namespaced, setting->name))
         review_report(review, HCL_ERROR, setting,
                       "This parameter applies to the whole node, so the task will fail. "
                       "Remove it, and set it on the node.");
@@ -401,8 +490,10 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
             sidecar_check_config(review, setting);
         review_check_combinations(review, setting);
         if (setting->text && setting->field && setting_is(setting, "template.data") &&
-            template_check_variables(review, setting))
+            template_check_variables(review, setting)) {
+            template_check(review, setting);
             continue;
+        }
         if (setting->text || setting->field || nm_has_suffix(setting->name, "_options"))
             value_check(review, setting);
         if (setting->text && setting->task)

@@ -17,6 +17,14 @@
 #define NOT_ZERO "!^0$"
 #define SYSBATCH "^sysbatch$"
 #define SYSTEM_OR_SYSBATCH "^sys"
+/* Matches neither a variable, a transport of Podman, nor [REGISTRY/]NAME[:TAG][@DIGEST]. */
+#define NO_IMAGE_NAME \
+    "!\\$|^((docker|oci)(-archive|-daemon)?|dir|containers-storage):|" \
+    "^(https://)?(([\\w.-]+|\\[[\\w:]+\\])(:\\d+)?/)?[a-z0-9][a-z0-9_.-]*(/[a-z0-9][a-z0-9_.-]*)*" \
+    "(:\\w[\\w.-]*)?(@[\\w+.-]+:[0-9a-fA-F]+)?$"
+#define NODE_VARIABLE(name) \
+    V(WARNING, name, ANY, "!^([^$]|$)|^\\$\\{((attr|meta|device)\\.|node\\.(unique\\.(id|name)|datacenter|class|pool)\\}$)", ALWAYS, \
+      "No node has a value for this attribute. Write ${attr.NAME}, ${meta.NAME} or a name such as ${node.unique.name}.")
 #define PROGRAM "^(exec|raw_exec)$"
 /* The Docker driver has two names for the same block. */
 #define MOUNT(severity, name, ...) \
@@ -88,9 +96,11 @@ V(ERROR, "task.config.image", "^docker$", "^http://", ALWAYS,
   "An image is not a URL. Write registry/name:tag.")
 V(ERROR, "task.config.image", CONTAINER, "[:@]$", ALWAYS,
   "The image has an empty tag. Write a tag after the colon, or give its variable a value.")
-V(WARNING, "task.config.image", CONTAINER, "^[^$]*\\s|^([^$]*/)?[a-z0-9_-]*[A-Z][\\w-]*(:[^/]*)?$", ALWAYS,
-  "This is not a valid name of an image. Write registry/name:tag, with the name in lower case and without spaces.")
-V(WARNING, "task.config.image", "^docker$", "^docker://|^[^$@]*:[^/$@]*:[^/$@]*$", ALWAYS,
+V(ERROR, "task.config.image", "^docker$", NO_IMAGE_NAME, ALWAYS,
+  "This is not a valid name of an image. Write registry/name:tag, with the name in lower case, and one tag of letters, digits and _.-")
+V(WARNING, "task.config.image", "^podman$", NO_IMAGE_NAME, ALWAYS,
+  "This is not a valid name of an image. Write registry/name:tag, with the name in lower case, and one tag of letters, digits and _.-")
+V(WARNING, "task.config.image", "^docker$", "^docker://", ALWAYS,
   "This is not a valid name of an image. Write registry/name:tag, with one tag and without a scheme.")
 V(ERROR, "task.config.command", PROGRAM, "^$", ALWAYS,
   "The command is empty. Write the path of a program.")
@@ -200,6 +210,8 @@ V(WARNING, "affinity.attribute", ANY, "^\\$?(attr|meta|node)\\.", ALWAYS,
   "This text is compared as it is. Write ${...} around the name, as in \"${node.datacenter}\".")
 V(WARNING, "spread.attribute", ANY, "^[^$]", ALWAYS,
   "This text is the same for all nodes. Write ${...} around the name, as in \"${node.datacenter}\".")
+NODE_VARIABLE("affinity.attribute")
+NODE_VARIABLE("spread.attribute")
 V(WARNING, "constraint.value", ANY, "\\$\\{NOMAD_", ALWAYS,
   "Variables of tasks do not exist before the placement. Use a variable of the job file: ${var.NAME}.")
 V(WARNING, "constraint.value", ANY, "^(Linux|Windows|Darwin)$", "attribute", "attr\\.kernel\\.name",
@@ -448,6 +460,8 @@ SIZE("memory_reservation")
 #undef NOT_ZERO
 #undef SYSBATCH
 #undef SYSTEM_OR_SYSBATCH
+#undef NO_IMAGE_NAME
+#undef NODE_VARIABLE
 #undef PROGRAM
 #undef MOUNT
 #undef MOUNT_OPTIONS
