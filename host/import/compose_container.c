@@ -106,6 +106,19 @@ static void list_remove_replaced(struct input *list, const struct compose_keyed_
     list->count = items.n;
 }
 
+/* Rejects a name that contains its value because of a wrong separator. The job file shows
+ * each name. After NAME:VALUE in a list, "=" can be the padding of a secret in base64. */
+static void pair_check_name(struct input *item, const char *name, const char *value)
+{
+    bool lacks_value =
+        !value || (item->parent->kind == INPUT_LIST && !value[strspn(value, "=")]);
+
+    if (strchr(name, '=') || strstr(name, ": ") || (lacks_value && strpbrk(name, ": ")))
+        input_reject(item->parent,
+                     "A name seems to contain its value. Write NAME=VALUE in a list, or "
+                     "NAME: \"VALUE\" in a map.");
+}
+
 static nomad_map pairs_convert(struct input *pairs, struct output *block,
                                const char *option)
 {
@@ -114,6 +127,7 @@ static nomad_map pairs_convert(struct input *pairs, struct output *block,
     INPUT_EACH (item, pairs) {
         const char *value, *name = compose_read_pair(item, &value);
 
+        pair_check_name(item, name, value);
         output_value(output_map(block, option), name, nm_s(value));
         nm_map_set(item->import->arena, &map, name, item->has_secret ? "?" : nm_s(value));
     }
@@ -344,6 +358,8 @@ static void service_convert_env(struct compose_service *service)
     INPUT_EACH (item, input_get(service->node, "environment")) {
         const char *value, *name = compose_read_pair(item, &value);
 
+        if (value || strchr(name, '=')) /* The job omits other names without a value. */
+            pair_check_name(item, name, value);
         if (!value)
             value = compose_read_variable(service->compose, item, name);
         if (value) {
@@ -351,7 +367,7 @@ static void service_convert_env(struct compose_service *service)
             continue;
         }
         /* The report shows the key of an item, which can be a mistyped NAME:VALUE. */
-        import_report(import, strchr(item->key, ':') ? item->parent : item,
+        import_report(import, strpbrk(item->key, ": ") ? item->parent : item,
                       DIFFERENCE_VARIABLE_UNSET,
                       "see the names without a value. They keep the value of the "
                       "image, which Compose removes.");
