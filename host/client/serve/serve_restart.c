@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restarts tasks of an allocation at the request of a user. The answer is sent when the
  * tasks run again, so that the user's next command finds them running. If a task does
- * not start, or if no task was restarted, the answer is an error. */
+ * not start, if no task was restarted, or if the agent stops first, the answer is an
+ * error. */
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
 #include "client/services/services.h"
@@ -91,11 +92,17 @@ static void alloc_restarts_answer(struct alloc_runner *alloc, bool over)
         struct restart_request *request = NM_CONTAINER(it, struct restart_request, link);
         size_t i = 0;
 
-        while (i < request->n && !over && restart_is_finished(&request->v[i]))
+        while (i < request->n && restart_is_finished(&request->v[i]))
             i++;
-        if (i < request->n && !over)
+        if (i == request->n)
+            restart_reply(request, alloc);
+        else if (over)
+            call_refuse(request->call, 500,
+                        "The agent stopped before task \"%s\" started again. When the "
+                        "agent is back, the task's events show the result",
+                        request->v[i].task->task->name);
+        else
             continue;
-        restart_reply(request, alloc);
         restarts_free(request);
     }
 }

@@ -441,6 +441,22 @@ static void restart_of_all_tasks_skips_poststop(void **state)
     assert_int_equal(fake_started, 2);
 }
 
+static void unfinished_restart_fails_if_the_agent_stops(void **state)
+{
+    _cleanup_unref_ struct nm_alloc_restart_request *request =
+        NM_MAKE(nm_alloc_restart_request);
+    struct world *world = *state;
+    int code = 1;
+
+    group_run(world, "service", ONE_TASK(LONG_DELAY));
+    request->alloc_id = ALLOC;
+    rpc_local(world->serve, RPC_allocations_restart, request, on_restarted, &code);
+    UNTIL(world, task_get(world)->st == TASK_DELAY);
+    world_stop_client(world, false);
+    UNTIL(world, code <= 0);
+    assert_true(code < 0);
+}
+
 static void finished_alloc_does_not_restart(void **state)
 {
     struct world *world = *state;
@@ -557,6 +573,7 @@ int main(void)
         WORLD_TEST(identity_is_renewed_during_a_slow_start),
         WORLD_TEST(script_that_a_restart_ends_does_not_fail_the_task),
         WORLD_TEST(restart_of_all_tasks_skips_poststop),
+        WORLD_TEST(unfinished_restart_fails_if_the_agent_stops),
         WORLD_TEST(finished_alloc_does_not_restart),
         WORLD_TEST(shutdown_delay_ends_with_the_last_task),
         WORLD_TEST(node_limits_the_kill_timeout),
