@@ -13,22 +13,21 @@
 #include "client/task/task.h"
 #include "client/task/task_run.h"
 #include "jobspec/admission/governance.h"
-#include "plugin/facts.h"
 
 /* Returns true only if the servers refuse the task in a namespace without the network
  * mode "host" (governance.c). The result does not depend on the state of the driver. */
 static bool task_can_use_node_network(const struct task_runner *task)
 {
     const struct nm_network_resource *network = alloc_network_config(task->alloc);
-    const struct plugin *driver = task_driver(task);
+    int64_t traits = task_get_driver_traits(task);
 
-    if (driver ? task_runs_elsewhere(task) : !task_is_unrecovered_process(task))
+    if (!(traits & DRIVER_IS_KNOWN) || traits & DRIVER_RUNS_ELSEWHERE)
         return false;
     if (jobspec_task_implies_host_mode(task->alloc->tg, task->task))
         return true;
     if (network)
         return nm_empty(network->mode) || nm_streq(network->mode, "host");
-    return driver && !nm_streq(plugin_fact(driver, FACT_NETWORK), "own");
+    return !(traits & DRIVER_HAS_OWN_NETWORK);
 }
 
 bool alloc_has_confined_checks(const struct alloc_runner *alloc)
@@ -87,10 +86,8 @@ static bool alloc_receives_connection(const struct alloc_runner *alloc,
         return true;
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
-        const struct plugin *driver = task_driver(task);
         bool has_address = task->has_network && !nm_empty(task->network.ip);
-        bool always_publishes =
-            driver && nm_streq(plugin_fact(driver, FACT_PUBLISHES_PORTS), "always");
+        bool always_publishes = task_get_driver_traits(task) & DRIVER_ALWAYS_PUBLISHES;
 
         /* An engine starts a container only if its published ports are unused. */
         if (label && task_runner_accepts_requests(task) &&

@@ -38,8 +38,8 @@ struct check_results {
 #define START_PROBE_MIN_NS (250 * NM_MILLISECOND)
 #define START_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
 #define CATALOG_DELAY_NS (5 * NM_SECOND) /* until a catalog lists a new result */
-/* After a restart of the agent, a command waits this long for the driver to recover its
- * task. The check polls, because the recovery can end in many ways. */
+/* After a restart of the agent, a command waits this long for the variables of its task.
+ * In this time the check polls, because a recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
 #define RECOVERY_POLL_NS (250 * NM_MILLISECOND)
 #define SAVES_PER_PERIOD 16
@@ -382,6 +382,15 @@ void check_set_result(const struct probe_result *result, void *arg)
         check_restart_tasks(check); /* may free this check */
 }
 
+/* Ends an interval without a new result. */
+static void check_keep_result(struct services_check *check)
+{
+    env_timer(check->registration->services->alloc->client->env, &check->timer,
+              check->spec->interval.ns, check_run, check);
+    if (check->registration->outside)
+        catalog_update_health(check->registration); /* renews the time to live */
+}
+
 /* Applies Consul's rules to a check that the client runs in its place: the status 429 is
  * a warning, and the job sets how many successive results change the status. */
 static void check_set_result_as_catalog(const struct probe_result *probed, void *arg)
@@ -397,9 +406,7 @@ static void check_set_result_as_catalog(const struct probe_result *probed, void 
     if (result.ok != (check->status == CHECK_SUCCESS) &&
         ++check->contrary_count < needed) {
         check->probe = NULL;
-        env_timer(check->registration->services->alloc->client->env, &check->timer,
-                  spec->interval.ns, check_run, check);
-        catalog_update_health(check->registration); /* renews the time to live */
+        check_keep_result(check);
         return;
     }
     check->contrary_count = 0;
@@ -477,6 +484,11 @@ static void check_run_command(struct services_check *check)
         now_ns < services->alloc->check_results->loaded_ns + RECOVERY_WAIT_NS) {
         env_timer(services->alloc->client->env, &check->timer, RECOVERY_POLL_NS,
                   check_run, check);
+        return;
+    }
+    /* Only the driver can run the command, so the last result stays. */
+    if (task && task->st == TASK_RECOVERING) {
+        check_keep_result(check);
         return;
     }
     if (!services->task && task && task->st == TASK_RUNNING &&

@@ -17,9 +17,7 @@
 
 bool service_task_is_elsewhere(const struct task_runner *task)
 {
-    struct plugin *driver = task_driver(task);
-
-    return driver && plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE;
+    return task_get_driver_traits(task) & DRIVER_LOCATES_TASKS;
 }
 
 /* Returns false for a dead task and for a poststop task. */

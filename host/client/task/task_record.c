@@ -14,6 +14,7 @@
     X(killing, task->killing)                                                            \
     X(begun, task->begun)                                                                \
     X(is_supervised, task->run->is_supervised)                                           \
+    X(driver_traits, task->run->driver_traits)                                           \
     X(ended, task->run->ended)                                                           \
     X(has_devices, task->has_devices)                                                    \
     X(start_failed, task->run->start_failed)                                             \

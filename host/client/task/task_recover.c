@@ -72,14 +72,10 @@ void task_note_supervision(struct task_runner *task)
     const struct plugin *driver = task_driver(task);
 
     task->run->is_supervised = !driver || plugin_driver_is_supervised(driver);
+    task->run->driver_traits = task_get_driver_traits(task);
     *task->run->boot_id = 0;
     if (driver && !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE))
         boot_id_read(task->run->boot_id);
-}
-
-bool task_is_unrecovered_process(const struct task_runner *task)
-{
-    return task->st == TASK_RECOVERING && task->run->is_supervised && *task->run->boot_id;
 }
 
 /* Returns true if the task may still run, and only its driver can kill it. */

@@ -267,12 +267,27 @@ struct plugin *task_driver(const struct task_runner *task)
     return plugins ? plugins_find(plugins, NOMAD_DRIVER, task->task->driver) : NULL;
 }
 
-bool task_runs_elsewhere(const struct task_runner *task)
+int64_t task_get_driver_traits(const struct task_runner *task)
 {
     const struct plugin *driver = task_driver(task);
+    int64_t traits = DRIVER_IS_KNOWN;
 
-    return driver && (nm_streq(plugin_fact(driver, FACT_ISOLATION), "elsewhere") ||
-                      plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE);
+    if (!driver || (!plugin_is_described(driver) && task->run->driver_traits))
+        return task->run->driver_traits;
+    if (plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE)
+        traits |= DRIVER_RUNS_ELSEWHERE | DRIVER_LOCATES_TASKS;
+    if (nm_streq(plugin_fact(driver, FACT_ISOLATION), "elsewhere"))
+        traits |= DRIVER_RUNS_ELSEWHERE;
+    if (nm_streq(plugin_fact(driver, FACT_NETWORK), "own"))
+        traits |= DRIVER_HAS_OWN_NETWORK;
+    if (nm_streq(plugin_fact(driver, FACT_PUBLISHES_PORTS), "always"))
+        traits |= DRIVER_ALWAYS_PUBLISHES;
+    return traits;
+}
+
+bool task_runs_elsewhere(const struct task_runner *task)
+{
+    return task_get_driver_traits(task) & DRIVER_RUNS_ELSEWHERE;
 }
 
 int task_create_handle(struct task_runner *task)

@@ -38,6 +38,18 @@ void task_finish_killed(struct task_runner *task);
 struct plugin *task_driver(const struct task_runner *task); /* NULL: not on this node */
 int task_create_handle(struct task_runner *task);           /* sets run->err on failure */
 void task_driver_event(const char *message, void *arg);     /* arg: the task */
+/* The properties of a driver that decide where its tasks are reachable. The values are
+ * saved with each task. */
+enum driver_trait {
+    DRIVER_IS_KNOWN = 1 << 0,
+    DRIVER_RUNS_ELSEWHERE = 1 << 1,   /* by its flags or by its facts */
+    DRIVER_LOCATES_TASKS = 1 << 2,    /* NOMAD_RUNS_ELSEWHERE */
+    DRIVER_HAS_OWN_NETWORK = 1 << 3,  /* by default */
+    DRIVER_ALWAYS_PUBLISHES = 1 << 4, /* its engine ignores no port */
+};
+/* Returns the traits of the task's driver. If the driver is missing, returns those that
+ * it had at the task's last start or recovery, or 0. Call it on the event loop. */
+int64_t task_get_driver_traits(const struct task_runner *task);
 /* Returns true if the driver runs the task on another machine. */
 bool task_runs_elsewhere(const struct task_runner *task);
 void task_enter_running(struct task_runner *task);
@@ -67,11 +79,8 @@ bool task_wait_for_owner(struct task_runner *task);
 /* Restarts the tasks that have joined the previous container of `owner`. */
 void task_restart_guests(struct task_runner *owner);
 
-/* Records what ends the attempt if a later run of the agent lacks its driver. */
+/* Records what a later run of the agent must know if it lacks the task's driver. */
 void task_note_supervision(struct task_runner *task);
-/* Returns true if the task awaits its recovery, and was started as a supervised process
- * of this machine. The result needs no driver. */
-bool task_is_unrecovered_process(const struct task_runner *task);
 /* Makes a task that could not be recovered wait for the servers' list of allocations
  * before it starts. (task_recover.c) */
 void task_wait_for_servers(struct task_runner *task);

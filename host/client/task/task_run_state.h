@@ -21,6 +21,7 @@ struct task_run_state {
     /* What ends the attempt if its driver is missing. */
     bool is_supervised;              /* the client can kill it */
     char boot_id[TASK_BOOT_ID_SIZE]; /* empty if it may survive a reboot */
+    int64_t driver_traits; /* enum driver_trait, for the time without the driver */
     bool start_failed;
     bool early_exit;    /* it ended before the driver answered the start request */
     bool lost;          /* not recovered: the driver must clean it up */

@@ -853,6 +853,82 @@ static void command_waits_for_the_recovery_of_its_task(void **state)
     assert_int_equal(check->since_ns, since_ns);
 }
 
+static int64_t (*original_now)(struct nm_env *env);
+
+static int64_t clock_read_next_hour(struct nm_env *env)
+{
+    return original_now(env) + NM_HOUR;
+}
+
+/* Restarts the agent without the plugin of the driver, and returns the allocation. */
+static struct alloc_runner *world_restart_without_driver(struct world *world)
+{
+    struct alloc_runner *alloc;
+
+    world_stop_client(world, false);
+    fake_missing_lookups = INT32_MAX;
+    world_start_client(world);
+    UNTIL(world, (alloc = client_alloc(world->client, ALLOC_1)) &&
+                     alloc->tasks[0]->seek_since_ns);
+    return alloc;
+}
+
+static void checks_stay_true_without_the_driver(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    _cleanup_free_ char *specs = nm_asprintf(
+        HTTP_CHECK ",{\"Type\":\"script\",\"TaskName\":\"t\",\"Interval\":10000000,"
+                   "\"Command\":\"/bin/true\"}",
+        "");
+    struct alloc_runner *alloc;
+    struct services_check *checks;
+    int64_t since_ns;
+
+    fake_flags = NOMAD_EXEC_IN_TASK;
+    world_start_client(world);
+    fake_plugins->driver.isolation = NOMAD_FS_IMAGE;
+    world_put_alloc(world,
+                    alloc_new_with_service(specs, "", net_listener_port(listener)));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                     group_instance_is_healthy(world));
+    world->options = (nomad_map){ 1, (const char *[]){ "driver.hardened" },
+                                  (const char *[]){ "true" } };
+    alloc = world_restart_without_driver(world);
+    checks = alloc->services->list->checks;
+    original_now = world->env->now;
+    world->env->now = clock_read_next_hour;
+    since_ns = env_now(world->env) + 500 * NM_MILLISECOND;
+    UNTIL(world, checks[0].at_ns > since_ns);
+    net_listener_free(listener);
+    fake_missing_lookups = 0;
+    assert_string_equal(checks[0].output, "nomad: http ok");
+    assert_int_equal(checks[1].status, CHECK_SUCCESS);
+    assert_true(group_instance_is_healthy(world));
+    world_speed_up(world, 10);
+    UNTIL(world, checks[1].at_ns > since_ns);
+    assert_int_equal(checks[1].status, CHECK_SUCCESS);
+}
+
+static void remote_service_keeps_its_address_without_the_driver(void **state)
+{
+    struct world *world = *state;
+    const struct nomad_network network = { .size = sizeof network,
+                                           .ip = "127.0.0.2",
+                                           .auto_advertise = true };
+    const struct nm_service_registration *instance;
+    size_t count;
+
+    fake_network = &network;
+    fake_flags = NOMAD_RUNS_ELSEWHERE;
+    task_start_with_delay(world, alloc_new_with_service("", "", 24110));
+    count = world_restart_without_driver(world)->services->n;
+    fake_missing_lookups = 0;
+    assert_int_equal(count, 0);
+    instance = nm_map_get(world->services, "_nomad-task-" ALLOC_1 "-group-g-web-http");
+    assert_string_equal(instance->address, "127.0.0.2");
+}
+
 static void tcp_check_follows_the_port(void **state)
 {
     struct world *world = *state;
@@ -1119,6 +1195,8 @@ int main(void)
         WORLD_TEST(command_waits_for_the_recovery_of_its_task),
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
+        WORLD_TEST(checks_stay_true_without_the_driver),
+        WORLD_TEST(remote_service_keeps_its_address_without_the_driver),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
         WORLD_TEST(grpc_check_fails_if_the_service_does_not_serve),
