@@ -110,11 +110,20 @@ static bool protocols_allow_tcp(const struct nm_value *protocols, const char *la
     return true;
 }
 
+bool jobspec_task_lists_port(const struct nm_task *task, const char *label)
+{
+    const struct nm_value *ports = nm_value_get(task->config, "ports");
+
+    for (size_t i = 0; ports && ports->type == NM_LIST && i < ports->n; i++)
+        if (ports->v[i]->type == NM_STRING && nm_streq(ports->v[i]->s, label))
+            return true;
+    return config_find_mapping(task, label) != NULL;
+}
+
 bool jobspec_task_publishes_port(const struct nm_task_group *group,
                                  const struct nm_task *task, const char *label,
                                  bool has_address, bool always_publishes)
 {
-    const struct nm_value *ports = nm_value_get(task->config, "ports");
     const struct nm_value *protocols = nm_value_get(task->config, "port_protocols");
     const char *mode = nm_value_get_str(task->config, "network_mode", "");
 
@@ -127,10 +136,7 @@ bool jobspec_task_publishes_port(const struct nm_task_group *group,
     if (!always_publishes && !(has_address && ONE_OF(mode, "bridge", "default")) &&
         jobspec_group_has_static_port(group, label))
         return false;
-    for (size_t i = 0; ports && ports->type == NM_LIST && i < ports->n; i++)
-        if (ports->v[i]->type == NM_STRING && nm_streq(ports->v[i]->s, label))
-            return true;
-    return config_find_mapping(task, label) != NULL;
+    return jobspec_task_lists_port(task, label);
 }
 
 /* Calls `fn` for each label in "ports" and "port_map". */

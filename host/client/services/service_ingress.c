@@ -91,6 +91,9 @@ registration_get_ingress_health(const struct services_registration *registration
         /* The task still answers. It gets requests only if no other instance passes. */
         health = "pending";
     }
+    /* The missing task need not be the server, so the instance stays a fallback. */
+    if (registration->service->ingress.n && registration_misses_main_task(registration))
+        health = "pending";
     checked = registration_find_checked(registration);
     for (size_t i = 0; i < checked->checks_n; i++) {
         if (checked->checks[i].status == CHECK_FAILURE)

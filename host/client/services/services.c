@@ -13,6 +13,7 @@
 #include "client/state/alloc_memory.h"
 #include "client/task/task_run.h"
 #include "rpc/rpc.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 #define RETRY_MIN NM_SECOND
@@ -209,6 +210,36 @@ bool registration_has_draining_task(const struct services_registration *registra
     return registration_has_task(registration, task_is_draining);
 }
 
+bool registration_misses_main_task(const struct services_registration *registration)
+{
+    const struct nm_service *service = registration->service;
+    const struct alloc_runner *alloc = registration->services->alloc;
+    size_t holder_count = 0;
+
+    if (service->checks.n || !nm_empty(service->task_name))
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct nm_task *spec = alloc->tasks[i]->task;
+
+        holder_count +=
+            !spec->lifecycle && jobspec_task_lists_port(spec, service->port_label);
+    }
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (!task->task->lifecycle && task_runner_is_missing(task, holder_count != 1) &&
+            (!holder_count || jobspec_task_lists_port(task->task, service->port_label)))
+            return true;
+    }
+    return false;
+}
+
+static bool registration_is_served(const struct services_registration *registration)
+{
+    return registration_has_running_task(registration) &&
+           !registration_misses_main_task(registration);
+}
+
 /* Returns true if other proxies can send connections to this instance: its checks pass,
  * and the tasks that serve it run. */
 static bool
@@ -228,7 +259,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
             (!task_runner_accepts_requests(task) || proxy_is_silent(task)))
             return false;
     }
-    return registration_has_running_task(registration);
+    return registration_is_served(registration);
 }
 
 /* Returns false if a check of the instance does not pass. While a check has no result,
@@ -260,7 +291,7 @@ static bool registration_lacks_task(const struct services_registration *registra
             return true;
     return !registration->services->task &&
            nm_state_is(registration->services->alloc->status, NM_ALLOC_RUNNING) &&
-           !registration_has_running_task(registration);
+           !registration_is_served(registration);
 }
 
 static void registration_encode(struct nm_service_registration *to,

@@ -137,6 +137,10 @@ const struct services_registration *alloc_service(const struct alloc_runner *all
 bool registration_has_running_task(const struct services_registration *registration);
 /* Returns true if such a task is in the shutdown_delay of a restart or a pause. */
 bool registration_has_draining_task(const struct services_registration *registration);
+/* Returns true if a group's service has neither a check nor `task`, and a main task that
+ * can be its server is missing. These are the tasks that list the service's port, or all
+ * main tasks if none does. Call it on the event loop. */
+bool registration_misses_main_task(const struct services_registration *registration);
 /* Returns the health of the service for the ingress, or NULL if the service has no role
  * in an ingress. (service_ingress.c) */
 const char *

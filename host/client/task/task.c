@@ -103,6 +103,32 @@ bool task_runner_accepts_requests(const struct task_runner *task)
     return task->st == TASK_RUNNING;
 }
 
+static bool task_has_event_since_start(const struct task_runner *task, const char *type)
+{
+    for (size_t i = task->events_n; i > 0; i--) {
+        if (nm_streq(task->events[i - 1]->type, "Started"))
+            break;
+        if (nm_streq(task->events[i - 1]->type, type))
+            return true;
+    }
+    return false;
+}
+
+bool task_runner_is_missing(const struct task_runner *task, bool can_end)
+{
+    if (task_runner_accepts_requests(task) || task->st == TASK_PAUSED ||
+        (task_has_event_since_start(task, "Pausing") && !task->run->start_failed))
+        return false;
+    if (!can_end || task->failed || task->run->start_failed ||
+        task_has_event_since_start(task, "Restart Signaled"))
+        return true;
+    /* The exit is overdue, and the work can have succeeded. */
+    if (task->st == TASK_RUNNING)
+        return !task_is_batch_work(task);
+    return !task_has_event_since_start(task, "Terminated") ||
+           !task_result_is_success(task);
+}
+
 void task_runner_free(struct task_runner *task)
 {
     if (!task)

@@ -65,6 +65,10 @@ bool task_runner_restarts_at_once(const struct task_runner *task);
 /* Returns true if the task can get new requests. Its reported state is not sufficient: it
  * stays "running" during the shutdown_delay, the kill_timeout and the cleanup. */
 bool task_runner_accepts_requests(const struct task_runner *task);
+/* Returns true if the task gets no requests, and no pause explains this. With `can_end`,
+ * a program that has ended successfully by itself is not missing either, even if it will
+ * start again. Call it on the event loop. */
+bool task_runner_is_missing(const struct task_runner *task, bool can_end);
 void task_runner_free(struct task_runner *task); /* must be dead or detached */
 void task_runner_event(struct task_runner *task, enum task_ev ev);
 struct nm_task_state *task_runner_view(const struct task_runner *task,

@@ -19,6 +19,9 @@ struct namespace_choice {
  * is. A variable counts, because only the client knows its value. */
 bool jobspec_task_implies_host_mode(const struct nm_task_group *group,
                                     const struct nm_task *task);
+/* Returns true if the task's "ports" or "port_map" contains the label. Any thread can
+ * call this function. (ports.c) */
+bool jobspec_task_lists_port(const struct nm_task *task, const char *label);
 /* Returns true if the task leaves the network of its group with network_mode, and its
  * engine publishes the port with this label for TCP. Variables give false, and so does a
  * static port that the engine can ignore. `has_address` is true if the driver has

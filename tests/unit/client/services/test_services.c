@@ -229,6 +229,85 @@ static void failing_check_counts_for_a_tcp_port_and_an_outdated_proxy(void **sta
                                              "outdated outdated;failing failing;");
 }
 
+/* Runs the main tasks "t" and "u" with a service that has a route and no check. */
+static struct task_runner **world_run_unchecked_pair(struct world *world,
+                                                     const char *type, const char *config)
+{
+    const char *policy = "\"RestartPolicy\":{\"Attempts\":9,\"Mode\":\"fail\","
+                         "\"Interval\":36000000000000,\"Delay\":3600000000000}";
+    _cleanup_free_ char *group = nm_asprintf(
+        "{\"Name\":\"g\",\"Services\":[{\"Name\":\"web\",\"PortLabel\":\"http\","
+        "\"Provider\":\"nomad\",\"Ingress\":[{}]}],\"Tasks\":["
+        "{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":%s,%s},"
+        "{\"Name\":\"u\",\"Driver\":\"fake\",\"Config\":{},%s}]}",
+        config, policy, policy);
+    struct nm_alloc *alloc = alloc_new(ALLOC_1, type, group);
+    struct task_runner **tasks;
+
+    alloc_add_port(alloc, "http", 24110);
+    tasks = task_start_with_delay(world, alloc)->alloc->tasks;
+    UNTIL(world, tasks[0]->st == TASK_RUNNING && tasks[1]->st == TASK_RUNNING &&
+                     group_instance_has_ingress_health(world, "passing"));
+    return tasks;
+}
+
+/* Ends the program of a task. Returns true if DNS has kept the instance at all times. */
+static bool instance_outlasts_exit(struct world *world, struct task_runner *task,
+                                   int code)
+{
+    const struct services_registration *registration = task->alloc->services->list;
+    bool was_omitted = false;
+
+    fake_task_end(fake_task_find(task->task->name), code, 0);
+    UNTIL(world, (was_omitted |= registration->lacks_task,
+                  !nm_streq(task_last_state(world, ALLOC_1, task->task->name)->state,
+                            "running")));
+    return !was_omitted;
+}
+
+static void task_end_backoff(struct world *world, struct task_runner *task)
+{
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    UNTIL(world,
+          nm_streq(task_last_state(world, ALLOC_1, task->task->name)->state, "running") &&
+              group_instance_is_healthy(world));
+}
+
+static void instance_without_check_needs_each_main_task(void **state)
+{
+    struct world *world = *state;
+    struct task_runner **tasks = world_run_unchecked_pair(world, "service", "{}");
+
+    assert_false(instance_outlasts_exit(world, tasks[0], 1));
+    UNTIL(world, !group_instance_is_healthy(world));
+    assert_true(group_instance_has_ingress_health(world, "pending"));
+    task_end_backoff(world, tasks[0]);
+    assert_true(instance_outlasts_exit(world, tasks[1], 0));
+    task_end_backoff(world, tasks[1]);
+    assert_int_equal(task_runner_override(tasks[1], TASK_FORCE_PAUSE, NM_UNREAD), 0);
+    UNTIL(world, nm_streq(task_last_state(world, ALLOC_1, "u")->state, "pending"));
+    assert_false(tasks[0]->alloc->services->list->lacks_task);
+}
+
+static void instance_without_check_needs_the_task_with_its_port(void **state)
+{
+    struct world *world = *state;
+    struct task_runner **tasks =
+        world_run_unchecked_pair(world, "service", "{\"ports\":[\"http\"]}");
+
+    assert_false(instance_outlasts_exit(world, tasks[0], 0));
+    task_end_backoff(world, tasks[0]);
+    assert_true(instance_outlasts_exit(world, tasks[1], 1));
+}
+
+static void instance_outlasts_finished_batch_work(void **state)
+{
+    struct world *world = *state;
+    struct task_runner **tasks = world_run_unchecked_pair(world, "batch", "{}");
+
+    assert_true(instance_outlasts_exit(world, tasks[1], 0));
+}
+
 static void recovery_does_not_offer_a_stopping_task(void **state)
 {
     struct world *world = *state;
@@ -1177,6 +1256,9 @@ int main(void)
         WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
         WORLD_TEST(proxy_stays_available_while_it_stops_for_a_restart),
         WORLD_TEST(failing_check_counts_for_a_tcp_port_and_an_outdated_proxy),
+        WORLD_TEST(instance_without_check_needs_each_main_task),
+        WORLD_TEST(instance_without_check_needs_the_task_with_its_port),
+        WORLD_TEST(instance_outlasts_finished_batch_work),
         WORLD_TEST(recovery_does_not_offer_a_stopping_task),
         WORLD_TEST(check_results_decide_the_health),
         WORLD_TEST(service_uses_the_address_of_a_remote_task),
