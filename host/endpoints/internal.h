@@ -529,6 +529,9 @@ void rpc_job_init(struct server *server);
 void rpc_job_read_init(struct server *server);
 void rpc_job_version_init(struct server *server);
 void rpc_job_scale_init(struct server *server);
+/* Makes the leader examine stable versions again when the rules change. The server owns
+ * the memory. Runs on the loop. */
+void job_stability_init(struct server *server);
 void rpc_alloc_init(struct server *server);
 void rpc_eval_init(struct server *server);
 void rpc_deployment_init(struct server *server);

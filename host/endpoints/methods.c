@@ -666,6 +666,7 @@ static void methods_init(struct server *server)
     rpc_volume_claim_init(server);
     replicate_init(server);
     job_regions_init(server);
+    job_stability_init(server);
     rpc_rollout_init(server);
 }
 

@@ -36,6 +36,11 @@ static const struct store *admit_get_store(const struct admit_call *admit)
     return server_store(admit->server);
 }
 
+static bool admit_is_plan(const struct admit_call *admit)
+{
+    return !admit->request.is_review && admit->call->rpc->method->id == RPC_job_plan;
+}
+
 static void admit_fail(struct admit_call *admit, const struct nm_error *error)
 {
     admit->done(admit->arg, error, NULL);
@@ -229,9 +234,9 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
     struct policy_question question = {
         .operation = admit->operation,
         .namespace = admit->namespace,
-        .remote = admit->call->rpc->peer.origin,
+        .remote = admit->request.is_review ? "" : admit->call->rpc->peer.origin,
         /* Other dry runs approve a version that is stored later, as by auto_revert. */
-        .dry_run = admit->call->rpc->method->id == RPC_job_plan,
+        .dry_run = admit_is_plan(admit),
         .stored = admit->policies,
     };
 
@@ -263,8 +268,8 @@ static int admit_check_size(const struct admit_call *admit, struct nm_error *ret
     const struct nomad_schema *schema;
     enum server_growth growth = SERVER_GROWTH_NEW;
 
-    /* Job.Plan stores nothing. Other dry runs precede a write. */
-    if (admit->call->rpc->method->id == RPC_job_plan)
+    /* Job.Plan and a review store nothing. Other dry runs precede a write. */
+    if (admit_is_plan(admit) || admit->request.is_review)
         return 0;
     if (admit->request.scales_down)
         growth = SERVER_GROWTH_REPAIR;
@@ -295,6 +300,12 @@ static bool policy_is_soft(const struct nm_sentinel_policy *policy)
     return nm_streq(policy->enforcement_level, "soft-mandatory");
 }
 
+static bool origin_can_excuse(const struct admit_call *admit,
+                              const struct nm_sentinel_policy *policy)
+{
+    return policy_is_soft(policy) || admit->request.is_review;
+}
+
 /* Applies the enforcement level of each failed policy. `of_origin` has the failures of
  * admit_request.origin, or is NULL. */
 static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *of_origin)
@@ -307,9 +318,10 @@ static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *
         const struct nm_sentinel_policy *policy = admit->policies.v[i];
         const char *failure = admit->failures.v[i], *text;
         int first_line = (int)strcspn(failure, "\n");
-        bool is_overridden = admit->override || (of_origin && *of_origin->v[i]);
+        bool refuses_origin = of_origin && *of_origin->v[i];
         bool is_allowed = nm_streq(policy->enforcement_level, "advisory") ||
-                          (policy_is_soft(policy) && is_overridden);
+                          (policy_is_soft(policy) && admit->override) ||
+                          (refuses_origin && origin_can_excuse(admit, policy));
 
         if (!*failure)
             continue;
@@ -335,13 +347,17 @@ static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *
 
 static void admit_on_origin_verdict(const struct policy_verdict *verdict, void *arg)
 {
-    admit_enforce_levels(arg, &verdict->failures);
+    struct admit_call *admit = arg;
+
+    if (admit->request.is_review && verdict->is_incomplete)
+        *admit->request.ret_is_undecided = true;
+    admit_enforce_levels(admit, &verdict->failures);
 }
 
-static bool admit_has_soft_failure(const struct admit_call *admit)
+static bool admit_has_excusable_failure(const struct admit_call *admit)
 {
     for (uint32_t i = 0; i < admit->failures.n; i++)
-        if (*admit->failures.v[i] && policy_is_soft(admit->policies.v[i]))
+        if (*admit->failures.v[i] && origin_can_excuse(admit, admit->policies.v[i]))
             return true;
     return false;
 }
@@ -379,7 +395,7 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
     }
     for (uint32_t i = 0; i < verdict->failures.n; i++)
         nm_strings_push(admit->arena, &admit->failures, verdict->failures.v[i]);
-    if (admit->request.origin && admit_has_soft_failure(admit))
+    if (admit->request.origin && admit_has_excusable_failure(admit))
         admit_ask_policies(admit, admit->request.origin, false, admit_on_origin_verdict);
     else
         admit_enforce_levels(admit, NULL);
@@ -454,7 +470,8 @@ static void admit_start(struct admit_call *admit)
     }
     if (plugins->decide) {
         admit_find_policies(admit);
-        with_plugins = plugins->applies(admit->operation, plugins->arg);
+        with_plugins =
+            !admit->request.is_review && plugins->applies(admit->operation, plugins->arg);
     }
     if (!with_plugins && !admit->policies.n) {
         admit_finish(admit);

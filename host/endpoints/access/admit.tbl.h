@@ -9,6 +9,7 @@ EXEMPT(alloc_client_update)
 /* The command stores only the tag. */
 EXEMPT(job_tag_version)
 /* A failed deployment restores the latest stable version, unchanged. This version was
- * admitted when a user made it the target of auto_revert (job_admit.c, Job.Stable). */
+ * admitted when a user made it the target of auto_revert (job_admit.c, Job.Stable), and
+ * again after each change of the rules (job_stability.c). */
 EXEMPT(deployment_status)
 EXEMPT(deployment_alloc_health)

@@ -246,6 +246,24 @@ def test_running_version_does_not_return_after_new_policy():
         assert not dev.get('/v1/job/app/versions')['Versions'][1]['Stable']
 
 
+def test_policy_that_is_newer_than_the_update_prevents_the_rollback():
+    """The user keeps the deployment open until the policy exists. A freeze of all changes prevents no rollback."""
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        for name, priority in ('allowed', 50), ('refused', 60):
+            dev.run(name, job=f'priority = {priority}', group='update { max_parallel = 0 }')
+            agent.put(f'/v1/job/{name}/stable?namespace=dev', {'JobID': name, 'JobVersion': 0, 'Stable': True})
+            dev.run(name, count=1, group='update {\n auto_revert = true\n health_check = "manual"\n}')
+        agent.put('/v1/sentinel/policy/freeze', {'Name': 'freeze', 'Scope': 'submit-job', 'EnforcementLevel': 'hard-mandatory',
+                                                 'Policy': 'main = rule { false }'})
+        policy_apply(agent, LIMITS)
+        agent.until(lambda: not dev.get('/v1/job/refused/versions')['Versions'][1]['Stable'], 'the end of the stability')
+        for name, version in ('allowed', 2), ('refused', 1):
+            deployment = agent.until(lambda: dev.get(f'/v1/job/{name}/deployment'), 'the deployment')
+            agent.put(f'/v1/deployment/fail/{deployment["ID"]}?namespace=dev', {'DeploymentID': deployment['ID']})
+            assert dev.get(f'/v1/job/{name}')['Version'] == version
+
+
 def test_policy_that_demands_a_change_allows_auto_revert():
     with closing(Agent().start()) as agent:
         dev = Team(agent)
