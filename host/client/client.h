@@ -136,8 +136,10 @@ void client_drain(struct client *client, int64_t deadline_ns, bool ignore_system
 /* Returns an error if the path of a volume (struct nm_client_host_volume_config) does not
  * exist. client_new checks this, too. */
 int client_check_volumes(const nm_list *volumes, struct nm_error *reterr);
-/* Returns the paths of the volumes whose network file system does not answer within a few
- * seconds. A lookup of such a path would block the caller. */
+/* These functions return the paths, or the paths of the volumes, whose network file
+ * system does not answer within a few seconds. A lookup of such a path would block the
+ * caller. The arena owns the list. Call them on the loop, or before it runs. */
+nomad_strings client_list_hung_paths(const nomad_strings *paths, struct nm_arena *arena);
 nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *arena);
 /* Makes a hardened client refuse writable mounts of the host volumes through which
  * `paths` or other host volumes lead. Call this function before client_start(). */

@@ -23,6 +23,7 @@ struct clone_request {
 
 #define TASK_START_NS (5 * NM_MINUTE) /* includes the mounts of the task's root */
 #define STOP_CHECK_MS 20              /* pause between two checks for a stopped child */
+#define ORPHANED_START_NS (5 * NM_SECOND) /* after the launcher has exited */
 #define KILL_WAIT_MS 10000
 #define TASK_ENDED_EARLY "the task's process ended before its program was started"
 
@@ -99,7 +100,8 @@ int super_wait_for_child(int fd, int64_t pid, int64_t deadline_ns,
         if (stopped || nm_mono_ns() >= deadline_ns) {
             kill((pid_t)pid, SIGKILL);
             return nm_fail(reterr, -ETIMEDOUT, "the program did not start: %s",
-                           stopped ? "a signal stopped its process" : "timeout");
+                           stopped ? "a signal stopped its process"
+                                   : "timeout; check that its file systems answer");
         }
         stopped = super_child_is_stopped(pid);
     }
@@ -185,6 +187,23 @@ static const char *const *super_build_env(struct executor_supervisor *supervisor
     return v;
 }
 
+/* Waits until the task's program runs. The next launcher waits for the lock meanwhile, so
+ * the start has little time left when its own launcher exits. */
+static int super_wait_for_program(const struct executor_supervisor *supervisor, int why,
+                                  struct nm_error *reterr)
+{
+    struct pollfd events[] = { { .fd = why, .events = POLLIN },
+                               { .fd = supervisor->launcher_pipe } };
+    int64_t pid = supervisor->state.task_pid, deadline_ns = nm_mono_ns() + TASK_START_NS;
+
+    while (poll(events, NM_COUNT(events), STOP_CHECK_MS) <= 0 &&
+           !super_child_is_stopped(pid) && nm_mono_ns() < deadline_ns)
+        continue;
+    if (events[1].revents)
+        deadline_ns = nm_mono_ns() + ORPHANED_START_NS;
+    return super_read_child_error(why, pid, deadline_ns, reterr);
+}
+
 /* Writes the state to disk, then lets the child process continue ([I1]). */
 static int super_release_child(struct executor_supervisor *supervisor, bool grouped,
                                int go, int why, struct nm_error *reterr)
@@ -208,8 +227,7 @@ static int super_release_child(struct executor_supervisor *supervisor, bool grou
                        nm_code_text(code));
     if (write(go, "g", 1) != 1)
         return nm_fail(reterr, -EIO, TASK_ENDED_EARLY);
-    return super_read_child_error(why, supervisor->state.task_pid,
-                                  nm_mono_ns() + TASK_START_NS, reterr);
+    return super_wait_for_program(supervisor, why, reterr);
 }
 
 static void super_kill_task(struct executor_supervisor *supervisor)
@@ -248,6 +266,10 @@ static int super_spawn_task(struct executor_supervisor *supervisor,
     if (pid == 0) {
         close(go[1]);
         close(why[0]);
+        /* A lookup that hangs can outlast each signal, and would keep these open. */
+        close(supervisor->launcher_pipe);
+        close(supervisor->launcher_lock);
+        close(supervisor->listener);
         child_run(child);
     }
     close(go[0]);

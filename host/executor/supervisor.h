@@ -64,6 +64,9 @@ struct executor_supervisor {
     struct exec_spec spec;
     enum super_phase phase;
     int signals, listener, null;
+    /* The pipe for the result of the start, and the launcher's lock. The main program
+     * closes both after the start. */
+    int launcher_pipe, launcher_lock;
     int task_pidfd;
     int exit_file; /* the result of exit_reserve() */
     struct exec_state state;

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/file.h>
 #include <sys/fsuid.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -19,6 +20,7 @@
 
 #define LINKS_MAX 8 /* symbolic links that lead to further links */
 #define LOOKUP_TIMEOUT_SECONDS 20
+#define LOOKUP_PATIENCE_MS 2000 /* for one path, after the launcher has exited */
 
 /* Removes "//" and "/./" from a path. Otherwise the path would not match an exclusion in
  * a list of the policy. */
@@ -41,28 +43,11 @@ static const char *host_path_clean(struct nm_arena *arena, const char *path)
     return *out || *path != '/' ? out : "/";
 }
 
-/* Resolves the system's own symbolic links, like /bin, once and in advance. Other links
- * are not trusted: anyone who can write in a visible folder could have created them. Only
- * paths that the policy allows are resolved. A missing path stays as it is; the executor
- * follows no links. */
-static const char *host_path_resolve(const struct launcher_policy *policy,
-                                     struct nm_arena *arena, const char *path)
-{
-    const char *name = host_path_clean(arena, path);
-    char real[PATH_MAX];
-
-    return *name == '/' && policy_check_folder(policy, name, false, NM_UNREAD) == 0 &&
-                   realpath(name, real)
-               ? nm_arena_str(arena, real)
-               : name;
-}
-
-void host_paths_normalize(const struct launcher_policy *policy, struct exec_spec *spec,
-                          struct nm_arena *arena)
+void host_paths_normalize(struct exec_spec *spec, struct nm_arena *arena)
 {
     spec->root = host_path_clean(arena, nm_s(spec->root));
     for (uint32_t i = 0; i < spec->chroot.n; i++)
-        spec->chroot.k[i] = host_path_resolve(policy, arena, nm_s(spec->chroot.k[i]));
+        spec->chroot.k[i] = host_path_clean(arena, nm_s(spec->chroot.k[i]));
     for (uint32_t i = 0; i < spec->mounts.n; i++) {
         struct nomad_mount *mount = spec->mounts.v[i];
 
@@ -119,9 +104,8 @@ struct lookup_report {
     struct nm_error error; /* the result if no further message follows */
 };
 
-/* Announces a lookup on stdout, and then performs it. */
-static int lookup_check_path(const struct launcher_state *launcher, const char *path,
-                             bool is_writable, struct nm_error *error)
+/* Names the path of the next lookups on stdout. */
+static void lookup_announce(const char *path)
 {
     struct lookup_report report = { 0 };
 
@@ -130,13 +114,45 @@ static int lookup_check_path(const struct launcher_state *launcher, const char *
             LOOKUP_TIMEOUT_SECONDS);
     if (write(STDOUT_FILENO, &report, sizeof report) < 0)
         _exit(1);
-    return host_path_check(launcher, path, is_writable, error);
+}
+
+static int lookup_check_path(const struct launcher_state *launcher, const char *path,
+                             bool is_writable, struct nm_error *error)
+{
+    struct stat status;
+    int code;
+
+    lookup_announce(path);
+    code = launcher->policy ? host_path_check(launcher, path, is_writable, error) : 0;
+    if (code == 0) /* The executor would hang here, and could not name the path. */
+        (void)lstat(path, &status);
+    return code;
+}
+
+/* Checks a path of the chroot map, and stores its real path in `ret_real` unless it stays
+ * as it is. With a policy, the system's own symbolic links, like /bin, are resolved once
+ * and in advance, and the executor follows no links. Other links are not trusted: anyone
+ * who can write in a visible folder could have created them. */
+static int lookup_check_shown(const struct launcher_state *launcher, const char *path,
+                              char ret_real[static PATH_MAX], struct nm_error *error)
+{
+    char real[PATH_MAX];
+
+    lookup_announce(path);
+    if (realpath(path, real))
+        path = real;
+    if (policy_check_folder(launcher->policy, path, false, error) < 0)
+        return error->code;
+    if (launcher->policy && path == real)
+        memcpy(ret_real, real, strlen(real) + 1);
+    return lookup_check_path(launcher, path, false, error);
 }
 
 /* Checks all paths, and reports to `fd`. A lookup that hangs can outlast each signal, so
  * this process keeps no other descriptor, such as the lock of the launcher. */
 static _Noreturn void lookup_run(const struct launcher_state *launcher,
-                                 const struct exec_spec *spec, int fd)
+                                 const struct exec_spec *spec,
+                                 char (*real_paths)[PATH_MAX], int fd)
 {
     struct lookup_report report = { .is_final = true };
     struct nm_error *error = &report.error;
@@ -147,43 +163,48 @@ static _Noreturn void lookup_run(const struct launcher_state *launcher,
     (void)syscall(SYS_close_range, STDOUT_FILENO + 1, ~0U, 0);
     alarm(LOOKUP_TIMEOUT_SECONDS); /* The parent can be killed first. */
     for (uint32_t i = 0; code == 0 && i < spec->chroot.n; i++)
-        code = lookup_check_path(launcher, spec->chroot.k[i], false, error);
+        code = lookup_check_shown(launcher, spec->chroot.k[i], real_paths[i], error);
     for (uint32_t i = 0; code == 0 && i < spec->mounts.n; i++) {
         const struct nomad_mount *mount = spec->mounts.v[i];
 
-        if (!path_is_below(mount->host_path, launcher->alloc_path))
-            code = lookup_check_path(launcher, mount->host_path, !mount->readonly, error);
+        if (!path_is_below(nm_s(mount->host_path), launcher->alloc_path))
+            code = lookup_check_path(launcher, nm_s(mount->host_path), !mount->readonly,
+                                     error);
     }
-    for (uint32_t i = 0; code == 0 && i < spec->devices.n; i++)
-        code = lookup_check_path(
-            launcher, ((const struct nomad_device_file *)spec->devices.v[i])->host_path,
-            true, error);
+    for (uint32_t i = 0; code == 0 && i < spec->devices.n; i++) {
+        const struct nomad_device_file *file = spec->devices.v[i];
+
+        code = lookup_check_path(launcher, nm_s(file->host_path), true, error);
+    }
     error->code = code;
     _exit(write(STDOUT_FILENO, &report, sizeof report) < 0);
 }
 
-int host_path_check_access(const struct launcher_state *launcher,
-                           const struct exec_spec *spec, struct nm_error *error)
+static int lookup_wait(const struct launcher_state *launcher,
+                       const struct exec_spec *spec, char (*real_paths)[PATH_MAX],
+                       int result_fd, struct nm_error *error)
 {
-    int64_t deadline_ns = nm_mono_ns() + LOOKUP_TIMEOUT_SECONDS * NM_SECOND, left_ns;
+    int64_t deadline_ns = nm_mono_ns() + LOOKUP_TIMEOUT_SECONDS * NM_SECOND;
     struct lookup_report last = { 0 }, next;
     int ends[2];
     pid_t pid;
 
-    if (!launcher->policy || !(spec->chroot.n || spec->mounts.n || spec->devices.n))
-        return 0;
     if (pipe2(ends, O_CLOEXEC) < 0)
         return nm_fail(error, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
     nm_fail(&last.error, -EAGAIN, "cannot run the process that checks the task's paths");
     pid = fork();
     if (pid == 0)
-        lookup_run(launcher, spec, ends[1]);
+        lookup_run(launcher, spec, real_paths, ends[1]);
     close(ends[1]);
-    while (!last.is_final && (left_ns = deadline_ns - nm_mono_ns()) > 0) {
+    while (!last.is_final && nm_mono_ns() < deadline_ns) {
         struct pollfd answer = { .fd = ends[0], .events = POLLIN };
+        struct pollfd result = { .fd = result_fd };
 
-        if (poll(&answer, 1, (int)(left_ns / NM_MILLISECOND) + 1) <= 0)
+        if (poll(&answer, 1, LOOKUP_PATIENCE_MS) <= 0) {
+            if (poll(&result, 1, 0) > 0)
+                break; /* The launcher has exited, and the next one waits for the lock. */
             continue;
+        }
         if (read(ends[0], &next, sizeof next) != sizeof next)
             break;
         last = next;
@@ -193,6 +214,27 @@ int host_path_check_access(const struct launcher_state *launcher,
         (void)waitpid(pid, NULL, 0);
     *error = last.error;
     return error->code;
+}
+
+int host_path_check_access(const struct launcher_state *launcher, struct exec_spec *spec,
+                           int result_fd, struct nm_error *error)
+{
+    char(*real_paths)[PATH_MAX];
+    int code;
+
+    if (!(spec->chroot.n || spec->mounts.n || spec->devices.n))
+        return 0;
+    /* The specification points into this memory until the process ends. */
+    real_paths = mmap(NULL, ((size_t)spec->chroot.n + 1) * PATH_MAX,
+                      PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (real_paths == MAP_FAILED)
+        return nm_fail(error, -errno, "cannot check the task's paths: %s",
+                       nm_code_text(-errno));
+    code = lookup_wait(launcher, spec, real_paths, result_fd, error);
+    for (uint32_t i = 0; code == 0 && i < spec->chroot.n; i++)
+        if (*real_paths[i])
+            spec->chroot.k[i] = real_paths[i];
+    return code;
 }
 
 /* ---- data directories -------------------------------------------------------------- */

@@ -178,15 +178,16 @@ int tmpfs_mount(int parent, int dir, int64_t bytes, unsigned mode,
                 const struct serve_user *user, struct nm_error *error);
 
 /* host_paths.c, used with a policy. Replaces the host paths that a task wants to see by
- * their normalized forms, so that each path is unambiguous. */
-void host_paths_normalize(const struct launcher_policy *policy, struct exec_spec *spec,
-                          struct nm_arena *arena);
-/* Returns -EACCES if one of the task's host paths is in a folder that the agent's user
- * cannot access, and -EAGAIN if a file system does not answer in time. Returns 0 without
- * a policy. This function can wait for seconds: call it only in a child process, after
- * child_reset_process(). */
-int host_path_check_access(const struct launcher_state *launcher,
-                           const struct exec_spec *spec, struct nm_error *error);
+ * their normalized forms, so that each path is unambiguous. Looks up no path. */
+void host_paths_normalize(struct exec_spec *spec, struct nm_arena *arena);
+/* Returns -EAGAIN if the file system of one of the task's host paths does not answer in
+ * time. With a policy, also replaces the paths of the chroot map by their real paths, and
+ * returns -EACCES if a path is forbidden, or in a folder that the agent's user cannot
+ * access. This function can wait for seconds: call it only in a child process, after
+ * child_reset_process(). The wait ends early if the pipe `result_fd` (-1: none) loses its
+ * reader. */
+int host_path_check_access(const struct launcher_state *launcher, struct exec_spec *spec,
+                           int result_fd, struct nm_error *error);
 /* Makes each folder of data_dirs that contains `path` a mount point; with NULL, each one
  * that exists. The kernel renames and links no file across mounts. So the files of root
  * that the agent requests cannot reach a folder such as /tmp, where programs trust a file

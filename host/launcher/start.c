@@ -161,7 +161,7 @@ static int spec_complete(struct launcher_state *launcher, struct exec_spec *spec
     }
     policy_restrict_task(launcher->policy, spec);
     if (launcher->policy)
-        host_paths_normalize(launcher->policy, spec, arena);
+        host_paths_normalize(spec, arena);
     code = policy_check_task(launcher->policy, spec, launcher->alloc_path,
                              launcher->owner, error);
     if (code == 0 && launcher->policy && !nm_empty(spec->netns) &&
@@ -194,7 +194,7 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
     spec.flags &= NOMAD_NS_PID;
     spec.netns = "";
     code = spec_complete(launcher, &spec, request->arena, error);
-    return code < 0 ? code : host_path_check_access(launcher, &spec, error);
+    return code < 0 ? code : host_path_check_access(launcher, &spec, -1, error);
 }
 
 static int executor_write_file(int dir, const char *name, const void *data, size_t size)
@@ -286,8 +286,22 @@ static void executor_execute_read_only(const char *program, char *const *argv,
         (void)syscall(SYS_execveat, folder, name, argv, env, 0);
 }
 
+static int executor_write_spec(int fd, const struct exec_spec *spec,
+                               struct nm_error *reterr)
+{
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+
+    exec_spec_encode(spec, &encoded);
+    if (write(fd, encoded.p, encoded.n) != (ssize_t)encoded.n)
+        return nm_fail(reterr, errno ? -errno : -EIO,
+                       "cannot store the task specification for nomad-executor: %s",
+                       nm_code_text(errno ? -errno : -EIO));
+    return 0;
+}
+
+/* `own` has the folder of the supervisor, and the empty file for its specification. */
 static int executor_start(struct launcher_state *launcher, const char *id,
-                          const int own[2], const struct exec_spec *spec, uint64_t seq,
+                          const int own[2], struct exec_spec *spec, uint64_t seq,
                           struct nm_error *error)
 {
     _cleanup_free_ char *folder = nm_asprintf("%s/executor/%s", launcher->data_path, id);
@@ -303,7 +317,8 @@ static int executor_start(struct launcher_state *launcher, const char *id,
     if (pid == 0) {
         child_reset_process(launcher);
         child_place_fds((int[]){ ends[1], launcher->lock, own[0], own[1] }, 4);
-        if (host_path_check_access(launcher, spec, error) < 0) {
+        if (host_path_check_access(launcher, spec, FDS_FROM, error) < 0 ||
+            executor_write_spec(FDS_FROM + 3, spec, error) < 0) {
             dprintf(FDS_FROM, "%d %s", -error->code, error->what);
             _exit(127);
         }
@@ -352,9 +367,9 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *error)
 {
     const char *id = request->v[0];
-    _cleanup_(nm_buf_done) struct nm_buf spec = { 0 }, stored = { 0 };
-    _cleanup_close_ int own = -1, told = memfd_create("spec", MFD_CLOEXEC);
-    struct exec_spec exec_spec;
+    _cleanup_(nm_buf_done) struct nm_buf stored = { 0 };
+    _cleanup_close_ int own = -1, told = -1;
+    struct exec_spec exec_spec, without_env;
     int code;
 
     if (!executor_id_is_valid(id))
@@ -368,16 +383,15 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
         !nm_empty(exec_spec.own_dir))
         code =
             folder_admit_user(launcher, exec_spec.own_dir, (uid_t)exec_spec.uid, error);
-    if (code == 0)
-        exec_spec_encode(&exec_spec, &spec);
-    if (code == 0 && (told < 0 || write(told, spec.p, spec.n) != (ssize_t)spec.n))
+    if (code == 0 && (told = memfd_create("spec", MFD_CLOEXEC)) < 0)
         code = nm_fail(error, -errno,
                        "cannot store the task specification for nomad-executor: %s",
                        nm_code_text(-errno));
     if (code < 0)
         return code;
-    exec_spec.env = (nomad_strings){ 0 }; /* secrets must not be written to the disk */
-    exec_spec_encode(&exec_spec, &stored);
+    without_env = exec_spec;
+    without_env.env = (nomad_strings){ 0 }; /* secrets must not be written to the disk */
+    exec_spec_encode(&without_env, &stored);
     code = own = executor_create_dir(launcher, id, &stored, error);
     if (code < 0)
         return code;

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Predicts, before the folder of a task exists, that executor/child.c will not find the
  * task's program or its interpreter. In every doubtful case, the program counts as
- * present. */
+ * present. This code runs on the loop, so it looks up nothing on a file system that can
+ * hang. */
 #include "plugin/program_search.h"
 
 #include <sys/stat.h>
 
+#include "base/remote_paths.h"
 #include "base/text/strings.h"
 #include "executor/executor.h"
 #include "plugin/supervise.h"
@@ -15,6 +17,7 @@ struct program_search {
     const struct exec_spec *spec;
     const nomad_strings *provided_paths;
     struct nm_arena *arena;
+    nomad_strings remote; /* the result of nm_remote_mounts_list() */
 };
 
 /* Returns the path as "/a/b", or "" for the root. Returns NULL for a path with a variable
@@ -78,7 +81,8 @@ static bool folder_hides(const struct program_search *search, const char *folder
         return false;
     path = nm_arena_printf(search->arena, "%s%s", real[1] ? real : "", below);
     for (uint32_t i = 0; i < hidden->n; i++)
-        if (realpath(hidden->v[i], real) && path_can_be_in(path, real, search->arena))
+        if (!nm_path_reaches_remote(hidden->v[i], &search->remote) &&
+            realpath(hidden->v[i], real) && path_can_be_in(path, real, search->arena))
             return true;
     return false;
 }
@@ -106,7 +110,8 @@ static bool task_can_see(const struct program_search *search, const char *path)
         if (path_can_be_in(path, NM_AT(nomad_mount, spec->mounts, i)->task_path, arena))
             return true;
     if (nm_empty(spec->root))
-        return nm_has_prefix(path, "/proc/") || access(path, F_OK) == 0 ||
+        return nm_has_prefix(path, "/proc/") ||
+               nm_path_reaches_remote(path, &search->remote) || access(path, F_OK) == 0 ||
                errno != ENOENT;
     for (size_t i = 0; i < NM_COUNT(variable); i++)
         if (path_can_be_in(path, variable[i], arena))
@@ -114,10 +119,16 @@ static bool task_can_see(const struct program_search *search, const char *path)
     for (uint32_t i = 0; i < spec->chroot.n; i++) {
         const char *target = path_simplify(nm_s(spec->chroot.v[i]), arena);
         const char *source = spec->chroot.k[i];
+        const char *below;
 
-        if (!target || (path_can_be_in(path, target, arena) &&
-                        (folder_hides(search, source, path + strlen(target)) ||
-                         folder_can_have(source, path + strlen(target), arena))))
+        if (!target)
+            return true;
+        if (!path_can_be_in(path, target, arena))
+            continue;
+        below = path + strlen(target);
+        if (nm_path_reaches_remote(nm_arena_printf(arena, "%s%s", source, below),
+                                   &search->remote) ||
+            folder_hides(search, source, below) || folder_can_have(source, below, arena))
             return true;
     }
     return task_folder_can_have(search, path);
@@ -282,7 +293,8 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
                            struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct program_search search = { spec, &task->provided_paths, arena };
+    const struct program_search search = { spec, &task->provided_paths, arena,
+                                           nm_remote_mounts_list(arena) };
     const char *command = nm_s(spec->command);
     bool is_in_alloc = strstr(command, task->m.alloc_id);
     bool has_root = !nm_empty(spec->root);

@@ -304,13 +304,13 @@ int config_check_key_modes(const struct nm_agent_config *config, struct nm_error
     struct path_search search = { .arena = arena, .only_credentials = true };
     const struct nm_agent_client *client = config->client;
     nomad_strings shown = plugins_list_chroot_paths(&client->chroot_env, arena);
-    nomad_strings hung =
-        client_list_hung_volumes(agent_host_volumes(client, arena), arena);
+    nomad_strings hung;
     char real[PATH_MAX];
 
     for (uint32_t i = 0; i < client->host_volume.n; i++)
         nm_strings_push(arena, &shown,
                         NM_AT(nm_agent_host_volume, client->host_volume, i)->path);
+    hung = client_list_hung_paths(&shown, arena);
     for (uint32_t i = 0; i < shown.n; i++)
         if (!nm_strings_has(&hung, shown.v[i]) && realpath(shown.v[i], real))
             shown.v[i] = nm_arena_str(arena, real);

@@ -10,7 +10,6 @@
  * therefore resolves a path only when it gets the path, and enters such a file system
  * only if another check has just reached the path. */
 #include <fcntl.h>
-#include <mntent.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/stat.h>
@@ -19,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/remote_paths.h"
 #include "base/text/strings.h"
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
@@ -43,23 +43,6 @@ static void guarded_path_free(struct guarded_path *guarded)
     free(guarded->real);
     free(guarded->stops);
     free(guarded);
-}
-
-nomad_strings guarded_paths_list_remote(struct nm_arena *arena)
-{
-    static const char *const types[] = { "9p",   "afs",  "autofs",  "beegfs", "ceph",
-                                         "cifs", "fuse", "gpfs",    "lustre", "nfs",
-                                         "nfs4", "smb3", "virtiofs" };
-    FILE *file = setmntent("/proc/self/mounts", "re");
-    nomad_strings remote = { 0 };
-
-    for (const struct mntent *entry; file && (entry = getmntent(file));)
-        if (nm_has_prefix(entry->mnt_type, "fuse.") ||
-            nm_is_one_of(entry->mnt_type, types, NM_COUNT(types)))
-            nm_strings_push(arena, &remote, nm_arena_str(arena, entry->mnt_dir));
-    if (file)
-        endmntent(file);
-    return remote;
 }
 
 /* Returns the part of `path` after `folder`, or NULL if the path is outside of it. */
@@ -186,27 +169,28 @@ static void paths_probe(nomad_strings *paths)
     close(ends[0]);
 }
 
-nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *arena)
+nomad_strings client_list_hung_paths(const nomad_strings *paths, struct nm_arena *arena)
 {
-    nomad_strings remote = guarded_paths_list_remote(arena), probed = { 0 }, hung = { 0 };
+    nomad_strings remote = nm_remote_mounts_list(arena), probed = { 0 }, hung = { 0 };
 
-    for (uint32_t i = 0; volumes && i < volumes->n; i++) {
-        const char *path = nm_s(NM_AT(nm_client_host_volume_config, *volumes, i)->path);
-        struct guarded_path *guarded = guarded_path_new(path, &remote);
-        char *rest = guarded->stops;
-        const char *stop;
-
-        while ((stop = strsep(&rest, "\n")) && !path_is_remote(stop, &remote))
-            continue;
-        if (stop)
-            nm_strings_push(arena, &probed, path);
-        guarded_path_free(guarded);
-    }
+    for (uint32_t i = 0; i < paths->n; i++)
+        if (nm_path_reaches_remote(paths->v[i], &remote))
+            nm_strings_push(arena, &probed, paths->v[i]);
     paths_probe(&probed);
     for (uint32_t i = 0; i < probed.n; i++)
         if (probed.v[i])
             nm_strings_push(arena, &hung, probed.v[i]);
     return hung;
+}
+
+nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *arena)
+{
+    nomad_strings paths = { 0 };
+
+    for (uint32_t i = 0; volumes && i < volumes->n; i++)
+        nm_strings_push(arena, &paths,
+                        nm_s(NM_AT(nm_client_host_volume_config, *volumes, i)->path));
+    return client_list_hung_paths(&paths, arena);
 }
 
 /* Neither member ends with "/". */
@@ -360,7 +344,7 @@ void guarded_paths_done(struct client *client)
 void client_guard_paths(struct client *client, const nomad_strings *paths)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    nomad_strings remote = guarded_paths_list_remote(arena);
+    nomad_strings remote = nm_remote_mounts_list(arena);
     nomad_strings hung = client_list_hung_volumes(client->o.host_volumes, arena);
     const char *folder = client->o.host_volumes_dir;
     /* A task must not get this folder before the first volume exists in it. */

@@ -7,6 +7,7 @@
  * in the file "host_volumes". */
 #include <sys/stat.h>
 
+#include "base/remote_paths.h"
 #include "base/logging/log.h"
 #include "base/text/strings.h"
 #include "client/node/node.h"
@@ -170,7 +171,7 @@ static void host_volumes_load(struct client *client)
         all->type != NM_MAP)
         return;
     host_volumes_prepare_folder(client, arena);
-    remote = guarded_paths_list_remote(arena);
+    remote = nm_remote_mounts_list(arena);
     for (size_t i = 0; i < all->n; i++) {
         struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
         struct client_volume *to;
@@ -303,7 +304,7 @@ static void host_volume_add(struct client *client, struct rpc_call *call,
     const struct nm_client_host_volume_request *rq = call->req;
     struct client_volume *volume =
         volume_new(rq->id, rq->name, path, rq->read_only, made);
-    nomad_strings remote = guarded_paths_list_remote(call->arena);
+    nomad_strings remote = nm_remote_mounts_list(call->arena);
 
     host_volumes_load(client);
     volume_set_namespace(volume, rq->namespace);

@@ -21,8 +21,6 @@ const char *host_volume_source_name(const struct nm_alloc *alloc,
                                     struct nm_arena *arena);
 
 /* ---- guarded_paths.c --------------------------------------------------------------- */
-/* Returns the mount points of network file systems. */
-nomad_strings guarded_paths_list_remote(struct nm_arena *arena);
 /* Adds a path that no task may redirect, if the client is hardened. `key` is the ID of a
  * dynamic volume, the name of a configured volume, or else the path. Does not look for
  * links below the folders in `remote`, which can be NULL. */

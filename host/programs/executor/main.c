@@ -151,6 +151,8 @@ int main(int argc, char **argv)
     supervisor->buf = nm_alloc(WIRE_BYTES_MAX + 1);
     supervisor->listener = supervisor->signals = supervisor->task_pidfd =
         supervisor->null = supervisor->out[0].fd = supervisor->out[1].fd = -1;
+    supervisor->launcher_pipe = ANSWER_FD;
+    supervisor->launcher_lock = LOCK_FD;
     code = super_detach(supervisor, argv[1], &error);
     nm_guard_process(); /* before it reads the environment of the task */
     if (code == 0)

@@ -10,7 +10,8 @@
  * [I1] Only one launcher works in a data directory at a time. It holds a lock, and so
  * does every supervisor until its task runs; the next launcher waits for the lock.
  * Therefore the folder of supervisors is complete when the next launcher reads it:
- * nothing that an earlier launcher started is added later. */
+ * nothing that an earlier launcher started is added later. A start that hangs fails a few
+ * seconds after its launcher has exited, and so releases the lock. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <grp.h>

@@ -402,6 +402,27 @@ def test_hung_volume_does_not_block_other_tasks(as_root):
         job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
         check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
         assert 'Driver Failure' not in read_events()
-        if not as_root:  # Under root, only the executor waits, and for minutes.
-            agent.until(lambda: 'Restarting' in read_events(), 'another attempt to start the task')
-            check_contains(read_events(), "the file system of '/srv/remote/data' does not answer")
+        agent.until(lambda: 'Restarting' in read_events(), 'another attempt to start the task')
+        check_contains(read_events(), "the file system of '/srv/remote/data' does not answer")
+
+
+def test_hung_chroot_path_does_not_block_other_tasks(as_root):
+    """The agent checks an update whose program is on the file system, starts a task that needs it, and restarts."""
+    os.makedirs('/srv/remote/tools')
+    launcher_allow(folders='/srv/remote /bin /lib /lib64 /usr')
+    shown = ''.join(f'"{path}" = "{path}"\n' for path in ('/bin', '/lib', '/lib64', '/usr', '/srv/remote/tools'))
+    agent = agent_create(as_root, f'client {{\n chroot_env {{\n{shown}}}\n}}\nplugin "raw_exec" {{\n config {{ enabled = true }}\n}}').start()
+    job_submit(agent, 'updated', task_text('t', 'raw_exec', 'sleep 600'))
+    agent.wait_for_alloc('updated')
+    os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
+    with open('/srv/fuse', 'r+b', buffering=0) as device:
+        mount('//server/share', '/srv/remote', 'fuse', 0, f'fd={device.fileno()},rootmode=40000,user_id=0,group_id=0,allow_other')
+        job_submit(agent, 'updated', *(task_text(driver, driver, 'true').replace('/bin/sh', '/srv/remote/tools/sh') for driver in ('exec', 'raw_exec')))
+        job_submit(agent, 'hung', task_text('t', 'exec', 'exit 8'), restarts=1)
+        agent.until(lambda: 'Task Setup' in str(agent.allocs('hung')), 'the start of the task that needs the path')
+        for name in 'before', 'after':
+            job_submit(agent, name, task_text('t', 'raw_exec', 'exit 7'))
+            check_contains(failure_read(agent, name), 'Exit Code: 7')
+            if name == 'before':
+                agent.stop()
+                agent.start()

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the paths that are on a network file system or on FUSE. A lookup of such a path
+ * can block without a limit, so the event loop must avoid it. These functions perform no
+ * lookup on such a file system, and can run on any thread. */
+#ifndef NM_REMOTE_PATHS_H
+#define NM_REMOTE_PATHS_H
+
+#include "base/text/strings.h"
+
+/* Returns the mount points of these file systems. The arena owns them. */
+nomad_strings nm_remote_mounts_list(struct nm_arena *arena);
+/* Returns true if a lookup of `path` can enter one of the mounts in `remote`, directly or
+ * through symbolic links. */
+bool nm_path_reaches_remote(const char *path, const nomad_strings *remote);
+
+#endif
