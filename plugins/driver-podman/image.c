@@ -11,14 +11,16 @@
 #include "common/text/linux_options.h"
 #include "podman.h"
 
-#define PULL_ERRORS_MAX 1024
+#define PULL_ERRORS_MAX 1536
 
 static const char login_advice[] =
-    "; to use the registry logins of the node, add the job's namespace to namespaces of "
-    "the agent's plugin \"podman\"";
+    "; the pull did not use the registry logins of the node. If the image needs them, "
+    "the operator must add the job's namespace to namespaces of the agent's plugin "
+    "\"podman\"";
 static const char tls_advice[] =
-    "; the registry logins of the node need verified TLS, unless the operator sets "
-    "insecure = true for the registry in registries.conf";
+    "; tls_verify = false was ignored, because the pull could send the registry logins "
+    "of the node. The operator can set insecure = true for the registry in "
+    "registries.conf";
 
 static const char *text_skip_prefix(const char *name, const char *prefix)
 {
@@ -77,7 +79,7 @@ static int image_fail_pull(struct nomad_task *task, const char *image,
     size_t length = strlen(errors);
 
     snprintf(errors + length, PULL_ERRORS_MAX - length, "%s%s%s%s",
-             length ? "; without the logins of the node: " : "",
+             length ? ". A second pull failed without the logins of the node: " : "",
              engine_explain_error(message), message, length ? "" : advice);
     return nomad_fail(task, -EIO, "Failed to pull `%s`: %s", image, errors);
 }

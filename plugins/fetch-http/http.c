@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include "common/cloud/node_identity.h"
@@ -34,8 +35,9 @@ static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct http_settings, settings_rows);
 
 static const char insecure_advice[] =
-    "; with insecure, the download lacks the certificate of this node. The operator can "
-    "set ca_file in the settings of plugin \"fetch-http\"";
+    "; the client certificate of this node was not sent, because the artifact has "
+    "insecure. If the server requires it, remove insecure. For a private authority, the "
+    "operator can set ca_file in the settings of plugin \"fetch-http\"";
 
 static int fetch_http_fetch(struct nomad_instance *in,
                             const struct nomad_fetch_request *rq,
@@ -63,6 +65,8 @@ static int fetch_http_fetch(struct nomad_instance *in,
     };
     bool has_certificate = *settings->cert_file &&
                            node_identity_is_allowed(&settings->namespaces, rq->job_ns);
+    bool withholds_certificate = has_certificate && rq->insecure &&
+                                 !strncasecmp(rq->url, "https:", strlen("https:"));
     int r;
 
     if (has_certificate && !rq->insecure) {
@@ -76,10 +80,14 @@ static int fetch_http_fetch(struct nomad_instance *in,
     hr.url = url = text_url_whole(rq->url); /* the URL of a job can contain spaces */
     r = in->host->http(in, &hr, &rs);
     free(url);
+    /* Most servers refuse a missing certificate in the TLS handshake. */
+    if (r == -EIO && !rs.status && withholds_certificate)
+        r = nomad_fail(in, r, "the TLS connection failed before a response arrived%s",
+                       insecure_advice);
     if (r >= 0 && (rs.status < 200 || rs.status > 299))
         r = nomad_fail(in, rs.status == 404 ? -ENOENT : -EIO, "bad response code: %lld%s",
                        (long long)rs.status,
-                       has_certificate && rq->insecure ? insecure_advice : "");
+                       withholds_certificate ? insecure_advice : "");
     if (r >= 0 && download_get_size(&download) > download.done)
         r = nomad_fail(in, -EIO,
                        "the response of %s is incomplete: it ended after %lld bytes",

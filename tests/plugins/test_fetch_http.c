@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests the TLS settings with which fetch-http sends its requests. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,6 +10,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "mock_host.h"
@@ -84,6 +86,42 @@ static void certificate_needs_a_listed_namespace(void **state)
     rmdir(folder);
 }
 
+static int handshake_refuse(void *arg, const struct nomad_http_request *request,
+                            struct nomad_http_response *response)
+{
+    (void)arg;
+    (void)request;
+    (void)response;
+    return -EIO;
+}
+
+static void refused_handshake_names_the_withheld_certificate(void **state)
+{
+    const struct nomad_fetch *ops = nomad_plugin.ops;
+    char folder[] = "/tmp/nomad-http-XXXXXX", path[64];
+    const char *listed = "team";
+    struct settings settings = { .ca_file = "",
+                                 .cert_file = "node.pem",
+                                 .key_file = "",
+                                 .namespaces = { 1, &listed } };
+    struct nomad_fetch_request request = { .size = sizeof request,
+                                           .url = "https://files.example/a",
+                                           .dest = path,
+                                           .insecure = true,
+                                           .job_ns = "team" };
+    struct nomad_fetch_result result = { .size = sizeof result };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+
+    (void)state;
+    assert_non_null(mkdtemp(folder));
+    snprintf(path, sizeof path, "%s/file", folder);
+    nomad_mock_http(mock, handshake_refuse, NULL);
+    assert_int_equal(ops->fetch(nomad_mock_instance(mock), &request, &result), -EIO);
+    assert_non_null(strstr(nomad_mock_reason(mock), "remove insecure"));
+    nomad_mock_free(mock);
+    rmdir(folder);
+}
+
 static void certificate_without_namespaces_is_refused(void **state)
 {
     struct settings settings = { .ca_file = "",
@@ -98,6 +136,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(certificate_needs_a_listed_namespace),
+        cmocka_unit_test(refused_handshake_names_the_withheld_certificate),
         cmocka_unit_test(certificate_without_namespaces_is_refused),
     };
 

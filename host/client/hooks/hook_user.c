@@ -18,6 +18,7 @@
 
 #define DENIED_USERS "root,Administrator"
 #define REFUSAL_FORMAT "running as user \"%s\" is disallowed for driver \"%s\": %s"
+#define NO_USER_FORMAT "a task without a user is disallowed for driver \"%s\": %s"
 #define USER_IS_LISTED "the user is in the client's option \"user.denylist\""
 #define GROUPS_MAX 256
 
@@ -124,8 +125,9 @@ static void user_check_run(void *arg)
 
     account_find(check->user, &account);
     if (!*check->user)
-        check->refusal = "the client's option \"user.denylist\" has an empty entry; set "
-                         "the user of the task";
+        check->refusal = "the client's option \"user.denylist\" has an empty entry, as "
+                         "in \"root,\"; set user in the task, or ask the operator to "
+                         "remove the extra comma";
     else if (option_list_has(denylist, check->user, strlen(check->user)) ||
              account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
@@ -157,7 +159,9 @@ static void user_check_on_done(void *arg)
     struct task_runner *task = check->task;
     struct nm_error error = { 0 };
 
-    if (check->refusal)
+    if (check->refusal && !*check->user)
+        nm_fail(&error, NM_EINVALID, NO_USER_FORMAT, task->task->driver, check->refusal);
+    else if (check->refusal)
         nm_fail(&error, NM_EINVALID, REFUSAL_FORMAT, check->user, task->task->driver,
                 check->refusal);
     if (check->done)

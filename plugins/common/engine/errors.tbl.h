@@ -36,6 +36,8 @@ E("the registry does not have this tag; correct the tag in image",
   "manifest unknown", "manifest for")
 E("the registry limits the number of pulls; add an auth block, or use a mirror",
   "toomanyrequests")
+E("the registry refuses the login, or needs one; correct or add the auth block, or ask the operator to check the logins of the node",
+  "invalid username/password", "incorrect username or password")
 E("the image does not exist, or needs a login; correct image, or add an auth block",
   "access denied", "unauthorized", "no basic auth")
 E("the node does not trust the registry; add its certificate to the configuration of the engine",

@@ -260,7 +260,7 @@ def test_empty_entry_of_denylist_demands_a_user():
     """Without a user, raw_exec would run the task as root. A template can also make the user empty."""
     agent = agent_create(True, 'client {\n options {\n "user.denylist" = "root,"\n "user.checked_drivers" = "raw_exec"\n}\n}', raw_exec=True).start()
     empty = 'user = "${NAME}"\n template {\n destination = "local/env"\n env = true\n data = "NAME="\n}'
-    results = {'': '"user.denylist"', empty: '"user.denylist"', 'user = "nobody"': 'Exit Code: 34'}
+    results = {'': 'a task without a user is disallowed', empty: '"user.denylist"', 'user = "nobody"': 'Exit Code: 34'}
     for number, task in enumerate(results):
         job_submit(agent, f'j{number}', shell('exit $(expr $(id -u) % 100)'), driver='raw_exec', task=task)
     for number, result in enumerate(results.values()):
