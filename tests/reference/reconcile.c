@@ -220,11 +220,11 @@ static void pass_classify(struct pass *pass, const struct nm_alloc *alloc)
         decision_stop(cluster, pass->decision, alloc);
         return;
     }
-    if (is_canary && (migrates || is_lost)) {
+    if (deployment_has_canary(pass->deployment, alloc, true) && (migrates || is_lost)) {
         decision_stop(cluster, pass->decision, alloc);
         return;
     }
-    if (is_canary)
+    if (is_canary && !migrates && !is_lost)
         allocs_add(&pass->canaries, alloc);
     if (migrates)
         allocs_add(&pass->migrating, alloc);

@@ -66,7 +66,8 @@ static void group_stop_old_canaries(struct reconcile_group *group)
 }
 
 /* Stops canaries on nodes that are lost or draining. These stops are not included in the
- * reported number of stops. */
+ * reported number of stops. A promoted canary counts as an instance, so it needs a
+ * successor like any other one, even if the deployment allows no new placement. */
 static void group_stop_tainted_canaries(struct reconcile_group *group)
 {
     for (size_t i = 0; i < group->n; i++) {
@@ -74,6 +75,10 @@ static void group_stop_tainted_canaries(struct reconcile_group *group)
 
         if (!(alloc->marks & RA_CANARY) || !(alloc->marks & (RA_MIGRATE | RA_LOST)))
             continue;
+        if (group->ds && group->ds->promoted) {
+            alloc->marks &= ~(unsigned)RA_CANARY;
+            continue;
+        }
         reconciler_stop_alloc(group->reconciler, alloc->alloc,
                               alloc->marks & RA_LOST ? nm_state_text(NM_ALLOC_LOST) : "",
                               alloc->marks & RA_LOST ? WHY_LOST : WHY_MIGRATING, "");
