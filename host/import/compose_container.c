@@ -106,6 +106,17 @@ static void list_remove_replaced(struct input *list, const struct compose_keyed_
     list->count = items.n;
 }
 
+/* Returns true for a name of .NET such as ConnectionStrings:Default. Its last part has
+ * only letters, and is too short or has the wrong length for base64 with one "=". */
+static bool name_has_sections(const char *name)
+{
+    const char *last = strrchr(name, ':');
+    size_t length = last ? strspn(++last, LETTERS) : 0;
+
+    return length && !last[length] && !strchr(name, ' ') &&
+           (length < 8 || length % 4 != 3);
+}
+
 /* Rejects a name that contains its value because of a wrong separator. The job file shows
  * each name. After NAME:VALUE in a list, "=" can be the padding of a secret in base64. */
 static void pair_check_name(struct input *item, const char *name, const char *value)
@@ -113,6 +124,8 @@ static void pair_check_name(struct input *item, const char *name, const char *va
     bool lacks_value =
         !value || (item->parent->kind == INPUT_LIST && !value[strspn(value, "=")]);
 
+    if (value && !*value && name_has_sections(name))
+        lacks_value = false;
     if (strchr(name, '=') || strstr(name, ": ") || (lacks_value && strpbrk(name, ": ")))
         input_reject(item->parent,
                      "A name seems to contain its value. Write NAME=VALUE in a list, or "
