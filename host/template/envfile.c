@@ -310,3 +310,73 @@ bool envfile_can_set(const struct template_set *set, const char *name)
 {
     return node_can_set(set->main->root, name);
 }
+
+/* Returns the first line of a text between two actions that no env file can have, or
+ * NULL. `is_first` and `is_last` mean that the text begins or ends the template. */
+static const char *text_find_invalid_line(const struct template_token *text,
+                                          bool is_first, bool is_last,
+                                          struct nm_arena *arena)
+{
+    const char *end = text->s + text->n, *next;
+
+    for (const char *from = text->s; from < end; from = next) {
+        const char *to = memchr(from, '\n', (size_t)(end - from));
+        struct envfile_variable last = { .name = "A" }; /* An action can have set it. */
+        struct envfile_line line = { .p = from, .end = to ? to : end };
+        nomad_map variables = { 0 };
+        bool is_valid;
+
+        next = to ? to + 1 : end;
+        if (from == text->s && !is_first) /* An action begins this line. */
+            continue;
+        if (!to && !is_last) { /* An action completes this line, so only a name counts. */
+            to = memchr(from, '=', (size_t)(end - from));
+            line.end = to ? to + 1 : from;
+        }
+        is_valid = envfile_append_continuation(&line, &last) ||
+                   envfile_parse_line(&line, arena, &last, &variables) == 0;
+        nm_buf_done(&line.value);
+        nm_buf_done(&last.value);
+        if (!is_valid)
+            return from;
+    }
+    return NULL;
+}
+
+unsigned envfile_find_invalid_line(const char *text, const char *left, const char *right,
+                                   bool *ret_is_certain)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    size_t count;
+    _cleanup_free_ struct template_token *tokens =
+        template_tokenize(text, strlen(text), nm_empty(left) ? "{{" : left,
+                          nm_empty(right) ? "}}" : right, arena, &count);
+    enum template_token_type before = TOK_TEXT;
+    const char *found = NULL;
+    unsigned number = 1;
+    int depth = 0;
+
+    *ret_is_certain = false;
+    for (size_t i = 0; i + 1 < count && !*ret_is_certain; i++) {
+        enum template_token_type type = tokens[i].type;
+
+        if (type == TOK_TEXT && (!found || !depth)) {
+            const char *line = text_find_invalid_line(
+                &tokens[i], i == 0, tokens[i + 1].type == TOK_EOF, arena);
+
+            found = line ? line : found;
+            *ret_is_certain = line && !depth;
+        }
+        if (before == TOK_LEFT)
+            depth += (type == TOK_IF || type == TOK_WITH || type == TOK_RANGE ||
+                      type == TOK_DEFINE || type == TOK_BLOCK) -
+                     (type == TOK_END);
+        if (type != TOK_SPACE)
+            before = type;
+    }
+    if (!found)
+        return 0;
+    for (; text < found; text++)
+        number += *text == '\n';
+    return number;
+}

@@ -728,8 +728,9 @@ static enum template_flow run_definition(struct template_execution *run,
     return FLOW_NEXT;
 }
 
-static enum template_flow run_template(struct template_execution *run, gtv dot,
-                                       const struct template_node *node)
+/* Returns the template that a node names, or reports an error and returns NULL. */
+static const struct template_def *run_find_definition(struct template_execution *run,
+                                                      const struct template_node *node)
 {
     const struct template_def *def = definition_find(run->set, node->s);
     struct nm_buf buffer = { 0 };
@@ -738,8 +739,17 @@ static enum template_flow run_template(struct template_execution *run, gtv dot,
         nm_buf_quote(&buffer, node->s, node->n, false);
         template_run_fail(run, "template %s not defined", nm_buf_cstr(&buffer));
         nm_buf_done(&buffer);
-        return FLOW_FAIL;
     }
+    return def;
+}
+
+static enum template_flow run_template(struct template_execution *run, gtv dot,
+                                       const struct template_node *node)
+{
+    const struct template_def *def = run_find_definition(run, node);
+
+    if (!def)
+        return FLOW_FAIL;
     if (run->depth >= NM_DEPTH_MAX) {
         template_run_fail(run, "exceeded maximum template depth (%d)", NM_DEPTH_MAX);
         return FLOW_FAIL;
@@ -949,8 +959,12 @@ int template_check_calls(const struct template_set *set, template_literal_check 
     const struct template_node *root = set->main->root;
 
     /* The condition of a block is always evaluated, but its body is not. */
-    for (size_t i = 0; i < root->kids_n; i++)
-        if (!pipe_check_calls(&run, check, root->kids[i]->pipe))
+    for (size_t i = 0; i < root->kids_n; i++) {
+        const struct template_node *node = run.at = root->kids[i];
+
+        if ((node->type == NODE_TEMPLATE && !run_find_definition(&run, node)) ||
+            !pipe_check_calls(&run, check, node->pipe))
             return reterr->code;
+    }
     return 0;
 }

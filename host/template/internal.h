@@ -51,7 +51,8 @@ struct template_token {
     size_t n, pos;
 };
 
-/* Splits the text into tokens. The last token is TOK_EOF or TOK_ERROR. */
+/* Splits the text into tokens. The last token is TOK_EOF or TOK_ERROR. The caller frees
+ * the array. */
 struct template_token *template_tokenize(const char *text, size_t length,
                                          const char *left, const char *right,
                                          struct nm_arena *arena, size_t *ret_n);

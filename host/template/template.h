@@ -236,8 +236,8 @@ int template_parse(const char *text, size_t length,
 typedef int template_literal_check(const struct template_func *func, const char *text,
                                    void *ctx, struct nm_error *reterr);
 /* Checks the calls that every rendering reaches, without running them. Fails for a wrong
- * number of arguments, a disabled function, arithmetic with a string, or an error of
- * `check`. */
+ * number of arguments, a disabled function, arithmetic with a string, an undefined
+ * template, or an error of `check`. */
 int template_check_calls(const struct template_set *set, template_literal_check *check,
                          struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in
@@ -299,5 +299,11 @@ int envfile_parse(const char *text, size_t length, struct nm_arena *arena, nomad
 /* Returns false if no output of the template can set the variable `name`, whatever data
  * the template reads. */
 bool envfile_can_set(const struct template_set *set, const char *name);
+/* Returns the number of a line of a template that no action writes and that
+ * envfile_parse() rejects, or 0. *ret_is_certain is false if the line is in the body of a
+ * block. The delimiters are as in struct template_options. The function keeps no pointer,
+ * and can run in any thread. */
+unsigned envfile_find_invalid_line(const char *text, const char *left, const char *right,
+                                   bool *ret_is_certain);
 
 #endif

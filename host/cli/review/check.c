@@ -3,7 +3,6 @@
  * or almost never mean what their author intends. */
 #include "cli/review/review.h"
 
-#include <ctype.h>
 #include <signal.h>
 
 #include "base/clock.h"
@@ -145,86 +144,23 @@ static void template_check(struct job_review *review, const struct job_setting *
                            "program, set left_delimiter and right_delimiter.");
 }
 
-/* Returns the right delimiter of the action whose text begins at `at`, or NULL. */
-static const char *action_find_end(const char *at, const char *right)
-{
-    while (at && *at && !nm_has_prefix(at, right)) {
-        if (nm_has_prefix(at, "/*")) {
-            at = strstr(at, "*/");
-        } else if (strchr("\"'`", *at)) {
-            char quote = *at++;
-
-            while (*at && *at != quote)
-                at += 1 + (*at == '\\' && at[1] && quote != '`');
-        }
-        if (at && *at)
-            at++;
-    }
-    return at && *at ? at : NULL;
-}
-
-/* Returns the first line that no env file can have, in a text between two actions, or
- * NULL. `is_first` and `is_last` mean that the text begins or ends the template. */
-static const char *variables_find_invalid_line(struct nm_arena *arena, char *text,
-                                               bool is_first, bool is_last)
-{
-    if (!is_first)
-        strsep(&text, "\n"); /* The action before the text begins this line. */
-    for (const char *line; (line = strsep(&text, "\n"));) {
-        size_t length = strlen(line);
-        nomad_map variables = { 0 };
-        const char *file;
-
-        if (!text && !is_last) /* An action completes this line, so only a name counts. */
-            length = strchr(line, '=') ? strcspn(line, "=") + 1 : 0;
-        /* An indented line can continue the value of an earlier one. */
-        file = nm_arena_printf(arena, "A=\n%.*s", (int)length, line);
-        if (envfile_parse(file, strlen(file), arena, &variables, NM_UNREAD) < 0)
-            return line;
-    }
-    return NULL;
-}
-
-/* Reports an invalid line that no action writes, and returns true. The failure is certain
- * only outside of the body of `if`, `with` and similar actions. */
+/* Reports an invalid line that no action writes, and returns true. */
 static bool template_check_fixed_lines(struct job_review *review,
-                                       const struct job_setting *data, const char *left,
-                                       const char *right)
+                                       const struct job_setting *data)
 {
-    struct nm_arena *arena = review->cli->arena;
-    char *copy = nm_arena_str(arena, data->text);
-    int depth = 0;
+    const struct nm_template *template = data->parent->object;
+    bool is_certain;
+    unsigned number = envfile_find_invalid_line(data->text, template->left_delim,
+                                                template->right_delim, &is_certain);
 
-    for (char *text = copy; text;) {
-        char *end = strstr(text, left), *action = end ? end + strlen(left) : NULL;
-        const char *close = action_find_end(action, right), *line;
-        unsigned number = 1;
-
-        if (end && action[0] == '-' && isspace((unsigned char)action[1]))
-            while (end > text && isspace((unsigned char)end[-1]))
-                end--;
-        if (end)
-            *end = '\0';
-        line = variables_find_invalid_line(arena, text, text == copy, !end);
-        for (ptrdiff_t i = 0; line && i < line - copy; i++)
-            number += data->text[i] == '\n';
-        if (line)
-            review_report(review, depth ? HCL_WARNING : HCL_ERROR, data,
-                          "The task will fail when it reads line %u of this template. A "
-                          "template with env = true is not YAML or a script. Write lines "
-                          "of the form NAME=value, with only letters, digits and _ in "
-                          "the name, and close each quote in its line.",
-                          number);
-        if (line || !close)
-            return line != NULL;
-        text = action + (close - action) + strlen(right);
-        if (close[-1] == '-')
-            text += strspn(text, " \t\r\n");
-        action = nm_arena_strn(arena, action, (size_t)(close - action));
-        depth += review_pattern_matches("^-?\\s*(if|with|range|define|block)\\b", action);
-        depth -= review_pattern_matches("^-?\\s*end\\b", action);
-    }
-    return false;
+    if (number)
+        review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
+                      "The task will fail when it reads line %u of this template. A "
+                      "template with env = true is not YAML or a script. Write lines "
+                      "of the form NAME=value, with only letters, digits and _ in "
+                      "the name, and close each quote in its line.",
+                      number);
+    return number != 0;
 }
 
 /* Reports an env template that the node cannot parse, and returns true. */
@@ -233,14 +169,13 @@ static bool template_check_variables(struct job_review *review,
 {
     const struct nm_template *template = data->parent->object;
     const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
-    const char *right = nm_empty(template->right_delim) ? "}}" : template->right_delim;
     struct nm_error error = { 0 };
     nomad_map variables = { 0 };
 
     if (!template->envvars)
         return false;
     if (strstr(data->text, left))
-        return template_check_fixed_lines(review, data, left, right);
+        return template_check_fixed_lines(review, data);
     if (envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
                       &error) == 0)
         return false;

@@ -973,7 +973,8 @@ int template_check_all(const struct task_runner *task, const struct renderer_io 
         const char *text = nm_s(template->embedded_tmpl);
         struct renderer_options options = { .left = template->left_delim,
                                             .right = template->right_delim,
-                                            .deny = denied };
+                                            .deny = denied,
+                                            .is_env = template->envvars };
 
         if (strlen(text) > space)
             continue;

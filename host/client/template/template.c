@@ -610,7 +610,17 @@ int renderer_check(const char *source, const struct renderer_options *options,
     struct template_read with;
     struct template_set *set;
     int code = renderer_parse(&with, source, options, io, arena, &set, reterr);
+    bool is_certain = false;
+    unsigned line = 0;
 
+    if (code == 0 && options->is_env)
+        line =
+            envfile_find_invalid_line(source, options->left, options->right, &is_certain);
+    if (is_certain)
+        return nm_fail(reterr, NM_EINVALID,
+                       "line %u is invalid with env = true; write lines of the form "
+                       "NAME=value, and close each quote in its line",
+                       line);
     return code < 0 ? code : template_check_calls(set, renderer_check_literal, reterr);
 }
 

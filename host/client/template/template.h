@@ -60,6 +60,7 @@ struct renderer_options {
     const char *name;         /* for errors; NULL: none */
     const char *left, *right; /* delimiters; "": {{ and }} */
     bool error_on_missing_key;
+    bool is_env; /* the output must be an env file; only renderer_check() reads this */
     bool
         hides_secrets; /* after a variable or a secret was read, errors quote no values */
     /* disabled functions ("*Values"); NULL: those that run programs or write files */
