@@ -19,28 +19,38 @@
 /* Checks an entry of "Binds", which has the form SOURCE:TARGET[:MODE,...]. */
 static int bind_check(struct nomad_task *task, const char *bind, json_t *targets)
 {
-    static const char modes[] = ",ro,rw,z,Z,nocopy,cached,delegated,consistent,private,"
-                                "rprivate,slave,rslave,shared,rshared,";
+    /* A mount can have one mode of each kind. */
+    static const char *const kinds[] = { ",ro,rw,",
+                                         ",z,Z,",
+                                         ",nocopy,",
+                                         ",cached,delegated,consistent,",
+                                         ",private,rprivate,slave,rslave,shared,rshared,",
+                                         NULL };
     const char *target = strchr(bind, ':') + 1;
     size_t length = strcspn(target, ":");
-    int code = targets_add(task, targets, target, length), access_count = 0;
+    int code = targets_add(task, targets, target, length);
+    unsigned seen_kinds = 0;
 
     for (const char *mode = target + length; code == 0 && *mode; mode += length) {
+        unsigned kind = 0;
         char word[32];
 
         length = strcspn(++mode, ",");
         snprintf(word, sizeof word, ",%.*s,", (int)length, mode);
-        if (!strstr(modes, word))
+        while (kinds[kind] && !strstr(kinds[kind], word))
+            kind++;
+        if (!kinds[kind])
             code = nomad_fail(task, -EINVAL,
                               "Docker does not know the mode \"%.*s\" of a mount; write "
                               "ro or rw",
                               (int)length, mode);
-        access_count += !strcmp(word, ",ro,") || !strcmp(word, ",rw,");
-        if (access_count > 1 || (*bind == '/' && !strcmp(word, ",nocopy,")))
+        else if ((seen_kinds & 1u << kind) || (*bind == '/' && !strcmp(word, ",nocopy,")))
             code = nomad_fail(task, -EINVAL,
                               "the mode \"%.*s\" does not fit this mount; write either "
-                              "ro or rw, and nocopy only for a named volume",
+                              "ro or rw, one mode of each other kind, and nocopy only "
+                              "for a named volume",
                               (int)length, mode);
+        seen_kinds |= 1u << kind;
     }
     return code;
 }
@@ -63,18 +73,28 @@ static bool ipc_mode_is_valid(const char *mode)
            !strcmp(mode, "none");
 }
 
-/* Fails if a container would change parameters of the node's network. Another runtime,
- * such as gVisor, can have parameters of its own. */
+/* Fails if a container would change parameters of a namespace of the node. Another
+ * runtime, such as gVisor, can have parameters of its own. */
 static int sysctls_check(struct nomad_task *task, const struct config *config)
 {
-    if (strcmp(config->network_mode, "host") || *config->runtime)
-        return 0;
-    for (uint32_t i = 0; i < config->sysctl.n; i++)
-        if (!strncmp(config->sysctl.k[i], "net.", 4))
-            return nomad_fail(task, -EINVAL,
-                              "a container cannot change the network of the node; set "
-                              "the sysctl \"%s\" on the node, or remove network_mode",
-                              config->sysctl.k[i]);
+    const struct {
+        const char *prefix, *subject, *option, *mode;
+    } rows[] = { { "net.", "network", "network_mode", config->network_mode },
+                 { "fs.mqueue.", "IPC limits", "ipc_mode", config->ipc_mode },
+                 { "kernel.msg", "IPC limits", "ipc_mode", config->ipc_mode },
+                 { "kernel.sem", "IPC limits", "ipc_mode", config->ipc_mode },
+                 { "kernel.shm", "IPC limits", "ipc_mode", config->ipc_mode },
+                 { "kernel.domainname", "domain", "uts_mode", config->uts_mode } };
+
+    for (uint32_t i = 0; !*config->runtime && i < config->sysctl.n; i++)
+        for (size_t row = 0; row < sizeof rows / sizeof *rows; row++)
+            if (!strcmp(rows[row].mode, "host") &&
+                !strncmp(config->sysctl.k[i], rows[row].prefix, strlen(rows[row].prefix)))
+                return nomad_fail(task, -EINVAL,
+                                  "a container cannot change the %s of the node; set "
+                                  "the sysctl \"%s\" on the node, or remove %s",
+                                  rows[row].subject, config->sysctl.k[i],
+                                  rows[row].option);
     return 0;
 }
 
@@ -268,6 +288,59 @@ static int network_check(struct nomad_task *task, const char *name)
                       name);
 }
 
+/* Returns the request for a container without rights that exits at once. Takes over
+ * `options`, the members of HostConfig that the probe tests. */
+static json_t *probe_json(const char *keeper_image, json_t *options)
+{
+    json_t *host = json_pack("{s:s,s:[s],s:{s:s}}", "NetworkMode", "none", "CapDrop",
+                             "ALL", "LogConfig", "Type", "none");
+
+    json_object_update(host, options);
+    json_decref(options);
+    return json_pack("{s:s,s:[s],s:o}", "Image", keeper_image, "Cmd", "/keeper",
+                     "HostConfig", host);
+}
+
+/* Starts and removes a probe with this NetworkingConfig. Returns true if the error of the
+ * engine matches a pattern. The engine reports it at the creation or at the start. */
+static bool endpoint_probe(struct nomad_task *task, const char *network, json_t *endpoint,
+                           const char *pattern)
+{
+    char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
+    struct http_answer answer = { 0 };
+    bool is_refused;
+    json_t *body;
+
+    if (keeper_get_image(task, image) < 0)
+        return false;
+    body = probe_json(image, json_pack("{s:s}", "NetworkMode", network));
+    json_object_set(body, "NetworkingConfig", endpoint);
+    helper_try_create(task, body, &answer, id);
+    if (*id) {
+        answer_done(&answer);
+        engine_request(task, task->instance, "POST", NULL, &answer,
+                       "/containers/%s/start", id);
+        engine_remove(task, id);
+    }
+    is_refused = fnmatch(pattern, answer.message, 0) == 0;
+    answer_done(&answer);
+    return is_refused;
+}
+
+/* Returns true if the engine has chosen the subnet, and therefore refuses fixed
+ * addresses. The probe asks for the address of the gateway, so it takes none from a
+ * container. */
+static bool subnet_is_automatic(struct nomad_task *task, const char *network, int family,
+                                const char *gateway)
+{
+    json_auto_t *endpoint =
+        json_pack("{s:{s:{s:{s:s}}}}", "EndpointsConfig", network, "IPAMConfig",
+                  family == AF_INET6 ? "IPv6Address" : "IPv4Address", gateway);
+
+    return *gateway &&
+           endpoint_probe(task, network, endpoint, "*user configured subnets*");
+}
+
 /* Returns true if a subnet of the form ADDRESS/LENGTH contains an address. */
 static bool subnet_contains(int family, const char *subnet, const char *address)
 {
@@ -288,12 +361,12 @@ static bool subnet_contains(int family, const char *subnet, const char *address)
     return true;
 }
 
-/* Fails if the network lists subnets, and none of them contains a fixed address. */
+/* Fails if the network lists subnets, and none of them accepts a fixed address. */
 static int subnet_check(struct nomad_task *task, const char *network, int family,
                         const char *address)
 {
     struct http_answer answer = { 0 };
-    bool has_subnet = false, is_inside = false;
+    bool has_subnet = false, is_inside = false, is_automatic = false;
     const json_t *ipam, *range;
     size_t i;
 
@@ -305,10 +378,20 @@ static int subnet_check(struct nomad_task *task, const char *network, int family
         const char *subnet = json_text(range, "Subnet");
 
         has_subnet |= *subnet && (strchr(subnet, ':') != NULL) == (family == AF_INET6);
-        is_inside |= subnet_contains(family, subnet, address);
+        if (is_inside || !subnet_contains(family, subnet, address))
+            continue;
+        is_inside = true;
+        is_automatic =
+            !strcmp(json_text(answer.json, "Driver"), "bridge") &&
+            subnet_is_automatic(task, network, family, json_text(range, "Gateway"));
     }
     has_subnet &= !strcmp(json_text(ipam, "Driver"), "default");
     answer_done(&answer);
+    if (is_automatic)
+        return nomad_fail(task, -ENOENT,
+                          "the Docker network \"%s\" allows no fixed address; create it "
+                          "with --subnet, or remove ipv4_address and ipv6_address",
+                          network);
     if (!has_subnet || is_inside)
         return 0;
     return nomad_fail(task, -ENOENT,
@@ -353,10 +436,10 @@ static bool task_needs_image_accounts(const struct nomad_task *task,
                                       const json_t *targets)
 {
     const struct config *config = task->config;
-    bool has_name = account_has_name(task->user);
+    bool has_name = account_needs_probe(task->user);
 
     for (uint32_t i = 0; i < config->group_add.n; i++)
-        has_name |= account_has_name(config->group_add.v[i]);
+        has_name |= account_needs_probe(config->group_add.v[i]);
     return has_name && !targets_cover_accounts(targets);
 }
 
@@ -385,7 +468,7 @@ static int image_check_accounts(struct nomad_task *task, const json_t *image,
                                 const json_t *request)
 {
     const struct config *config = task->config;
-    const char *user = account_has_name(task->user) ? task->user : "0";
+    const char *user = account_needs_probe(task->user) ? task->user : "0";
     json_t *host = helper_host_config(request);
     struct http_answer answer = { 0 };
     int code;
@@ -416,6 +499,12 @@ static bool container_has_plain_root(struct nomad_task *task)
     return is_plain;
 }
 
+static json_t *mount_cover_json(const char *target)
+{
+    return json_pack("{s:s,s:s,s:s,s:b}", "Type", "bind", "Source", "/dev/null", "Target",
+                     target, "ReadOnly", true);
+}
+
 /* Returns true if the image lacks the program with this absolute path.
  *
  * The probe asks the runtime for "PROGRAM/.", which is never an executable file. It has
@@ -432,9 +521,7 @@ static bool image_lacks_program(struct nomad_task *task, const json_t *image,
     bool is_missing;
 
     json_object_foreach (targets, target, unused)
-        json_array_append_new(json_object_get(host, "Mounts"),
-                              json_pack("{s:s,s:s,s:s,s:b}", "Type", "bind", "Source",
-                                        "/dev/null", "Target", target, "ReadOnly", true));
+        json_array_append_new(json_object_get(host, "Mounts"), mount_cover_json(target));
     image_probe(task, image, json_string_value(path), "0", host, &answer);
     is_missing = probe_found_no_file(answer.message);
     answer_done(&answer);
@@ -460,6 +547,43 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
     return is_missing ? process_fail_program(task, &program) : code;
 }
 
+/* Fails if the runtime cannot put a mount at its target in the image. */
+static int image_check_mounts(struct nomad_task *task, const json_t *image,
+                              const json_t *request, json_t *targets)
+{
+    const struct config *config = task->config;
+    json_auto_t *substitutes = json_object();
+    struct http_answer answer = { 0 };
+    json_t *host, *is_folder;
+    const char *target;
+    int code;
+
+    substitutes_add_volumes(task, substitutes, targets, &config->volumes);
+    for (uint32_t i = 0; i < config->mount.n + config->mounts.n; i++) {
+        const struct mount *mount = i < config->mount.n
+                                        ? config->mount.v[i]
+                                        : config->mounts.v[i - config->mount.n];
+
+        if (!strcmp(mount->type, "bind"))
+            substitutes_add(task, substitutes, targets, mount->source, mount->target);
+    }
+    if (!json_object_size(substitutes))
+        return 0;
+    host = helper_host_config(request);
+    json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
+    json_put_text(host, "Runtime", config->runtime); /* `request` has none. */
+    json_object_foreach (substitutes, target, is_folder)
+        if (json_is_true(is_folder))
+            json_object_set_new(json_object_get(host, "Tmpfs"), target, json_string(""));
+        else
+            json_array_append_new(json_object_get(host, "Mounts"),
+                                  mount_cover_json(target));
+    image_probe(task, image, "/", "0", host, &answer);
+    code = substitutes_check_error(task, answer.message);
+    answer_done(&answer);
+    return code;
+}
+
 /* Fails if the image cannot run the process of the task. */
 static int image_check_process(struct nomad_task *task, const char *id,
                                const json_t *request, json_t *targets)
@@ -471,6 +595,8 @@ static int image_check_process(struct nomad_task *task, const char *id,
         code = image_check_accounts(task, image.json, request);
     if (code == 0)
         code = image_check_command(task, image.json, request, targets);
+    if (code == 0)
+        code = image_check_mounts(task, image.json, request, targets);
     answer_done(&image);
     return code;
 }
@@ -497,8 +623,60 @@ static bool node_lacks_path(struct nomad_task *task, const char *path)
     return is_missing;
 }
 
+/* Fails if a volume has an invalid name. A volume plugin can accept other names. */
+static int volume_check_name(struct nomad_task *task, const struct mount *mount)
+{
+    const struct config *config = task->config;
+    struct http_answer info = { 0 };
+    const char *name = mount->source;
+    bool is_local;
+
+    if (!*name || (engine_name_is_valid(name) && name[1]) || *config->volume_driver ||
+        (mount->volume_options && mount->volume_options->driver_config))
+        return 0;
+    engine_request(task, task->instance, "GET", NULL, &info, "/info");
+    is_local = json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME) &&
+               json_array_size(
+                   json_object_get(json_object_get(info.json, "Plugins"), "Volume")) == 1;
+    answer_done(&info);
+    if (!is_local)
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "\"%s\" is not the name of a volume; write at least two letters, "
+                      "digits or \"_.-\", or type = \"bind\" for a path",
+                      name);
+}
+
+/* Fails if the mode of a namespace names a missing container of another allocation. */
+static int namespace_check_owner(struct nomad_task *task, const char *option,
+                                 const char *mode)
+{
+    struct http_answer answer = { 0 };
+    const char *name;
+    bool is_missing;
+
+    if (strncmp(mode, "container:", strlen("container:")))
+        return 0;
+    name = mode + strlen("container:");
+    if (!engine_name_is_valid(name) || strstr(name, task->alloc_id))
+        return 0;
+    is_missing = engine_request(task, task->instance, "GET", NULL, &answer,
+                                "/containers/%s/json", name) == 0 &&
+                 answer.status == 404;
+    answer_done(&answer);
+    if (!is_missing)
+        return 0;
+    return nomad_fail(
+        task, -ENOENT,
+        "the container \"%s\" does not exist; start it, or correct %s; if a "
+        "task of the group creates it, set update.prefetch = false",
+        name, option);
+}
+
 static int mount_check_source(struct nomad_task *task, const struct mount *mount)
 {
+    if (!strcmp(mount->type, "volume"))
+        return volume_check_name(task, mount);
     if (strcmp(mount->type, "bind") || !node_lacks_path(task, mount->source))
         return 0;
     return nomad_fail(task, -ENOENT,
@@ -547,19 +725,6 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
                       name);
 }
 
-/* Returns the request for a container without rights that exits at once. Takes over
- * `options`, the members of HostConfig that the probe tests. */
-static json_t *probe_json(const char *keeper_image, json_t *options)
-{
-    json_t *host = json_pack("{s:s,s:[s],s:{s:s}}", "NetworkMode", "none", "CapDrop",
-                             "ALL", "LogConfig", "Type", "none");
-
-    json_object_update(host, options);
-    json_decref(options);
-    return json_pack("{s:s,s:[s],s:o}", "Image", keeper_image, "Cmd", "/keeper",
-                     "HostConfig", host);
-}
-
 /* Fails if the kernel rejects the value of a ulimit or a sysctl. */
 static int limits_check(struct nomad_task *task, const json_t *host)
 {
@@ -579,34 +744,19 @@ static int limits_check(struct nomad_task *task, const json_t *host)
     return engine_probe_limits(task, id);
 }
 
-/* Fails if the engine refuses aliases or a fixed address in one of its own networks.
- * Depending on its version, it does so at the creation or at the start. */
+/* Fails if the engine refuses aliases or a fixed address in one of its own networks. */
 static int endpoint_check(struct nomad_task *task, const json_t *request)
 {
     const char *mode = json_text(json_object_get(request, "HostConfig"), "NetworkMode");
-    json_t *endpoint = json_object_get(request, "NetworkingConfig"), *body;
-    char image[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
-    struct http_answer answer = { 0 };
-    int code = 0;
+    json_t *endpoint = json_object_get(request, "NetworkingConfig");
 
-    if (!endpoint || !network_is_built_in(mode) || keeper_get_image(task, image) < 0)
+    if (!endpoint || !network_is_built_in(mode) ||
+        !endpoint_probe(task, mode, endpoint, "*user?defined network*"))
         return 0;
-    body = probe_json(image, json_pack("{s:s}", "NetworkMode", mode));
-    json_object_set(body, "NetworkingConfig", endpoint);
-    helper_try_create(task, body, &answer, id);
-    if (*id) {
-        answer_done(&answer);
-        engine_request(task, task->instance, "POST", NULL, &answer,
-                       "/containers/%s/start", id);
-        engine_remove(task, id);
-    }
-    if (fnmatch("*user?defined network*", answer.message, 0) == 0)
-        code = nomad_fail(task, -EINVAL,
-                          "network_aliases, ipv4_address and ipv6_address need a network "
-                          "that you have created; write its name in network_mode, or "
-                          "remove these settings");
-    answer_done(&answer);
-    return code;
+    return nomad_fail(task, -EINVAL,
+                      "network_aliases, ipv4_address and ipv6_address need a network "
+                      "that you have created; write its name in network_mode, or "
+                      "remove these settings");
 }
 
 /* Returns true if the error of a probe's start also applies to the task. */
@@ -685,7 +835,7 @@ static struct config config_select_known(const struct config *config)
     if (lacks_network) {
         known.network_mode = "none";
         known.ipv4_address = known.ipv6_address = known.mac_address = "";
-        known.network_aliases.n = known.extra_networks.n = 0;
+        known.network_aliases.n = 0;
     }
     return known;
 }
@@ -702,6 +852,12 @@ static int node_check_needs(struct nomad_task *task, const struct config *known)
         code = profiles_check(task, &config->security_opt);
     if (code == 0)
         code = network_check(task, network);
+    if (code == 0)
+        code = namespace_check_owner(task, "network_mode", network);
+    if (code == 0)
+        code = namespace_check_owner(task, "pid_mode", config->pid_mode);
+    if (code == 0)
+        code = namespace_check_owner(task, "ipc_mode", config->ipc_mode);
     if (code == 0)
         code = subnet_check(task, network, AF_INET, known->ipv4_address);
     if (code == 0)
@@ -738,8 +894,8 @@ static int task_prefetch(struct nomad_task *task)
         code = container_check_name(task);
     if (code == 0)
         code = sysctls_check(task, &known);
-    if (code == 0)
-        code = addresses_check(task, &known, request);
+    if (code == 0 && known.network_mode == config->network_mode) /* not a substitute */
+        code = addresses_check(task, config, request);
     if (code == 0)
         code = limits_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))

@@ -149,3 +149,79 @@ int request_check_limits(struct nomad_task *task, const json_t *request)
     free(name);
     return code;
 }
+
+/* Returns the members of a request that Podman checks while it creates a container. The
+ * result has no source of a mount, and reserves nothing that the old container has. */
+static json_t *request_select_options(const struct nomad_task *task,
+                                      const json_t *request)
+{
+    static const char *const keys[] = { "apparmor_profile",     "devices", "privileged",
+                                        "seccomp_profile_path", "sysctl",  "userns" };
+    json_t *options = json_pack("{s:[]}", "mounts"), *mount;
+    json_t *network = json_object_get(request, "netns");
+    const char *profile = json_text(request, "seccomp_profile_path");
+    size_t i;
+
+    for (i = 0; i < sizeof keys / sizeof *keys; i++)
+        if (json_object_get(request, keys[i]))
+            json_object_set(options, keys[i], json_object_get(request, keys[i]));
+    if (strstr(profile, task->alloc_id)) /* A template can still write the file. */
+        json_object_del(options, "seccomp_profile_path");
+    /* The mode auto reserves IDs, and a value can name a container of the new group. */
+    if (json_object_get(request, "idmappings") ||
+        *json_text(json_object_get(request, "userns"), "value"))
+        json_object_del(options, "userns");
+    if (!strcmp(json_text(network, "nsmode"), "host"))
+        json_object_set(options, "netns", network);
+    json_array_foreach (json_object_get(request, "mounts"), i, mount)
+        if (!strcmp(json_text(mount, "type"), "bind"))
+            json_array_append_new(json_object_get(options, "mounts"),
+                                  json_pack("{s:s,s:s,s:o,s:O}", "type", "bind", "source",
+                                            "/dev/null", "destination",
+                                            json_sprintf("/probe%zu", i), "options",
+                                            json_object_get(mount, "options")));
+    return options;
+}
+
+/* Creates and removes a container with `options`, which can be NULL. Returns true if
+ * Podman refuses it. Replaces the previous answer in `ret`. */
+static bool options_are_refused(struct nomad_task *task, const char *image,
+                                json_t *options, struct http_answer *ret)
+{
+    char *name = container_name(task, task->id);
+    json_auto_t *body = json_pack("{s:s,s:s,s:[s],s:{s:s}}", "name", name, "image", image,
+                                  "command", "/none", "netns", "nsmode", "none");
+    bool is_refused;
+
+    json_object_update(body, options);
+    answer_done(ret);
+    is_refused = container_post(task, body, ret) == 0 && ret->status >= 400;
+    engine_remove(task, name);
+    free(name);
+    return is_refused;
+}
+
+int request_check_options(struct nomad_task *task, const json_t *request)
+{
+    const struct config *config = task->config;
+    json_auto_t *options = request_select_options(task, request);
+    struct http_answer answer = { 0 };
+    char image[ID_SIZE];
+    int code = 0;
+
+    if (!config->devices.n && !config->security_opt.n && !*config->apparmor_profile &&
+        !config->sysctl.n && !*config->userns && !config->volumes.n)
+        return 0;
+    /* The second and third attempts exclude failures that have other causes. */
+    if (searcher_get_image(task, image) >= 0 &&
+        options_are_refused(task, image, options, &answer) &&
+        !options_are_refused(task, image, NULL, &answer) &&
+        options_are_refused(task, image, options, &answer))
+        code =
+            nomad_fail(task, -EIO,
+                       "Podman rejects devices, security_opt, apparmor_profile, sysctl, "
+                       "userns or a mode in volumes; correct the option: %s",
+                       answer.message);
+    answer_done(&answer);
+    return code;
+}

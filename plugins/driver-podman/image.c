@@ -395,11 +395,12 @@ static int task_prefetch(struct nomad_task *task)
         r = request_check_confinement(task, request);
     if (r == 0)
         r = request_check_limits(task, request);
+    /* An earlier task can provide a device or a profile, so the client repeats a failure
+     * of the options as a download. */
+    r = r < 0 ? -EINVAL : request_check_options(task, request);
     json_decref(request);
-    if (r < 0)
-        return -EINVAL;
-    if (option_is_unknown(config->image))
-        return 0;
+    if (r < 0 || option_is_unknown(config->image))
+        return r;
     if (text_skip_prefix(config->image, "docker-archive:") ||
         text_skip_prefix(config->image, "oci-archive:")) {
         r = rights_check_archive(task, settings->hardened, &settings->archive_namespaces);

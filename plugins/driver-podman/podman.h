@@ -107,6 +107,9 @@ int request_check_process(struct nomad_task *task, const json_t *request,
                           const char *image_name);
 /* devices.c: fails if the kernel rejects the value of a ulimit or a sysctl. */
 int request_check_limits(struct nomad_task *task, const json_t *request);
+/* Fails if Podman creates a container without the options of the request, but none with
+ * them. The container never starts. Borrows `request`; runs in the thread of the task. */
+int request_check_options(struct nomad_task *task, const json_t *request);
 /* image.c: runs the checks of the image, for the start and the prefetch. */
 int request_check_image(struct nomad_task *task, json_t *request);
 /* rights.c: returns whether allow_privileged applies to the task, or what is missing. */

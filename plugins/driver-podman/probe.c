@@ -46,19 +46,24 @@ static bool container_can_get_programs(const json_t *request, const json_t *imag
     return false;
 }
 
-/* Starts and removes the probe. The caller frees the answer of the engine. */
+/* Starts and removes the probe. Each target of `covers` gets an empty folder if its value
+ * is true, and otherwise /dev/null. The caller frees the answer of the engine. */
 static void probe_run(struct nomad_task *task, const json_t *request, const json_t *image,
-                      const char *program, const char *user, json_t *targets,
+                      const char *program, const char *user, json_t *covers,
                       struct http_answer *ret)
 {
     char *name = container_name(task, task->id);
-    json_t *mounts = json_array(), *unused, *body;
+    json_t *mounts = json_array(), *is_folder, *body;
     const char *target;
 
-    json_object_foreach (targets, target, unused)
-        json_array_append_new(mounts, json_pack("{s:s,s:s,s:s,s:[s]}", "type", "bind",
-                                                "source", "/dev/null", "destination",
-                                                target, "options", "ro"));
+    json_object_foreach (covers, target, is_folder) {
+        bool is_tmpfs = json_is_true(is_folder);
+
+        json_array_append_new(
+            mounts, json_pack("{s:s,s:s,s:s,s:[s]}", "type", is_tmpfs ? "tmpfs" : "bind",
+                              "source", is_tmpfs ? "tmpfs" : "/dev/null", "destination",
+                              target, "options", is_tmpfs ? "notmpcopyup" : "ro"));
+    }
     body =
         json_pack("{s:s,s:s,s:[o],s:s,s:s,s:{s:s},s:o,s:s,s:[s],s:{s:s},s:{s:[s]},"
                   "s:{s:s},s:b,s:b,s:s,s:O}",
@@ -86,7 +91,7 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
 {
     const struct config *config = task->config;
     /* The mode keep-id adds a user. */
-    bool needs_account = account_has_name(task->user) && !*config->userns &&
+    bool needs_account = account_needs_probe(task->user) && !*config->userns &&
                          !targets_cover_accounts(targets);
     struct process_program program;
     int code = process_find_program(task, image, json_object_get(request, "entrypoint"),
@@ -114,6 +119,24 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
     return code == 0 && is_missing ? process_fail_program(task, &program) : code;
 }
 
+/* Fails if the runtime cannot put a mount at its target in the image. */
+static int image_check_mounts(struct nomad_task *task, const json_t *request,
+                              const json_t *image, json_t *targets)
+{
+    const struct config *config = task->config;
+    json_auto_t *substitutes = json_object();
+    struct http_answer answer = { 0 };
+    int code;
+
+    substitutes_add_volumes(task, substitutes, targets, &config->volumes);
+    if (!json_object_size(substitutes))
+        return 0;
+    probe_run(task, request, image, "", "0", substitutes, &answer);
+    code = substitutes_check_error(task, answer.message);
+    answer_done(&answer);
+    return code;
+}
+
 int request_check_process(struct nomad_task *task, const json_t *request,
                           const char *image_name)
 {
@@ -122,8 +145,11 @@ int request_check_process(struct nomad_task *task, const json_t *request,
     int code = 0;
 
     if (request_list_targets(task, request, targets) &&
-        image_describe(task, image_name, &image) == 0)
+        image_describe(task, image_name, &image) == 0) {
         code = image_check_process(task, request, image.json, targets);
+        if (code == 0)
+            code = image_check_mounts(task, request, image.json, targets);
+    }
     answer_done(&image);
     json_decref(targets);
     return code;

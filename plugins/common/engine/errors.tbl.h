@@ -26,6 +26,8 @@ E("a mount connects a folder with a file; make sure that the source exists, and 
   "mount a directory onto a file")
 E("a folder has the path of a file in the container; correct work_dir, or the target of a mount",
   "Cannot mkdir: * is not a directory", "lstat */merged/*: not a directory", "chdir to cwd*not a directory")
+E("the modes of a mount are unknown or exclude each other; write ro or rw after the target",
+  "duplicate mount option", "unknown mount option")
 E("two mounts have the same target; remove one from volumes, mount or volume_mount",
   "duplicate mount")
 E("a path in the container is relative; begin work_dir and the targets of mounts with /",

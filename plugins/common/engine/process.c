@@ -4,19 +4,28 @@
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 #define PATH_FOLDERS_MAX 16 /* each folder costs the start of a probe */
 
+bool engine_name_is_valid(const char *name)
+{
+    return strspn(name, ALPHANUMERIC) && !name[strspn(name, ALPHANUMERIC "_.-")];
+}
+
 int container_check_name(struct nomad_task *task)
 {
-    if (strspn(task->name, ALPHANUMERIC) &&
-        !task->name[strspn(task->name, ALPHANUMERIC "_.-")])
+    if (engine_name_is_valid(task->name))
         return 0;
     return nomad_fail(task, -EINVAL,
                       "the name of the task is not valid for a container; begin it with "
                       "an ASCII letter or a digit, and use only these and \"_.-\"");
 }
 
-bool account_has_name(const char *account)
+bool account_needs_probe(const char *account)
 {
-    return account[strspn(account, "0123456789:")] && !strstr(account, "${");
+    const char *group = strchr(account, ':');
+
+    if (account[strspn(account, "0123456789:")])
+        return !strstr(account, "${");
+    return strtoull(account, NULL, 10) > INT32_MAX ||
+           (group && strtoull(group + 1, NULL, 10) > INT32_MAX);
 }
 
 bool targets_cover_accounts(const json_t *targets)

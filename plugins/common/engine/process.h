@@ -13,10 +13,13 @@ struct process_program {
     json_t *paths;
 };
 
+/* Returns true if a container or a volume can have this name. Runs in any thread. */
+bool engine_name_is_valid(const char *name);
 /* Fails if the name of the task cannot begin the name of a container. */
 int container_check_name(struct nomad_task *task);
-/* Returns true if the engine must search the image for a user or group. */
-bool account_has_name(const char *account);
+/* Returns true if the engine must search the image for a user or group, or can reject
+ * its number. */
+bool account_needs_probe(const char *account);
 /* Returns true if a mount can define users and groups. */
 bool targets_cover_accounts(const json_t *targets);
 /* Fails if neither the request nor the image has a command. `entrypoint`, `command` and

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "common/engine/targets.h"
 
+#include <sys/stat.h>
+
 #include "common/task/unknown.h"
 
 int targets_add(struct nomad_task *task, json_t *targets, const char *text, size_t length)
@@ -21,6 +23,89 @@ int targets_add(struct nomad_task *task, json_t *targets, const char *text, size
         return nomad_fail(task, -EINVAL,
                           "two mounts have the target %s; give each mount its own path",
                           path);
-    json_object_set_new(targets, path, json_true());
+    json_object_set_new(targets, path, json_null());
     return 0;
+}
+
+static bool targets_hide_path(json_t *targets, const char *path)
+{
+    const char *target;
+    json_t *unused;
+
+    json_object_foreach (targets, target, unused)
+        if (!strncmp(path, target, strlen(target)) && path[strlen(target)] == '/')
+            return true;
+    return false;
+}
+
+/* The type of other paths in the allocation is unknown until the start. */
+static bool source_is_task_folder(const char *source)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "/alloc/task/%s", source);
+    engine_normalize_path(path);
+    return *source != '/' &&
+           (!strcmp(path, "/alloc/task/local") || !strcmp(path, "/alloc/task/secrets") ||
+            !strcmp(path, "/alloc/alloc"));
+}
+
+void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t *targets,
+                     const char *source, const char *target)
+{
+    char path[PATH_MAX];
+    struct stat status;
+
+    if (*target != '/')
+        return;
+    snprintf(path, sizeof path, "%s", target);
+    engine_normalize_path(path);
+    if (targets_hide_path(targets, path))
+        return;
+    /* Below /proc, runc accepts only a few targets, and all of them are files. */
+    if (!strncmp(path, "/proc/", strlen("/proc/")))
+        json_object_set_new(substitutes, path, json_false());
+    else if (source_is_task_folder(source))
+        json_object_set_new(substitutes, path, json_true());
+    else if (*source == '/' && !strstr(source, task->alloc_id) &&
+             stat(source, &status) == 0)
+        json_object_set_new(substitutes, path, json_boolean(S_ISDIR(status.st_mode)));
+}
+
+void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
+                             json_t *targets, const nomad_strings *volumes)
+{
+    for (uint32_t i = 0; i < task->mounts.n; i++) {
+        const struct nomad_mount *mount = task->mounts.v[i];
+
+        if (mount->host_path)
+            substitutes_add(task, substitutes, targets, mount->host_path,
+                            mount->task_path);
+    }
+    for (uint32_t i = 0; i < volumes->n; i++) {
+        char text[PATH_MAX], *rest = text;
+        const char *source;
+
+        snprintf(text, sizeof text, "%s", volumes->v[i]);
+        source = strsep(&rest, ":");
+        if (rest)
+            substitutes_add(task, substitutes, targets, source, strsep(&rest, ":"));
+    }
+}
+
+int substitutes_check_error(struct nomad_task *task, const char *message)
+{
+    static const char lead[] = " to rootfs at \"";
+    const char *target = strstr(message, lead), *reason;
+
+    if (target && strstr(target, "because it is inside /proc"))
+        reason = "the runtime allows no mount there; write a target outside of /proc";
+    else if (target && strstr(target, ": not a directory"))
+        reason = "the mount connects a folder with a file of the image, or a file with a "
+                 "folder; correct its source or its target";
+    else
+        return 0;
+    target += strlen(lead);
+    return nomad_fail(task, -ENOTDIR, "cannot mount %.*s: %s", (int)strcspn(target, "\""),
+                      target, reason);
 }

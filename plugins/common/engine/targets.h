@@ -10,4 +10,18 @@
 int targets_add(struct nomad_task *task, json_t *targets, const char *text,
                 size_t length);
 
+/* A probe tests the targets with substitutes, because it must not get the job's files.
+ * `substitutes` maps each target to true for a folder, or to false for a file. These
+ * functions run in the thread of the task, and the caller owns all arguments. */
+
+/* Adds a bind mount, unless the type of its source is uncertain, or another of `targets`
+ * hides its target. `source` is written as in the job. */
+void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t *targets,
+                     const char *source, const char *target);
+/* Adds the volumes of the group, and each entry of the form SOURCE:TARGET[:MODES]. */
+void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
+                             json_t *targets, const nomad_strings *volumes);
+/* Fails if the error of a probe with substitutes also applies to the task. */
+int substitutes_check_error(struct nomad_task *task, const char *message);
+
 #endif

@@ -566,12 +566,15 @@ def test_template_that_cannot_render_keeps_the_old_task():
     old = submit('a')
     wait_for_event(agent, old, 'Started')
     for text, reason in [('{{ if 0 }}{{ nope }}{{ end }}', 'not defined'),
-                         ('{{ 1', 'unclosed action'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
+                         ('{{ 1', 'unclosed action'), ('{{ template "x" }}', 'not defined'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
                          ('{{ executeTemplate "a" }}', 'is disabled'), ('{{ secrets "valt:a" }}', 'no secret store'),
                          ('{{ env "NOMAD_ALLOC_INDEX" | add 1 }}', 'parseInt'),
                          ('{{ with secret "kv/a" }}{{ end }}', 'vault block')]:
         check_contains(wait_for_event(agent, submit(text), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for text in 'A=b\nB: c', 'A={{ 1 }}\nB="c\n':
+        new = update_submit(agent, {'Templates': [TEMPLATE | {'EmbeddedTmpl': text}]})
+        check_contains(wait_for_event(agent, new, 'Failed Validation'), 'line 2 is invalid')
     for path in 'local/', '.', '${NOMAD_SECRETS_DIR}', '../alloc/data':
         check_contains(wait_for_event(agent, submit('a', path), 'Failed Validation'), 'is a folder')
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
@@ -594,6 +597,7 @@ def test_template_that_cannot_render_keeps_the_old_task():
     wait_for_event(agent, update_submit(agent, {'Templates': templates}), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
                                  '{{ env "NOMAD_ALLOC_INDEX" | parseInt | add 1 }}{{ env "A" | sprig_add 1 }}'
+                                 '{{ if 0 }}{{ template "x" }}{{ end }}{{ template "b" }}{{ define "b" }}{{ end }}'
                                  '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
 
 
@@ -688,8 +692,10 @@ def test_engine_checks_aliases_and_addresses_before_the_stop():
 def test_engine_checks_options_and_devices_before_the_stop():
     engine = Engine(bridge=True).start()
     engine.create_image('web:1')
-    engine.run_client('network', 'create', '--subnet=10.77.0.0/23', 'front')
-    agent = Agent(config='plugin "docker" {\n config { allow_privileged = true }\n}').start()
+    engine.run_client('network', 'create', '--subnet=10.77.0.0/23', '--gateway=10.77.0.1', 'front')
+    engine.run_client('network', 'create', 'auto')
+    gateway = engine.run_client('network', 'inspect', '-f', '{{ (index .IPAM.Config 0).Gateway }}', 'auto')
+    agent = Agent(config='plugin "docker" {\n config {\n allow_privileged = true\n volumes { enabled = true }\n}\n}').start()
     old = update_submit(agent, {})
     wait_for_event(agent, old, 'Started')
     config = {'image': 'web:1', 'network_mode': 'front', 'args': ['sh', '-c', 'echo up; sleep 600']}
@@ -700,6 +706,11 @@ def test_engine_checks_options_and_devices_before_the_stop():
                                   ({'network_mode': 'container:other', 'hostname': 'a'}, invalid, 'options exclude each other'),
                                   ({'ipc_mode': 'shared'}, invalid, 'ipc_mode is invalid'),
                                   ({'volumes': ['local:/a:ro,rw']}, invalid, 'either ro or rw'),
+                                  ({'volumes': ['local:/a:z,Z']}, invalid, 'one mode of each'),
+                                  ({'ipc_mode': 'host', 'sysctl': [{'kernel.shmmax': '9999'}]}, invalid, 'remove ipc_mode'),
+                                  ({'network_mode': 'auto', 'ipv4_address': gateway + '0'}, failed, 'with --subnet'),
+                                  ({'network_mode': 'container:other'}, failed, '"other" does not exist'),
+                                  ({'mount': [{'type': 'volume', 'source': 'a/b', 'target': '/a'}]}, failed, 'name of a volume'),
                                   ({'ipv4_address': '10.77.2.5'}, failed, 'in no subnet'),
                                   ({'devices': [{'host_path': '/dev/ttyUSB77'}]}, failed, 'does not exist'),
                                   ({'security_opt': ['no-new-privilege']}, failed, 'rejects security_opt')]:
@@ -708,6 +719,42 @@ def test_engine_checks_options_and_devices_before_the_stop():
     config |= {'mac_address': '02-42-AC-11-00-05', 'ipv4_address': '10.77.1.5', 'hostname': 'a', 'ipc_mode': 'shareable',
                'devices': [{'host_path': '/dev/null', 'container_path': '/dev/a'}], 'security_opt': ['no-new-privileges']}
     agent.wait_for_log(update_submit(agent, {'Driver': 'docker', 'Config': config}), 'up')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_engine_checks_targets_and_numbers_before_the_stop(driver):
+    (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+    agent = Agent(config=f'plugin "{driver}" {{\n config {{\n allow_privileged = true\n volumes {{ enabled = true }}\n}}\n}}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+
+    def submit(change, user=''):
+        config = {'image': 'localhost/web:1', 'network_mode': 'none', 'args': ['sh', '-c', 'echo up; sleep 600']} | change
+        return update_submit(agent, {'Driver': driver, 'Config': config, 'User': user, 'Templates': [TEMPLATE]})
+
+    rows = [({'volumes': ['local/env:/proc/a']}, '', 'outside of /proc'), ({'volumes': ['local:/bin/busybox']}, '', 'mount /bin/busybox'),
+            ({'volumes': ['/etc/passwd:/bin']}, '', 'mount /bin:'), ({}, '99999999999', '0 to 2147483647')]
+    valid = {'volumes': ['local/env:/proc/meminfo:ro', 'local:/etc', '/etc/passwd:/a/b', 'secrets:/local/c'],
+             'sysctl': [{'net.core.somaxconn': '999'}]}
+    if driver == 'podman':
+        rows += [({'devices': ['/dev/ttyUSB77']}, '', 'ttyUSB77'), ({'volumes': ['local:/a:ro,rw']}, '', 'only one of'),
+                 ({'security_opt': ['seccomp=/missing']}, '', 'seccomp profile'),
+                 ({'network_mode': 'host', 'sysctl': valid['sysctl']}, '', 'somaxconn')]
+        valid |= {'devices': ['/dev/null:/dev/a'], 'security_opt': ['seccomp=unconfined']}
+    else:
+        valid |= {'mount': [{'type': 'volume', 'source': 'ab', 'target': '/b'}]}
+    for change, user, reason in rows:
+        check_contains(wait_for_event(agent, submit(change, user), 'Prefetch Failed'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit(valid, '2147483647'), 'up')
+
+
+def test_unknown_network_mode_does_not_reveal_other_networks():
+    Engine().start().create_image('web:1')
+    agent = Agent(config='plugin "docker" {\n config { allow_networks = ["default/own"] }\n}').start()
+    wait_for_event(agent, update_submit(agent, {}), 'Started')
+    config = {'image': 'web:1', 'command': 'true', 'network_mode': '${net}', 'extra_networks': ['other']}
+    check_contains(wait_for_event(agent, update_submit(agent, {'Driver': 'docker', 'Config': config} | LATE), 'Failed Validation'), 'allow_networks')
 
 
 def test_docker_raises_a_small_cpu_limit():
