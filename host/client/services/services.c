@@ -234,10 +234,29 @@ bool registration_misses_main_task(const struct services_registration *registrat
     return false;
 }
 
+/* Returns false only if the server is known to be missing. DNS and the mesh have no
+ * fallback, and a helper can crash in all instances at once. */
 static bool registration_is_served(const struct services_registration *registration)
 {
-    return registration_has_running_task(registration) &&
-           !registration_misses_main_task(registration);
+    const struct nm_service *service = registration->service;
+    const struct alloc_runner *alloc = registration->services->alloc;
+    bool has_holder = false;
+
+    if (!registration_has_running_task(registration))
+        return false;
+    if (service->checks.n || !nm_empty(service->task_name))
+        return true;
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (task->task->lifecycle ||
+            !jobspec_task_lists_port(task->task, service->port_label))
+            continue;
+        if (!task_runner_is_missing(task, false))
+            return true;
+        has_holder = true;
+    }
+    return !has_holder;
 }
 
 /* Returns true if other proxies can send connections to this instance: its checks pass,

@@ -273,14 +273,14 @@ static void task_end_backoff(struct world *world, struct task_runner *task)
               group_instance_is_healthy(world));
 }
 
-static void instance_without_check_needs_each_main_task(void **state)
+static void crash_of_an_unknown_task_only_makes_a_fallback(void **state)
 {
     struct world *world = *state;
     struct task_runner **tasks = world_run_unchecked_pair(world, "service", "{}");
 
-    assert_false(instance_outlasts_exit(world, tasks[0], 1));
-    UNTIL(world, !group_instance_is_healthy(world));
-    assert_true(group_instance_has_ingress_health(world, "pending"));
+    assert_true(instance_outlasts_exit(world, tasks[0], 1));
+    UNTIL(world, group_instance_has_ingress_health(world, "pending"));
+    assert_true(group_instance_is_healthy(world));
     task_end_backoff(world, tasks[0]);
     assert_true(instance_outlasts_exit(world, tasks[1], 0));
     task_end_backoff(world, tasks[1]);
@@ -1256,7 +1256,7 @@ int main(void)
         WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
         WORLD_TEST(proxy_stays_available_while_it_stops_for_a_restart),
         WORLD_TEST(failing_check_counts_for_a_tcp_port_and_an_outdated_proxy),
-        WORLD_TEST(instance_without_check_needs_each_main_task),
+        WORLD_TEST(crash_of_an_unknown_task_only_makes_a_fallback),
         WORLD_TEST(instance_without_check_needs_the_task_with_its_port),
         WORLD_TEST(instance_outlasts_finished_batch_work),
         WORLD_TEST(recovery_does_not_offer_a_stopping_task),
