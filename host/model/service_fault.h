@@ -7,6 +7,9 @@
 /* A check of a running task has no result. The client reports this text if `unready`
  * ignores the checks, or can also mean that a batch task has finished. */
 #define NM_SERVICE_FAULT_PENDING "A check has not passed yet"
+/* Begins the text for a check that the client cannot execute. Its last result stays, so
+ * the allocation can still work. The client reports this only without another fault. */
+#define NM_SERVICE_FAULT_NOT_RUN "The client cannot run check "
 
 /* The states map "PROVIDER/NAME" to one of these texts, for each service that the
  * allocation has in an external catalog. Any of them can be the primary of a standby. */

@@ -270,7 +270,9 @@ struct nomad_driver {
     int (*stop)(struct nomad_task *task, nomad_duration timeout, const char *signal);
     /* Sends a signal ("SIGHUP") to the task. */
     int (*signal)(struct nomad_task *task, const char *signal);
-    /* Runs a command inside the task and returns when the command has terminated. */
+    /* Runs a command inside the task and returns when the command has terminated. Returns
+     * -ETIMEDOUT if the command exceeds its timeout, and -EAGAIN if the driver cannot
+     * reach the task. After -EAGAIN or -EPIPE, a script check keeps its last result. */
     int (*exec)(struct nomad_task *task, struct nomad_exec_io *io);
     /* Measures the resource usage of the task. */
     int (*stats)(struct nomad_task *task, struct nomad_stats *ret_stats);

@@ -361,11 +361,13 @@ int kube_exec(struct nomad_task *task, struct nomad_exec_io *io)
         session.deadline_ns = watch_now_ns() + io->timeout_ns;
     path = exec_path_format(pod, io);
     r = kube_request_raw(task, task->instance, &rq, &rs, "%-s", path);
+    if (r < 0 && r != -ECANCELED) /* A missing response says nothing about the pod. */
+        r = -EAGAIN;
     if (r == 0 && rs.status != 101) {
         why.status = (long)rs.status;
         kube_read_error(&why, rs.body, rs.body_n);
-        r = nomad_fail(task, -EIO, "the cluster did not run the command: %s",
-                       why.message);
+        r = nomad_fail(task, rs.status == 429 || rs.status >= 500 ? -EAGAIN : -EIO,
+                       "the cluster did not run the command: %s", why.message);
     }
     if (r == 0) {
         session.fd = rs.fd;

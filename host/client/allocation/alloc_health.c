@@ -134,6 +134,9 @@ static void alloc_health_report_late_task(struct alloc_health *health,
                            reason ? reason
                                   : "the service catalog has not accepted it; the events "
                                     "of the node can contain the reason");
+    else if (health->checks && check && check->obstacle)
+        text = nm_asprintf("No current result by healthy_deadline of %s. %s", deadline,
+                           check->obstacle);
     else if (health->checks && check && check->status != CHECK_FAILURE)
         text =
             nm_asprintf("Check \"%s\" of service \"%s\" has no current result from the "
@@ -313,7 +316,8 @@ void alloc_fault_save(const struct alloc_runner *alloc, const char *fault)
 {
     _cleanup_free_ char *name = nm_asprintf("%s.fault", alloc->id);
 
-    if (nm_streq(nm_s(fault), NM_SERVICE_FAULT_PENDING))
+    if (nm_streq(nm_s(fault), NM_SERVICE_FAULT_PENDING) ||
+        nm_has_prefix(nm_s(fault), NM_SERVICE_FAULT_NOT_RUN))
         fault = NULL;
     if (fault || statedb_has(alloc->client->db, name))
         statedb_put(alloc->client->db, name, fault, strlen(nm_s(fault)));
@@ -343,7 +347,7 @@ static bool alloc_lacks_results(const struct alloc_runner *alloc)
         const struct task_runner *task = alloc->tasks[i];
 
         if (task->task->services.n &&
-            (task->st == TASK_RECOVERING || task->services_wait))
+            ((task->st == TASK_RECOVERING && !task->services) || task->services_wait))
             return true;
     }
     return alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc) ||
@@ -354,6 +358,7 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
 {
     _cleanup_free_ char *fault = alloc_find_service_fault(alloc);
     uint64_t states_hash = alloc_hash_service_states(alloc);
+    const char *obstacle = alloc_find_check_obstacle(alloc);
     const char *type = alloc->alloc->job->type;
     bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
 
@@ -371,6 +376,8 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
     if (!fault && !alloc_has_paused_task(alloc) &&
         alloc_find_unconfirmed_sidecar(alloc, false))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
+    if (!fault && obstacle)
+        fault = nm_strdup(obstacle);
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&
         states_hash == alloc->service_states_hash)
         return;

@@ -18,20 +18,43 @@ struct check_script {
     struct services_check *check; /* NULL: the result is not needed any more */
     struct nm_timer timer;
     struct nm_buf out;
+    bool is_supervised; /* the command needs no engine */
 };
+
+/* Returns the check that waits for the command, or NULL, and ends this wait. */
+static struct services_check *script_take_check(struct check_script *script)
+{
+    env_timer_cancel(script->client->env, &script->timer);
+    if (script->check)
+        script->check->script = NULL;
+    return nm_take(&script->check);
+}
 
 static void script_report(struct check_script *script, bool lenient, int64_t code,
                           const char *text)
 {
     struct probe_result result = { code == 0 || (code == 1 && lenient), code == 1, code,
                                    text };
-    struct services_check *check = nm_take(&script->check);
+    struct services_check *check = script_take_check(script);
 
-    env_timer_cancel(script->client->env, &script->timer);
-    if (!check)
-        return;
-    check->script = NULL;
-    check_set_result(&result, check);
+    if (check)
+        check_set_result(&result, check);
+}
+
+static void script_report_obstacle(struct check_script *script, const char *cause)
+{
+    struct services_check *check = script_take_check(script);
+
+    if (check)
+        check_set_obstacle(check, cause);
+}
+
+/* Returns true if the error says nothing about the task: the driver cannot reach it or is
+ * busy, its worker has exited, or its plugin is unusable. */
+static bool error_is_obstacle(const struct nm_error *error)
+{
+    return error->code == -EAGAIN || error->code == -EPIPE ||
+           error->code == -NM_ENOTFOUND;
 }
 
 static void script_free(struct check_script *script)
@@ -58,13 +81,24 @@ static void script_on_exit(const struct nm_error *error, const struct nomad_exit
     bool lenient =
         script->check && nm_streq(script->check->spec->on_update, "ignore_warnings");
 
-    script_report(script, lenient, code, error ? error->what : nm_buf_cstr(&script->out));
+    if (error && error_is_obstacle(error))
+        script_report_obstacle(script, error->what);
+    else
+        script_report(script, lenient, code,
+                      error ? error->what : nm_buf_cstr(&script->out));
     script_free(script);
 }
 
+/* An engine's driver reports a late command itself, unless the engine hangs. A supervisor
+ * waits for the end of the killed command, which can hang in the kernel. */
 static void script_on_timeout(void *arg)
 {
-    script_report(arg, false, 2, "nomad: the command did not finish in time");
+    struct check_script *script = arg;
+
+    if (script->is_supervised)
+        script_report(script, false, 2, "nomad: the command did not finish in time");
+    else
+        script_report_obstacle(script, "the driver does not respond");
 }
 
 void script_start(struct services_check *check, struct task_runner *task)
@@ -95,6 +129,7 @@ void script_start(struct services_check *check, struct task_runner *task)
     nm_strings_push(arena, &argv, spec->command);
     for (uint32_t i = 0; i < spec->args.n; i++)
         nm_strings_push(arena, &argv, spec->args.v[i]);
+    script->is_supervised = task->plugin && plugin_driver_is_supervised(task->plugin);
     env_timer(client->env, &script->timer, limit + DRIVER_MARGIN, script_on_timeout,
               script);
     exec = driver_task_exec(task->handle, &argv, false, limit, &ev);

@@ -7,12 +7,16 @@
  * not count. The grace period begins when the task starts, because a task that has not
  * started cannot answer.
  *
+ * A check that the client cannot execute yields no result, because its task can still
+ * work. The last result stays, and the servers learn the obstacle.
+ *
  * A program rarely answers as soon as its task has started. So each start, also the
  * first, adds early probes between the regular ones, until the check passes. Their pauses
  * grow to the interval. Only regular probes count for check_restart. */
 #include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
+#include "client/task/task_run.h"
 #include "client/state/record.h"
 #include "model/model.h"
 #include "model/service_fault.h"
@@ -42,6 +46,7 @@ struct check_results {
  * In this time the check polls, because a recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
 #define RECOVERY_POLL_NS (250 * NM_MILLISECOND)
+#define OBSTACLE_RETRY_NS (5 * NM_SECOND)
 #define SAVES_PER_PERIOD 16
 #define SAVE_PERIOD_NS (10 * NM_SECOND)
 
@@ -352,6 +357,10 @@ void check_set_result(const struct probe_result *result, void *arg)
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
+    if (check->obstacle) {
+        free(nm_take(&check->obstacle));
+        alloc_runner_changed(alloc);
+    }
     if (kind == PROBE_PREMATURE) {
         if (was == CHECK_SUCCESS)
             check_set_pending(check);
@@ -382,13 +391,30 @@ void check_set_result(const struct probe_result *result, void *arg)
         check_restart_tasks(check); /* may free this check */
 }
 
-/* Ends an interval without a new result. */
-static void check_keep_result(struct services_check *check)
+/* Ends an attempt without a new result. A catalog gets the last result again in each
+ * interval, which renews its time to live. */
+static void check_keep_result(struct services_check *check, int64_t pause_ns)
 {
-    env_timer(check->registration->services->alloc->client->env, &check->timer,
-              check->spec->interval.ns, check_run, check);
-    if (check->registration->outside)
-        catalog_update_health(check->registration); /* renews the time to live */
+    struct nm_env *env = check->registration->services->alloc->client->env;
+
+    env_timer(env, &check->timer, pause_ns, check_run, check);
+    if (!check->registration->outside ||
+        (check->kept_ns && env_mono(env) - check->kept_ns < check->spec->interval.ns))
+        return;
+    check->kept_ns = env_mono(env);
+    catalog_update_health(check->registration);
+}
+
+void check_set_obstacle(struct services_check *check, const char *cause)
+{
+    /* The first cause stays, because each new text is a log entry of the servers. */
+    if (!check->obstacle) {
+        check->obstacle = nm_asprintf(
+            NM_SERVICE_FAULT_NOT_RUN "\"%.100s\" of service \"%.100s\": %.400s",
+            check->spec->name, check->registration->service->name, cause);
+        alloc_runner_changed(check->registration->services->alloc);
+    }
+    check_keep_result(check, NM_MIN(check->spec->interval.ns, OBSTACLE_RETRY_NS));
 }
 
 /* Applies Consul's rules to a check that the client runs in its place: the status 429 is
@@ -406,7 +432,7 @@ static void check_set_result_as_catalog(const struct probe_result *probed, void 
     if (result.ok != (check->status == CHECK_SUCCESS) &&
         ++check->contrary_count < needed) {
         check->probe = NULL;
-        check_keep_result(check);
+        check_keep_result(check, spec->interval.ns);
         return;
     }
     check->contrary_count = 0;
@@ -477,18 +503,28 @@ static void check_run_command(struct services_check *check)
     struct client_services *services = check->registration->services;
     struct task_runner *task = check_task(check);
     int64_t now_ns = env_now(services->alloc->client->env);
+    int64_t waited_ns = now_ns - services->alloc->check_results->loaded_ns;
+    const nm_list specs = { .v = (void *[]){ (void *)(uintptr_t)check->spec }, .n = 1 };
 
     if (task &&
         (task->st == TASK_RECOVERING ||
          (!services->task && task->st == TASK_RUNNING && task_awaits_variables(task))) &&
-        now_ns < services->alloc->check_results->loaded_ns + RECOVERY_WAIT_NS) {
-        env_timer(services->alloc->client->env, &check->timer, RECOVERY_POLL_NS,
-                  check_run, check);
+        waited_ns < RECOVERY_WAIT_NS) {
+        if (waited_ns < SLOW_RECOVERY_NS)
+            env_timer(services->alloc->client->env, &check->timer, RECOVERY_POLL_NS,
+                      check_run, check);
+        else
+            check_keep_result(check, RECOVERY_POLL_NS);
         return;
     }
-    /* Only the driver can run the command, so the last result stays. */
     if (task && task->st == TASK_RECOVERING) {
-        check_keep_result(check);
+        check_set_obstacle(check, "the driver has not recovered the task");
+        return;
+    }
+    if (!services->task && task && task->st == TASK_RUNNING &&
+        task_awaits_variables(task) &&
+        task_blocks_lack_variable(task, &nm_service_check_schema, &specs)) {
+        check_set_obstacle(check, "it needs a value from a secret or a template");
         return;
     }
     if (!services->task && task && task->st == TASK_RUNNING &&
@@ -789,6 +825,7 @@ void checks_stop(struct services_registration *registration)
         nm_unref(check->resolved);
         free(check->output);
         free(check->fault);
+        free(check->obstacle);
         free(check->catalog_output);
     }
     free(nm_take(&registration->checks));
@@ -834,10 +871,21 @@ static void checks_for_each(struct alloc_runner *alloc,
 
 void alloc_checks_save(struct alloc_runner *alloc, struct nm_saved_alloc *saved)
 {
+    const nm_dict *loaded = &alloc->check_results->loaded;
+    bool lacks_checks = false;
+
     checks_for_each(alloc, check_save, saved);
-    /* If no check exists yet, keep the results of the last run. */
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        lacks_checks |=
+            alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait;
+    /* For checks that do not exist yet, keep the results of the last run. */
     if (!saved->checks.n)
-        saved->checks = alloc->check_results->loaded;
+        saved->checks = *loaded;
+    else
+        for (uint32_t i = 0; lacks_checks && i < loaded->n; i++)
+            if (!nm_dict_get(&saved->checks, loaded->k[i]))
+                nm_dict_put(nm_arena_of(saved), &saved->checks, loaded->k[i],
+                            loaded->v[i]);
 }
 
 void alloc_checks_load(struct alloc_runner *alloc, const struct nm_saved_alloc *saved)
@@ -914,6 +962,22 @@ char *alloc_find_service_fault(struct alloc_runner *alloc)
     return fault ? nm_strdup(fault) : NULL;
 }
 
+static void check_find_obstacle(struct services_check *check, void *arg)
+{
+    const char **obstacle = arg;
+
+    if (!*obstacle)
+        *obstacle = check->obstacle;
+}
+
+const char *alloc_find_check_obstacle(struct alloc_runner *alloc)
+{
+    const char *obstacle = NULL;
+
+    checks_for_each(alloc, check_find_obstacle, &obstacle);
+    return obstacle;
+}
+
 static void check_find_due(struct services_check *check, void *arg)
 {
     bool *is_due = arg;
@@ -951,8 +1015,8 @@ static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if (check_is_external(check) && check_decides_health(check) &&
-        !check->catalog_confirms && (!*found || check->status == CHECK_FAILURE))
+    if ((check->obstacle || (check_is_external(check) && !check->catalog_confirms)) &&
+        check_decides_health(check) && (!*found || check->status == CHECK_FAILURE))
         *found = check;
 }
 

@@ -761,10 +761,40 @@ static void services_continue_moves(const struct client_services *services)
         }
 }
 
+static void task_begin_services(struct task_runner *task)
+{
+    task->services = services_new(task->alloc, task, &task->task->services);
+    services_charge_memory(task->services);
+    services_continue_moves(task->services);
+    services_begin(task->services);
+}
+
+/* Starts the services of tasks whose recovery is slow, unless their address or a variable
+ * is unknown. Otherwise their checks would not run, and would expire in a catalog. */
+static void alloc_on_slow_recovery(void *arg)
+{
+    struct alloc_runner *alloc = arg;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct task_runner *task = alloc->tasks[i];
+
+        if (task->st != TASK_RECOVERING || task->services ||
+            !task_runner_accepts_requests(task) ||
+            !(task_get_driver_traits(task) & DRIVER_IS_KNOWN) ||
+            task_blocks_lack_variable(task, &nm_service_schema, &task->task->services))
+            continue;
+        task_begin_services(task);
+        alloc_runner_changed(alloc);
+    }
+}
+
 void alloc_services_start(struct alloc_runner *alloc)
 {
     if (alloc->services)
         return;
+    if (alloc->restored)
+        env_timer(alloc->client->env, &alloc->recovery_timer, SLOW_RECOVERY_NS,
+                  alloc_on_slow_recovery, alloc);
     alloc->services = services_new(alloc, NULL, &alloc->tg->services);
     services_charge_memory(alloc->services);
     services_continue_moves(alloc->services);
@@ -847,21 +877,16 @@ void task_update_services(struct task_runner *task)
 {
     const nm_list *specs = &task->task->services;
     bool is_first = task->services_wait && !task->services;
-    struct client_services *fresh;
 
     task->services_wait = task_awaits_variables(task) &&
                           task_blocks_lack_variable(task, &nm_service_schema, specs);
     if (task->services_wait)
         return;
-    fresh = services_new(task->alloc, task, specs);
-    if (is_first) {
-        task->services = fresh;
-        services_charge_memory(fresh);
-        services_continue_moves(fresh);
-        services_begin(fresh);
-    } else {
-        task->services = services_replace(task->services, fresh, false);
-    }
+    if (is_first)
+        task_begin_services(task);
+    else
+        task->services = services_replace(task->services,
+                                          services_new(task->alloc, task, specs), false);
 }
 
 void alloc_services_replace(struct alloc_runner *alloc)
@@ -872,6 +897,7 @@ void alloc_services_replace(struct alloc_runner *alloc)
 
 void alloc_services_stop(struct alloc_runner *alloc)
 {
+    env_timer_cancel(alloc->client->env, &alloc->recovery_timer);
     services_end(nm_take(&alloc->services), false);
     service_moves_finish(alloc);
 }
@@ -883,6 +909,7 @@ void alloc_services_repeat_removal(struct alloc_runner *alloc)
 
 void alloc_services_detach(struct alloc_runner *alloc)
 {
+    env_timer_cancel(alloc->client->env, &alloc->recovery_timer);
     services_end(nm_take(&alloc->services), true);
     for (size_t i = 0; i < alloc->tasks_n; i++)
         services_end(nm_take(&alloc->tasks[i]->services), true);
@@ -913,9 +940,8 @@ void hook_services_running(struct task_runner *task)
 {
     task_update_location(task, true);
     checks_repeat_for_task(task);
-    if (task->services)
-        return;
-    task->services_wait = true;
+    /* After a slow recovery, the services exist, but their variables can be outdated. */
+    task->services_wait = !task->services;
     task_update_services(task);
 }
 

@@ -7,6 +7,10 @@
 #include "client/state/state.h"
 #include "jobspec/environment/taskenv.h"
 
+/* A recovery usually ends in this time. Earlier, the client does not renew the results of
+ * a task's checks, because the task can have ended while the agent was stopped. */
+#define SLOW_RECOVERY_NS (3 * NM_SECOND)
+
 enum check_status { CHECK_PENDING, CHECK_SUCCESS, CHECK_FAILURE };
 
 struct services_registration;
@@ -42,6 +46,8 @@ struct services_check {
     char *fault;            /* the failure as the servers get it, or NULL */
     int64_t fault_ns;       /* wall clock, when `fault` was set */
     unsigned fault_count;   /* texts that `fault` has had since the check last passed */
+    char *obstacle;         /* why the client cannot execute the check, or NULL */
+    int64_t kept_ns;        /* monotonic time at which the last result was renewed */
     /* Monotonic time of a task's start, while early probes follow it, or 0. */
     int64_t start_ns;
     int64_t interval_start_ns; /* monotonic time of the last regular probe or start */
@@ -238,9 +244,12 @@ void probe_cancel(struct secrets_probe *probe); /* fn is not called */
 /* Stores the result of a check. `result` is valid until the function returns. May free
  * the check. */
 void check_set_result(const struct probe_result *result, void *arg);
+/* Keeps the last result of a check that the client could not execute, and schedules the
+ * next attempt. Copies `cause`. Call it on the event loop. */
+void check_set_obstacle(struct services_check *check, const char *cause);
 
 /* Runs a check as a command in task `task`, which is NULL if none runs. Calls
- * check_set_result() at the end. (check_script.c) */
+ * check_set_result() or check_set_obstacle() at the end. (check_script.c) */
 void script_start(struct services_check *check, struct task_runner *task);
 void script_detach(struct check_script *script); /* check_set_result() is not called */
 
@@ -273,14 +282,18 @@ void alloc_checks_view(struct alloc_runner *alloc, struct nm_arena *to, nm_dict 
 /* Returns a line about a failing check, a silent proxy or a refused service, or NULL. The
  * caller frees it. */
 char *alloc_find_service_fault(struct alloc_runner *alloc);
+/* Returns a line about a check that the client cannot execute, or NULL. The check owns
+ * the line, until its next run. Call it on the event loop. */
+const char *alloc_find_check_obstacle(struct alloc_runner *alloc);
 /* Returns the value of nm_alloc.service_states. */
 nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *arena);
 /* Returns true if a check that is not ignored does not pass although its task runs. */
 bool alloc_has_due_check(struct alloc_runner *alloc);
 bool alloc_has_paused_task(const struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
-/* Returns a check that is not ignored, and for which the catalog that runs it reports no
- * current success, or NULL. Prefers a failing one; the status can be an old success. */
+/* Returns a check that is not ignored, and that the client cannot execute, or for which
+ * the catalog that runs it reports no current success, or NULL. Prefers a failing one;
+ * the status can be an old success. */
 const struct services_check *alloc_find_unconfirmed_check(struct alloc_runner *alloc);
 /* Returns true until the catalogs contain the services of the allocation, and those that
  * run checks have decided whether these services work. */

@@ -26,8 +26,10 @@
 #define CANCEL_CHECK_MS 200
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
-#define TAIL_AFTER (64u << 10) /* bytes of output that the host accepts without a wait */
-#define TAIL_MAX (8u << 20)    /* bytes; more than the buffers of an engine */
+#define TAIL_AFTER                                                                       \
+    (64u << 10)             /* bytes of output that the host accepts without a wait      \
+                             */
+#define TAIL_MAX (8u << 20) /* bytes; more than the buffers of an engine */
 /* Interval of the check that the command runs; the connection does not report this. */
 #define TAIL_CHECK_MS 200
 #define TAIL_ANSWER_WAIT_NS (SECOND / 2)
@@ -114,6 +116,12 @@ static bool socket_has_tls_failure(int fd)
            size > sizeof peer.sa_family;
 }
 
+/* Converts the result of a request. A missing response says nothing about the task. */
+static int exec_convert_loss(int code)
+{
+    return engine_result_is_loss(code, "/exec") ? -EAGAIN : code;
+}
+
 static int exec_create(struct nomad_task *task, const char *container,
                        const struct nomad_exec_io *io, char *ret_id, size_t size)
 {
@@ -127,6 +135,7 @@ static int exec_create(struct nomad_task *task, const char *container,
                      "AttachStdout", 1, "AttachStderr", 1, "Tty", io->tty, "Cmd", cmd);
     r = engine_request(task, task->instance, "POST", body, &answer, "/containers/%s/exec",
                        container);
+    r = exec_convert_loss(r);
     json_decref(body);
     if (r == 0 && answer.status >= 300)
         r = nomad_fail(task, -EIO, "failed to create exec object: %s", answer.message);
@@ -456,7 +465,7 @@ static int output_read(struct engine_exec_session *session)
 static int output_check_complete(const struct engine_exec_session *session)
 {
     if (session->is_broken)
-        return nomad_fail(session->task, -EIO,
+        return nomad_fail(session->task, -EAGAIN,
                           "the connection to the container engine has failed, so the "
                           "output can be incomplete");
     if (session->frames.head_n || session->frames.left)
@@ -613,12 +622,12 @@ static int exec_get_exit_code(struct engine_exec_session *session)
         if (is_unfinished && session->is_remote)
             break;
         if (exec_now_ns() >= end_ns)
-            return nomad_fail(session->task, -EIO,
+            return nomad_fail(session->task, -EAGAIN,
                               "the result of the command is unknown");
         poll(NULL, 0, 20);
     }
     command_kill(session);
-    return nomad_fail(session->task, -EIO,
+    return nomad_fail(session->task, -EAGAIN,
                       "the connection to the container engine has ended before the "
                       "command, so the output can be incomplete");
 }
@@ -627,11 +636,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
 {
     static const char *keys[] = { "Content-Type" }, *values[] = { "application/json" };
     struct engine_exec_session session = {
-        .task = task,
-        .io = io,
-        .fd = -1,
-        .tail = { .lock = PTHREAD_MUTEX_INITIALIZER },
-        .deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0
+        .task = task, .io = io, .fd = -1, .tail = { .lock = PTHREAD_MUTEX_INITIALIZER }
     };
     struct nomad_http_request rq = { .method = "POST",
                                      .upgrade = true,
@@ -649,6 +654,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
     rq.body_n = strlen(body);
     session.link.safe_until_ns = exec_now_ns() + LINK_DISCARD_NS;
     r = engine_request_raw(task, task->instance, &rq, &rs, "/exec/%s/start", session.id);
+    r = exec_convert_loss(r);
     if (r == 0 && rs.status != 101 && rs.status != 200) {
         engine_read_error(rs.body, rs.body_n, message, sizeof message);
         r = nomad_fail(task, -EIO, "failed to start exec object: %s", message);
@@ -658,6 +664,8 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
                        "the container engine did not upgrade the HTTP connection to a "
                        "stream for the command");
     if (r == 0) {
+        /* The wait for a slow engine must not count as a timeout of the command. */
+        session.deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0;
         session.fd = rs.fd;
         session.is_remote = !rq.unix_socket;
         if (session.is_remote && !session.deadline_ns)

@@ -617,6 +617,29 @@ def test_service_leaves_before_task_stops():
     agent.close()
 
 
+def test_checks_of_an_unrecovered_task_do_not_expire():
+    """The test sets the status that Consul gives to a check after its time to live."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    script = 'check {\nname = "own"\ntype = "script"\ncommand = "/bin/true"\ninterval = "1s"\ntimeout = "30s"\n}'
+    alloc = job_submit(agent, 'j', task=f'service {{\nname = "web"\nport = "http"\n{script}\n}}')
+    health_wait(agent, 'j', "'healthy'")
+    agent.stop()
+    plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
+    hidden = plugin.rename(plugin.with_suffix('.hidden'))
+    agent.start()
+    check, = (key for key, check in consul.call('GET', 'agent/checks').items() if check['Name'] == 'own')
+    for _ in range(2):
+        consul.call('PUT', f'agent/check/fail/{check}')
+        consul.until(lambda: service_passes(consul, 'web'), 'the renewal of the result', timeout=20)
+    health_wait(agent, 'j', """'degraded', 'Reason': 'Driver "raw_exec" is not healthy""")
+    agent.stop()
+    hidden.rename(plugin)
+    agent.start()
+    health_wait(agent, 'j', "'healthy'")
+    assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Restarts'] == 0
+
+
 def test_script_checks():
     """The exit code of a command in the task is the status of its check in Consul. `check_restart` restarts the task."""
     consul = Consul().start()

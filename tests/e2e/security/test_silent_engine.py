@@ -11,6 +11,7 @@ import threading
 import pytest
 
 from lib import Agent
+from lib.consul import Consul
 from lib.engine import Engine, Newer
 from lib.hostile import job_submit, shell
 from lib.podman import Podman
@@ -189,6 +190,29 @@ def test_health_without_engine(driver):
     agent.until(lambda: 'Exit Code: 137' in str(agent.get('/v1/jobs/health')), 'the real exit code')
     agent.until(lambda: any(h['State'] == 'healthy' for h in agent.get('/v1/jobs/health')), 'the other job', timeout=20)
     assert set(containers.split()) - set(engine.run_client('ps', '-q').split()) == {killed}
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_script_check_without_engine(driver):
+    """The engine drops only commands, so the driver stays healthy. An answer of the engine is still a result."""
+    def health_wait(state, reason=''):
+        agent.until(lambda: any(h['State'] == state and reason in h['Reason'] for h in agent.get('/v1/jobs/health')), state, timeout=30)
+
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    proxy, consul = Silent(engine), Consul().start()
+    agent = Agent(config=f'consul {{\n address = "{consul.addr}"\n}}').start()
+    service = ('service {\n name = "web"\n check {\n name = "c"\n type = "script"\n command = "/bin/sh"\n args = ["-c", "test ! -e /local/fails"]\n'
+               'interval = "1s"\n timeout = "30s"\n}\n}')
+    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service', task=service, group='update { max_parallel = 0 }')
+    alloc = agent.wait_for_alloc('j')['ID']
+    health_wait('healthy')
+    proxy.dropped = '/exec'
+    health_wait('degraded', 'The client cannot run check "c" of service "web"')
+    assert consul.service_health('web')[0][1] == {'c': 'passing'}
+    (agent.data / 'alloc' / alloc / 't/local/fails').touch()
+    proxy.dropped = None
+    health_wait('down', 'Check "c"')
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])

@@ -440,7 +440,7 @@ static void lost_output_is_an_error(void **state)
     assert_int_equal(command_run(0, engine_cut_frame, &exit), -EIO);
     for (size_t input = 0; input < 2; input++) {
         session = (struct session){ .is_remote = true, .has_tcp = true, .input = input };
-        assert_int_equal(command_run(0, engine_reset_connection, &exit), -EIO);
+        assert_int_equal(command_run(0, engine_reset_connection, &exit), -EAGAIN);
     }
 }
 
@@ -466,11 +466,11 @@ static void end_of_output_before_the_exit_is_an_error(void **state)
 
     (void)state;
     session = (struct session){ .is_remote = true, .state_at_end = running };
-    assert_int_equal(command_run(0, engine_end_output, &exit), -EIO);
+    assert_int_equal(command_run(0, engine_end_output, &exit), -EAGAIN);
     session = (struct session){ .is_remote = true, .state_at_end = running };
-    assert_int_equal(command_run(SECOND, engine_end_output, &exit), -EIO);
+    assert_int_equal(command_run(SECOND, engine_end_output, &exit), -EAGAIN);
     session = (struct session){ .is_remote = true, .state_at_end = starting };
-    assert_int_equal(command_run(0, engine_end_output, &exit), -EIO);
+    assert_int_equal(command_run(0, engine_end_output, &exit), -EAGAIN);
     session = (struct session){ .state_at_end = starting };
     assert_int_equal(command_run(0, engine_end_output, &exit), 0);
     assert_int_equal(exit.code, 7);

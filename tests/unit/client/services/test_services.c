@@ -989,6 +989,53 @@ static void checks_stay_true_without_the_driver(void **state)
     assert_int_equal(checks[1].status, CHECK_SUCCESS);
 }
 
+/* Returns a task whose own service has started again before the task's recovery. */
+static struct task_runner *world_run_unrecovered_service(struct world *world)
+{
+    struct nm_alloc *alloc = alloc_new_with_service(
+        "{\"Type\":\"script\",\"Interval\":10000000,\"Command\":\"/bin/true\"}", "",
+        24110);
+    struct nm_task_group *group = alloc->job->task_groups.v[0];
+    struct task_runner *task;
+
+    NM_AT(nm_task, group->tasks, 0)->services = group->services;
+    group->services = (nm_list){ 0 };
+    fake_flags = NOMAD_EXEC_IN_TASK;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    UNTIL(world, task->services && task->services->list->checks->status == CHECK_SUCCESS);
+    task = world_restart_without_driver(world)->tasks[0];
+    original_now = world->env->now;
+    world->env->now = clock_read_next_hour;
+    world_speed_up(world, 10);
+    UNTIL(world, alloc_find_check_obstacle(task->alloc));
+    assert_int_equal(task->services->list->checks->status, CHECK_SUCCESS);
+    return task;
+}
+
+static void recovery_ends_the_obstacle_of_a_check(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task = world_run_unrecovered_service(world);
+
+    fake_missing_lookups = 0;
+    UNTIL(world, task->st == TASK_RUNNING && !task->alloc->service_fault);
+    assert_int_equal(fake_started, 1);
+}
+
+static void kill_removes_the_service_of_an_unrecovered_task(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task = world_run_unrecovered_service(world);
+
+    task_runner_kill(task, NULL);
+    fake_missing_lookups = 0;
+    assert_null(task->services);
+    UNTIL(world, !nm_map_count(world->services));
+}
+
 static void remote_service_keeps_its_address_without_the_driver(void **state)
 {
     struct world *world = *state;
@@ -1278,6 +1325,8 @@ int main(void)
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
         WORLD_TEST(checks_stay_true_without_the_driver),
+        WORLD_TEST(recovery_ends_the_obstacle_of_a_check),
+        WORLD_TEST(kill_removes_the_service_of_an_unrecovered_task),
         WORLD_TEST(remote_service_keeps_its_address_without_the_driver),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
