@@ -440,13 +440,23 @@ static void admit_set_caller(struct admit_call *admit)
         nm_arena_keep(admit->arena, nm_arena_of(admit->token));
 }
 
+static bool admit_needs_policy(const struct admit_call *admit,
+                               const struct nm_sentinel_policy *policy)
+{
+    if (!nm_streq(policy->scope, admit->scope))
+        return false;
+    return !admit->request.is_review ||
+           (nm_streq(policy->enforcement_level, "hard-mandatory") &&
+            policy->modify_index > admit->request.reviewed_index);
+}
+
 static void admit_find_policies(struct admit_call *admit)
 {
     struct store_iter all = store_sentinel_policies(admit_get_store(admit), NULL);
     const struct nm_sentinel_policy *policy;
 
     while ((policy = store_next(&all)) != NULL) {
-        if (!nm_streq(policy->scope, admit->scope))
+        if (!admit_needs_policy(admit, policy))
             continue;
         nm_arena_keep(admit->arena, nm_arena_of(policy));
         nm_list_push(admit->arena, &admit->policies, (void *)(uintptr_t)policy);

@@ -42,10 +42,12 @@ struct admit_request {
     /* A controller scales the job. The policies see the token that the job names. */
     bool from_controller;
     /* The leader examines a stable version under new rules (job_stability.c), in a call
-     * without an RPC. Policy plugins are not asked. A stored policy that also refuses
-     * `origin` is ignored at each level: otherwise a freeze of all changes, or an expired
+     * without an RPC. Only stored hard-mandatory policies are asked. One that also
+     * refuses `origin` is ignored: otherwise a freeze of all changes, or an expired
      * token, would prevent rollbacks. Requires `ret_is_undecided`. */
     bool is_review;
+    /* A review asks only the policies that have changed after this index. */
+    uint64_t reviewed_index;
     /* Checks these rights for volumes instead of the caller's, even with `from_region`.
      * Can be NULL. */
     const struct acl *acl;

@@ -6,7 +6,9 @@
  * admission. job_admit.c examines that version with each update. After a change of the
  * stored policies or of a namespace, the leader examines it again, one job at a time.
  *
- * A new leader repeats the pass, because the previous one may not have finished it. */
+ * A new leader repeats the pass, because the previous one may not have finished it. Only
+ * rules that are newer than the update count. The others have allowed the rollback, and
+ * their answer can change with the time, or when the author's token expires. */
 #include "base/logging/log.h"
 #include "endpoints/job/job.h"
 
@@ -25,6 +27,8 @@ struct stability_review {
      */
     struct endpoint_call *call;
     const struct nm_job *job, *stable;
+    const struct nm_job *replaced; /* the existing job for policies: `job` or `stable` */
+    uint64_t reviewed_index;       /* as in struct admit_request */
     bool is_undecided;
     nm_list refused; /* struct nm_job, the newest first */
 };
@@ -95,7 +99,10 @@ static void review_on_examined(void *arg, const struct nm_error *error,
 
     assert(!patched);
     review->is_incomplete |= review->is_undecided;
-    if (error && !review->is_undecided) {
+    if (error && !review->is_undecided && review->replaced != stable) {
+        /* As with an update, a rule that only forbids the step back does not count. */
+        review->replaced = review->stable = stable;
+    } else if (error && !review->is_undecided) {
         log_warn(
             "server", "a job version is refused now, and loses its mark as stable",
             "namespace", stable->namespace, "job", stable->id, "version",
@@ -103,6 +110,7 @@ static void review_on_examined(void *arg, const struct nm_error *error,
             "reason", error->what, NULL);
         nm_list_push(call->arena, &review->refused, (void *)(uintptr_t)stable);
         review->stable = job_find_rollback_version(call, review->job, stable);
+        review->replaced = review->job;
     }
     review_schedule(review, 0);
 }
@@ -117,7 +125,9 @@ static void review_examine(struct stability_review *review)
     admit_object(review->call,
                  &(struct admit_request){ .job = copy,
                                           .origin = review->job,
+                                          .replaced = review->replaced,
                                           .is_review = true,
+                                          .reviewed_index = review->reviewed_index,
                                           .dry_run = true,
                                           .keeps_volumes = true,
                                           .from_controller = true,
@@ -126,26 +136,29 @@ static void review_examine(struct stability_review *review)
                  review_on_examined, review);
 }
 
-/* Returns true, and sets review->stable, if the job can return to a version that is older
- * than the last change of its rules. */
+/* Returns true, and sets review->stable, if the job can return to another version, and
+ * its rules have changed since its last update. */
 static bool review_begin_job(struct stability_review *review, const struct nm_job *job)
 {
     const struct store *store = server_store(review->server);
     const struct nm_namespace *namespace = store_namespace(store, job->namespace);
-    uint64_t rules_index = NM_MAX(store_index(store, STORE_SENTINEL_POLICIES),
-                                  namespace ? namespace->modify_index : 0);
+    bool has_new_namespace = namespace && namespace->modify_index > job->job_modify_index;
     struct nm_arena *arena;
 
     if (job->stable || job->stop || !job->version)
         return false;
+    if (!has_new_namespace &&
+        store_index(store, STORE_SENTINEL_POLICIES) < job->job_modify_index)
+        return false;
+    /* Each policy can read the namespace. */
+    review->reviewed_index = has_new_namespace ? 0 : job->job_modify_index;
     arena = nm_arena_new();
     review->call = NM_GET(arena, struct endpoint_call);
     *review->call = (struct endpoint_call){ .server = review->server, .arena = arena };
-    review->job = endpoint_keep(review->call, job);
+    review->replaced = review->job = endpoint_keep(review->call, job);
     review->stable = job_find_rollback_version(review->call, job, NULL);
-    if (review->stable && review->stable->job_modify_index < rules_index)
+    if (review->stable)
         return true;
-    review->stable = NULL;
     review_free_call(review);
     return false;
 }

@@ -264,6 +264,30 @@ def test_policy_that_is_newer_than_the_update_prevents_the_rollback():
             assert dev.get(f'/v1/job/{name}')['Version'] == version
 
 
+@pytest.mark.parametrize('rule, is_newer', [('job.priority <= 55 or (nomad_acl_token.type else "") is "management"', False),
+                                            ('job.priority <= (existing_job.priority else 100)', True)], ids=['token', 'downgrade'])
+def test_unrelated_change_of_the_rules_keeps_the_rollback(rule, is_newer):
+    """The first policy has allowed the rollback for a token that is gone. The second one compares a job with its predecessor."""
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        token = agent.put('/v1/acl/token', {'Type': 'management'})
+        for name in 'kept', 'last':
+            dev.run(name, job=f'priority = 60\n meta {{ {name} = "1" }}', group='update { max_parallel = 0 }')
+            agent.put(f'/v1/job/{name}/stable?namespace=dev', {'JobID': name, 'JobVersion': 0, 'Stable': True})
+        if not is_newer:
+            policy_apply(agent, f'main = rule {{ {rule} }}')
+        for name in 'kept', 'last':
+            dev.run(name, count=1, group='update {\n auto_revert = true\n health_check = "manual"\n}', token=token['SecretID'])
+        agent.cli('acl', 'token', 'delete', token['AccessorID'])
+        if is_newer:
+            policy_apply(agent, f'main = rule {{ {rule} }}')
+        # The leader examines the jobs in the order of their names.
+        agent.put('/v1/sentinel/policy/other', {'Name': 'other', 'Scope': 'submit-job', 'EnforcementLevel': 'hard-mandatory',
+                                                'Policy': 'main = rule { (job.meta.last else "") is "" }'})
+        agent.until(lambda: not dev.get('/v1/job/last/versions')['Versions'][1]['Stable'], 'the end of the examination')
+        assert dev.get('/v1/job/kept/versions')['Versions'][1]['Stable']
+
+
 def test_policy_that_demands_a_change_allows_auto_revert():
     with closing(Agent().start()) as agent:
         dev = Team(agent)
