@@ -7,11 +7,25 @@
 
 #define LINKS_MAX 40 /* as in the kernel */
 
-nomad_strings nm_remote_mounts_list(struct nm_arena *arena)
+static bool mount_is_remote(const struct mntent *entry)
 {
     static const char *const types[] = { "9p",   "afs",  "autofs",  "beegfs", "ceph",
                                          "cifs", "fuse", "gpfs",    "lustre", "nfs",
                                          "nfs4", "smb3", "virtiofs" };
+
+    return nm_has_prefix(entry->mnt_type, "fuse.") ||
+           nm_is_one_of(entry->mnt_type, types, NM_COUNT(types));
+}
+
+bool nm_mount_is_local_disk(const struct mntent *entry)
+{
+    /* Many programs give their FUSE mounts the source "/dev/fuse". */
+    return entry->mnt_fsname[0] == '/' && entry->mnt_fsname[1] != '/' &&
+           !mount_is_remote(entry);
+}
+
+nomad_strings nm_remote_mounts_list(struct nm_arena *arena)
+{
     FILE *file = setmntent("/proc/self/mounts", "re");
     nomad_strings remote = { 0 };
     _cleanup_free_ const char **points = NULL;
@@ -20,8 +34,7 @@ nomad_strings nm_remote_mounts_list(struct nm_arena *arena)
 
     for (const struct mntent *entry;
          file && (entry = getmntent_r(file, &storage, line, sizeof line));) {
-        if (!nm_has_prefix(entry->mnt_type, "fuse.") &&
-            !nm_is_one_of(entry->mnt_type, types, NM_COUNT(types)))
+        if (!mount_is_remote(entry))
             continue;
         points = nm_realloc(points, remote.n + 1, sizeof *points);
         points[remote.n++] = nm_arena_str(arena, entry->mnt_dir);
@@ -75,8 +88,6 @@ bool nm_path_reaches_remote(const char *path, const nomad_strings *remote)
     int links_left = LINKS_MAX;
     char folder[PATH_MAX];
 
-    if (!remote->n)
-        return false;
     if (*path != '/' && getcwd(folder, sizeof folder) &&
         path_follow(&real, folder, &links_left, remote))
         return true;

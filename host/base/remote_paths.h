@@ -7,10 +7,14 @@
 
 #include "base/text/strings.h"
 
+struct mntent;
+
+/* Returns true if the mount has a device, and is not one of these file systems. */
+bool nm_mount_is_local_disk(const struct mntent *entry);
 /* Returns the mount points of these file systems. The arena owns them. */
 nomad_strings nm_remote_mounts_list(struct nm_arena *arena);
 /* Returns true if a lookup of `path` can enter one of the mounts in `remote`, directly or
- * through symbolic links. */
+ * through symbolic links, or /proc, which leads to the mounts of tasks. */
 bool nm_path_reaches_remote(const char *path, const nomad_strings *remote);
 
 #endif

@@ -16,6 +16,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "base/remote_paths.h"
 #include "plugin/kind_properties.h"
 
 #define DISKS_MAX 64
@@ -128,8 +129,8 @@ static void host_get_disks(struct nm_arena *arena, nm_dict *to)
 
     disks_add(arena, to, "/");
     while (file && to->n < DISKS_MAX && (mntent = getmntent(file)))
-        if (mntent->mnt_fsname[0] == '/' && !nm_map_put(seen, mntent->mnt_fsname, seen) &&
-            strcmp(mntent->mnt_dir, "/"))
+        if (nm_mount_is_local_disk(mntent) &&
+            !nm_map_put(seen, mntent->mnt_fsname, seen) && strcmp(mntent->mnt_dir, "/"))
             disks_add(arena, to, mntent->mnt_dir);
     if (file)
         endmntent(file);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <sys/statvfs.h>
 
+#include "base/remote_paths.h"
 #include "client/fingerprint/fingerprint.h"
 #include "client/serve/serve.h"
 
@@ -136,8 +137,7 @@ static void host_add_disks(struct client *client, struct nm_arena *arena,
 
     while (file && stats->disk_stats.n < DISKS_MAX &&
            (mntent = getmntent(file)) != NULL) {
-        /* "//server/share" is not a disk, and blocks statvfs() without its server. */
-        if (mntent->mnt_fsname[0] != '/' || mntent->mnt_fsname[1] == '/')
+        if (!nm_mount_is_local_disk(mntent))
             continue;
         if (nm_map_get(seen, mntent->mnt_fsname))
             continue; /* the first mount of a device counts */

@@ -547,8 +547,15 @@ void serve_host_volume_register(struct rpc_call *call, void *arg)
     bool is_made =
         nm_streq(rq->plugin_id, "mkdir") &&
         nm_has_suffix(rq->host_path, nm_arena_printf(call->arena, "/%s", rq->id));
+    nomad_strings paths = { 0 };
 
-    if (rq->host_path[0] != '/' || !path_may_be_folder(rq->host_path))
+    nm_strings_push(call->arena, &paths, rq->host_path);
+    if (client_list_hung_paths(&paths, call->arena).n)
+        call_refuse(call, 500,
+                    "the file system of host path \"%s\" does not answer: check its "
+                    "server, and try again",
+                    rq->host_path);
+    else if (rq->host_path[0] != '/' || !path_may_be_folder(rq->host_path))
         call_refuse(call, 500, "host path \"%s\" is not a folder on this node",
                     rq->host_path);
     else if (host_volume_check_new(client, call) &&

@@ -374,9 +374,11 @@ def test_hung_mount_does_not_block_the_agent(as_root):
     agent.stop()
     os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
     with open('/srv/fuse', 'r+b', buffering=0) as device:
-        mount('//server/share', '/srv/remote', 'fuse', 0, f'fd={device.fileno()},rootmode=40000,user_id=0,group_id=0,allow_other')
+        mount('/dev/fuse', '/srv/remote', 'fuse', 0, f'fd={device.fileno()},rootmode=40000,user_id=0,group_id=0,allow_other')
         agent.start()
         agent.get('/v1/client/stats')
+        agent.get('/v1/agent/host')
+        check_contains(volume_register(agent, 'late', '/srv/remote/share/late', code=1), 'does not answer')
         job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
         check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
 
