@@ -23,8 +23,8 @@ struct exec_run {
     struct nm_list item;   /* member of p->runs */
     struct plugin *plugin; /* NULL: the worker that called has ended */
     uint64_t id;
-    uint64_t exec_id;         /* as in struct pw_run */
-    size_t unconfirmed_bytes; /* of the output */
+    uint64_t exec_id;          /* as in struct pw_run */
+    size_t unconfirmed_bytes;  /* of the output */
     struct plugin_process *pr; /* NULL: the supervisor has ended */
     struct plugins *all;
     int64_t seq; /* sequence number that identifies the command to the supervisor */
@@ -216,7 +216,9 @@ static void run_on_started(struct supervise_command *command,
     struct exec_run *run = NM_CONTAINER(command, struct starting_run, c)->run;
 
     if (ev->code < 0) {
-        run_send_result(run, ev->code, ev->error);
+        /* Here, -EAGAIN is the task's limit of processes. A caller would take this code
+         * for an unreachable task. */
+        run_send_result(run, ev->code == -EAGAIN ? -EIO : ev->code, ev->error);
         return;
     }
     run->started = true;

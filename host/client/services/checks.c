@@ -730,9 +730,16 @@ static void check_load(struct services_check *check)
     struct client_services *services = check->registration->services;
     const struct check_results *results = services->alloc->check_results;
     const struct nm_saved_check *saved = nm_dict_get(&results->loaded, check->id);
+    const struct task_runner *task = check_task(check);
 
     if (!saved || services->job_changed)
         return;
+    /* A reboot has ended the task, even if its driver cannot confirm this yet. */
+    if (saved->status != CHECK_FAILURE && task && task->st == TASK_RECOVERING &&
+        task_predates_boot(task)) {
+        check->kept_status = NOMAD_CRITICAL; /* instead of initial_status */
+        return;
+    }
     /* A restart saves no results, so the last run of the agent can have restarted the
      * task after a success. */
     if (services->task && services->task->started_ns >

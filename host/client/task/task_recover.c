@@ -78,17 +78,22 @@ void task_note_supervision(struct task_runner *task)
         boot_id_read(task->run->boot_id);
 }
 
-/* Returns true if the task may still run, and only its driver can kill it. */
-static bool task_needs_driver(const struct task_runner *task)
+bool task_predates_boot(const struct task_runner *task)
 {
     char boot_id[TASK_BOOT_ID_SIZE];
 
+    if (!*task->run->boot_id)
+        return false;
+    boot_id_read(boot_id);
+    return *boot_id && !nm_streq(boot_id, task->run->boot_id);
+}
+
+/* Returns true if the task may still run, and only its driver can kill it. */
+static bool task_needs_driver(const struct task_runner *task)
+{
     if (task->run->is_supervised)
         return false;
-    if (!*task->run->boot_id)
-        return true;
-    boot_id_read(boot_id);
-    return !task->run->ended && (!*boot_id || nm_streq(boot_id, task->run->boot_id));
+    return !*task->run->boot_id || (!task->run->ended && !task_predates_boot(task));
 }
 
 /* Returns true if a recovery has failed without an answer of the driver: its worker has

@@ -81,6 +81,9 @@ void task_restart_guests(struct task_runner *owner);
 
 /* Records what a later run of the agent must know if it lacks the task's driver. */
 void task_note_supervision(struct task_runner *task);
+/* Returns true if the task's last start was on this machine, before its last boot. Runs
+ * on the event loop. */
+bool task_predates_boot(const struct task_runner *task);
 /* Makes a task that could not be recovered wait for the servers' list of allocations
  * before it starts. (task_recover.c) */
 void task_wait_for_servers(struct task_runner *task);

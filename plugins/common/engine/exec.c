@@ -26,9 +26,8 @@
 #define CANCEL_CHECK_MS 200
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
-#define TAIL_AFTER                                                                       \
-    (64u << 10)             /* bytes of output that the host accepts without a wait      \
-                             */
+/* bytes of output that the host accepts without a wait */
+#define TAIL_AFTER (64u << 10)
 #define TAIL_MAX (8u << 20) /* bytes; more than the buffers of an engine */
 /* Interval of the check that the command runs; the connection does not report this. */
 #define TAIL_CHECK_MS 200

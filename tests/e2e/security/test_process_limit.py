@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from lib import check_equal, fail_unless
+from lib.consul import Consul
 from lib.engine import Engine
 from lib.hostile import agent_create, job_submit, shell
 from lib.podman import Podman
@@ -13,6 +14,11 @@ from lib.podman import Podman
 IMAGE = 'localhost/probe:1'
 # The inner shell exits when it cannot create a process.
 FORKS = """sh -c 'for i in $(busybox seq 100); do busybox sleep 600 & echo forked; done'; echo the end; exec busybox sleep 600"""
+
+
+def task_find_limits(alloc):
+    groups = f'pids/nomad/{alloc}.t', f'nomad.slice/share.slice/{alloc}.t.scope'
+    return [file for group in groups if (file := pathlib.Path('/sys/fs/cgroup', group, 'pids.max')).exists()]
 
 
 def test_forks_stop_at_the_limit():
@@ -31,6 +37,22 @@ def test_forks_stop_at_the_limit():
             agent.until(lambda: 'client.task_pids_limit' in agent.cli('alloc', 'status', alloc), 'the event that names the setting')
 
 
+def test_script_check_fails_at_the_limit():
+    consul = Consul().start()
+    agent = agent_create(False, f'client {{\n task_pids_limit = 40\n}}\nconsul {{\n address = "{consul.addr}"\n}}').start()
+    service = 'service {\n name = "web"\n check {\n name = "c"\n type = "script"\n command = "/bin/true"\n interval = "1s"\n timeout = "30s"\n}\n}'
+    job_submit(agent, 'j', shell('exec sleep 600'), kind='service', task=service, group='update { max_parallel = 0 }')
+    alloc = agent.wait_for_alloc('j')['ID']
+
+    def check_wait(status):
+        agent.until(lambda: [entry[1] for entry in consul.service_health('web')] == [{'c': status}], status, timeout=30)
+
+    check_wait('passing')
+    limit, = task_find_limits(alloc)
+    limit.write_text('1')
+    check_wait('critical')
+
+
 @pytest.mark.parametrize('kernel_limit, large_limit', [(32768, 8192), (1 << 22, 1 << 18)])
 def test_default_limit(kernel_limit, large_limit):
     agent = agent_create(False, 'client {\n memory_total_mb = 1000000\n}')
@@ -42,6 +64,4 @@ def test_default_limit(kernel_limit, large_limit):
     for name, memory, limit in ('small', 128, 4096), ('large', 500000, large_limit):
         job_submit(agent, name, shell('exec sleep 600'), memory=memory)
         alloc = agent.wait_for_alloc(name)['ID']
-        groups = f'pids/nomad/{alloc}.t', f'nomad.slice/share.slice/{alloc}.t.scope'
-        files = [pathlib.Path('/sys/fs/cgroup', group, 'pids.max') for group in groups]
-        check_equal([int(file.read_text()) for file in files if file.exists()], [limit])
+        check_equal([int(file.read_text()) for file in task_find_limits(alloc)], [limit])

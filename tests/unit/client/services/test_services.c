@@ -8,6 +8,7 @@
 #include "client/node/node.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
+#include "client/task/task_run_state.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
@@ -989,6 +990,28 @@ static void checks_stay_true_without_the_driver(void **state)
     assert_int_equal(checks[1].status, CHECK_SUCCESS);
 }
 
+static void script_check_forgets_its_success_after_a_reboot(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc;
+
+    fake_flags = NOMAD_EXEC_IN_TASK;
+    world_start_client(world);
+    world_put_alloc(
+        world, alloc_new_with_service("{\"Type\":\"script\",\"TaskName\":\"t\","
+                                      "\"Interval\":10000000,\"Command\":\"/bin/true\"}",
+                                      "", 24110));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                     group_instance_is_healthy(world));
+    alloc = client_alloc(world->client, ALLOC_1);
+    strcpy(alloc->tasks[0]->run->boot_id, "earlier");
+    task_runner_save(alloc->tasks[0]);
+    alloc = world_restart_without_driver(world);
+    fake_missing_lookups = 0;
+    assert_int_equal(alloc->services->list->checks->status, CHECK_PENDING);
+    assert_int_equal(alloc->services->list->checks->kept_status, NOMAD_CRITICAL);
+}
+
 /* Returns a task whose own service has started again before the task's recovery. */
 static struct task_runner *world_run_unrecovered_service(struct world *world)
 {
@@ -1325,6 +1348,7 @@ int main(void)
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
         WORLD_TEST(checks_stay_true_without_the_driver),
+        WORLD_TEST(script_check_forgets_its_success_after_a_reboot),
         WORLD_TEST(recovery_ends_the_obstacle_of_a_check),
         WORLD_TEST(kill_removes_the_service_of_an_unrecovered_task),
         WORLD_TEST(remote_service_keeps_its_address_without_the_driver),
