@@ -195,10 +195,16 @@ static int request_probe(struct nomad_task *task, const struct config *config,
                                              "NetworkMode", "OomScoreAdj", "PidMode",
                                              "UTSMode",     NULL };
     json_t *options = engine_cpus(config->cpuset_cpus), *body;
+    const json_t *host = json_object_get(request, "HostConfig"), *server;
     struct http_answer answer = { 0 };
+    size_t i;
     int code;
 
-    members_copy(options, json_object_get(request, "HostConfig"), host_keys);
+    members_copy(options, host, host_keys);
+    /* The servers of the group's network can depend on a template, which has not run. */
+    json_array_foreach (json_object_get(host, "Dns"), i, server)
+        if (strstr(json_string_value(server), "${"))
+            json_object_del(options, "Dns");
     body = json_pack("{s:s,s:o}", "Image", NO_IMAGE, "HostConfig", options);
     members_copy(body, request, keys);
     code =
@@ -579,7 +585,7 @@ static int image_check_mounts(struct nomad_task *task, const json_t *image,
             json_array_append_new(json_object_get(host, "Mounts"),
                                   mount_cover_json(target));
     image_probe(task, image, "/", "0", host, &answer);
-    code = substitutes_check_error(task, answer.message);
+    code = substitutes_check_error(task, substitutes, answer.message);
     answer_done(&answer);
     return code;
 }

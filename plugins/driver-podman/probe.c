@@ -132,7 +132,7 @@ static int image_check_mounts(struct nomad_task *task, const json_t *request,
     if (!json_object_size(substitutes))
         return 0;
     probe_run(task, request, image, "", "0", substitutes, &answer);
-    code = substitutes_check_error(task, answer.message);
+    code = substitutes_check_error(task, substitutes, answer.message);
     answer_done(&answer);
     return code;
 }

@@ -93,10 +93,12 @@ void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
     }
 }
 
-int substitutes_check_error(struct nomad_task *task, const char *message)
+int substitutes_check_error(struct nomad_task *task, const json_t *substitutes,
+                            const char *message)
 {
     static const char lead[] = " to rootfs at \"";
     const char *target = strstr(message, lead), *reason;
+    char path[PATH_MAX];
 
     if (target && strstr(target, "because it is inside /proc"))
         reason = "the runtime allows no mount there; write a target outside of /proc";
@@ -106,6 +108,8 @@ int substitutes_check_error(struct nomad_task *task, const char *message)
     else
         return 0;
     target += strlen(lead);
-    return nomad_fail(task, -ENOTDIR, "cannot mount %.*s: %s", (int)strcspn(target, "\""),
-                      target, reason);
+    snprintf(path, sizeof path, "%.*s", (int)strcspn(target, "\""), target);
+    if (!json_object_get(substitutes, path))
+        return 0;
+    return nomad_fail(task, -ENOTDIR, "cannot mount %s: %s", path, reason);
 }

@@ -21,7 +21,9 @@ void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t 
 /* Adds the volumes of the group, and each entry of the form SOURCE:TARGET[:MODES]. */
 void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
                              json_t *targets, const nomad_strings *volumes);
-/* Fails if the error of a probe with substitutes also applies to the task. */
-int substitutes_check_error(struct nomad_task *task, const char *message);
+/* Fails if the error of a probe with substitutes also applies to the task. An error
+ * of another mount, such as the cover of a volume of the image, does not. */
+int substitutes_check_error(struct nomad_task *task, const json_t *substitutes,
+                            const char *message);
 
 #endif
