@@ -107,14 +107,15 @@ static void list_remove_replaced(struct input *list, const struct compose_keyed_
 }
 
 /* Returns true for a name of .NET such as ConnectionStrings:Default. Its last part has
- * only letters, and is too short or has the wrong length for base64 with one "=". */
+ * only letters, and its length or last letter is impossible before one "=" of base64
+ * (RFC 4648, section 3.5). */
 static bool name_has_sections(const char *name)
 {
     const char *last = strrchr(name, ':');
     size_t length = last ? strspn(++last, LETTERS) : 0;
 
     return length && !last[length] && !strchr(name, ' ') &&
-           (length < 8 || length % 4 != 3);
+           (length % 4 != 3 || !strchr("AEIMQUYcgkosw", last[length - 1]));
 }
 
 /* Rejects a name that contains its value because of a wrong separator. The job file shows
