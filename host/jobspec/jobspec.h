@@ -112,6 +112,9 @@ bool jobspec_spec_changed(const struct nm_job *old, const struct nm_job *new_);
 /* Returns true if two versions of a job differ at most in the data (template_version),
  * the counts and the limits of their groups. */
 bool jobspec_is_same_release(const struct nm_job *old, const struct nm_job *new_);
+/* Returns true if the servers have created this version for changed data of templates.
+ * Any thread can call it. */
+bool jobspec_rolls_out_data(const struct nm_job *job);
 
 /* ---- jobs of several regions (regions.c) ------------------------------------------- */
 bool jobspec_is_multiregion(const struct nm_job *job);

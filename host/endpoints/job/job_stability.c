@@ -11,6 +11,7 @@
  * their answer can change with the time, or when the author's token expires. */
 #include "base/logging/log.h"
 #include "endpoints/job/job.h"
+#include "jobspec/jobspec.h"
 
 #define JOBS_PER_ITERATION 64
 #define RETRY_DELAY_NS NM_MINUTE /* after a policy has given no answer */
@@ -142,16 +143,16 @@ static bool review_begin_job(struct stability_review *review, const struct nm_jo
 {
     const struct store *store = server_store(review->server);
     const struct nm_namespace *namespace = store_namespace(store, job->namespace);
-    bool has_new_namespace = namespace && namespace->modify_index > job->job_modify_index;
+    /* Each policy can read the namespace. A rollout of data has asked no policy. */
+    bool needs_all = (namespace && namespace->modify_index > job->job_modify_index) ||
+                     jobspec_rolls_out_data(job);
     struct nm_arena *arena;
 
     if (job->stable || job->stop || !job->version)
         return false;
-    if (!has_new_namespace &&
-        store_index(store, STORE_SENTINEL_POLICIES) < job->job_modify_index)
+    if (!needs_all && store_index(store, STORE_SENTINEL_POLICIES) < job->job_modify_index)
         return false;
-    /* Each policy can read the namespace. */
-    review->reviewed_index = has_new_namespace ? 0 : job->job_modify_index;
+    review->reviewed_index = needs_all ? 0 : job->job_modify_index;
     arena = nm_arena_new();
     review->call = NM_GET(arena, struct endpoint_call);
     *review->call = (struct endpoint_call){ .server = review->server, .arena = arena };

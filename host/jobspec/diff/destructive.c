@@ -468,3 +468,11 @@ bool jobspec_is_same_release(const struct nm_job *old, const struct nm_job *new_
     return nm_equal(&nm_job_schema, job_copy_release_fields(old, arena),
                     job_copy_release_fields(new_, arena));
 }
+
+bool jobspec_rolls_out_data(const struct nm_job *job)
+{
+    for (uint32_t i = 0; job->version && i < job->task_groups.n; i++)
+        if (NM_AT(nm_task_group, job->task_groups, i)->template_version == job->version)
+            return true;
+    return false;
+}

@@ -320,9 +320,7 @@ void reconciler_choose_deployment(struct reconciler *reconciler,
     bool other;
 
     assert(!reconciler->deployment && !reconciler->old_deployment);
-    for (uint32_t i = 0; job && job->version && i < job->task_groups.n; i++)
-        reconciler->rolls_out_data |=
-            NM_AT(nm_task_group, job->task_groups, i)->template_version == job->version;
+    reconciler->rolls_out_data = job && jobspec_rolls_out_data(job);
     reconciler->regions = reconciler->paused =
         job && !job->stop && job_uses_deployments(job) &&
         store_rollout(reconciler->context->st, job->namespace, job->id, job->version);
