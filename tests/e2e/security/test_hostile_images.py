@@ -651,11 +651,12 @@ def test_checks_of_a_refused_update_are_limited():
     job_submit(node.agent, 'web', shell('exec sleep 3600'), driver='exec', kind='service')
     node.agent.wait_for_alloc('web', 'running')
     node.agent.until(lambda: node.agent.get('/v1/nodes')[0]['Drivers']['docker']['Healthy'], 'the driver')
-    groups = [group_create('large', 20, {'image': 'large:1', 'network_mode': 'none', 'args': ['${a}'] * 8})]
-    groups += [group_create(f'many{number}', 100, {'image': 'small:1', 'network_mode': 'none'}) | {'Meta': {'a': ''}} for number in range(2)]
+    groups = [group_create('large', 20, {'image': 'large:1', 'hostname': 'large', 'network_mode': 'none', 'args': ['${a}'] * 8})]
+    groups += [group_create(f'many{number}', 100, {'image': 'small:1', 'hostname': 'small', 'network_mode': 'none'}) | {'Meta': {'a': ''}}
+               for number in range(2)]
     groups.append({'Name': 'refused', 'Tasks': [{'Name': 't', 'Driver': 'missing'}]})
     # Each check stays in its first request to an engine that never answers, also after the node has canceled the check.
-    silent, connections, requests = socket.socket(socket.AF_UNIX), [], []
+    silent, connections, requests = socket.socket(socket.AF_UNIX), [], collections.defaultdict(str)
     silent.bind('/run/silent.sock')
     silent.listen(1000)
     os.chmod('/run/silent.sock', 0o666)
@@ -664,14 +665,15 @@ def test_checks_of_a_refused_update_are_limited():
     with pytest.raises(Failure, match='has the driver'):
         node.agent.call('PUT', '/v1/jobs', {'Job': {'ID': 'web', 'Meta': {'a': 'x' * 4000}, 'TaskGroups': groups}})
 
-    def list_requested_images():
+    def list_checked_hosts():
         while select.select([silent], [], [], 0)[0]:
             connections.append(silent.accept()[0])
-            requests.append(connections[-1].recv(4096).decode())
-        return re.findall(r'/images/(\w+)', ''.join(requests))
+        for connection in select.select(connections, [], [], 0)[0]:
+            requests[connection] += connection.recv(4096).decode()
+        return re.findall(r'"Hostname": ?"(\w+)"', ''.join(requests.values()))
 
-    images = node.agent.until(list_requested_images, 'a check')
-    assert set(images) == {'small'} and len(images) <= 128, collections.Counter(images)
+    hosts = node.agent.until(list_checked_hosts, 'a check')
+    assert set(hosts) == {'small'} and len(hosts) <= 128, collections.Counter(hosts)
     worker, = node.agent.plugin_workers('docker')
     status = dict(line.split()[:2] for line in pathlib.Path(f'/proc/{worker}/status').read_text().splitlines() if len(line.split()) > 1)
     assert int(status['Threads:']) < 150 and int(status['VmHWM:']) < 64 << 10, status
