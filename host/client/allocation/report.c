@@ -7,14 +7,17 @@
  * URGENT_BURST urgent reports in a short time, the node sends one report every
  * URGENT_INTERVAL. If a call fails, its allocations are reported again.
  *
- * After a restart of the agent, the servers keep the last report of an allocation until
- * the client has new results, but only for a limited time (report_get_first_wait). The
- * limit ends no known fault, because the client saves faults and silent proxies.
+ * After a restart of the agent, an allocation lacks its readiness and some of its checks
+ * until its tasks are recovered. The servers keep the last report for this time, but at
+ * most for RECOVERY_WAIT. A first report without a new fault also waits for the results
+ * of catalogs, proxies and storage plugins, but at most for RESULTS_WAIT. No limit ends a
+ * known fault, because alloc_health.c saves it.
  *
  * A huge allocation is reported alone, and the oldest report is renewed first. So an
  * allocation whose report the servers refuse does not suppress the others. */
 #include "client/allocation/allocation.h"
 #include "client/hooks/hooks.h"
+#include "client/ingress/ingress.h"
 #include "client/node/node.h"
 #include "client/services/services.h"
 
@@ -35,7 +38,7 @@ struct alloc_reporter {
     /* monotonic; each urgent report advances this time, to limit their rate */
     int64_t rate_until_ns;
     int64_t at_ns; /* monotonic time of the next report */
-    /* monotonic time of the first allocation, at which first reports begin to wait */
+    /* monotonic time of the first allocation, at which both waits begin */
     int64_t recovery_start_ns;
     bool scheduled;
     bool is_urgent; /* the next report is urgent, and counted for the rate limit */
@@ -105,40 +108,52 @@ static bool report_is_urgent(const struct alloc_runner *alloc)
            alloc->has_health != alloc->health_reported || alloc->client->leaving;
 }
 
-/* Returns how long after the start of the agent the first report of a restored allocation
- * can wait for the results that it still lacks, or 0. */
-static int64_t report_get_first_wait(const struct alloc_runner *alloc)
+static bool report_awaits_recovery(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; !alloc->ending && i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
+            return true;
+    return false;
+}
+
+/* Returns true if the report could replace results that this run does not have yet. */
+static bool report_awaits_results(const struct alloc_runner *alloc)
+{
+    if (!alloc->restored || alloc->reported_ns || alloc->ending ||
+        alloc->client->leaving || alloc->is_unready ||
+        !nm_streq(nm_s(alloc->service_fault), nm_s(alloc->saved_fault)) ||
+        !nm_state_is(alloc->status, NM_ALLOC_RUNNING))
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (task_proxy_awaits_answer(alloc->tasks[i]) ||
+            task_ingress_awaits_marker(alloc->tasks[i]))
+            return true;
+    return alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc);
+}
+
+/* Returns true if an outdated status "running" could stop a replacement. A driver reports
+ * an earlier exit only after it has recovered the task. */
+static bool report_awaits_earlier_exits(const struct alloc_runner *alloc)
 {
     const struct nm_disconnect_strategy *disconnect = alloc->tg->disconnect;
-    bool is_running = nm_state_is(alloc->status, NM_ALLOC_RUNNING);
 
-    if (!alloc->restored || alloc->reported_ns || alloc->ending || alloc->client->leaving)
-        return 0;
-    /* A new fault does not wait for these slow results. */
-    if (is_running && !alloc->is_unready &&
-        nm_streq(nm_s(alloc->service_fault), nm_s(alloc->saved_fault)) &&
-        (alloc_awaits_catalog_list(alloc) || alloc_awaits_storage_probe(alloc)))
-        return RESULTS_WAIT;
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->st == TASK_RECOVERING || alloc->tasks[i]->services_wait)
-            return RECOVERY_WAIT;
-    /* An outdated status "running" could stop a replacement, and a driver reports an
-     * earlier exit only after it has recovered the task. */
-    return is_running && disconnect && disconnect->lost_after.ns > 0 ? RECOVERY_WAIT : 0;
+    return alloc->restored && !alloc->reported_ns && !alloc->ending &&
+           !alloc->client->leaving && nm_state_is(alloc->status, NM_ALLOC_RUNNING) &&
+           disconnect && disconnect->lost_after.ns > 0;
 }
 
 /* Returns the monotonic time at which the allocation must be reported, or INT64_MAX. */
 static int64_t report_due_time(const struct alloc_runner *alloc)
 {
     int64_t earliest_ns = alloc->dirty ? alloc_order_get_report_time(alloc) : INT64_MAX;
-    int64_t wait_ns;
+    int64_t recovery_start_ns = alloc->client->reporter->recovery_start_ns;
 
     if (earliest_ns == INT64_MAX)
         return earliest_ns;
-    wait_ns = report_get_first_wait(alloc);
-    if (wait_ns)
-        earliest_ns =
-            NM_MAX(earliest_ns, alloc->client->reporter->recovery_start_ns + wait_ns);
+    if (report_awaits_recovery(alloc) || report_awaits_earlier_exits(alloc))
+        earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RECOVERY_WAIT);
+    if (report_awaits_results(alloc))
+        earliest_ns = NM_MAX(earliest_ns, recovery_start_ns + RESULTS_WAIT);
     if (report_is_urgent(alloc))
         return earliest_ns;
     return NM_MAX(earliest_ns, alloc->reported_ns + EVENTS_INTERVAL);

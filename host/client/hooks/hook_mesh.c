@@ -386,6 +386,8 @@ static void ready_probe_end(struct mesh_hook *hook, bool is_ready)
 {
     ready_probe_close(hook);
     proxy_set_silent(hook->task, false);
+    if (!hook->task->alloc->reported_ns) /* The first report can wait for this result. */
+        alloc_runner_changed(hook->task->alloc);
     if (is_ready && hook->ready_until_ns)
         ready_finish(hook);
     ready_schedule(hook);
@@ -469,6 +471,13 @@ static void ready_on_timer(void *arg)
               env_now(env) - hook->task->started_ns >= READY_TIMEOUT))
         proxy_set_silent(hook->task, true);
     ready_schedule(hook);
+}
+
+bool task_proxy_awaits_answer(const struct task_runner *task)
+{
+    const struct mesh_hook *hook = task->hook_data[HOOK_mesh];
+
+    return hook && hook->probe && !hook->has_answered;
 }
 
 bool task_proxy_is_starting(const struct task_runner *task)

@@ -45,6 +45,8 @@ void hook_storage_stop(struct task_runner *task);
 void hook_mesh_cancel(struct task_runner *task);
 void hook_mesh_recovered(struct task_runner *task);
 void hook_mesh_running(struct task_runner *task);
+/* Returns true while the first request of this agent to a sidecar proxy is open. */
+bool task_proxy_awaits_answer(const struct task_runner *task);
 void hook_mesh_stop(struct task_runner *task);
 /* Adds the environment variables of a task in a service mesh. */
 void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,

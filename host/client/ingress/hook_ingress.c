@@ -217,6 +217,9 @@ static void ingress_file_on_loaded(void *arg)
     file->ingress->following = nm_take(&file->loading);
     marker_watch_follow(file->ingress->following);
     file->is_loaded = true;
+    /* The first report can wait for this result. */
+    if (!file->ingress->task->alloc->reported_ns)
+        alloc_runner_changed(file->ingress->task->alloc);
     ingress_update_loaded_index(file->ingress);
     ingress_continue_release(file->ingress);
 }
@@ -701,6 +704,13 @@ void hook_ingress_exited(struct task_runner *task)
     /* An outdated proxy stays so: its next run can fail to load the file, too. */
     if (in && in->routes_file.is_written)
         ingress_confirm_index(in);
+}
+
+bool task_ingress_awaits_marker(const struct task_runner *task)
+{
+    const struct ingress_hook *in = task->hook_data[HOOK_ingress];
+
+    return in && task->st == TASK_RUNNING && !in->following;
 }
 
 bool hook_ingress_defers_stop(struct task_runner *task)

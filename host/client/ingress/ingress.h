@@ -20,6 +20,8 @@ void hook_ingress_cancel(struct task_runner *task);
 void hook_ingress_recovered(struct task_runner *task);
 void hook_ingress_running(struct task_runner *task);
 void hook_ingress_exited(struct task_runner *task);
+/* Returns true until a running proxy has returned a marker to this run of the agent. */
+bool task_ingress_awaits_marker(const struct task_runner *task);
 /* Returns true if a proxy must not be stopped yet. The task receives TASK_EV_TIMER when
  * the proxy can be stopped. */
 bool hook_ingress_defers_stop(struct task_runner *task);

@@ -181,7 +181,7 @@ static void recovery_of_a_proxy_restarts_min_healthy_time(void **state)
     assert_false(alloc->has_health);
 }
 
-static void recovered_proxy_is_probed(void **state)
+static void first_report_waits_for_the_proxy(void **state)
 {
     struct world *world = *state;
     _cleanup_free_ char *path =
@@ -202,7 +202,7 @@ static void recovered_proxy_is_probed(void **state)
     UNTIL(world, alloc->tasks[1]->st == TASK_RUNNING);
     alloc->tasks[1]->started_ns -= NM_MINUTE; /* A new proxy gets more time. */
     world_speed_up(world, 3);
-    UNTIL(world, alloc->service_fault);
+    UNTIL(world, alloc->reported_ns);
     world_speed_up(world, 1);
     assert_non_null(strstr(nm_s(alloc->service_fault), "does not answer"));
 
@@ -348,8 +348,8 @@ int main(void)
                                         world_free),
         cmocka_unit_test_setup_teardown(recovery_of_a_proxy_restarts_min_healthy_time,
                                         world_new_with_catalog, world_free),
-        cmocka_unit_test_setup_teardown(recovered_proxy_is_probed, world_new_with_catalog,
-                                        world_free),
+        cmocka_unit_test_setup_teardown(first_report_waits_for_the_proxy,
+                                        world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_agent_restart,
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_proxy_restart,
