@@ -7,7 +7,7 @@
 #include "sched/reconcile/reconcile.h"
 #include "sched/reschedule.h"
 
-enum { NODES = 4, COUNT_MAX = 3, STEPS = 30, ALLOCS_MAX = 256, HISTORIES = 400 };
+enum { NODES = 4, COUNT_MAX = 3, STEPS = 30, ALLOCS_MAX = 256, HISTORIES = 600 };
 enum { CANARIES_MAX = 2, INDEXES = COUNT_MAX + CANARIES_MAX };
 
 static const char *const node_ids[NODES] = { "n1", "n2", "n3", "n4" };
