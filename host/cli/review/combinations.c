@@ -3,6 +3,7 @@
 #include "cli/review/review.h"
 
 #include "base/text/strings.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/fixed_names.h"
 #include "jobspec/jobspec.h"
 
@@ -606,6 +607,31 @@ static void volume_check_use(struct job_review *review, const struct job_setting
                           "a volume_mount block to a task.");
 }
 
+/* Returns true if a node cannot tell which main task serves a service of the group. See
+ * registration_is_served() in client/services/services.c. */
+static bool service_has_unknown_server(const struct nm_service *service,
+                                       const struct nm_task_group *group)
+{
+    uint32_t main_count = 0;
+
+    if (service->checks.n || !nm_empty(service->task_name) ||
+        !review_pattern_matches("^(nomad)?$", service->provider))
+        return false;
+    /* No main task serves a gateway, or a service that only has upstreams. */
+    if (service->connect && (service->connect->gateway || nm_empty(service->port_label)))
+        return false;
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        if (!task || task->lifecycle)
+            continue;
+        if (jobspec_task_lists_port(task, nm_s(service->port_label)))
+            return false;
+        main_count++;
+    }
+    return main_count > 1;
+}
+
 static void service_check_use(struct job_review *review, const struct job_setting *block)
 {
     const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
@@ -616,6 +642,12 @@ static void service_check_use(struct job_review *review, const struct job_settin
     if (restart && !setting_find_child(block, "check"))
         review_report(review, HCL_WARNING, restart,
                       "The service has no check. Add one, or remove this block.");
+    if (!block->task && service_has_unknown_server(block->object, block->group))
+        review_report(review, HCL_WARNING, block,
+                      "The group has several main tasks, and nothing shows which one "
+                      "listens for this service. DNS therefore keeps the instance after "
+                      "a crash of that task. Add a check block. With the provider "
+                      "\"nomad\", you can also name the task: task = \"NAME\".");
     if (!canary)
         canary = setting_find_child(block, "canary_meta");
     if (canary && !(update && update->canary) && !(job->update && job->update->canary))
