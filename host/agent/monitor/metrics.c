@@ -10,7 +10,9 @@
  *   [I1] All functions run on the loop.
  *   [I2] If all entries are used, a new one replaces the newest entry of the namespace
  *        that has the most. The agent's own entries and the health of jobs belong to no
- *        namespace: they are never replaced, and OWN_ENTRIES_MIN of them always fit. */
+ *        namespace: they are never replaced, and OWN_ENTRIES_MIN of them always fit.
+ *   [I3] The health of jobs must agree with its other views, so /v1/metrics takes it from
+ *        the current interval. Each change of it discards the stored answer. */
 #include "agent/internal.h"
 #include "base/logging/metric.h"
 
@@ -139,6 +141,18 @@ static void entry_free(struct metrics_entry *entry)
     free(entry);
 }
 
+static bool metric_is_job_health(const char *name)
+{
+    return nm_streq(name, nm_metric_row(NM_M_JOB_HEALTH)->name);
+}
+
+static void interval_discard_json(struct metrics_interval *interval)
+{
+    if (interval->json)
+        nm_arena_unref(interval->json->arena);
+    interval->json = NULL;
+}
+
 static void interval_free(struct metrics_interval *interval)
 {
     if (!interval->entries)
@@ -150,15 +164,14 @@ static void interval_free(struct metrics_interval *interval)
     for (struct nm_map_iter it = { 0 }; nm_map_next(interval->shares, &it);)
         free(it.val);
     nm_map_free(interval->shares);
-    if (interval->json)
-        nm_arena_unref(interval->json->arena);
+    interval_discard_json(interval);
 }
 
 /* Returns the namespace to whose share an entry belongs, or NULL ([I2]). */
 static const char *metric_find_share(const char *name, const char *const *labels,
                                      uint32_t label_count)
 {
-    if (nm_streq(name, nm_metric_row(NM_M_JOB_HEALTH)->name))
+    if (metric_is_job_health(name))
         return NULL;
     for (uint32_t i = 0; i < label_count; i++)
         if (nm_streq(labels[2 * i], "namespace"))
@@ -309,11 +322,12 @@ void metrics_remove_job_health(struct agent_metrics *metrics)
     for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);) {
         const struct metrics_entry *entry = it.val;
 
-        if (!nm_streq(entry->name, nm_metric_row(NM_M_JOB_HEALTH)->name))
+        if (!metric_is_job_health(entry->name))
             continue;
         entry_free(nm_map_del(metrics->now.entries, it.key));
         metrics->now.own_count--; /* [I2] */
     }
+    interval_discard_json(&metrics->last); /* [I3] */
 }
 
 /* Appends n bytes, or as many as fit, to the text of `length` bytes in a buffer of `size`
@@ -446,6 +460,8 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
         return;
     if (is_plain)
         metrics->plain[metric] = entry;
+    if (metric == NM_M_JOB_HEALTH && (!entry->set_at || entry->value != value))
+        interval_discard_json(&metrics->last); /* [I3] */
     entry->set_at = now;
     if (entry->type == NM_GAUGE)
         entry->value = value;
@@ -465,15 +481,20 @@ static int entry_compare_by_name(const void *left, const void *right)
     return r;
 }
 
-static struct metrics_entry **interval_sort_entries(const struct metrics_interval *in,
-                                                    size_t *ret_n)
+/* Lists the entries of an interval, with the current health of jobs ([I3]). */
+static struct metrics_entry **metrics_sort_entries(const struct agent_metrics *metrics,
+                                                   const struct metrics_interval *in,
+                                                   size_t *ret_n)
 {
-    size_t n = 0;
-    struct metrics_entry **list =
-        nm_alloc((nm_map_count(in->entries) + 1) * sizeof(struct metrics_entry *));
+    size_t n = 0, limit = nm_map_count(in->entries) + nm_map_count(metrics->now.entries);
+    struct metrics_entry **list = nm_alloc((limit + 1) * sizeof(struct metrics_entry *));
 
     for (struct nm_map_iter it = { 0 }; nm_map_next(in->entries, &it);)
-        list[n++] = it.val;
+        if (!metric_is_job_health(((struct metrics_entry *)it.val)->name))
+            list[n++] = it.val;
+    for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);)
+        if (metric_is_job_health(((struct metrics_entry *)it.val)->name))
+            list[n++] = it.val;
     qsort(list, n, sizeof(struct metrics_entry *), entry_compare_by_name);
     *ret_n = n;
     return list;
@@ -551,15 +572,16 @@ static void entries_write_json(struct nm_buf *out, const char *title,
     nm_buf_puts(out, "]");
 }
 
-static void interval_write_json(const struct metrics_interval *in, double seconds,
-                                struct nm_buf *out)
+static void metrics_write_json(const struct agent_metrics *metrics,
+                               const struct metrics_interval *in, struct nm_buf *out)
 {
+    double seconds = (double)metrics->interval_ns / 1e9;
     struct metrics_entry **list;
     struct nm_civil civil;
     size_t n;
 
     civil = nm_civil_from_unix(in->start / NM_SECOND);
-    list = interval_sort_entries(in, &n);
+    list = metrics_sort_entries(metrics, in, &n);
     nm_buf_putc(out, '{');
     entries_write_json(out, "Counters", NM_COUNTER, list, n, seconds);
     nm_buf_putc(out, ',');
@@ -584,25 +606,24 @@ struct metrics_text *metrics_text_new(const char *type, const void *data, size_t
     return text;
 }
 
-static struct metrics_text *interval_make_text(const struct metrics_interval *interval,
-                                               double seconds)
+static struct metrics_text *metrics_make_text(const struct agent_metrics *metrics,
+                                              const struct metrics_interval *interval)
 {
     _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
 
-    interval_write_json(interval, seconds, &json);
+    metrics_write_json(metrics, interval, &json);
     return metrics_text_new("application/json", json.p, json.n);
 }
 
 struct metrics_text *metrics_json(struct agent_metrics *metrics)
 {
-    double seconds = (double)metrics->interval_ns / 1e9;
     struct metrics_interval *last = &metrics->last;
 
     metrics_start_interval(metrics, env_now(metrics->env));
     if (!last->entries)
-        return interval_make_text(&metrics->now, seconds);
+        return metrics_make_text(metrics, &metrics->now);
     if (!last->json)
-        last->json = interval_make_text(last, seconds);
+        last->json = metrics_make_text(metrics, last);
     nm_arena_ref(last->json->arena);
     return last->json;
 }
@@ -666,7 +687,7 @@ void metrics_set(struct agent_metrics *metrics, bool scraped, struct nm_arena *a
     uint32_t at = 0;
 
     metrics_start_interval(metrics, env_now(metrics->env));
-    list = interval_sort_entries(&metrics->now, &n);
+    list = metrics_sort_entries(metrics, &metrics->now, &n);
     v = nm_arena_get_n(arena, n + 1, sizeof *v);
     for (size_t i = 0; i < n; i++)
         if (scraped || !metric_is_of_process(list[i]->name))

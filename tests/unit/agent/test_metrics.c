@@ -80,6 +80,42 @@ static void complete_interval_is_returned(void **state)
     nm_arena_free(arena);
 }
 
+static bool json_contains(struct agent_metrics *metrics, const char *part)
+{
+    _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+
+    json_write(metrics, &json);
+    return strstr(nm_buf_cstr(&json), part) != NULL;
+}
+
+static void health_of_jobs_is_current(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    const char *web[] = { "job", "web", NULL }, *shop[] = { "job", "shop", NULL };
+    struct metrics_text *text;
+
+    (void)state;
+    metrics_record(NM_M_JOB_HEALTH, NULL, web, 0, metrics);
+    clock_ns += 10 * NM_SECOND;
+    assert_true(json_contains(metrics, "job_health\",\"Value\":0.0"));
+    metrics_record(NM_M_JOB_HEALTH, NULL, web, 3, metrics);
+    assert_true(json_contains(metrics, "job_health\",\"Value\":3.0"));
+    assert_false(json_contains(metrics, "job_health\",\"Value\":0.0"));
+    metrics_record(NM_M_JOB_HEALTH, NULL, shop, 0, metrics);
+    assert_true(json_contains(metrics, "shop"));
+
+    text = metrics_json(metrics);
+    metrics_record(NM_M_JOB_HEALTH, NULL, web, 3, metrics);
+    assert_ptr_equal(metrics_json(metrics), text);
+    nm_arena_unref(text->arena);
+    nm_arena_unref(text->arena);
+
+    metrics_remove_job_health(metrics);
+    assert_false(json_contains(metrics, "job_health"));
+    metrics_free(metrics);
+}
+
 static void exported_labels_are_utf8(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -441,6 +477,7 @@ int main(void)
         cmocka_unit_test(complete_interval_is_returned),
         cmocka_unit_test(summaries_of_children_are_skipped),
         cmocka_unit_test(unchanged_summaries_are_skipped),
+        cmocka_unit_test(health_of_jobs_is_current),
         cmocka_unit_test(exported_labels_are_utf8),
         cmocka_unit_test(longest_prefix_filter_wins),
         cmocka_unit_test(exporters_get_sums_since_the_start),
