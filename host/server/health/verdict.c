@@ -107,6 +107,7 @@ struct group_tally {
     bool has_outdated;             /* a live allocation of an older job version */
     bool has_duplicate;            /* a live allocation that has a replacement */
     bool has_starting;             /* a present allocation is progressing */
+    bool has_reverting;            /* such an allocation replaces a failed update */
     bool has_stopping;             /* a stopped allocation has not ended yet */
     bool has_record;               /* of ended sysbatch work that is not present */
     bool has_unfinished;           /* sysbatch work that no drain or user has stopped */
@@ -614,6 +615,24 @@ static const char *alloc_describe_recent_failure(struct health_tally *tally,
                                      &field))
         return NULL;
     return alloc_describe_failure(tally, previous);
+}
+
+/* Returns true if the allocation starts for auto_revert, in place of one that has not
+ * become healthy. A short deadline can end an update before its fault has counted. */
+static bool alloc_reverts_failed_start(const struct health_tally *tally,
+                                       const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous =
+        store_alloc(tally->store, nm_s(alloc->previous_allocation));
+    const struct nm_deployment *deployment =
+        previous ? store_deployment(tally->store, nm_s(previous->deployment_id)) : NULL;
+
+    if (!deployment || deployment->job_version + 1 != alloc->job->version ||
+        alloc_start_is_decided(alloc) || alloc_has_restarted_task(alloc) ||
+        (alloc_start_is_decided(previous) && previous->deployment_status->healthy))
+        return false;
+    return nm_has_prefix(nm_s(deployment->status_description), DEPLOY_FAULT_PREFIX) &&
+           strstr(deployment->status_description, DEPLOY_REVERT_TEXT);
 }
 
 /* Returns true if a check decides about a route, but not about the result of a start. */
@@ -2030,6 +2049,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
     group->has_starting |= verdict.state == PROGRESSING;
+    if (verdict.state == PROGRESSING && alloc_reverts_failed_start(tally, alloc))
+        group->has_reverting = true;
     verdict_merge(&group->worst, verdict);
 }
 
@@ -2466,6 +2487,15 @@ static bool group_was_down(const struct health_tally *tally,
     return !tally->outages || nm_map_get(tally->outages, group->group->name);
 }
 
+/* Returns the verdict for a group that starts during its outage. */
+static struct health_verdict group_judge_recovery(struct health_tally *tally,
+                                                  const struct group_tally *group)
+{
+    if (tally->early_fault)
+        return (struct health_verdict){ DOWN, tally->early_fault };
+    return VERDICT(tally, DOWN, RECOVERING_FORMAT, group->group->name);
+}
+
 static struct health_verdict group_judge(struct health_tally *tally,
                                          struct group_tally *group)
 {
@@ -2487,13 +2517,12 @@ static struct health_verdict group_judge(struct health_tally *tally,
         verdict = VERDICT(tally, DEGRADED,
                           "%s. No allocation of group \"%s\"" HEALTH_UNCONFIRMED_SUFFIX,
                           verdict.reason, group->group->name);
+    if (group->has_reverting && !group->working)
+        verdict_merge(&verdict, group_judge_recovery(tally, group));
     /* A start ends the outage of a service only when an allocation works. */
     group->has_outage = stays_down || verdict.state == DOWN;
     if (stays_down && group->has_starting)
-        verdict_merge(&tally->excused,
-                      tally->early_fault
-                          ? (struct health_verdict){ DOWN, tally->early_fault }
-                          : VERDICT(tally, DOWN, RECOVERING_FORMAT, group->group->name));
+        verdict_merge(&tally->excused, group_judge_recovery(tally, group));
     return verdict;
 }
 
