@@ -194,6 +194,60 @@ static bool variable_check_port(const struct reference_scope *scope,
     return true;
 }
 
+/* Returns the destination_name of each upstream of the group. */
+static nomad_strings group_list_upstreams(struct nm_arena *arena,
+                                          const struct nm_task_group *group)
+{
+    nomad_strings names = { 0 };
+
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
+        const struct nm_consul_proxy *proxy =
+            service && service->connect && service->connect->sidecar_service
+                ? service->connect->sidecar_service->proxy
+                : NULL;
+
+        for (uint32_t k = 0; proxy && k < proxy->upstreams.n; k++) {
+            const struct nm_consul_upstream *upstream = proxy->upstreams.v[k];
+
+            if (upstream)
+                nm_strings_push(arena, &names, nm_s(upstream->destination_name));
+        }
+    }
+    return names;
+}
+
+/* Returns false if `name` is not the variable of an upstream. A node defines it both with
+ * dashes and with underscores. */
+static bool variable_check_upstream(const struct reference_scope *scope,
+                                    const struct job_setting *setting, const char *name)
+{
+    static const char *const prefixes[] = { "NOMAD_UPSTREAM_ADDR_", "NOMAD_UPSTREAM_IP_",
+                                            "NOMAD_UPSTREAM_PORT_" };
+    const char *label = name_skip_prefix(name, prefixes, NM_COUNT(prefixes)), *near;
+    nomad_strings upstreams;
+
+    if (!label)
+        return false;
+    upstreams = group_list_upstreams(scope->arena, setting->group);
+    for (uint32_t i = 0; i < upstreams.n; i++) {
+        const char *written = upstreams.v[i];
+
+        upstreams.v[i] = cli_label_to_variable(scope->arena, written);
+        /* The scan of a script ends at a dot, and only the node expands a variable. */
+        if (nm_streq(written, label) || nm_streq(upstreams.v[i], label) ||
+            strpbrk(written, ".$"))
+            return true;
+    }
+    near = nm_did_you_mean(label, upstreams.v, upstreams.n);
+    review_report(scope->review, HCL_WARNING, setting,
+                  "${%s} has no value: the group has no upstream \"%s\"; %s", name, label,
+                  near ? nm_arena_printf(scope->arena, "did you mean \"%s\"?", near)
+                       : "add an upstreams block with this destination_name to the proxy "
+                         "of a service.");
+    return true;
+}
+
 /* Returns false if `name` is not the variable of a secret. */
 static bool variable_check_secret(const struct reference_scope *scope,
                                   const struct job_setting *setting, const char *name)
@@ -299,10 +353,17 @@ static void variable_check(const struct reference_scope *scope,
         "PATH",
     };
     static const char *const families[] = {
-        "NOMAD_TOKEN",  "NOMAD_UPSTREAM_", "NOMAD_ENVOY_",
-        "NOMAD_envoy_", "NOMAD_IPv",       "NOMAD_ALLOC_INTERFACE_",
-        "VAULT_",       "CONSUL_",         "CSI_",
-        "attr.",        "meta.",           "env.",
+        "NOMAD_TOKEN",
+        "NOMAD_ENVOY_",
+        "NOMAD_envoy_",
+        "NOMAD_IPv",
+        "NOMAD_ALLOC_INTERFACE_",
+        "VAULT_",
+        "CONSUL_",
+        "CSI_",
+        "attr.",
+        "meta.",
+        "env.",
     };
     const struct nm_task *task = setting->task;
     bool is_own_value =
@@ -311,7 +372,8 @@ static void variable_check(const struct reference_scope *scope,
 
     if ((task && !is_own_value && nm_map_value(&task->env, name)) ||
         variable_check_port(scope, setting, name, setting_is_in_config(setting)) ||
-        !task || variable_check_secret(scope, setting, name) ||
+        variable_check_upstream(scope, setting, name) || !task ||
+        variable_check_secret(scope, setting, name) ||
         variable_check_meta(scope, setting, name) ||
         nm_is_one_of(name, names, NM_COUNT(names)) ||
         name_skip_prefix(name, families, NM_COUNT(families)) ||
@@ -398,8 +460,8 @@ static void text_check(const struct reference_scope *scope,
     }
 }
 
-/* Checks the variables of ports that a shell or a template reads: their names follow
- * `lead`. A name that ends with an underscore is completed by the script. */
+/* Checks the variables of ports and upstreams that a shell or a template reads: their
+ * names follow `lead`. A name that ends with an underscore is completed by the script. */
 static void script_check_ports(const struct reference_scope *scope,
                                const struct job_setting *setting, const char *lead)
 {
@@ -410,9 +472,11 @@ static void script_check_ports(const struct reference_scope *scope,
         while (isalnum((unsigned char)*at) || *at == '_')
             at++;
         name = nm_arena_strn(scope->arena, start, (size_t)(at - start));
-        if (*at != '-' && !nm_has_suffix(name, "_") &&
-            !(setting->task && nm_map_value(&setting->task->env, name)))
-            variable_check_port(scope, setting, name, false);
+        if (*at == '-' || nm_has_suffix(name, "_") ||
+            (setting->task && nm_map_value(&setting->task->env, name)))
+            continue;
+        if (!variable_check_port(scope, setting, name, false))
+            variable_check_upstream(scope, setting, name);
     }
 }
 
