@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Converts the image, program, environment, limits and health check of a Compose service.
  */
+#include <ctype.h>
 #include <signal.h>
 
 #include "base/signal_names.h"
@@ -8,6 +9,7 @@
 #include "import/compose.h"
 
 #define CHECK_DEFAULT_NS (30 * NM_SECOND)
+#define SHORT_WORD_MAX 7 /* letters; as base64, they are five bytes */
 
 /* Fields that the driver passes to the engine as Compose does. */
 static const struct compose_setting {
@@ -106,16 +108,34 @@ static void list_remove_replaced(struct input *list, const struct compose_keyed_
     list->count = items.n;
 }
 
+/* Returns true for a word such as Address whose base64 is no secret: it has too few bytes
+ * for a random key, and these bytes are no text that a person can have chosen. */
+static bool word_encodes_no_secret(const char *word)
+{
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+    _cleanup_free_ char *padded = nm_asprintf("%s=", word);
+
+    if (strlen(word) > SHORT_WORD_MAX ||
+        strpbrk(word + 1, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") ||
+        nm_unbase64(&bytes, padded, strlen(padded), false) < 0)
+        return false;
+    for (size_t i = 0; i < bytes.n; i++)
+        if (iscntrl((unsigned char)bytes.p[i]) && !isspace((unsigned char)bytes.p[i]))
+            return true;
+    return !nm_utf8_valid(nm_buf_cstr(&bytes), bytes.n);
+}
+
 /* Returns true for a name of .NET such as ConnectionStrings:Default. Its last part has
- * only letters, and its length or last letter is impossible before one "=" of base64
- * (RFC 4648, section 3.5). */
+ * only letters. This part is a short word, or its length or last letter is impossible
+ * before one "=" of base64 (RFC 4648, section 3.5). */
 static bool name_has_sections(const char *name)
 {
     const char *last = strrchr(name, ':');
     size_t length = last ? strspn(++last, LETTERS) : 0;
 
     return length && !last[length] && !strchr(name, ' ') &&
-           (length % 4 != 3 || !strchr("AEIMQUYcgkosw", last[length - 1]));
+           (length % 4 != 3 || !strchr("AEIMQUYcgkosw", last[length - 1]) ||
+            word_encodes_no_secret(last));
 }
 
 /* Rejects a name that contains its value because of a wrong separator. The job file shows
@@ -125,12 +145,13 @@ static void pair_check_name(struct input *item, const char *name, const char *va
     bool lacks_value =
         !value || (item->parent->kind == INPUT_LIST && !value[strspn(value, "=")]);
 
-    if (value && !*value && name_has_sections(name))
+    if (value && !*value && (item->assigns_variable || name_has_sections(name)))
         lacks_value = false;
     if (strchr(name, '=') || strstr(name, ": ") || (lacks_value && strpbrk(name, ": ")))
         input_reject(item->parent,
                      "A name seems to contain its value. Write NAME=VALUE in a list, or "
-                     "NAME: \"VALUE\" in a map.");
+                     "NAME: \"VALUE\" in a map. If the name is right and its value is "
+                     "empty, use a map.");
 }
 
 static nomad_map pairs_convert(struct input *pairs, struct output *block,

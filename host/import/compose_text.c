@@ -131,6 +131,8 @@ void compose_interpolate(struct compose *compose, struct input *node)
     struct compose_expansion expansion = { .compose = compose, .origin = node };
 
     if (node->kind == INPUT_SCALAR) {
+        node->assigns_variable =
+            nm_has_prefix(node->text + strcspn(node->text, "=$"), "=${");
         node->text = expansion_run(&expansion, node->text);
         node->has_secret = expansion.has_secret;
         node->has_secret_name = expansion.has_secret_name;

@@ -32,8 +32,9 @@ struct input {
     bool is_found;   /* a converter knows the key; this suffices for an empty value */
     bool is_read;    /* applies to the children, too */
     bool has_secret; /* the text contains the value of a secret variable */
-    bool has_secret_name; /* this value begins before the first "=" */
-    bool has_variable;    /* the text contains a value of .env or the environment */
+    bool has_secret_name;  /* this value begins before the first "=" */
+    bool has_variable;     /* the text contains a value of .env or the environment */
+    bool assigns_variable; /* the written text began with NAME=${ */
 };
 
 #define INPUT_EACH(item, node)                                                           \
