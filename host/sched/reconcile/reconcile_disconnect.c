@@ -142,9 +142,11 @@ void group_handle_disconnected(struct reconcile_group *group)
 
         alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) |
                        (replaced && attempt_is_due(group, at) ? RA_NOW : RA_UNTAINTED);
-        /* Reported before its node has returned: another copy counts in its place. */
+        /* A report before the node's return must not make the allocation count again. See
+         * group_counts_alloc(). */
         if (stopped ||
-            (alloc_was_unknown(alloc->alloc) && group_alloc_is_replaced(group, alloc)))
+            (alloc_was_unknown(alloc->alloc) &&
+             (group_alloc_is_replaced(group, alloc) || group_has_dropped(group, alloc))))
             alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_IGNORE;
         if (replaced && !attempt_is_due(group, at))
             delayed[later++] = alloc;
