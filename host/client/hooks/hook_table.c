@@ -108,6 +108,8 @@ const struct task_hooks all_task_hooks = {
         [HOOK_storage] = hook_storage_stop,
     },
     .is_due_again = task_hook_is_due_again,
+    .load_saved_env = hook_template_load_env,
+    .unload_saved_env = hook_template_unload_env,
     .recovered = task_hooks_recovered,
     .started = template_mark_known,
     .running = task_hooks_running,

@@ -9,8 +9,10 @@
 #include "base/backoff.h"
 #include "client/mesh/mesh.h"
 #include "client/node/node.h"
+#include "client/secrets/secret_store.h"
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
+#include "client/task/task.h"
 #include "client/task/task_run.h"
 #include "rpc/rpc.h"
 #include "jobspec/admission/governance.h"
@@ -769,6 +771,11 @@ static void task_begin_services(struct task_runner *task)
     services_begin(task->services);
 }
 
+static bool task_is_presumed_running(const struct task_runner *task)
+{
+    return task->st == TASK_RECOVERING && task_runner_accepts_requests(task);
+}
+
 /* Starts the services of tasks whose recovery is slow, unless their address or a variable
  * is unknown. Otherwise their checks would not run, and would expire in a catalog. */
 static void alloc_on_slow_recovery(void *arg)
@@ -778,12 +785,15 @@ static void alloc_on_slow_recovery(void *arg)
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct task_runner *task = alloc->tasks[i];
 
-        if (task->st != TASK_RECOVERING || task->services ||
-            !task_runner_accepts_requests(task) ||
-            !(task_get_driver_traits(task) & DRIVER_IS_KNOWN) ||
-            task_blocks_lack_variable(task, &nm_service_schema, &task->task->services))
+        if (!task_is_presumed_running(task) || !task->task->services.n ||
+            task->services || !(task_get_driver_traits(task) & DRIVER_IS_KNOWN))
             continue;
-        task_begin_services(task);
+        if (task->task->secrets.n && !task->secrets_arena)
+            store_memory_restore_blocks(task);
+        task->hooks->load_saved_env(task);
+        if (!task_blocks_lack_variable(task, &nm_service_schema, &task->task->services))
+            task_begin_services(task);
+        task->hooks->unload_saved_env(task);
         alloc_runner_changed(alloc);
     }
 }
@@ -795,6 +805,10 @@ void alloc_services_start(struct alloc_runner *alloc)
     if (alloc->restored)
         env_timer(alloc->client->env, &alloc->recovery_timer, SLOW_RECOVERY_NS,
                   alloc_on_slow_recovery, alloc);
+    /* A recovery does not change the saved address of a running task. */
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (task_is_presumed_running(alloc->tasks[i]))
+            alloc->tasks[i]->is_located = service_task_is_elsewhere(alloc->tasks[i]);
     alloc->services = services_new(alloc, NULL, &alloc->tg->services);
     services_charge_memory(alloc->services);
     services_continue_moves(alloc->services);

@@ -25,6 +25,9 @@ struct task_hooks {
     void (*stop[HOOKS_N])(struct task_runner *task);
     /* Returns true if a finished hook with `once` must be repeated. */
     bool (*is_due_again)(const struct task_runner *task, enum hook_id hook);
+    /* Give an unrecovered task the variables of its templates, for one loop iteration. */
+    void (*load_saved_env)(struct task_runner *task);
+    void (*unload_saved_env)(struct task_runner *task);
 
     /* Events. Either `recovered` or `started` precedes `running`. */
     void (*recovered)(struct task_runner *task);

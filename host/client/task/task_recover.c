@@ -247,7 +247,7 @@ void task_action_recover_failed(struct task_runner *task)
         return;
     task->seek_since_ns = 0;
     task->run->seek_reported = false;
-    if (task->services) /* A slow recovery has started them. */
+    if (task->services || task->is_located) /* Services can precede the recovery. */
         task->hooks->prekill(task);
     if (!task->run->ended && !task->run->is_supervised &&
         (!task->handle || task->run->err.code == -NM_ENOTFOUND ||

@@ -825,7 +825,7 @@ void task_runner_kill(struct task_runner *task, struct nm_task_event *why)
     if (why)
         task_runner_emit(task, why);
     /* The kill waits for the recovery, but the services must not be renewed meanwhile. */
-    if (task->st == TASK_RECOVERING && task->services)
+    if (task->st == TASK_RECOVERING && (task->services || task->is_located))
         task->hooks->prekill(task);
     task_runner_event(task, TASK_EV_KILL);
 }

@@ -1044,6 +1044,33 @@ void hook_template_start(struct task_runner *task)
 
 /* Watches the data of a task that was started by an earlier run of the agent. Changes
  * since then are handled as if the agent had never stopped. */
+void hook_template_load_env(struct task_runner *task)
+{
+    struct task_templates *templates;
+    bool has_paths = true;
+
+    if (!task_lacks_template_env(task))
+        return;
+    templates = template_new(task);
+    for (uint32_t i = 0; has_paths && i < templates->n; i++) {
+        struct template_file *file = &templates->files[i];
+
+        file->rel = hook_template_destination(task, templates->env, templates->arena,
+                                              file->spec->dest_path, NM_UNREAD);
+        has_paths = file->rel != NULL;
+    }
+    if (has_paths)
+        templates_recover_env(templates);
+    template_budget_reset(templates);
+    template_free(templates);
+}
+
+void hook_template_unload_env(struct task_runner *task)
+{
+    nm_arena_free(nm_take(&task->template_arena));
+    task->template_env = (nomad_map){ 0 };
+}
+
 void hook_template_recovered(struct task_runner *task)
 {
     struct task_templates *templates;

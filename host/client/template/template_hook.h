@@ -220,6 +220,11 @@ void hook_template_cancel(struct task_runner *task);
 void hook_template_expire(struct task_runner *task);
 /* Like hook_template_expire(), and makes this start write all files again. */
 void hook_template_expire_files(struct task_runner *task);
+/* Gives a task that is not recovered yet the variables in the files of its templates, if
+ * these are readable. Call hook_template_unload_env() before returning to the event loop,
+ * because templates must not see their own variables. */
+void hook_template_load_env(struct task_runner *task);
+void hook_template_unload_env(struct task_runner *task);
 void hook_template_recovered(struct task_runner *task);
 void hook_template_running(struct task_runner *task);
 void hook_template_stop(struct task_runner *task);

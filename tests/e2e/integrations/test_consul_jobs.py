@@ -617,12 +617,27 @@ def test_service_leaves_before_task_stops():
     agent.close()
 
 
-def test_checks_of_an_unrecovered_task_do_not_expire():
+SAVED_VALUES = '''
+secret "a" {
+  provider = "nomad"
+  path     = "nomad/jobs/j"
+}
+template {
+  destination = "local/env"
+  env         = true
+  data        = "KIND=blue{{ env `KIND` }}"
+}
+'''
+
+
+@pytest.mark.parametrize('blocks, tags', [('', '"blue", "green"'), (SAVED_VALUES, '"${KIND}", "${secret.a.tag}"')], ids=['plain', 'variables'])
+def test_checks_of_an_unrecovered_task_do_not_expire(blocks, tags):
     """The test sets the status that Consul gives to a check after its time to live."""
     consul = Consul().start()
     agent = agent_start(consul)
     script = 'check {\nname = "own"\ntype = "script"\ncommand = "/bin/true"\ninterval = "1s"\ntimeout = "30s"\n}'
-    alloc = job_submit(agent, 'j', task=f'service {{\nname = "web"\nport = "http"\n{script}\n}}')
+    agent.cli('var', 'put', 'nomad/jobs/j', 'tag=green')
+    alloc = job_submit(agent, 'j', task=f'{blocks}service {{\nname = "web"\nport = "http"\ntags = [{tags}]\n{script}\n}}')
     health_wait(agent, 'j', "'healthy'")
     agent.stop()
     plugin, = pathlib.Path('/usr').glob('lib*/nomad/**/driver-raw_exec.so')
@@ -632,6 +647,7 @@ def test_checks_of_an_unrecovered_task_do_not_expire():
     for _ in range(2):
         consul.call('PUT', f'agent/check/fail/{check}')
         consul.until(lambda: service_passes(consul, 'web'), 'the renewal of the result', timeout=20)
+    assert consul.service_health('web')[0][0]['Tags'] == ['blue', 'green']
     health_wait(agent, 'j', """'degraded', 'Reason': 'Driver "raw_exec" is not healthy""")
     agent.stop()
     hidden.rename(plugin)

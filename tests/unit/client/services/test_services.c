@@ -1073,9 +1073,55 @@ static void remote_service_keeps_its_address_without_the_driver(void **state)
     task_start_with_delay(world, alloc_new_with_service("", "", 24110));
     count = world_restart_without_driver(world)->services->n;
     fake_missing_lookups = 0;
-    assert_int_equal(count, 0);
+    assert_int_equal(count, 1);
+    assert_string_equal(client_alloc(world->client, ALLOC_1)->services->list->address,
+                        "127.0.0.2");
     instance = nm_map_get(world->services, "_nomad-task-" ALLOC_1 "-group-g-web-http");
     assert_string_equal(instance->address, "127.0.0.2");
+}
+
+/* Returns an unrecovered task on another machine, which serves a service of its group. */
+static struct task_runner *world_run_unrecovered_remote_task(struct world *world)
+{
+    static const struct nomad_network network = { .size = sizeof network,
+                                                  .ip = "127.0.0.2",
+                                                  .auto_advertise = true };
+
+    fake_network = &network;
+    fake_flags = NOMAD_RUNS_ELSEWHERE | NOMAD_EXEC_IN_TASK;
+    world_start_client(world);
+    world_put_alloc(
+        world, alloc_new_with_service("{\"Type\":\"script\",\"TaskName\":\"t\","
+                                      "\"Interval\":10000000,\"Command\":\"/bin/true\"}",
+                                      "", 24110));
+    UNTIL(world, nm_map_count(world->services) && group_instance_is_healthy(world));
+    return world_restart_without_driver(world)->tasks[0];
+}
+
+static void remote_service_keeps_its_result_during_the_recovery(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task = world_run_unrecovered_remote_task(world);
+    const struct client_services *services = task->alloc->services;
+
+    fake_missing_lookups = 0;
+    assert_int_equal(services->n, 1);
+    assert_int_equal(services->list->checks->status, CHECK_SUCCESS);
+    world_speed_up(world, 10);
+    UNTIL(world, task->st == TASK_RUNNING);
+    assert_false(task->alloc->services->job_changed);
+    assert_int_equal(task->alloc->services->list->checks->status, CHECK_SUCCESS);
+}
+
+static void kill_removes_the_service_of_an_unrecovered_remote_task(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task = world_run_unrecovered_remote_task(world);
+
+    task_runner_kill(task, NULL);
+    fake_missing_lookups = 0;
+    assert_int_equal(task->alloc->services->n, 0);
+    UNTIL(world, !nm_map_count(world->services));
 }
 
 static void tcp_check_follows_the_port(void **state)
@@ -1352,6 +1398,8 @@ int main(void)
         WORLD_TEST(recovery_ends_the_obstacle_of_a_check),
         WORLD_TEST(kill_removes_the_service_of_an_unrecovered_task),
         WORLD_TEST(remote_service_keeps_its_address_without_the_driver),
+        WORLD_TEST(remote_service_keeps_its_result_during_the_recovery),
+        WORLD_TEST(kill_removes_the_service_of_an_unrecovered_remote_task),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
         WORLD_TEST(grpc_check_fails_if_the_service_does_not_serve),
