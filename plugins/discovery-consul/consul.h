@@ -40,6 +40,7 @@ struct consul_state {
     pthread_mutex_t lock; /* protects the following members */
     json_t *definitions;  /* service ID -> result of definition_new() */
     json_t *homes;        /* service ID -> namespace of its last registration */
+    bool has_namespaces;  /* an answer of Consul has named a namespace */
     /* The keys of these objects are the names of clusters (lists.c). */
     json_t *namespaces;  /* further namespaces with services of this node */
     json_t *searched;    /* set if no registration has followed the last search */
@@ -105,8 +106,14 @@ int lists_read_checks(struct nomad_instance *in, const struct consul_cluster *cl
 void lists_done(struct consul_lists *lists);
 /* Lets the next list search all namespaces. */
 void namespaces_forget(struct consul_state *state, const struct consul_cluster *cluster);
-/* Lets lists prefer the namespace `ns` for this service ID. NULL: no namespace. */
+/* Lets lists omit this service ID outside the namespace `ns`. NULL or "": nowhere. */
 void service_set_home(struct consul_state *state, const char *id, const char *ns);
+/* Asks Consul for the namespace of a new registration, because its token can choose it.
+ */
+void service_find_home(struct nomad_instance *in, const struct consul_cluster *cluster,
+                       const struct nomad_service *service, const char *token);
+/* Returns true if a listed service can be a copy, because its home is unknown. */
+bool service_lacks_home(struct consul_state *state, const json_t *service);
 /* Returns true if a service or check names another namespace than `ns`. */
 bool entry_is_outside(const json_t *entry, const char *ns);
 /* Returns a new array with CheckID and Namespace of the service's checks if the last list

@@ -7,6 +7,8 @@
  * the namespace. Other lists read only the namespaces with services of this node.
  *
  * An ID is unique only in its namespace, and a task can register any ID in its own one.
+ * So the plugin stores the namespace in which it has registered a service, its "home",
+ * and lists omit this ID in other namespaces.
  *
  * The handling of namespaces follows the API documentation of Consul. The tests use an
  * imitation, not Consul Enterprise. */
@@ -15,6 +17,7 @@
 #include <string.h>
 
 #include "common/text/json.h"
+#include "common/text/text.h"
 #include "consul.h"
 
 bool service_is_of_this_node(const struct nomad_instance *in, const json_t *service)
@@ -40,14 +43,38 @@ void service_set_home(struct consul_state *state, const char *id, const char *ns
     pthread_mutex_unlock(&state->lock);
 }
 
-static bool service_has_home(struct consul_state *state, const char *id, const char *ns)
+void service_find_home(struct nomad_instance *in, const struct consul_cluster *cluster,
+                       const struct nomad_service *service, const char *token)
 {
-    bool is_home;
+    struct consul_state *state = in->state;
+    json_t *entry = NULL;
+    bool has_namespaces;
+    char *path;
 
     pthread_mutex_lock(&state->lock);
-    is_home = !strcmp(json_text(state->homes, id), ns);
+    has_namespaces = state->has_namespaces;
     pthread_mutex_unlock(&state->lock);
-    return is_home;
+    if (!has_namespaces)
+        return;
+    path = text_url_format("agent/service/%s", service->id);
+    if (consul_call(
+            in, &(struct consul_call){ cluster, "GET", path, service->ns, NULL, token },
+            &entry) == 0)
+        service_set_home(state, service->id, json_text(entry, "Namespace"));
+    json_decref(entry);
+    free(path);
+}
+
+bool service_lacks_home(struct consul_state *state, const json_t *service)
+{
+    bool lacks_home;
+
+    if (!*json_text(service, "Namespace"))
+        return false;
+    pthread_mutex_lock(&state->lock);
+    lacks_home = !json_object_get(state->homes, json_text(service, "ID"));
+    pthread_mutex_unlock(&state->lock);
+    return lacks_home;
 }
 
 bool entry_is_outside(const json_t *entry, const char *ns)
@@ -79,6 +106,9 @@ static json_t *namespaces_find(struct nomad_instance *in,
     /* Editions without namespaces return the status 404. */
     if (!is_searched && consul_call(in, &call, &all) == -EAGAIN)
         namespaces_forget(state, cluster);
+    pthread_mutex_lock(&state->lock);
+    state->has_namespaces |= json_array_size(all) > 0;
+    pthread_mutex_unlock(&state->lock);
     json_array_foreach (all, i, entry)
         json_object_set_new(names, json_text(entry, "Name"), json_true());
     json_decref(all);
@@ -94,6 +124,27 @@ static int namespace_read(struct nomad_instance *in, const struct consul_cluster
     return r == 0 && !json_is_object(*ret) ? peer_fail_format(in, "Consul") : r;
 }
 
+/* Reads the services of a namespace, except those whose home is another one. */
+static int namespace_read_services(struct nomad_instance *in,
+                                   const struct consul_cluster *cluster, const char *ns,
+                                   json_t **ret)
+{
+    int r = namespace_read(in, cluster, "agent/services", ns, ret);
+    struct consul_state *state = in->state;
+    json_t *service;
+    const char *id;
+    void *next;
+
+    pthread_mutex_lock(&state->lock);
+    json_object_foreach_safe (*ret, next, id, service) {
+        state->has_namespaces |= *json_text(service, "Namespace") != '\0';
+        if (entry_is_outside(service, json_text(state->homes, id)))
+            json_object_del(*ret, id);
+    }
+    pthread_mutex_unlock(&state->lock);
+    return r;
+}
+
 /* Adds the services of a namespace, if the node has one there. Otherwise removes `ns`
  * from the namespaces of `lists`. */
 static int lists_add_namespace(struct nomad_instance *in,
@@ -101,17 +152,13 @@ static int lists_add_namespace(struct nomad_instance *in,
                                struct consul_lists *lists)
 {
     json_t *services = NULL, *service;
-    int r = namespace_read(in, cluster, "agent/services", ns, &services);
+    int r = namespace_read_services(in, cluster, ns, &services);
     bool is_used = false;
     const char *id;
 
-    json_object_foreach (services, id, service) {
-        if (entry_is_outside(json_object_get(lists->services, id), ns) &&
-            service_has_home(in->state, id, ns))
-            json_object_del(lists->services, id);
+    json_object_foreach (services, id, service)
         is_used |=
             service_is_of_this_node(in, service) && !json_object_get(lists->services, id);
-    }
     if (is_used)
         json_object_update_missing(lists->services, services);
     else
@@ -123,7 +170,7 @@ static int lists_add_namespace(struct nomad_instance *in,
 int lists_read_services(struct nomad_instance *in, const struct consul_cluster *cluster,
                         struct consul_lists *lists)
 {
-    int r = namespace_read(in, cluster, "agent/services", NULL, &lists->services);
+    int r = namespace_read_services(in, cluster, NULL, &lists->services);
     struct consul_state *state = in->state;
     const char *ns;
     json_t *value;

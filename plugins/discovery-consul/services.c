@@ -282,6 +282,8 @@ static int registration_send(struct nomad_instance *in,
         namespaces_forget(in->state, cluster);
         service_set_home(in->state, service->id, service->ns);
     }
+    if (r == 0)
+        service_find_home(in, cluster, service, token);
     call.body_take = NULL;
     /* If a check remains, the client finds it in the next list, and registers again. */
     json_array_foreach (former, i, check) {
@@ -693,21 +695,35 @@ static bool services_include_job(const struct nomad_instance *in, json_t *servic
     return false;
 }
 
-/* Adds a critical check to `checks` if the sidecar of the service was deregistered. The
- * client does not know this check, and therefore registers both again. */
+/* Adds a check that the client does not know, so that it registers the service again. */
+static void service_request_registration(struct nomad_instance *in, const char *id,
+                                         const char *status, json_t *checks)
+{
+    json_t *name = json_sprintf("%s/outdated", id);
+
+    definition_set(in->state, id, NULL);
+    json_object_set_new(
+        checks, json_string_value(name),
+        json_pack("{s:O,s:s,s:s}", "CheckID", name, "ServiceID", id, "Status", status));
+    json_decref(name);
+}
+
+/* Requests a registration, with a critical check, if the sidecar was deregistered. */
 static int service_check_sidecar(struct nomad_instance *in,
                                  const struct consul_cluster *cluster,
                                  const json_t *service, const json_t *all, json_t *checks)
 {
     const char *id = json_text(service, "ID");
-    json_t *name;
+    json_t *name, *sidecar;
     int r = 0;
 
     if (!*json_text(json_object_get(service, "Meta"), CONSUL_SIDECAR_KEY))
         return 0;
     name = json_sprintf("%s" CONSUL_SIDECAR_SUFFIX, id);
     /* The list also omits a sidecar that the token cannot read. Its status is 403. */
-    if (name && !json_object_get(all, json_string_value(name))) {
+    sidecar = json_object_get(all, json_string_value(name));
+    if (name &&
+        (!sidecar || entry_is_outside(sidecar, json_text(service, "Namespace")))) {
         char *path = text_url_format("agent/service/%s", json_string_value(name));
 
         r = consul_call(in,
@@ -717,12 +733,8 @@ static int service_check_sidecar(struct nomad_instance *in,
                         NULL);
         free(path);
     }
-    if (r == -ENOENT) {
-        definition_set(in->state, id, NULL);
-        json_object_set_new(checks, json_string_value(name),
-                            json_pack("{s:O,s:s,s:s}", "CheckID", name, "ServiceID", id,
-                                      "Status", "critical"));
-    }
+    if (r == -ENOENT)
+        service_request_registration(in, id, "critical", checks);
     json_decref(name);
     return r == -EAGAIN && !consul_can_serve_others() ? r : 0;
 }
@@ -748,9 +760,14 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
         json_object_foreach (lists.services, id, s)
             if (r == 0 && strcmp(json_text(s, "ID"), id) != 0)
                 r = peer_fail_format(in, "Consul");
-        json_object_foreach (lists.services, id, s)
-            if (r == 0 && service_is_of_this_node(in, s))
-                r = service_check_sidecar(in, cluster, s, lists.services, lists.checks);
+        json_object_foreach (lists.services, id, s) {
+            if (r < 0 || !service_is_of_this_node(in, s))
+                continue;
+            /* After a restart of the plugin, only a registration shows the home. */
+            if (!strncmp(id, TASK, ALLOC_AT) && service_lacks_home(in->state, s))
+                service_request_registration(in, id, "passing", lists.checks);
+            r = service_check_sidecar(in, cluster, s, lists.services, lists.checks);
+        }
         if (r == 0)
             definitions_remove_changed(in->state, cluster, lists.services, lists.checks);
         json_object_foreach (lists.services, id, s)

@@ -827,6 +827,26 @@ def test_equal_ids_in_another_namespace_have_no_effect(namespace):
     agent.close()
 
 
+@pytest.mark.parametrize('restarts_agent', [False, True])
+def test_copy_in_another_namespace_hides_no_lost_service(restarts_agent):
+    """The token chooses the namespace, so only Consul knows it."""
+    default, team = Consul().start(), Consul().start()
+    agent = agent_start(namespaces_start('team', default=default, team=team))
+    job_submit(agent, 'j', 'service {\nname = "web"\nport = "http"\nidentity {\naud = ["consul.io"]\nttl = "1h"\n}\n}')
+    (service, _), = team.until(lambda: team.service_health('web'), 'the registration')
+    health_wait(agent, 'j', "'healthy'")
+    default.call('PUT', 'agent/service/register', {key: service[key] for key in ('ID', 'Address', 'Port', 'Meta')} | {'Name': 'web'})
+    if restarts_agent:
+        agent.kill()
+    team.call('PUT', f'agent/service/deregister/{service["ID"]}')
+    if restarts_agent:
+        agent.start()
+    team.until(lambda: team.service_health('web'), 'the repair of the service', timeout=20)
+    team.call('PUT', f'agent/service/maintenance/{service["ID"]}?enable=true')
+    health_wait(agent, 'j', 'reports maintenance')
+    agent.close()
+
+
 def test_services_of_other_plugin():
     """A job selects another discovery plugin, the template of the SDK, which writes healthy services into a hosts file."""
     job = JOB % {'name': 'j', 'group': WEB.replace('port =', 'provider = "template"\n      port =', 1), 'task': ''}

@@ -225,7 +225,7 @@ class NamespaceHandler(http.server.BaseHTTPRequestHandler):
     def answer_get(self, path, query, body):
         """Returns the answer according to Consul's API documentation."""
         consuls = self.server.consuls
-        namespace = query.pop('ns', 'default')
+        namespace = query.pop('ns', self.server.token_namespace if self.headers.get('X-Consul-Token') == 'token' else 'default')
         if path == 'namespaces':
             return [{'Name': name} for name in consuls]
         if path == 'acl/login' and namespace == 'default':  # Only this namespace has an auth method.
@@ -236,6 +236,8 @@ class NamespaceHandler(http.server.BaseHTTPRequestHandler):
         answers = [consuls[name].call(self.command, f'{path}?{urllib.parse.urlencode(query)}', body) for name in names]
         if path in ('agent/services', 'agent/checks'):
             return {key: entry | {'Namespace': namespace} for key, entry in answers[0].items()}
+        if path.startswith('agent/service/') and self.command == 'GET':
+            return answers[0] | {'Namespace': namespace}
         if path.startswith('catalog/node-services/'):
             return {'Services': [service | {'Namespace': name} for name, answer in zip(names, answers) for service in answer['Services'] or []]}
         if path.startswith('health/node/'):
@@ -258,9 +260,11 @@ class NamespaceHandler(http.server.BaseHTTPRequestHandler):
     do_PUT = do_POST = do_GET
 
 
-def namespaces_start(**consuls):
-    """Imitates a Consul with namespaces, with one Consul for each of them. Returns a server with the member `addr`."""
+def namespaces_start(token_namespace='default', **consuls):
+    """Imitates a Consul with namespaces, with one Consul for each of them. Returns a server with the member `addr`.
+    Logins return a token of `token_namespace`."""
     server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), NamespaceHandler)
     server.consuls, server.addr = consuls, f'127.0.0.1:{server.server_port}'
+    server.token_namespace = token_namespace
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return server
