@@ -46,14 +46,17 @@ static int64_t member_get_time_ns(const json_t *object, const char *name)
 
 /* Reads the exit from the engine's state. Returns false if the container runs. If the
  * engine has missed the start, it reports "created"; such a container has exited if it
- * has an end time. If the engine has missed the exit, it still reports "running". */
+ * has an end time. If the engine has missed the exit, it still reports "running". A
+ * second run that another program has started does not count, because it can have another
+ * address. */
 static bool container_read_exit(struct docker_container *container, const json_t *state)
 {
     const char *status = json_text(state, "Status");
     bool runs = !strcmp(status, "running") || !strcmp(status, "restarting") ||
                 !strcmp(status, "paused");
 
-    if (runs && !(container->away && container->reported))
+    if (runs && !(container->reported &&
+                  (container->away || member_get_time_ns(state, "FinishedAt"))))
         return false;
     container->reported =
         container->reported ||
@@ -309,7 +312,7 @@ static void *container_wait_exit(void *arg)
             container->box.task->host->changed(container->box.task->instance);
         lost_at = 0;
         container->away = container->engine_died = false;
-        if (over) { /* the container was started again by another program */
+        if (over) { /* The wait has ended because the engine had missed the start. */
             container->reported = false;
             supervisor_disconnect(container);
             watch_connect_supervisor(container);

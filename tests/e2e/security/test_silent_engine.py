@@ -215,6 +215,21 @@ def test_script_check_without_engine(driver):
     health_wait('down', 'Check "c"')
 
 
+def test_restart_by_another_program_ends_the_task():
+    """The second run can have another address. The driver is frozen, so that it never sees a stopped container."""
+    engine = Engine().start()
+    engine.create_image(NAME)
+    agent = Agent().start()
+    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver='docker', kind='service', group='update { max_parallel = 0 }')
+    agent.until(lambda: agent.get('/v1/jobs/health')[0]['State'] == 'healthy', 'the start')
+    worker, = agent.plugin_workers('docker')
+    os.kill(worker, signal.SIGSTOP)
+    engine.run_client('restart', '-t', '0', engine.run_client('ps', '-q'))
+    os.kill(worker, signal.SIGCONT)
+    agent.until(lambda: 'Exit Code: 137' in str(agent.allocs('j', 'failed')), 'the end of the first run', timeout=20)
+    agent.until(lambda: not engine.run_client('ps', '-q'), 'the end of the second run')
+
+
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_health_with_unreported_exit(driver):
     """The engine answers all other requests, so the driver stays usable."""
