@@ -2601,38 +2601,56 @@ static bool run_is_waiting(struct health_tally *tally, const struct nm_job *run)
     return store_job_is_queued(store, run) || (order && order->pending && !has_starting);
 }
 
+/* Returns the health of the latest run in this state that can decide about its parent and
+ * is later than `earlier`, or else `earlier`, which can be NULL. The index by state skips
+ * queued runs, of which any number can follow that run. */
+static const struct nm_job_health *runs_find_later(struct health_tally *tally,
+                                                   enum health_state state,
+                                                   const struct nm_job_health *earlier)
+{
+    const struct nm_job *job = tally->job, *run;
+    const struct nm_job_health *health;
+    struct store_iter runs =
+        store_scan(tally->store, STORE_JOB_HEALTH_BY_STATE, 2, state_names[state],
+                   job->id, nm_arena_printf(tally->arena, "%s/periodic-", job->id));
+
+    runs.part[runs.n++].s = job->namespace;
+    store_iter_reverse(&runs);
+    while ((health = store_next(&runs)) != NULL &&
+           !(earlier && strcmp(health->job_id, earlier->job_id) < 0)) {
+        if (state == HEALTHY && !health->ended)
+            continue;
+        run = store_job(tally->store, health->namespace, health->job_id);
+        if (!run || run->create_index < job->create_index)
+            break;
+        if (!run->stop &&
+            (state != PROGRESSING || (!health->ended && run_is_waiting(tally, run))))
+            return health;
+    }
+    return earlier;
+}
+
 /* Judges a periodic job by its latest run that has ended or has a fault. The verdict
  * about an ended run outlasts its garbage collection. A later run counts if it waits,
  * which can last forever. Ordinary starts would only cause log entries. */
 static struct health_verdict job_judge_runs(struct health_tally *tally)
 {
-    const struct nm_job *job = tally->job, *run;
-    struct health_verdict verdict = { HEALTHY, NULL };
-    const struct nm_job_health *health;
-    struct store_iter runs =
-        store_jobs(tally->store, job->namespace,
-                   nm_arena_printf(tally->arena, "%s/periodic-", job->id));
+    const struct nm_job_health *result = runs_find_later(tally, DOWN, NULL), *waiting;
+    const struct nm_job_health *last =
+        store_job_health(tally->store, tally->job->namespace, tally->job->id);
 
-    store_iter_reverse(&runs);
-    for (int i = 0; i < RECENT_RUNS_MAX && (run = store_next(&runs)) != NULL; i++) {
-        health = store_job_health(tally->store, run->namespace, run->id);
-        if (!health || run->stop || run->create_index < job->create_index ||
-            !nm_streq(run->parent_id, job->id))
-            continue;
-        if (health_has_fault(health))
-            return VERDICT(tally, DEGRADED, "%s%s",
-                           health->ended ? ENDED_RUN_PREFIX : LIVE_RUN_PREFIX,
-                           health->reason);
-        if (health->ended)
-            return verdict;
-        if (!verdict.reason && nm_streq(health->state, state_names[PROGRESSING]) &&
-            run_is_waiting(tally, run))
-            verdict = VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", health->reason);
-    }
-    health = store_job_health(tally->store, job->namespace, job->id);
-    if (health && nm_has_prefix(nm_s(health->reason), ENDED_RUN_PREFIX))
-        return (struct health_verdict){ DEGRADED, health->reason };
-    return verdict;
+    result = runs_find_later(tally, DEGRADED, result);
+    result = runs_find_later(tally, HEALTHY, result);
+    if (health_has_fault(result))
+        return VERDICT(tally, DEGRADED, "%s%s",
+                       result->ended ? ENDED_RUN_PREFIX : LIVE_RUN_PREFIX,
+                       result->reason);
+    if (!result && last && nm_has_prefix(nm_s(last->reason), ENDED_RUN_PREFIX))
+        return (struct health_verdict){ DEGRADED, last->reason };
+    waiting = runs_find_later(tally, PROGRESSING, result);
+    if (waiting != result)
+        return VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", waiting->reason);
+    return (struct health_verdict){ HEALTHY, NULL };
 }
 
 void health_tally_set_passing(struct health_tally *tally,

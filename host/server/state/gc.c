@@ -883,19 +883,22 @@ static const struct nm_job *job_find_periodic_parent(const struct store *store,
     return parent && parent->periodic && !parent->stop && !job->stop ? parent : NULL;
 }
 
-/* Returns true if `run` is the latest run of `parent` that has ended by itself. */
+/* Returns true if no run of `parent` that is later than `run` has ended by itself. */
 static bool job_is_latest_result(const struct store *store, const struct nm_job *parent,
                                  const struct nm_job *run)
 {
-    _cleanup_free_ char *prefix = nm_asprintf("%s/periodic-", parent->id);
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *prefix = nm_arena_printf(arena, "%s/periodic-", parent->id);
     struct store_iter runs = store_jobs(store, parent->namespace, prefix);
     const struct nm_job *other;
 
-    store_iter_reverse(&runs);
-    for (int i = 0; i < RECENT_RUNS_MAX && (other = store_next(&runs)) != NULL; i++)
+    store_iter_seek(&runs, store_iter_token(&runs, run, arena));
+    if (store_next(&runs) != run) /* The parent has dispatched this job. */
+        return false;
+    while ((other = store_next(&runs)) != NULL)
         if (!other->stop && nm_state_is(other->status, NM_JOB_DEAD))
-            return nm_streq(other->id, run->id);
-    return false;
+            return false;
+    return true;
 }
 
 static void gc_collect_jobs(struct gc_run *run)

@@ -5,8 +5,6 @@
 
 #include "store/store.h"
 
-#define RECENT_RUNS_MAX 16 /* runs that can decide the health of a periodic job */
-
 /* Returns true if `alloc stop` has left an eligible node of a system job empty, and no
  * further evaluation has followed. `job` can be NULL. Runs on the loop. */
 bool gc_alloc_marks_stopped_node(const struct store *store, const struct nm_alloc *alloc,
