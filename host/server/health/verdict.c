@@ -2350,6 +2350,21 @@ static const char *group_describe_paused_gap(const struct health_tally *tally,
                            name);
 }
 
+/* Returns a reason if the deployment of the job's version has failed, else NULL. */
+static const char *job_describe_failed_update(const struct health_tally *tally)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, job->namespace, job->id);
+
+    if (!deployment || deployment->job_create_index != job->create_index ||
+        deployment->job_version != job->version ||
+        !nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED))
+        return NULL;
+    return nm_arena_printf(tally->arena, "The update failed: %s",
+                           nm_s(deployment->status_description));
+}
+
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
@@ -2401,6 +2416,10 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
         return (struct health_verdict){ DOWN, cause };
     if (!is_short || (tally->is_batch && group_can_lack_items(tally, group)))
         return (struct health_verdict){ HEALTHY, NULL };
+    /* The failure of another region can end a deployment before its first placement. */
+    if (tally->has_ended && !group->had_alloc &&
+        (cause = job_describe_failed_update(tally)) != NULL)
+        return (struct health_verdict){ DOWN, cause };
     if (tally->has_ended)
         return VERDICT(tally, DOWN, "The allocations of group \"%s\" have ended",
                        group->group->name);
@@ -2546,15 +2565,14 @@ static void job_judge_deployment(struct health_tally *tally,
     const struct nm_job *job = tally->job;
     const struct nm_deployment *deployment =
         store_latest_deployment(tally->store, job->namespace, job->id);
+    const char *failure = job_describe_failed_update(tally);
 
     if (!deployment || deployment->job_create_index != job->create_index ||
         deployment->job_version != job->version)
         return;
-    if (nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) &&
-        (tally->has_outdated || job_lacks_allocs(tally)))
-        verdict_merge(verdict, VERDICT(tally, tally->has_working ? DEGRADED : DOWN,
-                                       "The update failed: %s",
-                                       nm_s(deployment->status_description)));
+    if (failure && (tally->has_outdated || job_lacks_allocs(tally)))
+        verdict_merge(verdict, (struct health_verdict){
+                                   tally->has_working ? DEGRADED : DOWN, failure });
     else if (sched_deployment_active(deployment) &&
              !sched_deployment_only_waits(tally->store, deployment))
         verdict_merge(verdict, VERDICT(tally, PROGRESSING, "%s",
