@@ -44,6 +44,8 @@ static const struct {
                             "namespace. Use a certificate without this host." },
     { "certificate mismatch",
       "The certificate does not include this host. Store another certificate." },
+    { "certificate not yet valid",
+      "Store a certificate that is valid now, or correct the clocks of the servers." },
     { "certificate expired", "Store a new certificate in the variable." },
 };
 

@@ -109,12 +109,17 @@ static bool namespace_is_listed(void *arg, const char *ns)
            endpoint_may(call, ns, ACL_BIT(ACL_NS_READ_JOB));
 }
 
-static bool namespace_has_outdated_proxy(struct server *server, const char *ns)
+/* `locked` has the namespaces whose certificates prevent a view (see view_new()). */
+static bool namespace_has_outdated_proxy(struct server *server, const char *ns,
+                                         const struct nm_map *locked)
 {
     struct store_iter it = ingress_scan_proxies(server, ns, "http");
-    const struct nm_service_registration *registration;
+    const struct nm_service_registration *registration = store_next(&it);
 
-    while ((registration = store_next(&it)) != NULL)
+    for (struct nm_map_iter iter = { 0 }; registration && nm_map_next(locked, &iter);)
+        if (ingress_is_served_by(server, iter.key, registration->namespace))
+            return true;
+    for (; registration; registration = store_next(&it))
         if (registration->ingress &&
             nm_streq(registration->ingress->health, NM_INGRESS_OUTDATED))
             return true;
@@ -126,7 +131,14 @@ static bool namespace_has_outdated_proxy(struct server *server, const char *ns)
 static void routes_mark_outdated(struct server *server, const nm_list *routes)
 {
     _cleanup_(nm_map_freep) struct nm_map *checked = nm_map_new();
+    _cleanup_(nm_map_freep) struct nm_map *locked = nm_map_new();
 
+    for (uint32_t i = 0; i < routes->n; i++) {
+        struct nm_ingress_route *route = routes->v[i];
+
+        if (nm_streq(route->status, "certificate locked"))
+            nm_map_put(locked, route->namespace, route);
+    }
     for (uint32_t i = 0; i < routes->n; i++) {
         struct nm_ingress_route *route = routes->v[i];
         const struct nm_ingress_route *first = nm_map_get(checked, route->namespace);
@@ -135,7 +147,7 @@ static void routes_mark_outdated(struct server *server, const nm_list *routes)
             continue;
         if (first)
             route->status = first->status;
-        else if (namespace_has_outdated_proxy(server, route->namespace))
+        else if (namespace_has_outdated_proxy(server, route->namespace, locked))
             route->status = INGRESS_PROXY_OUTDATED;
         nm_map_put(checked, route->namespace, route);
     }

@@ -22,6 +22,7 @@ struct cached_certificate {
     bool is_decrypted, is_valid;
     bool lacks_root_key; /* its root key exists, but a key service must decrypt it */
     struct site_certificate content;
+    int64_t not_before; /* Unix time in seconds */
 };
 
 struct ingress_certificates {
@@ -64,6 +65,14 @@ static void cached_certificate_read(struct cached_certificate *cached,
                                               nm_value_get_str(items, "key", ""),
                                               cached->arena, &cached->content);
     nm_wipe(plain.p, plain.n);
+    if (cached->is_valid) {
+        _cleanup_(nm_buf_done) struct nm_buf chain = { 0 };
+        struct cert_info info;
+
+        nm_buf_puts(&chain, cached->content.chain);
+        if (cert_read(&chain, scratch, &info, NM_UNREAD) == 0)
+            cached->not_before = info.not_before;
+    }
 }
 
 static const struct cached_certificate *
@@ -186,6 +195,7 @@ struct certificate_collection {
 struct certificate_verdict {
     const char *refusal; /* the status of the routes; NULL: proxies get `content` */
     const struct site_certificate *content;
+    int64_t not_before;
 };
 
 static struct certificate_verdict
@@ -214,7 +224,8 @@ collection_judge(struct certificate_collection *collection, const char *key,
     if (!namespace_owns_names(server, route->namespace, &cached->content.dns_names) ||
         !namespace_owns_names(server, route->namespace, &cached->content.common_names))
         return (struct certificate_verdict){ .refusal = "certificate denied" };
-    return (struct certificate_verdict){ .content = &cached->content };
+    return (struct certificate_verdict){ .content = &cached->content,
+                                         .not_before = cached->not_before };
 }
 
 /* Adds the certificate of a route, and returns the new status of the route. */
@@ -237,6 +248,8 @@ static const char *collection_add_route(struct certificate_collection *collectio
         return verdict->refusal;
     if (!names_cover_host(&verdict->content->dns_names, route->host))
         return "certificate mismatch";
+    if (verdict->not_before > now)
+        return "certificate not yet valid";
     return verdict->content->not_after < now ? "certificate expired" : route->status;
 }
 

@@ -1326,7 +1326,8 @@ static const char *certificate_make(const struct certificate_case *row, time_t n
     X509_set_version(certificate, X509_VERSION_3);
     X509_NAME_add_entry_by_txt(X509_get_subject_name(certificate), "CN", MBSTRING_ASC,
                                (const uint8_t *)row->common_name, -1, -1, 0);
-    ASN1_TIME_set(X509_getm_notBefore(certificate), 0);
+    ASN1_TIME_set(X509_getm_notBefore(certificate),
+                  nm_streq(row->status, "certificate not yet valid") ? now + 600 : now);
     ASN1_TIME_set(X509_getm_notAfter(certificate),
                   now + (nm_streq(row->status, "certificate expired") ? -60 : 3600));
     X509_add_ext(certificate, names, -1);
@@ -1387,6 +1388,7 @@ static void own_certificate_has_only_own_names(void **state)
         { "certificate denied", 0, "default", "team.test", "a.test", false },
         { "certificate denied", 0, "default", "a b,team.test", "a.test", false },
         { "certificate mismatch", 1, "default", "b.test", "b.test", false },
+        { "certificate not yet valid", 1, "default", "a.test", "a.test", false },
         { "certificate expired", 1, "default", "a.test", "a.test", false },
     };
     struct world *world = *state;
@@ -1453,8 +1455,13 @@ static void view_waits_for_an_older_root_key(void **state)
     world_restart_server(world, 0, 0); /* without the service */
     world_advance(world, 5 * NM_SECOND);
     call_fails_with(world, RPC_ingress_view, proxy, "cannot decrypt the certificates");
+    instance_register(world, proxy, "b.test", "10.0.0.2", "passing", false);
+    proxy_register_port(world, proxy, "passing");
+    assert_list(world, "https://a.test/ j certificate locked 1;"
+                       "http://b.test/ j proxy outdated 1;");
     certificate_store(world, &row);
     assert_certificates(world, proxy, row.status, 1);
+    assert_list(world, "https://a.test/ j no proxy 1;http://b.test/ j ready 1;");
 }
 
 static void node_set_attribute(struct world *world, const char *key, const char *value)
