@@ -195,7 +195,7 @@ static void events_on_end(struct cli *cli, int result, const json_t *answer, voi
 static void events_open(struct top *top)
 {
     _cleanup_free_ char *path =
-        nm_asprintf("/v1/event/stream?topic=Allocation&topic=Node&index=%llu",
+        nm_asprintf("/v1/event/stream?topic=Allocation&topic=Job&topic=Node&index=%llu",
                     (unsigned long long)top->index + 1);
 
     if (top->watching || !top->events)
@@ -379,6 +379,21 @@ static void health_request(struct top *top, int64_t now)
 }
 
 /* ---- events ------------------------------------------------------------------------ */
+/* Removes the allocations of a purged job, whose deletion has no events of its own. */
+static void top_remove_job(struct top *top, const json_t *job)
+{
+    const char *id = nm_map_get(top->names, json_text(job, "ID"));
+    const char *ns = nm_map_get(top->names, json_text(job, "Namespace"));
+
+    for (struct nm_map_iter iter = { 0 };
+         id && nm_map_next(top->rows[TOP_ALLOCS], &iter);) {
+        const struct top_row *row = iter.val;
+
+        if (row->job == id && row->ns == ns) /* The strings are interned. */
+            row_remove(top, TOP_ALLOCS, iter.key);
+    }
+}
+
 static void top_on_event(struct top *top, const char *text, size_t length)
 {
     json_error_t e;
@@ -389,6 +404,8 @@ static void top_on_event(struct top *top, const char *text, size_t length)
         const json_t *what = json_member(value, "Payload");
         if (json_member(what, "Allocation"))
             row_from_alloc(top, json_member(what, "Allocation"));
+        else if (json_bool(what, "Deleted"))
+            top_remove_job(top, json_member(what, "Job"));
         else if (!strcmp(json_text(value, "Type"), "NodeDeregistration"))
             row_remove(top, TOP_NODES, json_text(value, "Key"));
         else if (json_member(what, "Node"))

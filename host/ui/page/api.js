@@ -340,7 +340,8 @@ async function watchEvents(signal, topics) {
     if (!isOpen) for (const e of entries.values()) if (e.topics.length) verifyEntry(e, signal);
     isOpen = true;
     if (text.length < 3) return; // a heartbeat
-    const topic = new Set(JSON.parse(text).Events?.map((e) => e.Topic));
+    // The purge of a job deletes its allocations without an event about them.
+    const topic = new Set(JSON.parse(text).Events?.flatMap((e) => (e.Payload?.Deleted ? [e.Topic, 'Allocation'] : e.Topic)));
     topic.forEach(invalidate);
   });
 }

@@ -143,6 +143,18 @@ def test_keys_change_view():
     agent.close()
 
 
+def test_purged_job_disappears():
+    """A purge deletes the allocations of a job without an event about them."""
+    agent = agent_start_with_job()
+    t = Terminal([agent.bin, 'top', 'jobs'], agent.cli_env)
+    t.wait_for_row('clock .* (healthy|progressing)')
+    agent.cli('job', 'stop', '-purge', '-detach', '-yes', 'clock')
+    t.wait_for_row(' 0 allocations', timeout=20)
+    t.send_keys('q')
+    t.expect_end(0, 'q')
+    agent.close()
+
+
 def test_keys_act_on_allocation():
     """Keys open a shell, and restart or stop an allocation after a confirmation."""
     agent = agent_start_with_job()

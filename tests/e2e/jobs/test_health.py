@@ -831,3 +831,18 @@ def test_page_follows_jobs_without_their_events():
     agent.cli('node', 'drain', '-self', '-enable', '-force', '-yes')
     health_wait(agent, 'web', 'down', 'No node')
     browser.see('down', timeout=30)
+
+
+def test_page_removes_the_allocations_of_a_purged_job():
+    """A purge deletes them without an event about them. The page reads everything again after a minute."""
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900'))
+    browser = Browser()
+    browser.open(f'{agent.addr}/v1/status/leader')
+    browser.js('sessionStorage.setItem("nomad-token", arguments[0])', agent.token)
+    browser.open(f'{agent.addr}/ui/allocations')
+    health_wait(agent, 'web', 'healthy')
+    short_id = agent.allocs('web')[0]['ID'][:8]
+    browser.see(short_id)
+    agent.cli('job', 'stop', '-purge', '-detach', '-yes', 'web')
+    browser.until('!document.body.innerText.includes(arguments[0])', 'a list without the allocation', short_id, timeout=30)
