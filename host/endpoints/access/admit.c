@@ -26,6 +26,7 @@ struct admit_call {
     bool override;
     nm_list policies;       /* struct nm_sentinel_policy */
     nomad_strings failures; /* one text for each of `policies`; "": it has passed */
+    nomad_strings refusals; /* the reasons of plugins that the origin can excuse */
     nomad_strings warnings;
     admit_cb *done;
     void *arg;
@@ -348,10 +349,21 @@ static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *
 static void admit_on_origin_verdict(const struct policy_verdict *verdict, void *arg)
 {
     struct admit_call *admit = arg;
+    _cleanup_(nm_places_done) struct nm_places excused = { 0 };
+    struct policy_verdict rest = { 0 };
+    struct nm_error error = { 0 };
 
     if (admit->request.is_review && verdict->is_incomplete)
         *admit->request.ret_is_undecided = true;
-    admit_enforce_levels(admit, &verdict->failures);
+    for (uint32_t i = 0; i < verdict->refusals.n; i++)
+        nm_places_put(&excused, verdict->refusals.v[i], i);
+    for (uint32_t i = 0; i < admit->refusals.n; i++)
+        if (nm_places_get(&excused, admit->refusals.v[i]) == NM_NOWHERE)
+            nm_strings_push(admit->arena, &rest.refusals, admit->refusals.v[i]);
+    if (policy_check_verdict(admit->arena, &rest, false, &admit->warnings, &error) < 0)
+        admit_fail(admit, &error);
+    else
+        admit_enforce_levels(admit, &verdict->failures);
 }
 
 static bool admit_has_excusable_failure(const struct admit_call *admit)
@@ -383,9 +395,13 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
 
     if (admit->request.ret_is_undecided)
         *admit->request.ret_is_undecided = verdict->is_incomplete;
-    if (policy_check_verdict(admit->arena, verdict, admit->override, &admit->warnings,
-                             &error) < 0 ||
-        (!admit->request.job && policy_refuse_patches(verdict, &error) < 0)) {
+    if (admit->request.is_review && !verdict->may_override && !verdict->is_incomplete) {
+        for (uint32_t i = 0; i < verdict->refusals.n; i++)
+            nm_strings_push(admit->arena, &admit->refusals,
+                            nm_arena_str(admit->arena, verdict->refusals.v[i]));
+    } else if (policy_check_verdict(admit->arena, verdict, admit->override,
+                                    &admit->warnings, &error) < 0 ||
+               (!admit->request.job && policy_refuse_patches(verdict, &error) < 0)) {
         admit_fail(admit, &error);
         return;
     }
@@ -395,8 +411,10 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
     }
     for (uint32_t i = 0; i < verdict->failures.n; i++)
         nm_strings_push(admit->arena, &admit->failures, verdict->failures.v[i]);
-    if (admit->request.origin && admit_has_excusable_failure(admit))
-        admit_ask_policies(admit, admit->request.origin, false, admit_on_origin_verdict);
+    if (admit->refusals.n ||
+        (admit->request.origin && admit_has_excusable_failure(admit)))
+        admit_ask_policies(admit, admit->request.origin, admit->refusals.n > 0,
+                           admit_on_origin_verdict);
     else
         admit_enforce_levels(admit, NULL);
 }
@@ -480,8 +498,8 @@ static void admit_start(struct admit_call *admit)
     }
     if (plugins->decide) {
         admit_find_policies(admit);
-        with_plugins =
-            !admit->request.is_review && plugins->applies(admit->operation, plugins->arg);
+        with_plugins = (!admit->request.is_review || admit->request.reviews_plugins) &&
+                       plugins->applies(admit->operation, plugins->arg);
     }
     if (!with_plugins && !admit->policies.n) {
         admit_finish(admit);

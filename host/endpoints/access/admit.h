@@ -42,11 +42,14 @@ struct admit_request {
     /* A controller scales the job. The policies see the token that the job names. */
     bool from_controller;
     /* The leader examines a stable version under new rules (job_stability.c), in a call
-     * without an RPC. Only stored hard-mandatory policies are asked. One that also
+     * without an RPC. Only hard-mandatory stored policies are asked. One that also
      * refuses `origin` is ignored: otherwise a freeze of all changes, or an expired
      * token, would prevent rollbacks. Requires `ret_is_undecided`. */
     bool is_review;
-    /* A review asks only the policies that have changed after this index. */
+    /* The review also asks the policy plugins. A reason that they also give for `origin`
+     * is ignored. */
+    bool reviews_plugins;
+    /* A review asks only the stored policies that have changed after this index. */
     uint64_t reviewed_index;
     /* Checks these rights for volumes instead of the caller's, even with `from_region`.
      * Can be NULL. */

@@ -8,19 +8,24 @@
  *
  * A new leader repeats the pass, because the previous one may not have finished it. Only
  * rules that are newer than the update count. The others have allowed the rollback, and
- * their answer can change with the time, or when the author's token expires. */
+ * their answer can change with the time, or when the author's token expires.
+ *
+ * The rules of a policy plugin change without notice. A second review therefore repeats
+ * its pass for the plugins without end. The two reviews are independent, so that a plugin
+ * without an answer does not delay the stored policies. */
 #include "base/logging/log.h"
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 
 #define JOBS_PER_ITERATION 64
-#define RETRY_DELAY_NS NM_MINUTE /* after a policy has given no answer */
+#define REPEAT_DELAY_NS NM_MINUTE /* for plugins, and if a policy has given no answer */
 
 struct stability_review {
     struct server *server;
     struct store_watch rules;
     struct nm_timer timer;
     struct store_iter jobs; /* held while `is_running` */
+    bool is_for_plugins;
     bool is_established, is_running;
     bool has_new_rules; /* the rules have changed during this pass */
     bool is_incomplete; /* this pass could not decide about a job */
@@ -64,7 +69,7 @@ static void review_on_cleared(void *arg, const struct nm_error *error, uint64_t 
         return;
     review->is_incomplete = true;
     if (!review->is_running && !review->timer.armed)
-        review_schedule(review, RETRY_DELAY_NS);
+        review_schedule(review, REPEAT_DELAY_NS);
 }
 
 /* Begins with the oldest version, so that no refused version becomes the latest stable
@@ -99,6 +104,9 @@ static void review_on_examined(void *arg, const struct nm_error *error,
     const struct nm_job *stable = nm_take(&review->stable);
 
     assert(!patched);
+    /* No later pass would ask all policies about a version behind a refused one. */
+    if (review->refused.n)
+        review->is_undecided = false;
     review->is_incomplete |= review->is_undecided;
     if (error && !review->is_undecided && review->replaced != stable) {
         /* As with an update, a rule that only forbids the step back does not count. */
@@ -112,6 +120,7 @@ static void review_on_examined(void *arg, const struct nm_error *error,
         nm_list_push(call->arena, &review->refused, (void *)(uintptr_t)stable);
         review->stable = job_find_rollback_version(call, review->job, stable);
         review->replaced = review->job;
+        review->reviewed_index = 0; /* The update has not examined older versions. */
     }
     review_schedule(review, 0);
 }
@@ -128,6 +137,7 @@ static void review_examine(struct stability_review *review)
                                           .origin = review->job,
                                           .replaced = review->replaced,
                                           .is_review = true,
+                                          .reviews_plugins = review->is_for_plugins,
                                           .reviewed_index = review->reviewed_index,
                                           .dry_run = true,
                                           .keeps_volumes = true,
@@ -137,8 +147,15 @@ static void review_examine(struct stability_review *review)
                  review_on_examined, review);
 }
 
+static bool review_has_plugins(const struct stability_review *review)
+{
+    const struct endpoints_policy *plugins = &endpoint_methods(review->server)->policy;
+
+    return plugins->decide && plugins->applies("job.register", plugins->arg);
+}
+
 /* Returns true, and sets review->stable, if the job can return to another version, and
- * its rules have changed since its last update. */
+ * its rules can have changed since its last update. */
 static bool review_begin_job(struct stability_review *review, const struct nm_job *job)
 {
     const struct store *store = server_store(review->server);
@@ -150,12 +167,19 @@ static bool review_begin_job(struct stability_review *review, const struct nm_jo
 
     if (job->stable || job->stop || !job->version)
         return false;
-    if (!needs_all && store_index(store, STORE_SENTINEL_POLICIES) < job->job_modify_index)
+    if (review->is_for_plugins)
+        review->reviewed_index = UINT64_MAX;
+    else if (needs_all)
+        review->reviewed_index = 0;
+    else if (store_index(store, STORE_SENTINEL_POLICIES) >= job->job_modify_index)
+        review->reviewed_index = job->job_modify_index;
+    else
         return false;
-    review->reviewed_index = needs_all ? 0 : job->job_modify_index;
     arena = nm_arena_new();
     review->call = NM_GET(arena, struct endpoint_call);
     *review->call = (struct endpoint_call){ .server = review->server, .arena = arena };
+    /* An author whose token has expired must not avoid the rules for client tokens. */
+    review->call->caller.anonymous = server_get_options(review->server)->acl_enabled;
     review->replaced = review->job = endpoint_keep(review->call, job);
     review->stable = job_find_rollback_version(review->call, job, NULL);
     if (review->stable)
@@ -173,6 +197,10 @@ static void review_continue(void *arg)
         return;
     }
     review_end_job(review);
+    if (!review->is_running && review->is_for_plugins && !review_has_plugins(review)) {
+        review_schedule(review, REPEAT_DELAY_NS); /* A reload can add a plugin. */
+        return;
+    }
     if (!review->is_running) {
         review->jobs = store_jobs(server_store(review->server), NULL, NULL);
         store_iter_hold(&review->jobs);
@@ -191,8 +219,8 @@ static void review_continue(void *arg)
     }
     if (review->is_running || review->has_new_rules)
         review_schedule(review, 0);
-    else if (review->is_incomplete)
-        review_schedule(review, RETRY_DELAY_NS);
+    else if (review->is_incomplete || review->is_for_plugins)
+        review_schedule(review, REPEAT_DELAY_NS);
 }
 
 static void review_on_rules_changed(struct store_watch *watch, uint64_t index, void *arg)
@@ -202,6 +230,8 @@ static void review_on_rules_changed(struct store_watch *watch, uint64_t index, v
     (void)index;
     store_watch_table(watch, STORE_SENTINEL_POLICIES);
     store_watch_table(watch, STORE_NAMESPACES);
+    if (review->is_for_plugins && !endpoint_methods(review->server)->policy.decide)
+        return;
     review->has_new_rules = true;
     if (!review->is_running)
         review_schedule(review, 0);
@@ -226,15 +256,22 @@ static void review_revoke(struct server *server, void *arg)
     review_free_call(review);
     if (review->is_running)
         store_iter_release(&review->jobs);
-    *review = (struct stability_review){ .server = server };
+    *review = (struct stability_review){ .server = server,
+                                         .is_for_plugins = review->is_for_plugins };
 }
 
-void job_stability_init(struct server *server)
+static void review_add(struct server *server, const char *name, bool is_for_plugins)
 {
     struct stability_review *review =
         NM_GET(server_arena(server), struct stability_review);
 
     review->server = server;
-    server_leader_hook(server, "stable versions", review_establish, review_revoke,
-                       review);
+    review->is_for_plugins = is_for_plugins;
+    server_leader_hook(server, name, review_establish, review_revoke, review);
+}
+
+void job_stability_init(struct server *server)
+{
+    review_add(server, "stable versions", false);
+    review_add(server, "stable versions for plugins", true);
 }

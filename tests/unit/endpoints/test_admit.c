@@ -189,6 +189,117 @@ static void policy_without_an_answer_keeps_the_stability(void **state)
     assert_true(store_job_version(store, "default", "web", 0)->stable);
 }
 
+/* The rules of a policy plugin, which change without notice. */
+struct plugin_rules {
+    const char *forbidden; /* a text in the job, or NULL */
+    bool is_frozen, is_down, allows_override;
+};
+
+static void rules_decide(const struct policy_question *question, policy_verdict_cb *cb,
+                         void *cb_arg, void *arg)
+{
+    const struct plugin_rules *rules = arg;
+    const char *reasons[3], *failures[2];
+    struct policy_verdict verdict = { .refusals.v = reasons, .failures.v = failures };
+
+    /* A stored policy consists of the text that it forbids. */
+    for (uint32_t i = 0; i < question->stored.n; i++) {
+        const char *text = NM_AT(nm_sentinel_policy, question->stored, i)->policy;
+        const char *found = strstr(question->input, text);
+
+        failures[verdict.failures.n++] =
+            found && found < strstr(question->input, "\"existing_job\"") ? "failed" : "";
+    }
+    if (question->object && rules->is_down)
+        reasons[verdict.refusals.n++] = "no answer";
+    if (question->object && rules->is_frozen)
+        reasons[verdict.refusals.n++] = "frozen";
+    if (question->object && rules->forbidden &&
+        strstr(question->object, rules->forbidden))
+        reasons[verdict.refusals.n++] = "forbidden";
+    verdict.is_incomplete = question->object && rules->is_down;
+    verdict.may_override = !verdict.refusals.n || rules->allows_override;
+    cb(&verdict, cb_arg);
+}
+
+static void stored_policy_forbid(struct world *world, const char *text)
+{
+    struct nm_sentinel_policy_upsert_request *request =
+        REQ(world, nm_sentinel_policy_upsert_request);
+    struct nm_sentinel_policy *policy = NM_NEW(nm_arena_of(request), nm_sentinel_policy);
+
+    policy->name = policy->policy = text;
+    policy->scope = SENTINEL_SCOPE_JOB;
+    policy->enforcement_level = "hard-mandatory";
+    nm_list_push(nm_arena_of(request), &request->policies, policy);
+    server_propose(world->server, FSM_sentinel_upsert,
+                   fsm_command_schema(FSM_sentinel_upsert), request, NULL, NULL);
+    world_advance(world, NM_SECOND);
+}
+
+static void version_submit(struct world *world, const char *text, bool is_stable)
+{
+    struct nm_job_stability_request *stability = REQ(world, nm_job_stability_request);
+
+    job_submit(world, job_new_service(world, "web", 1, text, "null"));
+    stability->job_id = "web";
+    stability->job_version =
+        store_job(server_store(world->server), "default", "web")->version;
+    stability->stable = is_stable;
+    world_call(world, RPC_job_stable, stability);
+}
+
+static bool version_is_stable(struct world *world, uint64_t version)
+{
+    return store_job_version(server_store(world->server), "default", "web", version)
+        ->stable;
+}
+
+static void changed_rules_of_a_plugin_end_the_stability(void **state)
+{
+    static struct plugin_rules rules;
+    static const struct plugin_rules harmless[] = {
+        { .is_frozen = true },
+        { .forbidden = "second-release", .is_down = true },
+        { .forbidden = "second-release", .allows_override = true },
+    };
+    struct world *world = *state;
+
+    endpoints_set_policy(world->server, &(struct endpoints_policy){
+                                            plugin_applies, rules_decide, &rules });
+    stored_policy_forbid(world, "unrelated");
+    version_submit(world, "first-release", true);
+    version_submit(world, "second-release", true);
+    version_submit(world, "third-release", false);
+    for (size_t i = 0; i < NM_COUNT(harmless); i++) {
+        rules = harmless[i];
+        world_advance(world, 2 * NM_MINUTE);
+        assert_true(version_is_stable(world, 1));
+    }
+    rules = (struct plugin_rules){ .forbidden = "second-release", .is_frozen = true };
+    world_advance(world, NM_MINUTE + NM_SECOND);
+    assert_false(version_is_stable(world, 1));
+    assert_true(version_is_stable(world, 0));
+}
+
+/* The first policy is older than the update, but has never seen the first release. */
+static void older_stable_version_faces_all_policies(void **state)
+{
+    static struct plugin_rules rules;
+    struct world *world = *state;
+
+    endpoints_set_policy(world->server, &(struct endpoints_policy){
+                                            plugin_applies, rules_decide, &rules });
+    version_submit(world, "first-release", true);
+    version_submit(world, "second-release", true);
+    stored_policy_forbid(world, "first-release");
+    version_submit(world, "third-release", false);
+    rules.is_down = true;
+    stored_policy_forbid(world, "second-release");
+    assert_false(version_is_stable(world, 1));
+    assert_false(version_is_stable(world, 0));
+}
+
 /* Otherwise a rollback would start an older tagged version, which no admission has
  * examined. */
 static void shortest_history_keeps_the_latest_stable_version(void **state)
@@ -265,6 +376,8 @@ int main(void)
         cmocka_unit_test(each_command_with_a_job_or_volume_is_checked),
         WORLD_TEST(method_that_forgets_the_admission_fails),
         WORLD_TEST(policy_without_an_answer_keeps_the_stability),
+        WORLD_TEST(changed_rules_of_a_plugin_end_the_stability),
+        WORLD_TEST(older_stable_version_faces_all_policies),
         WORLD_TEST(shortest_history_keeps_the_latest_stable_version),
         cmocka_unit_test(patch_does_not_restore_a_removed_list),
         cmocka_unit_test(failover_counts_follow_reordered_groups),
