@@ -42,9 +42,13 @@ target_sources(module_cli PRIVATE ${linux_options})
 # The daemon and the drivers read the user of a task with the same code.
 set(task_user ${CMAKE_SOURCE_DIR}/plugins/common/text/task_user.c)
 target_sources(module_base PRIVATE ${task_user})
+# The executor and the drivers read the state of a process with the same code.
+set(proc_stat ${CMAKE_SOURCE_DIR}/plugins/common/task/proc_stat.c)
+target_sources(module_executor PRIVATE ${proc_stat})
 set_source_files_properties(agent/backup_command.c ${snapshot_name}
   client/hooks/hook_task_dir.c client/hooks/hook_user.c jobspec/validate/validate_ingress.c
   launcher/users.c ${task_user}
+  executor/start.c executor/state.c executor/tree.c ${proc_stat}
   cli/review/check.c executor/isolation/privileges.c ${linux_options}
   PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins)
 

@@ -28,7 +28,9 @@ add_dependencies(unit_agent_claimed_settings plugin_discovery_consul plugin_secr
 target_sources(unit_client_consul PRIVATE ../plugins/discovery-consul/templates.c
   ../plugins/common/text/text.c)
 target_include_directories(unit_client_consul PRIVATE ../plugins)
-target_include_directories(unit_base_task_user PRIVATE ../plugins)
+foreach(name base_task_user executor_state launcher_supervisor plugin_process_drivers)
+  target_include_directories(unit_${name} PRIVATE ../plugins)
+endforeach()
 
 # This test runs the login plugin in its own process, with simulated time.
 target_sources(unit_endpoints_rpc_login PRIVATE $<TARGET_OBJECTS:plugin_auth_oidc>)

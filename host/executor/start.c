@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "common/task/proc_stat.h"
 #include "executor/isolation/metadata.h"
 #include "executor/isolation/root.h"
 #include "executor/supervisor.h"

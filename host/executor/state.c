@@ -8,6 +8,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "common/task/proc_stat.h"
+
 ssize_t file_read(int dir, const char *name, char *buf, size_t size)
 {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
@@ -171,36 +173,6 @@ int boot_id(char out[BOOT_ID_SIZE])
     if (n < 0)
         return (int)n;
     out[strcspn(out, "\n")] = 0;
-    return 0;
-}
-
-int proc_read_stat(int64_t pid, struct proc_stat *ret)
-{
-    char path[64], text[1024];
-    const char *p;
-    long long parent, threads;
-    unsigned long long user, sys, start, rss;
-    ssize_t n;
-
-    snprintf(path, sizeof path, "/proc/%lld/stat", (long long)pid);
-    n = file_read(AT_FDCWD, path, text, sizeof text);
-    if (n < 0)
-        return n == -ESRCH ? -ENOENT : (int)n;
-    /* The name in parentheses can contain any characters, including ')'. */
-    p = strrchr(text, ')');
-    if (!p || sscanf(p + 1,
-                     " %c %lld %*s %*s %*s %*s %*s %*s %*s %*s %*s %llu %llu %*s %*s "
-                     "%*s %*s %lld %*s %llu %*s %llu",
-                     &ret->state, &parent, &user, &sys, &threads, &start, &rss) != 7)
-        return -EINVAL;
-    /* The kernel reports the state of the main thread, which can exit before others. */
-    if (ret->state == 'Z' && threads > 1)
-        ret->state = 'S';
-    ret->parent = parent;
-    ret->user_ticks = user;
-    ret->system_ticks = sys;
-    ret->started = (int64_t)start;
-    ret->rss_pages = rss;
     return 0;
 }
 

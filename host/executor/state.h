@@ -30,13 +30,6 @@ int exit_read(int dir, struct control_exit *ret);
 /* Reads the random ID that the kernel creates when the machine starts. */
 int boot_id(char out[BOOT_ID_SIZE]);
 
-struct proc_stat {
-    char state;              /* 'Z': has exited */
-    int64_t parent, started; /* started: in clock ticks since the machine started */
-    uint64_t user_ticks, system_ticks, rss_pages;
-};
-/* Returns -ENOENT if the process does not exist. */
-int proc_read_stat(int64_t pid, struct proc_stat *ret);
 /* Returns true if a process with this pid and start time exists. */
 bool proc_is_alive(int64_t pid, int64_t started);
 /* Sends a signal to the process with this pid and start time. Never signals another

@@ -12,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/task/proc_stat.h"
 #include "executor/state.h"
 
 struct tree_node {

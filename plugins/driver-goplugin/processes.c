@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
+#include "common/task/proc_stat.h"
 #include "goplugin.h"
 
 #define EXIT_WAIT_MS 10000
@@ -46,26 +47,14 @@ struct process_search {
 
 struct goplugin_process process_read(int pid)
 {
-    struct goplugin_process process = { .pid = pid };
-    char path[32], text[1024] = "", *p, state;
-    FILE *file;
-    int threads;
+    struct proc_stat status;
 
-    snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    file = fopen(path, "re");
-    /* The state is that of the main thread, which can exit before the others. */
-    if (!file || !fread(text, 1, sizeof text - 1, file) || !(p = strrchr(text, ')')) ||
-        sscanf(p + 1,
-               " %c %d %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s %*s "
-               "%d %*s %llu",
-               &state, &process.parent, &threads, &process.started) != 4 ||
-        (state == 'Z' && threads <= 1))
-        process = (struct goplugin_process){ .pid = pid };
-    else
-        process.lacks_main_thread = state == 'Z';
-    if (file)
-        fclose(file);
-    return process;
+    if (proc_read_stat(pid, &status) < 0 || status.state == 'Z')
+        return (struct goplugin_process){ .pid = pid };
+    return (struct goplugin_process){ .pid = pid,
+                                      .parent = (int)status.parent,
+                                      .started = (unsigned long long)status.started,
+                                      .lacks_main_thread = status.lacks_main_thread };
 }
 
 /* Returns the ID of a thread under which /proc shows the variables and the files. */

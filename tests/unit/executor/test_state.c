@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/task/proc_stat.h"
 #include "executor/state.h"
 
 /* After a process has ended, its ID can belong to another process. */

@@ -3,6 +3,8 @@
  * driver uses them. */
 #include "fixture.h"
 
+#include "common/task/proc_stat.h"
+
 static void exit_code_is_returned(void **state)
 {
     struct fixture *fixture = *state;

@@ -5,6 +5,7 @@
 #include <signal.h>
 
 #include "base/clock.h"
+#include "common/task/proc_stat.h"
 #include "executor/state.h"
 #include "plugin/protocol.h"
 #include "plugin_tasks.h"
