@@ -45,9 +45,13 @@ target_sources(module_base PRIVATE ${task_user})
 # The executor and the drivers read the state of a process with the same code.
 set(proc_stat ${CMAKE_SOURCE_DIR}/plugins/common/task/proc_stat.c)
 target_sources(module_executor PRIVATE ${proc_stat})
+# The daemon and the drivers avoid file systems that can hang with the same code.
+set(path_walk ${CMAKE_SOURCE_DIR}/plugins/common/task/path_walk.c)
+target_sources(module_base PRIVATE ${path_walk})
 set_source_files_properties(agent/backup_command.c ${snapshot_name}
   client/hooks/hook_task_dir.c client/hooks/hook_user.c jobspec/validate/validate_ingress.c
   launcher/users.c ${task_user}
+  base/remote_paths.c client/volumes/guarded_paths.c plugin/program_search.c ${path_walk}
   executor/start.c executor/state.c executor/tree.c ${proc_stat}
   cli/review/check.c executor/isolation/privileges.c ${linux_options}
   PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins)

@@ -28,7 +28,7 @@ add_dependencies(unit_agent_claimed_settings plugin_discovery_consul plugin_secr
 target_sources(unit_client_consul PRIVATE ../plugins/discovery-consul/templates.c
   ../plugins/common/text/text.c)
 target_include_directories(unit_client_consul PRIVATE ../plugins)
-foreach(name base_task_user executor_state launcher_supervisor plugin_process_drivers)
+foreach(name base_path_walk base_task_user executor_state launcher_supervisor plugin_process_drivers)
   target_include_directories(unit_${name} PRIVATE ../plugins)
 endforeach()
 

@@ -9,6 +9,7 @@
 
 #include "base/remote_paths.h"
 #include "base/text/strings.h"
+#include "common/task/path_walk.h"
 #include "executor/executor.h"
 #include "plugin/supervise.h"
 #include "plugin/task_memory.h"
@@ -81,7 +82,7 @@ static bool folder_hides(const struct program_search *search, const char *folder
         return false;
     path = nm_arena_printf(search->arena, "%s%s", real[1] ? real : "", below);
     for (uint32_t i = 0; i < hidden->n; i++)
-        if (!nm_path_reaches_remote(hidden->v[i], &search->remote) &&
+        if (!path_can_hang(hidden->v[i], &search->remote) &&
             realpath(hidden->v[i], real) && path_can_be_in(path, real, search->arena))
             return true;
     return false;
@@ -110,9 +111,8 @@ static bool task_can_see(const struct program_search *search, const char *path)
         if (path_can_be_in(path, NM_AT(nomad_mount, spec->mounts, i)->task_path, arena))
             return true;
     if (nm_empty(spec->root))
-        return nm_has_prefix(path, "/proc/") ||
-               nm_path_reaches_remote(path, &search->remote) || access(path, F_OK) == 0 ||
-               errno != ENOENT;
+        return nm_has_prefix(path, "/proc/") || path_can_hang(path, &search->remote) ||
+               access(path, F_OK) == 0 || errno != ENOENT;
     for (size_t i = 0; i < NM_COUNT(variable); i++)
         if (path_can_be_in(path, variable[i], arena))
             return true;
@@ -126,8 +126,8 @@ static bool task_can_see(const struct program_search *search, const char *path)
         if (!path_can_be_in(path, target, arena))
             continue;
         below = path + strlen(target);
-        if (nm_path_reaches_remote(nm_arena_printf(arena, "%s%s", source, below),
-                                   &search->remote) ||
+        if (path_can_hang(nm_arena_printf(arena, "%s%s", source, below),
+                          &search->remote) ||
             folder_hides(search, source, below) || folder_can_have(source, below, arena))
             return true;
     }

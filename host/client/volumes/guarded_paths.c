@@ -22,8 +22,8 @@
 #include "base/text/strings.h"
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
+#include "common/task/path_walk.h"
 
-#define LINKS_MAX 40 /* as in the kernel */
 #define PROBE_TIMEOUT_SECONDS 3
 
 struct guarded_path {
@@ -55,68 +55,23 @@ static const char *path_skip_folder(const char *path, const char *folder)
     return path + length;
 }
 
-static bool path_is_remote(const char *real, const nomad_strings *remote)
+static void stops_add(const char *real, void *arg)
 {
-    for (uint32_t i = 0; remote && i < remote->n; i++)
-        if (path_skip_folder(real, remote->v[i]))
-            return true;
-    return false;
-}
-
-struct path_walk {
-    struct nm_buf real, stops; /* as in struct guarded_path */
-    const nomad_strings *remote;
-    int link_count;
-};
-
-/* Continues at a path like the kernel. An entry that is missing, or that the agent cannot
- * reach, counts as a folder. */
-static void path_walk_follow(struct path_walk *walk, const char *path)
-{
-    _cleanup_free_ char *copy = nm_strdup(path), *target = nm_alloc(PATH_MAX);
-    char *rest = copy;
-
-    if (*path == '/')
-        nm_buf_clear(&walk->real);
-    for (const char *name; (name = strsep(&rest, "/"));) {
-        bool is_parent = nm_streq(name, "..");
-        ssize_t length = -1;
-        const char *real;
-
-        if (!*name || nm_streq(name, ".") || (is_parent && !walk->real.n))
-            continue;
-        if (!is_parent)
-            nm_buf_printf(&walk->real, "/%s", name);
-        real = nm_buf_cstr(&walk->real);
-        if (!is_parent && walk->link_count < LINKS_MAX &&
-            !path_is_remote(real, walk->remote))
-            length = readlink(real, target, PATH_MAX - 1);
-        if (!is_parent && length < 0)
-            continue;
-        nm_buf_printf(&walk->stops, "\n%s", real);
-        walk->real.n = (size_t)(strrchr(real, '/') - real);
-        if (is_parent)
-            continue;
-        target[length] = 0;
-        walk->link_count++;
-        path_walk_follow(walk, target);
-    }
+    nm_buf_printf(arg, "\n%s", real);
 }
 
 static struct guarded_path *guarded_path_new(const char *path,
                                              const nomad_strings *remote)
 {
     struct guarded_path *guarded = nm_alloc(sizeof *guarded);
-    struct path_walk walk = { .remote = remote };
-    char folder[PATH_MAX];
+    struct nm_buf stops = { 0 };
+    struct path_walk walk = { .remote = remote, .on_stop = stops_add, .arg = &stops };
 
-    if (*path != '/' && getcwd(folder, sizeof folder))
-        path_walk_follow(&walk, folder);
-    path_walk_follow(&walk, path);
+    path_walk_run(&walk, path);
     guarded->path = nm_strdup(path);
-    guarded->real = nm_buf_steal(&walk.real);
-    nm_buf_printf(&walk.stops, "\n%s\n", guarded->real);
-    guarded->stops = nm_buf_steal(&walk.stops);
+    guarded->real = walk.real;
+    nm_buf_printf(&stops, "\n%s\n", guarded->real);
+    guarded->stops = nm_buf_steal(&stops);
     return guarded;
 }
 
@@ -174,7 +129,7 @@ nomad_strings client_list_hung_paths(const nomad_strings *paths, struct nm_arena
     nomad_strings remote = nm_remote_mounts_list(arena), probed = { 0 }, hung = { 0 };
 
     for (uint32_t i = 0; i < paths->n; i++)
-        if (nm_path_reaches_remote(paths->v[i], &remote))
+        if (path_can_hang(paths->v[i], &remote))
             nm_strings_push(arena, &probed, paths->v[i]);
     paths_probe(&probed);
     for (uint32_t i = 0; i < probed.n; i++)
