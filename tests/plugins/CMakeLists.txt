@@ -135,7 +135,7 @@ add_test(NAME plugins.grpc COMMAND plugins_grpc)
 set_tests_properties(plugins.grpc PROPERTIES LABELS "plugins" TIMEOUT 60)
 nm_system_test(plugins.grpc plugins_grpc) # needs python3-grpcio
 
-foreach(name autoscaler dns dns_lookup runtime)
+foreach(name autoscaler dns dns_lookup runtime targets)
   add_executable(plugins_${name} test_${name}.c)
   target_link_libraries(plugins_${name} PRIVATE plugin_common PkgConfig::CMOCKA)
   set_target_properties(plugins_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
@@ -144,6 +144,7 @@ foreach(name autoscaler dns dns_lookup runtime)
 endforeach()
 target_link_libraries(plugins_dns_lookup PRIVATE nomad-mock-host PkgConfig::JANSSON PkgConfig::UV)
 target_link_libraries(plugins_runtime PRIVATE PkgConfig::JANSSON)
+target_link_libraries(plugins_targets PRIVATE PkgConfig::JANSSON)
 
 # Configurations for drivers made for Nomad; tests/e2e/drivers/test_goplugin_jobs.py runs such a driver.
 add_executable(plugins_goplugin drivers/test_goplugin.c ${CMAKE_SOURCE_DIR}/plugins/driver-goplugin/config.c)

@@ -92,19 +92,18 @@ static _Noreturn void probe_run(const char *path, uint32_t index, int fd)
     _exit(write(STDIN_FILENO, &index, sizeof index) < 0);
 }
 
-/* Looks up all paths at the same time, and sets those that answer to NULL. The probes are
- * not children of the agent, which therefore never waits for them. */
-static void paths_probe(nomad_strings *paths)
+/* Looks up all paths at the same time. Returns a pipe with the index of each path that
+ * has answered, or -1. The probes are not children of the agent, which therefore never
+ * waits for them. */
+static int probes_start(const nomad_strings *paths)
 {
-    int64_t deadline_ns = nm_mono_ns() + PROBE_TIMEOUT_SECONDS * NM_SECOND, left_ns;
-    uint32_t index;
     int ends[2];
     pid_t child;
 
     if (!paths->n || pipe2(ends, O_CLOEXEC) < 0)
-        return;
+        return -1;
     child = fork();
-    for (index = 0; child == 0 && index < paths->n; index++)
+    for (uint32_t index = 0; child == 0 && index < paths->n; index++)
         if (fork() == 0)
             probe_run(paths->v[index], index, ends[1]);
     if (child == 0)
@@ -112,16 +111,72 @@ static void paths_probe(nomad_strings *paths)
     close(ends[1]);
     while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR)
         continue;
-    while ((left_ns = deadline_ns - nm_mono_ns()) > 0) {
-        struct pollfd answer = { .fd = ends[0], .events = POLLIN };
+    return ends[0];
+}
+
+/* Waits for the probes, and sets the paths that answer to NULL. */
+static void paths_probe(nomad_strings *paths)
+{
+    int64_t deadline_ns = nm_mono_ns() + PROBE_TIMEOUT_SECONDS * NM_SECOND, left_ns;
+    _cleanup_close_ int fd = probes_start(paths);
+    uint32_t index;
+
+    while (fd >= 0 && (left_ns = deadline_ns - nm_mono_ns()) > 0) {
+        struct pollfd answer = { .fd = fd, .events = POLLIN };
 
         if (poll(&answer, 1, (int)(left_ns / NM_MILLISECOND) + 1) <= 0)
             continue;
-        if (read(ends[0], &index, sizeof index) != sizeof index)
+        if (read(fd, &index, sizeof index) != sizeof index)
             break;
         paths->v[index] = NULL;
     }
-    close(ends[0]);
+}
+
+struct path_probe {
+    struct nm_env *env;
+    int fd; /* from probes_start() */
+    struct net_watch *watch;
+    struct nm_timer deadline;
+    bool has_answered;
+    path_probe_cb *done;
+    void *arg;
+};
+
+static void probe_finish(void *arg)
+{
+    struct path_probe *probe = arg;
+
+    net_watch_stop(probe->watch);
+    env_timer_cancel(probe->env, &probe->deadline);
+    if (probe->fd >= 0)
+        close(probe->fd);
+    probe->done(probe->has_answered, probe->arg);
+    free(probe);
+}
+
+static void probe_on_readable(void *arg)
+{
+    struct path_probe *probe = arg;
+    uint32_t index;
+
+    probe->has_answered = read(probe->fd, &index, sizeof index) == sizeof index;
+    probe_finish(probe);
+}
+
+void path_probe_start(struct client *client, const char *path, path_probe_cb *done,
+                      void *arg)
+{
+    struct path_probe *probe = nm_alloc(sizeof *probe);
+
+    *probe =
+        (struct path_probe){ .env = client->env, .fd = -1, .done = done, .arg = arg };
+    probe->has_answered = !path_can_hang(path, NULL);
+    if (!probe->has_answered)
+        probe->fd = probes_start(&(nomad_strings){ 1, &path });
+    if (probe->fd >= 0)
+        probe->watch = net_watch(client->o.loop, probe->fd, probe_on_readable, probe);
+    env_timer(client->env, &probe->deadline,
+              probe->watch ? PROBE_TIMEOUT_SECONDS * NM_SECOND : 0, probe_finish, probe);
 }
 
 nomad_strings client_list_hung_paths(const nomad_strings *paths, struct nm_arena *arena)

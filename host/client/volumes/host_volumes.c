@@ -539,18 +539,20 @@ static bool host_volume_check_outer(struct client *client, struct rpc_call *call
 
 /* Adds an existing folder. If the request names a plugin, this plugin has created the
  * volume for an earlier client of the node, and remains responsible for it. */
-void serve_host_volume_register(struct rpc_call *call, void *arg)
+static void host_volume_on_probed(bool has_answered, void *arg)
 {
+    struct host_volumes_work *work = arg;
+    struct rpc_call *call = work->call;
     const struct nm_client_host_volume_request *rq = call->req;
-    struct client *client = arg;
+    struct client *client = work->client;
     bool has_program = nm_map_value(&client->volume_plugins, nm_s(rq->plugin_id)) != NULL;
     bool is_made =
         nm_streq(rq->plugin_id, "mkdir") &&
         nm_has_suffix(rq->host_path, nm_arena_printf(call->arena, "/%s", rq->id));
-    nomad_strings paths = { 0 };
 
-    nm_strings_push(call->arena, &paths, rq->host_path);
-    if (client_list_hung_paths(&paths, call->arena).n)
+    if (client->stopping)
+        call_refuse(call, 500, "the agent of the node is stopping: try again");
+    else if (!has_answered)
         call_refuse(call, 500,
                     "the file system of host path \"%s\" does not answer: check its "
                     "server, and try again",
@@ -562,6 +564,14 @@ void serve_host_volume_register(struct rpc_call *call, void *arg)
              (is_made || has_program || host_volume_check_outer(client, call)))
         host_volume_add(client, call, rq->host_path, 0, is_made || has_program,
                         has_program);
+    work_end(work);
+}
+
+void serve_host_volume_register(struct rpc_call *call, void *arg)
+{
+    const struct nm_client_host_volume_request *rq = call->req;
+
+    path_probe_start(arg, rq->host_path, host_volume_on_probed, work_new(arg, call, ""));
 }
 
 static void host_volume_remove(struct client *client, struct rpc_call *call)

@@ -21,6 +21,11 @@ const char *host_volume_source_name(const struct nm_alloc *alloc,
                                     struct nm_arena *arena);
 
 /* ---- guarded_paths.c --------------------------------------------------------------- */
+/* Finds out whether a lookup of `path` ends within a few seconds, without blocking the
+ * loop. */
+typedef void path_probe_cb(bool has_answered, void *arg);
+void path_probe_start(struct client *client, const char *path, path_probe_cb *done,
+                      void *arg);
 /* Adds a path that no task may redirect, if the client is hardened. `key` is the ID of a
  * dynamic volume, the name of a configured volume, or else the path. Does not look for
  * links below the folders in `remote`, which can be NULL. */

@@ -11,6 +11,7 @@
 #include "common/cloud/node_identity.h"
 #include "common/engine/destination.h"
 #include "common/engine/engine.h"
+#include "common/task/path_walk.h"
 
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define IMAGE_NAME_MAX 1024 /* with registry, tag and digest */
@@ -210,7 +211,9 @@ int rights_check_volume(struct nomad_task *task, bool volumes_enabled, const cha
 static int folder_check_read_only(struct nomad_task *task, const char *path)
 {
     char real[PATH_MAX], line[4 * PATH_MAX];
-    const char *folder = realpath(path, real) ? real : path;
+    /* A start repeats this check, and only a start must wait for the file system. */
+    bool keeps_links = engine_is_dry_run(task) && path_can_hang(path, NULL);
+    const char *folder = !keeps_links && realpath(path, real) ? real : path;
     FILE *table = setmntent("/proc/self/mounts", "re");
     size_t length = strlen(folder);
     struct mntent entry;

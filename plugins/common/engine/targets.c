@@ -3,6 +3,7 @@
 
 #include <sys/stat.h>
 
+#include "common/task/path_walk.h"
 #include "common/task/unknown.h"
 
 int targets_add(struct nomad_task *task, json_t *targets, const char *text, size_t length)
@@ -68,7 +69,7 @@ void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t 
     else if (source_is_task_folder(source))
         json_object_set_new(substitutes, path, json_true());
     else if (*source == '/' && !strstr(source, task->alloc_id) &&
-             stat(source, &status) == 0)
+             !path_can_hang(source, NULL) && stat(source, &status) == 0)
         json_object_set_new(substitutes, path, json_boolean(S_ISDIR(status.st_mode)));
 }
 

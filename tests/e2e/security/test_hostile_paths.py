@@ -10,6 +10,8 @@ import socket
 import stat
 import subprocess
 import tarfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -371,6 +373,7 @@ def test_hung_mount_does_not_block_the_agent(as_root):
     volumes = ''.join(f'host_volume "v{index}" {{\n path = "{path}"\n}}\n' for index, path in enumerate(('/srv/remote/share/fixed', '/srv/link')))
     agent = agent_create(as_root, f'client {{\n host_volumes_dir = "/srv/remote/share/created"\n{volumes}}}').start()
     volume_register(agent, 'data', '/srv/remote/share/data')
+    check_contains(volume_register(agent, 'probed', '/proc/missing', code=1), 'is not a folder')
     agent.stop()
     os.mknod('/srv/fuse', stat.S_IFCHR | 0o600, os.makedev(10, 229))
     with open('/srv/fuse', 'r+b', buffering=0) as device:
@@ -378,7 +381,13 @@ def test_hung_mount_does_not_block_the_agent(as_root):
         agent.start()
         agent.get('/v1/client/stats')
         agent.get('/v1/agent/host')
-        check_contains(volume_register(agent, 'late', '/srv/remote/share/late', code=1), 'does not answer')
+        with ThreadPoolExecutor() as pool:
+            registration = pool.submit(volume_register, agent, 'late', '/srv/remote/share/late', code=1)
+            while not registration.done():
+                began = time.monotonic()
+                agent.get('/v1/status/leader')
+                assert time.monotonic() - began < 2, 'the registration blocks the agent'
+        check_contains(registration.result(), 'does not answer')
         job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
         check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
 
