@@ -115,6 +115,8 @@ bool jobspec_is_same_release(const struct nm_job *old, const struct nm_job *new_
 /* Returns true if the servers have created this version for changed data of templates.
  * Any thread can call it. */
 bool jobspec_rolls_out_data(const struct nm_job *job);
+/* Returns the newest job version that a rollout of changed data has created, or 0. */
+uint64_t jobspec_get_last_rollout(const struct nm_job *job);
 
 /* ---- jobs of several regions (regions.c) ------------------------------------------- */
 bool jobspec_is_multiregion(const struct nm_job *job);

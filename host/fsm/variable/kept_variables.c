@@ -112,24 +112,13 @@ void kept_variables_on_stable(struct fsm_tx *tx, const struct nm_job *job)
         kept_update_path(tx, job, paths.v[i]);
 }
 
-/* Returns the newest job version that a rollout of changed data has created. */
-static uint64_t job_last_rollout(const struct nm_job *job)
-{
-    uint64_t version = 0;
-
-    for (uint32_t i = 0; i < job->task_groups.n; i++)
-        version =
-            NM_MAX(version, NM_AT(nm_task_group, job->task_groups, i)->template_version);
-    return version;
-}
-
 void kept_variables_on_revert(struct fsm_tx *tx, const struct nm_job *stable)
 {
     const struct nm_job *failed = store_job(tx->store, stable->namespace, stable->id);
     struct store_iter it = kept_scan_job(tx, stable);
     const struct nm_kept_variable *old;
 
-    if (!failed || job_last_rollout(failed) == job_last_rollout(stable))
+    if (!failed || jobspec_get_last_rollout(failed) == jobspec_get_last_rollout(stable))
         return; /* the failed version changed only the job, not its data */
     while ((old = store_next(&it)) != NULL) {
         const struct nm_variable_encrypted *variable =

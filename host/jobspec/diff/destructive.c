@@ -469,10 +469,17 @@ bool jobspec_is_same_release(const struct nm_job *old, const struct nm_job *new_
                     job_copy_release_fields(new_, arena));
 }
 
+uint64_t jobspec_get_last_rollout(const struct nm_job *job)
+{
+    uint64_t version = 0;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        version =
+            NM_MAX(version, NM_AT(nm_task_group, job->task_groups, i)->template_version);
+    return version;
+}
+
 bool jobspec_rolls_out_data(const struct nm_job *job)
 {
-    for (uint32_t i = 0; job->version && i < job->task_groups.n; i++)
-        if (NM_AT(nm_task_group, job->task_groups, i)->template_version == job->version)
-            return true;
-    return false;
+    return job->version && jobspec_get_last_rollout(job) == job->version;
 }
