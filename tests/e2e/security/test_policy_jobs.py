@@ -430,3 +430,21 @@ def test_policy_sees_each_effect_of_a_request():
 
     check_equal([(case[0], case[3]) for case in cases if not is_refused(*case)], [])
     assert node.node['SecretID'] not in json.dumps(opa.questions) and agent.token not in json.dumps(opa.questions)
+
+
+def test_changed_rules_of_the_plugin_end_the_stability():
+    """The change of a namespace starts the examination, which otherwise runs each minute."""
+    opa = Opa().start()
+    agent = agent_start(opa)
+    try:
+        for version, owner in enumerate(('allowed', 'refused', 'latest')):
+            job_submit(agent, 'app', owner)
+            agent.put('/v1/job/app/stable', {'JobID': 'app', 'JobVersion': version, 'Stable': owner != 'latest'})
+        opa.rules['/v1/data/nomad/admission'] = lambda question: {
+            'deny': ['frozen', *{'refused'} & {question['job']['Meta']['owner']}] if 'job' in question else []}
+        agent.put('/v1/namespace/other', {'Name': 'other'})
+        agent.until(lambda: [job['Stable'] for job in agent.get('/v1/job/app/versions')['Versions']] == [False, False, True],
+                    'the end of the stability')
+    finally:
+        agent.close()
+        opa.stop()
