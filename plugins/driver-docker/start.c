@@ -485,6 +485,7 @@ static void container_get_address(struct nomad_task *task, const struct config *
             }
         }
     }
+    output_set_first_run(&((struct state *)task->state)->output, answer.json, ip);
     answer_done(&answer);
     ret->ip = ip;
     for (uint32_t i = 0; i < task->ports.n && ret->ports.n < 64; i++) {

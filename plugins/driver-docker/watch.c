@@ -30,38 +30,22 @@ static int64_t watch_now_ns(void)
 /* Time in which the supervisor must report the exit, or close the connection. */
 #define LAST_WORD_MS 2000
 
-/* Returns the Unix time in a member of the engine's answer, or 0 if it has none. */
-static int64_t member_get_time_ns(const json_t *object, const char *name)
-{
-    char text[40];
-    int64_t seconds, fraction_ns;
-    size_t length;
-
-    snprintf(text, sizeof text, "%.38s ", json_text(object, name));
-    if (!text_parse_stamp(text, strlen(text), &seconds, &fraction_ns, &length) ||
-        seconds <= 0 || seconds >= INT64_MAX / SECOND_NS)
-        return 0;
-    return seconds * SECOND_NS + (fraction_ns > 0 ? fraction_ns : 0);
-}
-
 /* Reads the exit from the engine's state. Returns false if the container runs. If the
  * engine has missed the start, it reports "created"; such a container has exited if it
- * has an end time. If the engine has missed the exit, it still reports "running". A
- * second run that another program has started does not count, because it can have another
- * address. */
+ * has an end time. If the engine has missed the exit, it still reports "running". */
 static bool container_read_exit(struct docker_container *container, const json_t *state)
 {
     const char *status = json_text(state, "Status");
     bool runs = !strcmp(status, "running") || !strcmp(status, "restarting") ||
                 !strcmp(status, "paused");
 
-    if (runs && !(container->reported &&
-                  (container->away || member_get_time_ns(state, "FinishedAt"))))
+    if (runs && !container->box.has_second_run &&
+        !(container->away && container->reported))
         return false;
     container->reported =
         container->reported ||
         shim_has_exited(container->shim, LAST_WORD_MS, &container->told_code);
-    container->finished_ns = member_get_time_ns(state, "FinishedAt");
+    container->finished_ns = engine_get_time_ns(state, "FinishedAt");
     if (!strcmp(status, "created") && !container->finished_ns && !container->reported)
         return false;
     container->box.exit.code =
@@ -158,7 +142,7 @@ static int engine_read_bridge_time(struct nomad_task *task, int64_t *ret_ns)
         engine_request(task, task->instance, "GET", NULL, &answer, "/networks/bridge");
 
     code = request_check(code, answer.status);
-    *ret_ns = member_get_time_ns(answer.json, "Created");
+    *ret_ns = engine_get_time_ns(answer.json, "Created");
     answer_done(&answer);
     return code;
 }

@@ -315,7 +315,8 @@ static enum outcome container_inspect(struct engine_container *container)
         const json_t *state = json_object_get(answer.json, "State");
         const char *status = json_text(state, "Status");
         /* Podman 4 and older report "created" after a restart of the machine. */
-        bool ended = !strcmp(status, "exited") || !strcmp(status, "stopped") ||
+        bool ended = container->has_second_run || !strcmp(status, "exited") ||
+                     !strcmp(status, "stopped") ||
                      (container->machine_restarted && !strcmp(status, "created"));
 
         outcome = container_may_have_run(state) ? UNNOTED : ended ? ENDED : RUNS;
@@ -509,6 +510,7 @@ static void container_get_address(struct nomad_task *task, const char *id,
         answer.status < 300)
         snprintf(ip, sizeof ip, "%s",
                  json_text(json_object_get(answer.json, "NetworkSettings"), "IPAddress"));
+    output_set_first_run(&((struct state *)task->state)->output, answer.json, ip);
     answer_done(&answer);
     ret->ip = ip;
 }

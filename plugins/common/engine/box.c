@@ -30,7 +30,8 @@
 /* The sum of these times lets the health of a job show a frozen engine within 10 s. */
 #define EXIT_OVERDUE_NS 1500000000
 #define PING_TIMEOUT_NS 3000000000
-#define EXIT_EVENT_NS 4500000000 /* an exit that is this late is a fault */
+#define EXIT_EVENT_NS 4500000000      /* an exit that is this late is a fault */
+#define OVERDUE_INSPECT_NS 1000000000 /* time limit; it must not delay that event */
 #define FRAME_MAX (1 << 20)
 #define RESERVE_MAX (1 << 18)
 
@@ -93,22 +94,32 @@ static bool process_exists(pid_t pid)
     return kill(pid, 0) == 0 || errno != ESRCH;
 }
 
-static int box_poll_closing(void *container)
+int box_poll_closing(void *container)
 {
     return box_is_closing(container);
 }
 
-int box_inspect(struct engine_container *container, struct http_answer *ret)
+/* A timeout of 0 selects the driver's default. */
+static int box_inspect_within(struct engine_container *container, int64_t timeout_ns,
+                              struct http_answer *ret)
 {
     struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { timeout_ns },
                                           .poll = box_poll_closing,
                                           .ref = container };
     int code = engine_request_limited(container->task, container->task->instance, request,
                                       NULL, ret, "/containers/%s/json", container->id);
 
-    if (code == 0 && ret->status < 300)
+    if (code == 0 && ret->status < 300) {
         container->pid = (pid_t)json_int(json_object_get(ret->json, "State"), "Pid");
+        box_note_run(container, ret->json);
+    }
     return code;
+}
+
+int box_inspect(struct engine_container *container, struct http_answer *ret)
+{
+    return box_inspect_within(container, 0, ret);
 }
 
 pid_t box_find_process(struct engine_container *container)
@@ -134,6 +145,8 @@ struct exit_request {
     pid_t pid;        /* 0 if the process is not visible, as with a remote engine */
     int64_t sent_ns;  /* monotonic */
     int64_t ended_ns; /* monotonic time at which the process was first missing, or 0 */
+    int64_t
+        inspect_ns; /* monotonic time of the next inspection, if the exit is overdue */
     int exit_fd;
     bool is_certain; /* `exit_fd` or `pid` is known to belong to the container */
     bool is_overdue, has_event;
@@ -170,6 +183,19 @@ static bool exit_request_is_due(const struct exit_request *request)
     return request->pid && !process_exists(request->pid);
 }
 
+/* Podman polls the state for its answer, and can miss the exit of a restart. The pauses
+ * grow, because an engine that hangs keeps each request. */
+static void exit_request_find_second_run(struct exit_request *request)
+{
+    struct http_answer answer;
+
+    if (!request->is_overdue || box_now_ns() < request->inspect_ns)
+        return;
+    (void)box_inspect_within(request->container, OVERDUE_INSPECT_NS, &answer);
+    answer_done(&answer);
+    request->inspect_ns = 2 * box_now_ns() - request->ended_ns;
+}
+
 /* If the exit is overdue, requests a fingerprint and later sends an event, because an
  * engine that answers pings can still hang. Only the engine's answer ends the task, so a
  * slow engine loses neither the exit status nor output. */
@@ -198,7 +224,10 @@ static int exit_request_poll(void *ref)
         task->host->driver->event(task, NOMAD_EVENT_RUNS_AGAIN);
         box_save_overdue_event(request->container, false);
     }
-    return box_is_closing(request->container);
+    exit_request_find_second_run(request);
+    /* The logger can find a second run before the engine has answered this request. */
+    return (request->is_overdue && request->container->has_second_run) ||
+           box_is_closing(request->container);
 }
 
 int box_request_exit(struct engine_container *container, const char *query, int exit_fd,
@@ -244,6 +273,14 @@ int engine_poll_frozen(void *instance)
 
 void box_report(struct engine_container *container, const char *error)
 {
+    /* The task's removal comes too late: the logger would follow the second run, and
+     * gc.container = false would keep it. */
+    if (container->has_second_run && !box_stop_second_run(container))
+        return;
+    if (container->has_second_run && container->exit.code == 0) {
+        container->exit.code = -1;
+        error = "the container was restarted by another program: the result is unknown";
+    }
     if (!container->machine_restarted && !container->exit.oom)
         container->exit.interrupted = machine_is_stopping();
     if (container->exit.interrupted)

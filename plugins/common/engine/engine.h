@@ -9,6 +9,7 @@
  *   paths.c     sources of mounts, and files of tasks
  *   box.c       a running container: one thread waits for its exit, another one forwards
  *               its output
+ *   second_run.c  restarts of a container by another program
  *   cores.c     processors of containers without reserved ones
  *   exec.c      commands inside a container
  *   machine.c   restarts and shutdowns of the machine
@@ -160,6 +161,11 @@ struct output_place {
     /* boot ID of the machine when the container was started; "": box_init() sets it */
     const char *boot_id;
     bool has_overdue_event; /* only for box_request_exit() */
+    /* Unix time of the driver's own start, and the address that the host has received.
+     * Earlier builds have saved neither. */
+    int64_t started_ns;
+    const char *address;
+    char address_buffer[64];
 };
 #define OUTPUT_FIELD(T, member, ...)                                                     \
     {                                                                                    \
@@ -176,6 +182,8 @@ struct output_place {
         OUTPUT_FIELD(T, err_mark, .dflt = "-1",                                          \
                      .doc = "Size of the task's log of standard error at this time."),   \
         OUTPUT_FIELD(T, has_overdue_event, .doc = "An overdue exit was reported."),      \
+        OUTPUT_FIELD(T, started_ns, .doc = "Start time of the container."),              \
+        OUTPUT_FIELD(T, address, .doc = "Address of the container at this time."),       \
         OUTPUT_FIELD(T, boot_id, .doc = "The kernel's boot ID when it was started.")
 
 /* ---- the machine (machine.c) ------------------------------------------------------- */
@@ -216,7 +224,11 @@ struct engine_container {
     bool exited, closing;   /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
     _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
-    int refused_stops;      /* number of stops whose signal the engine did not accept */
+    _Atomic bool
+        has_second_run; /* box_inspect() has found a restart that ends the task */
+    int64_t
+        watched_start_ns; /* start time of the run that box_inspect() saw last, or 0 */
+    int refused_stops;    /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;
     bool waiter_on, logger_on;
@@ -233,6 +245,7 @@ void box_close(struct engine_container *container);
 void box_unwatch(
     struct engine_container *container); /* calls box_close() and joins the threads */
 bool box_is_closing(struct engine_container *container);
+int box_poll_closing(void *container); /* box_is_closing() as `poll` of a request */
 /* Forwards the reserve. Call it after box_unwatch() if no recovery will read the log. */
 void box_forward_reserve(struct engine_container *container);
 /* Returns the ID of the container's process, 0 if the engine reports none, or -ESRCH if
@@ -265,10 +278,22 @@ int box_stop(struct engine_container *container, int64_t timeout_ns, const char 
  * container's state as the engine reports it. */
 bool box_is_interrupted(const struct engine_container *container, const json_t *state);
 /* Reports the exit in container->exit to the host. error: why the exit status is unknown,
- * or NULL. */
+ * or NULL. A second run is stopped first. */
 void box_report(struct engine_container *container, const char *error);
 /* Reports a container that was removed before its exit was read. */
 void box_report_removed(struct engine_container *container);
+
+/* ---- restarts by another program (second_run.c) ------------------------------------ */
+/* Returns the Unix time in a member of the engine's answer, or 0 if it has none. */
+int64_t engine_get_time_ns(const json_t *object, const char *name);
+/* Records the run that the driver has started. Call it before box_watch(). */
+void output_set_first_run(struct output_place *output, const json_t *description,
+                          const char *address);
+/* Sets has_second_run if the engine's description shows such a run. */
+void box_note_run(struct engine_container *container, const json_t *description);
+/* Waits until the engine has stopped the container. Returns false if the box is closing.
+ */
+bool box_stop_second_run(struct engine_container *container);
 
 void engine_remove(struct nomad_task *task, const char *id);
 

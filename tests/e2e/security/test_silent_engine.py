@@ -231,6 +231,45 @@ def test_restart_by_another_program_ends_the_task():
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_second_run_ends_although_its_exit_is_unreported(driver):
+    """Podman can miss the exit of a restart. The second run writes without a pause, and the driver must keep its container."""
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    proxy, agent = Silent(engine), Agent(config=f'plugin "{driver}" {{\n config {{\n gc {{ container = false }}\n}}\n}}').start()
+    proxy.container = 'condition=not-running' if driver == 'docker' else 'condition=exited&condition=stopped'
+    job_submit(agent, 'j', IMAGE + shell('while echo line; do sleep 0.2; done'), driver=driver, kind='service', task='kill_timeout = "1s"')
+    agent.until(lambda: proxy.held, 'the request for the exit')
+    container = engine.run_client('ps', '-q').strip()
+    engine.run_client('restart', '-t', '0', container)
+    agent.until(lambda: 'has restarted the container' in str(agent.allocs('j', 'failed')), 'the end of the task', timeout=20)
+    assert container not in engine.run_client('ps', '-q')
+    assert container in engine.run_client('ps', '-aq')
+
+
+def test_unwatched_restart_ends_a_task_with_another_address():
+    """The test of an unreported exit has a second run with the same address, which continues."""
+    def address_read(container):
+        return engine.run_client('inspect', '-f', '{{.NetworkSettings.Networks.bridge.IPAddress}}', container)
+
+    engine = Engine(bridge=True).start()
+    engine.create_image(NAME)
+    agent = Agent().start()
+    for name in 'moved', 'kept':
+        job_submit(agent, name, f'image = "{NAME}"\n' + shell('sleep 600'), driver='docker', kind='service', task='kill_timeout = "1s"')
+    moved, kept = (engine.run_client('ps', '-q', '-f', f'name={alloc["ID"]}') for alloc in map(agent.wait_for_alloc, ('moved', 'kept')))
+    address = address_read(moved)
+    agent.stop()
+    engine.run_client('restart', '-t', '0', kept)
+    engine.run_client('kill', moved)
+    assert address_read(engine.run_client('run', '-d', NAME, 'sleep', '600')) == address
+    engine.run_client('start', moved)
+    agent.start()
+    agent.until(lambda: 'restarted by another program' in str(agent.allocs('moved', 'failed')), 'the end of the task', timeout=20)
+    assert {moved, kept} & set(engine.run_client('ps', '-q').split()) == {kept}
+    assert 'restarted' not in str(agent.allocs('kept')[0]['TaskStates']['t']['Events'])
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_health_with_unreported_exit(driver):
     """The engine answers all other requests, so the driver stays usable."""
     def driver_read():
