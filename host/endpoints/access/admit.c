@@ -357,8 +357,10 @@ static void admit_on_origin_verdict(const struct policy_verdict *verdict, void *
         *admit->request.ret_is_undecided = true;
     for (uint32_t i = 0; i < verdict->refusals.n; i++)
         nm_places_put(&excused, verdict->refusals.v[i], i);
+    /* A rule that refuses both versions can quote their images, or the time. */
     for (uint32_t i = 0; i < admit->refusals.n; i++)
-        if (nm_places_get(&excused, admit->refusals.v[i]) == NM_NOWHERE)
+        if (admit->refusals.n > verdict->refusals.n &&
+            nm_places_get(&excused, admit->refusals.v[i]) == NM_NOWHERE)
             nm_strings_push(admit->arena, &rest.refusals, admit->refusals.v[i]);
     if (policy_check_verdict(admit->arena, &rest, false, &admit->warnings, &error) < 0)
         admit_fail(admit, &error);

@@ -46,8 +46,8 @@ struct admit_request {
      * refuses `origin` is ignored: otherwise a freeze of all changes, or an expired
      * token, would prevent rollbacks. Requires `ret_is_undecided`. */
     bool is_review;
-    /* The review also asks the policy plugins. A reason that they also give for `origin`
-     * is ignored. */
+    /* The review also asks the policy plugins. Their refusal counts only if they give
+     * fewer reasons for `origin`. */
     bool reviews_plugins;
     /* A review asks only the stored policies that have changed after this index. */
     uint64_t reviewed_index;

@@ -193,6 +193,7 @@ static void policy_without_an_answer_keeps_the_stability(void **state)
 struct plugin_rules {
     const char *forbidden; /* a text in the job, or NULL */
     bool is_frozen, is_down, allows_override;
+    bool quotes_job; /* the message of the freeze differs for each version */
 };
 
 static void rules_decide(const struct policy_question *question, policy_verdict_cb *cb,
@@ -213,7 +214,7 @@ static void rules_decide(const struct policy_question *question, policy_verdict_
     if (question->object && rules->is_down)
         reasons[verdict.refusals.n++] = "no answer";
     if (question->object && rules->is_frozen)
-        reasons[verdict.refusals.n++] = "frozen";
+        reasons[verdict.refusals.n++] = rules->quotes_job ? question->object : "frozen";
     if (question->object && rules->forbidden &&
         strstr(question->object, rules->forbidden))
         reasons[verdict.refusals.n++] = "forbidden";
@@ -260,6 +261,7 @@ static void changed_rules_of_a_plugin_end_the_stability(void **state)
     static struct plugin_rules rules;
     static const struct plugin_rules harmless[] = {
         { .is_frozen = true },
+        { .is_frozen = true, .quotes_job = true },
         { .forbidden = "second-release", .is_down = true },
         { .forbidden = "second-release", .allows_override = true },
     };
