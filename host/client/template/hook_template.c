@@ -1042,8 +1042,6 @@ void hook_template_start(struct task_runner *task)
         templates_render(templates);
 }
 
-/* Watches the data of a task that was started by an earlier run of the agent. Changes
- * since then are handled as if the agent had never stopped. */
 void hook_template_load_env(struct task_runner *task)
 {
     struct task_templates *templates;
@@ -1071,6 +1069,8 @@ void hook_template_unload_env(struct task_runner *task)
     task->template_env = (nomad_map){ 0 };
 }
 
+/* Watches the data of a task that was started by an earlier run of the agent. Changes
+ * since then are handled as if the agent had never stopped. */
 void hook_template_recovered(struct task_runner *task)
 {
     struct task_templates *templates;

@@ -145,8 +145,8 @@ struct exit_request {
     pid_t pid;        /* 0 if the process is not visible, as with a remote engine */
     int64_t sent_ns;  /* monotonic */
     int64_t ended_ns; /* monotonic time at which the process was first missing, or 0 */
-    int64_t
-        inspect_ns; /* monotonic time of the next inspection, if the exit is overdue */
+    /* monotonic time of the next inspection, if the exit is overdue */
+    int64_t inspect_ns;
     int exit_fd;
     bool is_certain; /* `exit_fd` or `pid` is known to belong to the container */
     bool is_overdue, has_event;

@@ -224,11 +224,11 @@ struct engine_container {
     bool exited, closing;   /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
     _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
-    _Atomic bool
-        has_second_run; /* box_inspect() has found a restart that ends the task */
-    int64_t
-        watched_start_ns; /* start time of the run that box_inspect() saw last, or 0 */
-    int refused_stops;    /* number of stops whose signal the engine did not accept */
+    /* box_inspect() has found a restart that ends the task. */
+    _Atomic bool has_second_run;
+    /* Start time of the run that box_inspect() saw last, or 0. */
+    int64_t watched_start_ns;
+    int refused_stops; /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;
     bool waiter_on, logger_on;
@@ -291,8 +291,8 @@ void output_set_first_run(struct output_place *output, const json_t *description
                           const char *address);
 /* Sets has_second_run if the engine's description shows such a run. */
 void box_note_run(struct engine_container *container, const json_t *description);
-/* Waits until the engine has stopped the container. Returns false if the box is closing.
- */
+/* Waits until the engine has stopped the container. Returns false if the box is
+ * closing. */
 bool box_stop_second_run(struct engine_container *container);
 
 void engine_remove(struct nomad_task *task, const char *id);
