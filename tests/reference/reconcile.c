@@ -220,6 +220,8 @@ static void pass_classify(struct pass *pass, const struct nm_alloc *alloc)
         decision_stop(cluster, pass->decision, alloc);
         return;
     }
+    if (alloc_is_stopped(alloc) && alloc_is_canary(alloc) && !is_canary)
+        return;
     if (deployment_has_canary(pass->deployment, alloc, true) && (migrates || is_lost)) {
         decision_stop(cluster, pass->decision, alloc);
         return;
@@ -361,6 +363,27 @@ static const struct nm_alloc *pass_choose_excess(const struct pass *pass)
     return allocs_last(&live);
 }
 
+/* No update will replace an allocation that already has the version of its canary. */
+static void pass_stop_canary_twins(struct pass *pass)
+{
+    struct allocs live, others;
+
+    if (pass->is_canarying || pass->is_halted)
+        return;
+    live.n = others.n = 0;
+    FOR_EACH (nm_alloc, alloc, pass->staying)
+        if (alloc_is_live(alloc))
+            allocs_add(allocs_has(&pass->canaries, alloc) ? &live : &others, alloc);
+    FOR_EACH (nm_alloc, alloc, others) {
+        if (alloc->job->version != pass->cluster->job->version ||
+            !allocs_have_index(&live, alloc_index(alloc)))
+            continue;
+        decision_stop(pass->cluster, pass->decision, alloc);
+        allocs_add(&pass->excess, alloc);
+        allocs_remove(&pass->staying, alloc);
+    }
+}
+
 static void pass_stop_excess(struct pass *pass)
 {
     const struct nm_alloc *alloc;
@@ -500,7 +523,7 @@ static void pass_place_missing(struct pass *pass)
     struct allocs lost;
 
     FOR_EACH (nm_alloc, alloc, pass->failed) {
-        missing--;
+        missing -= !(pass->is_canarying && allocs_has(&pass->canaries, alloc));
         pass->n_missing++;
         if (deployment_has_status(pass->deployment, "failed") &&
             nm_streq(alloc->deployment_id, pass->deployment->id))
@@ -712,6 +735,7 @@ static bool group_reconcile(const struct cluster *cluster,
     pass_schedule_later(&pass);
     FOR_EACH (nm_alloc, alloc, pass.lost)
         decision_stop(cluster, decision, alloc);
+    pass_stop_canary_twins(&pass);
     pass_stop_excess(&pass);
     pass_mark_indexes(&pass, &pass.staying);
     pass_mark_indexes(&pass, &pass.migrating);

@@ -85,6 +85,12 @@ static bool group_can_stop_alloc(const struct reconcile_group *group,
            !nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN);
 }
 
+static bool group_runs_alloc(const struct reconcile_group *group,
+                             const struct group_alloc *alloc)
+{
+    return group_can_stop_alloc(group, alloc) && !sched_alloc_terminal(alloc->alloc);
+}
+
 static void group_stop_alloc(struct reconcile_group *group, struct group_alloc *alloc)
 {
     bool of_region = nm_has_prefix(nm_s(alloc->alloc->desired_description), WHY_FAILOVER);
@@ -151,13 +157,37 @@ static int64_t group_stop_replaced_by_canaries(struct reconcile_group *group,
     for (size_t i = 0; i < group->n && remove > 0; i++) {
         struct group_alloc *alloc = &group->v[i];
 
-        if (!group_can_stop_alloc(group, alloc) || sched_alloc_terminal(alloc->alloc) ||
-            (alloc->marks & RA_CANARY) || !alloc_shares_name_with_canary(group, alloc))
+        if (!group_runs_alloc(group, alloc) || (alloc->marks & RA_CANARY) ||
+            !alloc_shares_name_with_canary(group, alloc))
             continue;
         group_stop_alloc(group, alloc);
         remove--;
     }
     return remove;
+}
+
+/* Stops the allocations that have the name and the version of a promoted canary, even in
+ * an incomplete group. After an update in place, no replacement will rename them. */
+static void group_stop_canary_twins(struct reconcile_group *group)
+{
+    const struct reconciler *reconciler = group->reconciler;
+
+    if (!group->ds->promoted || reconciler->paused || reconciler->failed)
+        return;
+    for (size_t i = 0; i < group->n; i++) {
+        const struct group_alloc *canary = &group->v[i];
+        size_t k = i;
+
+        if (!(canary->marks & RA_CANARY) || !group_runs_alloc(group, canary))
+            continue;
+        while (k > 0 && group->v[k - 1].index == canary->index)
+            k--;
+        for (; k < group->n && group->v[k].index == canary->index; k++)
+            if (!(group->v[k].marks & RA_CANARY) &&
+                group_runs_alloc(group, &group->v[k]) &&
+                group->v[k].alloc->job->version == reconciler->job->version)
+                group_stop_alloc(group, &group->v[k]);
+    }
 }
 
 /* Stops up to `remove` migrating allocations, and returns how many stops are still
@@ -179,7 +209,7 @@ static void group_stop_highest(struct reconcile_group *group, int64_t remove)
     for (size_t i = group->n; i-- > 0 && remove > 0;) {
         struct group_alloc *alloc = &group->v[i];
 
-        if (!group_can_stop_alloc(group, alloc) || sched_alloc_terminal(alloc->alloc))
+        if (!group_runs_alloc(group, alloc))
             continue;
         group_stop_alloc(group, alloc);
         remove--;
@@ -255,6 +285,7 @@ void group_stop_excess(struct reconcile_group *group)
         group->desired->stop++;
         alloc->marks |= RA_STOP;
     }
+    group_stop_canary_twins(group);
     group_stop_needless_attempts(group);
     remove = (int64_t)group_count_live(group, RA_MIGRATE) +
              settled_count_live(group->settled) - group->tg->count;
@@ -262,8 +293,7 @@ void group_stop_excess(struct reconcile_group *group)
         all += group_can_stop_alloc(group, &group->v[i]);
     group_stop_failed(group, remove + all);
     for (size_t i = 0; i < group->n; i++)
-        remove += group_can_stop_alloc(group, &group->v[i]) &&
-                  !sched_alloc_terminal(group->v[i].alloc);
+        remove += group_runs_alloc(group, &group->v[i]);
     remove = group_stop_substitutes(group, remove);
     if (remove > 0 && !group_has_unpromoted_canaries(group))
         remove = group_stop_replaced_by_canaries(group, remove);

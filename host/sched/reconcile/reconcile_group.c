@@ -15,6 +15,11 @@
 
 /* ---- canaries ---------------------------------------------------------------------- */
 
+static bool alloc_is_canary(const struct nm_alloc *alloc)
+{
+    return alloc->deployment_status && alloc->deployment_status->canary;
+}
+
 /* Adds the IDs of the group's canaries in a deployment, which can be NULL. If
  * `unpromoted` is true, omits canaries that are already promoted. */
 static void group_find_canaries(const struct reconcile_group *group,
@@ -41,10 +46,16 @@ static void group_stop_old_canaries(struct reconcile_group *group)
         nm_state_is(reconciler->deployment->status, NM_DEPLOYMENT_FAILED))
         group_find_canaries(group, reconciler->deployment, true, &old);
     group_find_canaries(group, reconciler->deployment, false, &own);
-    for (size_t i = 0; i < group->n && old.n; i++) {
+    for (size_t i = 0; i < group->n; i++) {
         struct group_alloc *alloc = &group->v[i];
+        /* An attempt that has found no node outlasts a stop, and `old` only lists the
+         * canaries of the latest deployment. */
+        bool has_old_attempt = alloc_is_canary(alloc->alloc) &&
+                               sched_alloc_server_terminal(alloc->alloc) &&
+                               sched_last_reschedule_failed(alloc->alloc) &&
+                               nm_places_get(&own, alloc->alloc->id) == NM_NOWHERE;
 
-        if (nm_places_get(&old, alloc->alloc->id) == NM_NOWHERE)
+        if (!has_old_attempt && nm_places_get(&old, alloc->alloc->id) == NM_NOWHERE)
             continue;
         if (!sched_alloc_server_terminal(alloc->alloc)) {
             reconciler_stop_alloc(reconciler, alloc->alloc, "", WHY_NOT_NEEDED, "");
@@ -305,11 +316,6 @@ static struct reconcile_placement *placements_add(struct reconciler *reconciler,
         *cap = more;
     }
     return &(*v)[(*n)++];
-}
-
-static bool alloc_is_canary(const struct nm_alloc *alloc)
-{
-    return alloc->deployment_status && alloc->deployment_status->canary;
 }
 
 /* Returns true if only canaries can get the newest version of the group now. */

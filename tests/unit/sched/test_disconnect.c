@@ -492,7 +492,8 @@ static uint64_t number_from_environment(const char *name, uint64_t otherwise)
 static void each_index_runs_once_after_reconnection(void **state)
 {
     /* These histories have shown faults. A change of the events makes them ordinary. */
-    static const uint64_t rare_seeds[] = { 490, 2724, 12121, 24130, 27348 };
+    static const uint64_t rare_seeds[] = { 490,   2724,  11894, 12121,
+                                           24130, 27348, 40642, 43388 };
     uint64_t chosen = number_from_environment("DISCONNECT_SEED", 0);
     uint64_t n = number_from_environment("DISCONNECT_SEEDS", chosen ? 1 : HISTORIES);
 
