@@ -227,6 +227,24 @@ bool server_route_has_lost_proxies(const struct server *server,
            route_get_proxy_presence(server->health_watcher, route) == NODE_LOST;
 }
 
+/* Returns the fault of a route if no node with one of its proxies is present, else NULL.
+ * `ret_can_work` is true if a proxy can still run. */
+static const char *route_judge_proxies(const struct health_watcher *watcher,
+                                       const struct nm_ingress_route *route,
+                                       bool *ret_can_work)
+{
+    enum node_presence presence = route_get_proxy_presence(watcher, route);
+
+    if (presence == NODE_ABSENT &&
+        health_is_overdue(
+            store_job_health(watcher->server->store, route->namespace, route->job_id)))
+        presence = NODE_OVERDUE;
+    *ret_can_work = presence < NODE_OVERDUE;
+    if (presence == NODE_OVERDUE)
+        return "no node with a proxy is connected" HEALTH_OVERDUE_TEXT;
+    return presence == NODE_PRESENT ? NULL : "no node with a proxy is connected";
+}
+
 static void health_add_route(struct health_watcher *watcher,
                              const struct nm_ingress_route *route)
 {
@@ -251,8 +269,9 @@ static void health_add_route(struct health_watcher *watcher,
         *empty = (struct health_empty_route){
             .service = nm_arena_str(arena, route->service),
             .url = nm_arena_str(arena, route->url),
-            .fault = is_empty ? NULL : nm_arena_str(arena, fault),
         };
+        empty->fault = is_empty ? route_judge_proxies(watcher, route, &empty->can_work)
+                                : nm_arena_str(arena, fault);
         nm_list_push(arena, &routes->empty, empty);
         return;
     }
@@ -260,17 +279,12 @@ static void health_add_route(struct health_watcher *watcher,
     if (nm_streq(fault, "ready"))
         fault = NULL;
     if (route_can_work(route)) {
-        enum node_presence presence = route_get_proxy_presence(watcher, route);
+        bool can_work;
+        const char *absence = route_judge_proxies(watcher, route, &can_work);
 
-        if (presence == NODE_ABSENT &&
-            health_is_overdue(store_job_health(watcher->server->store, route->namespace,
-                                               route->job_id)))
-            presence = NODE_OVERDUE;
-        routes->has_working |= presence < NODE_OVERDUE;
-        if (presence == NODE_OVERDUE)
-            fault = "no node with a proxy is connected" HEALTH_OVERDUE_TEXT;
-        else if (presence != NODE_PRESENT)
-            fault = "no node with a proxy is connected";
+        routes->has_working |= can_work;
+        if (absence)
+            fault = absence;
     }
     if (fault && !routes->fault)
         routes->fault =
@@ -301,7 +315,7 @@ static bool empty_routes_are_equal(const nm_list *left, const nm_list *right)
         const struct health_empty_route *route = left->v[i], *other = right->v[i];
 
         if (!nm_streq(route->service, other->service) ||
-            !nm_streq(route->url, other->url) ||
+            !nm_streq(route->url, other->url) || route->can_work != other->can_work ||
             !nm_streq(nm_s(route->fault), nm_s(other->fault)))
             return false;
     }

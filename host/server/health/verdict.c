@@ -2878,33 +2878,38 @@ static bool job_replaces_service(const struct health_tally *tally, const char *n
 }
 
 /* Judges the routes that have no instance now: continues the last fault if it belongs to
- * one of them, or else returns a fault that a starting instance will not repair [V3]. */
+ * one of them, or returns a worse one that a starting instance will not repair [V3]. */
 static struct health_verdict job_judge_empty_routes(const struct health_tally *tally,
                                                     const struct health_routes *routes,
                                                     bool is_healthy)
 {
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    struct health_verdict verdict = { HEALTHY, NULL };
 
-    for (uint32_t i = 0; health_has_fault(last) && i < routes->empty.n; i++) {
+    for (uint32_t i = 0; health_has_fault(last) && !verdict.reason && i < routes->empty.n;
+         i++) {
         const struct health_empty_route *route = routes->empty.v[i];
         _cleanup_free_ char *prefix =
             nm_asprintf(HEALTH_ROUTE_FAULT_FORMAT, route->url, "");
 
         if (nm_has_prefix(nm_s(last->reason), prefix) &&
             job_awaits_service(tally, route->service, is_healthy))
-            return VERDICT(
+            verdict = VERDICT(
                 tally, job_was_down(tally) && !routes->has_working ? DOWN : DEGRADED,
                 "%s%s", prefix,
                 route->fault ? route->fault : "no instance" NM_HEALTH_AFTER_FAULT);
     }
     for (uint32_t i = 0; i < routes->empty.n; i++) {
         const struct health_empty_route *route = routes->empty.v[i];
+        enum health_state state =
+            routes->has_working || route->can_work ? DEGRADED : DOWN;
 
-        if (route->fault && job_replaces_service(tally, route->service))
-            return VERDICT(tally, routes->has_working ? DEGRADED : DOWN,
-                           HEALTH_ROUTE_FAULT_FORMAT, route->url, route->fault);
+        if (route->fault && state > verdict.state &&
+            job_replaces_service(tally, route->service))
+            verdict = VERDICT(tally, state, HEALTH_ROUTE_FAULT_FORMAT, route->url,
+                              route->fault);
     }
-    return (struct health_verdict){ HEALTHY, NULL };
+    return verdict;
 }
 
 /* Returns true if only canaries work in a group with routes, and no route has an

@@ -22,6 +22,7 @@ struct health_tally;
 struct health_empty_route {
     const char *service, *url;
     const char *fault; /* a cause that an instance would not repair, or NULL */
+    bool can_work;     /* with an instance; the proxy of an absent node can still run */
 };
 
 /* The ingress routes of one job. */
