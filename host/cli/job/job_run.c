@@ -226,6 +226,8 @@ static int registration_report(struct cli *cli, const json_t *job, const json_t 
             }
             json_decref(body);
             json_decref(plan);
+            if (!cli_flag(cli, "detach") && !json_array_size(job_regions(job)))
+                cli_hint_submitted_health(cli, json_text(job, "ID"), false);
         }
         return 0;
     }

@@ -223,7 +223,8 @@ static bool job_runs_ignored_check(const json_t *job)
     json_t *group;
     size_t i;
 
-    if (!nm_state_is(json_text(job, "Status"), NM_JOB_RUNNING))
+    if (!nm_state_is(json_text(job, "Status"), NM_JOB_RUNNING) ||
+        json_is_object(json_member(job, "Periodic")))
         return false;
     json_array_foreach (json_member(job, "TaskGroups"), i, group) {
         const json_t *update = json_member(group, "Update");
@@ -377,7 +378,7 @@ static void health_confirm(struct cli *cli, const json_t *job)
             is_open = health_has_problem(health) ||
                       (health_is_starting(health) && (needs_verdict || cli->last_health));
         else
-            is_open = needs_verdict;
+            is_open = needs_verdict || health_has_problem(health);
     } while (is_open && nm_mono_ns() - start_ns <
                             (is_current ? VERDICT_WAIT_NS : SLOW_VERDICT_WAIT_NS));
     if (is_current && (health_has_problem(health) || cli->last_health)) {

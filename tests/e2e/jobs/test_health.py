@@ -492,6 +492,18 @@ def test_dispatched_periodic_job_has_a_metric():
     check_contains(agent.cli('job', 'status', child), 'Next Periodic Launch', f'{child}/periodic-')
 
 
+def test_run_names_the_fault_of_a_periodic_job():
+    """A new version does not end the fault of a run."""
+    agent = Agent().start()
+    text = JOB % dict(name='report', node='nowhere', service='', script='true')
+    text = re.sub(r'update {.*?}', 'type = "batch"\n periodic {\n crons = ["@yearly"]\n }', text, 1, re.S)
+    check_equal(agent.cli('job', 'run', '-', stdin=text, NOMAD_CLI_SHOW_HINTS='').count('Job "report" is'), 0)
+    agent.cli('job', 'periodic', 'force', '-detach', 'report')
+    health_wait(agent, 'report', 'degraded')
+    check_contains(agent.cli('job', 'run', '-', stdin=text.replace('@yearly', '@monthly'), NOMAD_CLI_SHOW_HINTS=''),
+                   'Job "report" is degraded: Current run: No node')
+
+
 def test_stopped_job_is_not_healthy_in_top():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
