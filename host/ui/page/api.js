@@ -340,8 +340,8 @@ async function watchEvents(signal, topics) {
     if (!isOpen) for (const e of entries.values()) if (e.topics.length) verifyEntry(e, signal);
     isOpen = true;
     if (text.length < 3) return; // a heartbeat
-    // The purge of a job deletes its allocations without an event about them.
-    const topic = new Set(JSON.parse(text).Events?.flatMap((e) => (e.Payload?.Deleted ? [e.Topic, 'Allocation'] : e.Topic)));
+    // The purge of a job deletes its allocations, deployments and health without events about them.
+    const topic = new Set(JSON.parse(text).Events?.flatMap((e) => (e.Payload?.Deleted ? topics : e.Topic)));
     topic.forEach(invalidate);
   });
 }

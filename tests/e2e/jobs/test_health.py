@@ -858,3 +858,18 @@ def test_page_removes_the_allocations_of_a_purged_job():
     browser.see(short_id)
     agent.cli('job', 'stop', '-purge', '-detach', '-yes', 'web')
     browser.until('!document.body.innerText.includes(arguments[0])', 'a list without the allocation', short_id, timeout=30)
+
+
+def test_page_removes_the_deployment_of_a_purged_job():
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node='nowhere', service='', script='true'))
+    health_wait(agent, 'web', 'down', 'No node')
+    browser = Browser()
+    browser.open(f'{agent.addr}/v1/status/leader')
+    browser.js('sessionStorage.setItem("nomad-token", arguments[0])', agent.token)
+    browser.open(f'{agent.addr}/ui/')
+    browser.see('Running deployments')
+    browser.until('performance.getEntriesByType("resource").filter((e) => /deployments.*filter/.test(e.name)).length > 1',
+                  'the second read, which follows the start of the event stream')
+    agent.cli('job', 'stop', '-purge', '-detach', '-yes', 'web')
+    browser.until('!document.body.innerText.includes("Running deployments")', 'a page without the deployment', timeout=30)
