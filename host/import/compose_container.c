@@ -138,20 +138,29 @@ static bool name_has_sections(const char *name)
             word_encodes_no_secret(last));
 }
 
+/* Returns true if a colon or blank in a name is followed by more than further words, as
+ * in URL:user:password@host?option. */
+static bool name_has_other_text(const char *name)
+{
+    const char *rest = name + strcspn(name, ": ");
+
+    return rest[strspn(rest, LETTERS DIGITS "_.-/: ")];
+}
+
 /* Rejects a name that contains its value because of a wrong separator. The job file shows
  * each name. After NAME:VALUE in a list, "=" can be the padding of a secret in base64. */
 static void pair_check_name(struct input *item, const char *name, const char *value)
 {
-    bool lacks_value =
-        !value || (item->parent->kind == INPUT_LIST && !value[strspn(value, "=")]);
+    bool is_in_list = item->parent->kind == INPUT_LIST;
+    bool lacks_value = !value || (is_in_list && !value[strspn(value, "=")]);
 
     if (value && !*value && (item->assigns_variable || name_has_sections(name)))
         lacks_value = false;
-    if (strchr(name, '=') || strstr(name, ": ") || (lacks_value && strpbrk(name, ": ")))
+    if (strchr(name, '=') || strstr(name, ": ") || (lacks_value && strpbrk(name, ": ")) ||
+        (is_in_list && name_has_other_text(name)))
         input_reject(item->parent,
                      "A name seems to contain its value. Write NAME=VALUE in a list, or "
-                     "NAME: \"VALUE\" in a map. If the name is right and its value is "
-                     "empty, use a map.");
+                     "NAME: \"VALUE\" in a map. If the name is right, use a map.");
 }
 
 static nomad_map pairs_convert(struct input *pairs, struct output *block,
