@@ -7,6 +7,7 @@
 #include "import/compose.h"
 
 #define NESTING_MAX 32
+#define WRAPPED_LINE_MIN 60 /* tools wrap base64 after 60, 64 or 76 characters */
 #define BLANKS " \t\r\n"
 
 /* ---- variables --------------------------------------------------------------------- */
@@ -28,7 +29,7 @@ static size_t variable_name_length(const char *text)
 
 /* Returns the value of "NAME", "NAME:-default", "NAME?error" or "NAME+replacement". */
 static const char *expansion_evaluate(struct compose_expansion *expansion,
-                                      const char *form)
+                                      const char *form, bool has_braces)
 {
     struct import *import = expansion->compose->import;
     const char *name = nm_arena_strn(import->arena, form, variable_name_length(form)),
@@ -60,9 +61,10 @@ static const char *expansion_evaluate(struct compose_expansion *expansion,
                      nm_arena_printf(import->arena,
                                      "Set the variable %s in .env or in the environment.",
                                      name));
-    else /* An unusual name can be the rest of a password with a dollar sign. */
+    else /* A name without braces, or an unusual one, can be the rest of a password. */
         import_report(import, expansion->origin, DIFFERENCE_VARIABLE_UNSET,
-                      expansion->locals || strpbrk(name, "abcdefghijklmnopqrstuvwxyz")
+                      !has_braces || expansion->locals ||
+                              strpbrk(name, "abcdefghijklmnopqrstuvwxyz")
                           ? "see the lines with a $."
                           : name);
     if (value && (secret_is_named(name, value) ||
@@ -98,13 +100,15 @@ static const char *expansion_run(struct compose_expansion *expansion, const char
     expansion->depth++;
     while (*text) {
         const char *form, *value;
+        bool has_braces;
 
         if (*text != '$' || (text[1] != '{' && !variable_name_length(text + 1))) {
             nm_buf_putc(&out, *text);
             text += 1 + nm_has_prefix(text, "$$");
             continue;
         }
-        if (*++text == '{') {
+        has_braces = *++text == '{';
+        if (has_braces) {
             const char *end = brace_find_end(text);
 
             form = end ? nm_arena_strn(import->arena, text + 1, (size_t)(end - text - 1))
@@ -114,7 +118,7 @@ static const char *expansion_run(struct compose_expansion *expansion, const char
             form = nm_arena_strn(import->arena, text, variable_name_length(text));
             text += strlen(form);
         }
-        value = expansion_evaluate(expansion, form);
+        value = expansion_evaluate(expansion, form, has_braces);
         if (expansion->depth == 1 && expansion->has_secret &&
             !strchr(nm_buf_cstr(&out), '='))
             expansion->has_secret_name = true;
@@ -226,6 +230,24 @@ static const char *env_parse_value(struct compose_expansion *expansion, const ch
     return expansion_run(expansion, line);
 }
 
+/* Returns true if a line is the end of a value in base64 that has several lines. Its
+ * padding makes it look like a name with an empty value. */
+static bool env_line_ends_base64(const char *file, const char *line)
+{
+    size_t digits = strspn(line, LETTERS DIGITS), padding = strspn(line + digits, "=");
+    size_t previous = 0;
+
+    if (!padding || (digits + padding) % 4 || !strchr(BLANKS, line[digits + padding]) ||
+        strspn(line, "ABCDEFGHIJKLMNOPQRSTUVWXYZ" DIGITS) == digits ||
+        strspn(line, "abcdefghijklmnopqrstuvwxyz" DIGITS) == digits)
+        return false;
+    while (line > file && strchr(BLANKS, line[-1]))
+        line--;
+    while (line > file && strchr(LETTERS DIGITS "+/", *--line))
+        previous++;
+    return previous >= WRAPPED_LINE_MIN;
+}
+
 bool compose_read_env_file(struct compose *compose, struct input *origin,
                            const char *path, const nomad_map *environment,
                            nomad_map *variables)
@@ -250,6 +272,7 @@ bool compose_read_env_file(struct compose *compose, struct input *origin,
     at += nm_has_prefix(at, "\xef\xbb\xbf") ? 3 : 0;
     while (*(at += strspn(at, BLANKS))) {
         const char *name, *value = NULL;
+        bool is_fragment = env_line_ends_base64(start, at);
         unsigned line = 1;
 
         if (*at == '#') {
@@ -265,7 +288,7 @@ bool compose_read_env_file(struct compose *compose, struct input *origin,
             value = nm_map_value(&compose->variables, name);
             if (!value)
                 continue;
-        } else if (*name && strchr("=:", *at)) {
+        } else if (*name && strchr("=:", *at) && !is_fragment) {
             at++;
             expansion.has_secret = false;
             value = env_parse_value(&expansion, &at);
@@ -278,9 +301,10 @@ bool compose_read_env_file(struct compose *compose, struct input *origin,
         }
         for (; start < at; start++)
             line += *start == '\n';
-        input_reject(origin,
-                     nm_arena_printf(import->arena, "Write line %u of %s as NAME=VALUE.",
-                                     line, path));
+        input_reject(origin, nm_arena_printf(import->arena,
+                                             "Write line %u of %s as NAME=VALUE. Put a "
+                                             "value with several lines in quotes.",
+                                             line, path));
         break;
     }
     return true;

@@ -166,6 +166,14 @@ static const char *pod_read_field(struct kubernetes_pod *pod, struct input *from
     return NULL;
 }
 
+/* Rejects NAME=VALUE and NAME:VALUE as a name, which the job file would show. */
+static void env_check_name(struct input *item, const char *name, bool has_own_value)
+{
+    if (strpbrk(name, has_own_value ? "=" : "=: "))
+        input_reject(item, "The name of a variable contains a part of its value. Write "
+                           "the name and the value separately.");
+}
+
 nomad_map kubernetes_convert_env(struct kubernetes_pod *pod, struct import_task *task)
 {
     struct nm_arena *arena = pod->import->arena;
@@ -180,10 +188,12 @@ nomad_map kubernetes_convert_env(struct kubernetes_pod *pod, struct import_task 
         nomad_strings keys = source_list_keys(&source);
         const char *prefix = input_text(item, "prefix");
 
-        for (uint32_t i = 0; source.reference && i < keys.n; i++)
+        for (uint32_t i = 0; source.reference && i < keys.n; i++) {
+            env_check_name(item, keys.v[i], false);
             nm_map_set(arena, &variables,
                        nm_arena_printf(arena, "%s%s", prefix, keys.v[i]),
                        nm_s(source_read_key(&source, keys.v[i])));
+        }
     }
     INPUT_EACH (item, input_get(task->origin, "env")) {
         struct input *from = input_get(item, "valueFrom");
@@ -191,6 +201,7 @@ nomad_map kubernetes_convert_env(struct kubernetes_pod *pod, struct import_task 
             source_read(pod, from, "configMapKeyRef", "secretKeyRef");
         const char *name = input_text(item, "name"), *value;
 
+        env_check_name(item, name, from || input_member(item, "value"));
         if (source.reference)
             value = source_read_key(&source, input_text(source.reference, "key"));
         else if (from)

@@ -145,6 +145,25 @@ static bool scalar_is_equal(const struct input *node, const yaml_node_t *source)
            nm_streq(node->text, (const char *)source->data.scalar.value);
 }
 
+static bool node_is_plain(const yaml_node_t *node)
+{
+    return node->type == YAML_SCALAR_NODE &&
+           node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
+}
+
+/* Returns true if the key of a pair is the rest of the previous value, as in {a: b,c}. */
+static bool pair_continues_value(yaml_document_t *document, const yaml_node_pair_t *pair)
+{
+    const yaml_node_t *previous = yaml_document_get_node(document, pair[-1].value),
+                      *key = yaml_document_get_node(document, pair->key),
+                      *value = yaml_document_get_node(document, pair->value);
+
+    return node_is_plain(previous) && previous->data.scalar.length &&
+           key->start_mark.line == previous->end_mark.line &&
+           key->start_mark.column == previous->end_mark.column + 1 &&
+           node_is_plain(value) && !value->data.scalar.length;
+}
+
 /* Adds the members of a mapping, and then those of its merge key "<<" that are missing.
  */
 static bool map_load(struct input *map, yaml_document_t *document, int id, int depth,
@@ -176,6 +195,11 @@ static bool map_load(struct input *map, yaml_document_t *document, int id, int d
             return input_fail(
                 map,
                 "Each key must be a text. If the file is a template, render it first.");
+        /* The report and the job file show keys. */
+        if (pair > source->data.mapping.pairs.start &&
+            pair_continues_value(document, pair))
+            return input_fail(map, "A comma ends a value here. Put the value in quotes, "
+                                   "or write a space after the comma.");
         if (!input_reserve(map->import, key->data.scalar.length + map->count))
             return false;
         member = map_peek_member(map, name);

@@ -5,6 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
+#include <unistd.h>
 
 #include "import/import.h"
 
@@ -181,6 +182,22 @@ static const struct {
       IMPORT_CHANGED,
       { "\"npm_config_@a:registry\" = ", "\"A:b/c.d-e:0\" = " } },
     { SERVICE("environment: {'A:b@c': d}"), IMPORT_CHANGED, { "\"A:b@c\" = " } },
+    { SERVICE("environment: ['PW=abc$PRIVATE', 'A=${B:-c$PRIVATE}', 'D=e${SHOWN}']"),
+      IMPORT_CHANGED,
+      { "!PRIVATE", "lines with a $", "for it: SHOWN" } },
+    { SERVICE("environment: [PW=$DB_PASSWORD, FOO]"), IMPORT_CHANGED, { "job \"" } },
+    { SERVICE("environment: {PW: ab,hunter}"), IMPORT_INVALID, { "in quotes" } },
+    { SERVICE("labels: {pw: ab,hunter}"), IMPORT_INVALID, { "in quotes" } },
+    { POD("", "env: [{name: PW, value: ab,hunter}]"), IMPORT_INVALID, { "in quotes" } },
+    { SERVICE("environment: {FOO,BAR, A: b,C: d, E, F: 'g',H, I: j,K: null}"),
+      IMPORT_CHANGED,
+      { "environment.BAR" } },
+    { POD("", "env: [name: PW=hunter]"), IMPORT_INVALID, { "part of its value" } },
+    { POD("", "env: [name: 'PW:hunter']"), IMPORT_INVALID, { "part of its value" } },
+    { SECRET("stringData: {'PW:hunter'}"), IMPORT_INVALID, { "part of its value" } },
+    { POD("", "env: [name: A, {name: 'Log:Level', value: ''}]"),
+      IMPORT_CHANGED,
+      { "\"Log:Level\" = " } },
     { SECRET_FILE("0110"), IMPORT_CHANGED, { "cannot execute" } },
     { SECRET_FILE("0666"), IMPORT_CHANGED, { "!cannot execute" } },
     { SERVICE("secrets: [{source: s, mode: 0555}]") "secrets: {s: {external: true}}",
@@ -1329,6 +1346,37 @@ static void a_secret_is_hidden_at_every_position(void **state)
     }
 }
 
+static void a_line_of_a_wrapped_key_is_no_name(void **state)
+{
+    static const struct {
+        const char *end;
+        bool is_valid;
+    } files[] = {
+        { "hunterQ=\n-----END PRIVATE KEY-----\n", false },
+        { "hunterQ=\n", false },
+        { "hunterXyzQ==\r\nA=b", false },
+        { "KEY=\nFOO", true },
+        { "ApiKey=\n", true },
+        { "ApiKeys=a\n", true },
+        { "A=b\nApiKeys=\n", true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(files); i++) {
+        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+        struct import import = { .arena = arena,
+                                 .accepted_risks = import_list_risks(arena) };
+        char path[] = "/tmp/import-env-XXXXXX";
+        int fd = mkstemp(path);
+
+        assert_true(dprintf(fd, "PEM=%064d\n%064d\r\n%s", 0, 0, files[i].end) > 0);
+        close(fd);
+        text_convert(&import, nm_arena_printf(arena, SERVICE("env_file: %s"), path));
+        unlink(path);
+        assert_int_equal(import.files.n > 0, files[i].is_valid);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1336,6 +1384,7 @@ int main(void)
         cmocka_unit_test(a_risk_is_accepted_only_by_its_name),
         cmocka_unit_test(a_new_field_is_visible_in_every_map),
         cmocka_unit_test(a_secret_is_hidden_at_every_position),
+        cmocka_unit_test(a_line_of_a_wrapped_key_is_no_name),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
