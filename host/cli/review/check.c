@@ -99,6 +99,12 @@ static void signal_check(struct job_review *review, const struct job_setting *se
 
     name =
         nm_arena_printf(arena, "%s%s", strncasecmp(given, "SIG", 3) ? "SIG" : "", given);
+    /* The JSON of a stored job contains the default. A task's copy of the vault block of
+     * its group has no position. */
+    if (setting_is(setting, "vault.change_signal") && *given && !is_sent &&
+        (review->places.n || !nm_streq(given, "SIGHUP")))
+        review_report(review, HCL_WARNING, setting,
+                      "The signal is never sent. Add change_mode = \"signal\".");
     if (!*given || strchr(given, '$'))
         return;
     exists = nm_parse_i64(given, &number) == 0 || !strncasecmp(name, "SIGRT", 5);

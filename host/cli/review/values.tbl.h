@@ -224,8 +224,6 @@ V(WARNING, "group.network.mode", ANY, "!^(host|bridge|none|cni/.+|)$|\\$", ALWAY
   "Nodes have this mode only if a network plugin provides it. Write \"host\", \"bridge\" or \"cni/NAME\".")
 V(WARNING, "template.change_signal", ANY, ".", "change_mode", "!^signal$",
   "The signal is never sent. Add change_mode = \"signal\".")
-V(WARNING, "vault.change_signal", ANY, "!^(SIGHUP)?$", "change_mode", "!^signal$",
-  "The signal is never sent. Add change_mode = \"signal\".")
 V(WARNING, "template.data", ANY, "^(\\s*(\\w+=([^\"'\\n]*|\".*\")|\\{\\{.*\\}\\})\\n)*\\s*\\w+: ", "env", "true",
   "A template with env = true is not YAML. Write lines of the form NAME=value.")
 V(WARNING, "check.path", ANY, ".", "type", "^(tcp|script|command)$",
@@ -271,6 +269,7 @@ IGNORED("numa.devices", ".", "^(none)?$", "affinity")
 V(WARNING, "service.check.initial_status", ANY, ".", "../provider", "^nomad$",
   "The provider \"nomad\" ignores this setting. Remove it.")
 NEEDS("check.header", ANY, "type", "http")
+/* A check with plain HTTP uses this setting after a redirect to HTTPS. */
 IGNORED("check.tls_skip_verify", "true", "^(tcp|script|command)$", "type")
 IGNORED("check.tls_server_name", ".", "^(tcp|script|command)$", "type")
 IGNORED("=template.change_mode", "^(restart|signal)$", "true", "once")
