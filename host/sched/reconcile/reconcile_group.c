@@ -904,6 +904,28 @@ static void group_add_to_deployment(struct reconcile_group *group)
                 group->name, group->ds);
 }
 
+/* Returns true if a stable version has its count without the deployment. Such a
+ * deployment was created for a returning allocation, which has been stopped as excess
+ * since. */
+static bool group_is_full_without_deployment(const struct reconcile_group *group)
+{
+    const struct reconciler *reconciler = group->reconciler;
+    int64_t count = group->settled->count[SETTLED_CURRENT];
+
+    if (!reconciler->job->stable)
+        return false;
+    for (size_t i = 0; i < group->n; i++) {
+        const struct nm_alloc *alloc = group->v[i].alloc;
+
+        count += group_counts_alloc(group, &group->v[i]) &&
+                 !sched_alloc_terminal(alloc) &&
+                 !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) &&
+                 alloc->job->version == reconciler->job->version &&
+                 !nm_streq(alloc->deployment_id, reconciler->deployment->id);
+    }
+    return count >= group->tg->count;
+}
+
 static bool group_is_healthy(const struct reconcile_group *group)
 {
     const struct nm_deployment_state *state =
@@ -933,8 +955,9 @@ static bool group_is_healthy(const struct reconcile_group *group)
     }
     if (healthy < NM_MIN(live, state->desired_total))
         return false;
-    return state->healthy_allocs >=
-               NM_MAX(state->desired_total, state->desired_canaries) &&
+    return (state->healthy_allocs >=
+                NM_MAX(state->desired_total, state->desired_canaries) ||
+            group_is_full_without_deployment(group)) &&
            !(state->desired_canaries > 0 && !state->promoted);
 }
 
