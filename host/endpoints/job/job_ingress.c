@@ -4,8 +4,8 @@
  * conflicts and limits are decided each time routes are listed (server/state/ingress.c,
  * node/rpc_ingress.c). */
 #include "endpoints/job/job.h"
-#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
+#include "sched/node/selection.h"
 
 /* Limit for the hosts of one job, because the check of each host reads all namespaces on
  * the event loop. */
@@ -220,11 +220,7 @@ static void job_check_routes(struct endpoint_call *call, const struct nm_job *jo
 
 bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job)
 {
-    return nm_state_is(node->status, NM_NODE_READY) &&
-           (nm_streq(job->node_pool, "all") ||
-            nm_streq(job->node_pool, node->node_pool)) &&
-           jobspec_node_accepts_namespace(node, nm_s(job->namespace)) &&
-           sched_datacenter_matches(&job->datacenters, node->datacenter);
+    return nm_state_is(node->status, NM_NODE_READY) && sched_job_selects_node(job, node);
 }
 
 static bool nodes_have_ingress_plugin(struct endpoint_call *call,

@@ -12,9 +12,9 @@
 #include "base/memory/hash.h"
 #include "endpoints/job/job.h"
 #include "model/job_refusal.h"
+#include "sched/node/selection.h"
 
 #define CHECK_WAIT_NS (5 * NM_SECOND) /* for all groups together */
-#define NODE_WORK_MAX 3000            /* for constraints; see sched_node_meets() */
 
 /* The arena of the call contains this struct and its parts. */
 struct port_check {
@@ -32,35 +32,17 @@ struct port_check {
 static void check_next_group(void *arg);
 static void check_next_node(void *arg);
 
-/* Ignores the constraints above the limit of work. */
-static bool node_meets_constraints(const struct nm_node *node, const nm_list *constraints,
-                                   uint64_t *work)
-{
-    for (uint32_t i = 0; i < constraints->n && ++*work < NODE_WORK_MAX; i++) {
-        const struct nm_constraint *rule = constraints->v[i];
-
-        if (!sched_node_meets(node, rule->operand, rule->l_target, rule->r_target, work))
-            return false;
-    }
-    return true;
-}
-
 static bool node_fits_group(const struct nm_node *node, const struct nm_job *job,
                             const struct nm_task_group *group)
 {
     uint64_t work = 0;
 
-    if (!node_is_available_to_job(node, job) || !sched_node_ready(node))
+    if (!sched_node_ready(node))
         return false;
-    for (uint32_t i = 0; i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-
-        if (sched_find_faulty_driver(node, task, NULL) ||
-            !node_meets_constraints(node, &task->constraints, &work))
+    for (uint32_t i = 0; i < group->tasks.n; i++)
+        if (sched_find_faulty_driver(node, group->tasks.v[i], NULL))
             return false;
-    }
-    return node_meets_constraints(node, &job->constraints, &work) &&
-           node_meets_constraints(node, &group->constraints, &work);
+    return sched_group_selects_node(job, group, node, &work);
 }
 
 static void networks_list_static_ports(const nm_list *networks, struct nm_arena *arena,

@@ -22,6 +22,7 @@
 
 #include "base/text/strings.h"
 #include "jobspec/jobspec.h"
+#include "sched/node/selection.h"
 
 #define COALESCE_NS (500 * NM_MILLISECOND) /* one entry has the results of this time */
 #define REST_PER_OBJECT_NS (NM_MILLISECOND / 5) /* [H2] */
@@ -31,6 +32,7 @@
 #define CLOCK_LAG_MIN_NS (5 * NM_SECOND) /* less can be the delay of a report */
 #define STEPS_MAX 64u                    /* allocations and jobs in one loop iteration */
 #define RESULTS_MAX 128u                 /* in one log entry */
+#define WORK_PER_STEP (SCHED_SELECTION_WORK_MAX / STEPS_MAX) /* of constraints */
 /* An entry gets no further result after this many bytes of counts. The last result always
  * fits, because the group names of a job have at most half the size of an entry. */
 #define COUNTS_BYTES_MAX (256u << 10)
@@ -632,8 +634,13 @@ static void health_run(void *arg)
         if (!watcher->current.job) {
             health_begin_job(watcher);
         } else if ((alloc = census_next(&watcher->current.job->census)) != NULL) {
+            unsigned extra;
+
             health_tally_add_alloc(watcher->current.tally, alloc);
-            watcher->current.object_count++;
+            extra = (unsigned)(health_tally_take_work(watcher->current.tally) /
+                               WORK_PER_STEP);
+            i += extra;
+            watcher->current.object_count += 1 + extra;
         } else if (health_tally_is_complete(watcher->current.tally)) {
             health_finish_job(watcher);
         } else {

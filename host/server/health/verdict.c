@@ -27,6 +27,7 @@
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 #include "model/service_fault.h"
+#include "sched/node/selection.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
 #include "server/state/ingress.h"
@@ -159,6 +160,7 @@ struct health_tally {
     struct health_verdict excused; /* the worst fault that a start excuses */
     const struct nm_map *outages;  /* see health_tally_set_outages() */
     bool has_removed_group;        /* that was established at the last verdict */
+    uint64_t work;                 /* see health_tally_take_work() */
 };
 
 #define VERDICT(tally, state, ...)                                                       \
@@ -1436,6 +1438,25 @@ static bool alloc_is_missed(const struct health_tally *tally,
              gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
+/* Returns true if a system job no longer selects the node of a missed allocation. The
+ * scheduler then neither replaces nor stops this allocation. */
+static bool alloc_node_is_excluded(struct health_tally *tally,
+                                   const struct nm_alloc *alloc)
+{
+    return tally->is_system && !tally->is_batch &&
+           !sched_group_selects_node(
+               tally->job, sched_group(tally->job, alloc->task_group),
+               store_node(tally->store, alloc->node_id), &tally->work);
+}
+
+uint64_t health_tally_take_work(struct health_tally *tally)
+{
+    uint64_t work = tally->work;
+
+    tally->work = 0;
+    return work;
+}
+
 /* Returns true if the node has begun to stop the tasks, and none of them has failed. */
 static bool alloc_stops_orderly(const struct nm_alloc *alloc)
 {
@@ -1586,7 +1607,8 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
     group->has_delayed_loss |= is_delayed;
     if (!*delay && is_delayed)
         *delay = nm_arena_printf(tally->arena, SHORT_FORMAT, alloc->task_group);
-    if (group->failure || !alloc_is_missed(tally, alloc))
+    if (group->failure || !alloc_is_missed(tally, alloc) ||
+        alloc_node_is_excluded(tally, alloc))
         return;
     if (!tally->is_batch && nm_state_is(alloc->client_status, NM_ALLOC_COMPLETE))
         group->failure = nm_arena_printf(

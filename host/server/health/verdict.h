@@ -42,6 +42,8 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
  * also if its services, its node or the presence of this node change. */
 void health_tally_begin_census(struct health_tally *tally, struct census *census);
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc);
+/* Returns the work for constraints since the last call; see sched_node_meets(). */
+uint64_t health_tally_take_work(struct health_tally *tally);
 /* Sets the result of periodic_get_failure(), and copies the text. */
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure);
 /* Returns true if the group has a check with on_update = "ignore". */
