@@ -44,6 +44,10 @@ int64_t catalog_check_status(const struct services_check *check)
 {
     if (check->status == CHECK_PENDING && check->kept_status)
         return check->kept_status;
+    /* This catalog cannot show a warning, and would offer the instance as passing. */
+    if (check->status == CHECK_FAILURE &&
+        (plugin_driver_flags(check->registration->outside->plugin) & NOMAD_ONLY_PASSING))
+        return NOMAD_CRITICAL;
     if (check->status != CHECK_PENDING && check->warns)
         return NOMAD_WARNING;
     return check->status == CHECK_SUCCESS   ? NOMAD_PASSING

@@ -1040,7 +1040,7 @@ registration_get_state(const struct services_registration *registration)
 {
     for (size_t i = 0; i < registration->checks_n; i++)
         if (registration->checks[i].status == CHECK_FAILURE &&
-            !registration->checks[i].warns)
+            catalog_check_status(&registration->checks[i]) == NOMAD_CRITICAL)
             return NM_SERVICE_FAILS;
     if (catalog_fails_service(registration) || catalog_get_conflict(registration))
         return NM_SERVICE_FAILS;

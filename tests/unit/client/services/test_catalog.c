@@ -7,6 +7,7 @@
 #include "client/allocation/allocation.h"
 #include "client/services/catalog.h"
 #include "client/task/task.h"
+#include "model/service_fault.h"
 #include "world.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
@@ -266,6 +267,52 @@ static void catalog_without_health_gets_passing_services_only(void **state)
             "\"Timeout\":1000000000}]"));
     UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_catalog.applied);
     assert_null(fake_service(WEB));
+}
+
+/* Runs a service in a catalog without health status, until its script has ended with the
+ * exit code 1 after a success. */
+static void world_run_until_warning(struct world *world, const char *on_update)
+{
+    _cleanup_free_ char *spec = nm_asprintf(
+        ",\"Checks\":[{\"Type\":\"script\",\"TaskName\":\"t\",\"Command\":\"/bin/true\","
+        "\"Interval\":3600000000000,\"OnUpdate\":\"%s\"}]",
+        on_update);
+    const struct probe_result warning = { .ok = nm_streq(on_update, "ignore_warnings"),
+                                          .warns = true,
+                                          .code = 1,
+                                          .output = "" };
+    struct alloc_runner *alloc;
+
+    fake_flags = NOMAD_EXEC_IN_TASK;
+    fake_catalog.flags = NOMAD_ONLY_PASSING;
+    world_start_client(world);
+    world_put_alloc(world, alloc_new_with_service(spec));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB));
+    alloc = client_alloc(world->client, ALLOC_1);
+    UNTIL(world, catalog_has(alloc->services->list));
+    check_set_result(&warning, alloc->services->list->checks);
+}
+
+static void warning_removes_a_service_from_a_catalog_without_health(void **state)
+{
+    struct world *world = *state;
+
+    world_run_until_warning(world, "ignore");
+    assert_false(catalog_has(client_alloc(world->client, ALLOC_1)->services->list));
+    UNTIL(
+        world,
+        !fake_service(WEB) &&
+            nm_streq(nm_s(nm_map_value(&alloc_last_report(world, ALLOC_1)->service_states,
+                                       "consul/web")),
+                     NM_SERVICE_FAILS));
+}
+
+static void ignored_warning_keeps_a_service_in_a_catalog_without_health(void **state)
+{
+    struct world *world = *state;
+
+    world_run_until_warning(world, "ignore_warnings");
+    assert_true(catalog_has(client_alloc(world->client, ALLOC_1)->services->list));
 }
 
 /* Returns the check as `nomad alloc checks` shows it. */
@@ -1071,6 +1118,8 @@ int main(void)
         WORLD_TEST(restart_keeps_registered_services),
         WORLD_TEST(services_are_registered_again_after_data_loss),
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
+        WORLD_TEST(warning_removes_a_service_from_a_catalog_without_health),
+        WORLD_TEST(ignored_warning_keeps_a_service_in_a_catalog_without_health),
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
         WORLD_TEST(fault_of_a_list_survives_agent_restart),
