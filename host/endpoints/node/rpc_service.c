@@ -107,9 +107,15 @@ static void service_list(struct endpoint_call *call)
 
 /* ---- GetService: all registrations of a name, or some selected by a key ------------ */
 
+/* An allocation on a disconnected node counts as running until the scheduler has seen it.
+ * The scheduler can be paused, or can have a backlog. */
 static bool service_is_passing(struct endpoint_page *page, const void *row)
 {
-    return health_instance_is_passing(endpoint_store(page->call), row);
+    const struct store *store = endpoint_store(page->call);
+    const struct nm_service_registration *service = row;
+
+    return health_instance_is_passing(store, service) &&
+           !store_node_is_disconnected(store_node(store, nm_s(service->node_id)));
 }
 
 static bool service_is_absent(const struct store *store,
