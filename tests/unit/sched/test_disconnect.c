@@ -104,6 +104,24 @@ static void history_check_plan(struct history *history)
         }
 }
 
+/* Marks the version of a successful deployment as stable, as the state machine does. */
+static void history_mark_stable(struct history *history)
+{
+    struct world *world = &history->world;
+    const struct nm_deployment *deployment = world_latest_deployment(world);
+    _cleanup_unref_ struct nm_job *job = world_copy_job(world);
+
+    if (job->stable || !deployment || deployment->job_version != job->version ||
+        !nm_streq(deployment->status, "successful"))
+        return;
+    TRACE(history, "version %d is stable\n", (int)job->version);
+    job->stable = true;
+    store_begin(world->st, ++world->index);
+    store_put(world->st, STORE_JOBS, job);
+    store_put(world->st, STORE_JOB_VERSIONS, job);
+    store_end(world->st);
+}
+
 /* Returns true if the evaluation has changed an allocation. */
 static bool history_evaluate(struct history *history)
 {
@@ -148,6 +166,7 @@ static bool history_evaluate(struct history *history)
         history_require(history, !previous || !history_has_live_sibling(history, alloc),
                         "an allocation has two replacements");
     }
+    history_mark_stable(history);
     return has_changed;
 }
 
@@ -297,6 +316,7 @@ static void history_change_job(struct history *history)
 {
     struct nm_job *job = world_copy_job(&history->world);
 
+    job->stable = false;
     job->adjustments = history_random(history, 2); /* A scaling request sets this. */
     if (job->adjustments || history_random(history, 2))
         job_group(job)->count =
@@ -417,8 +437,11 @@ static void history_settle(struct history *history)
         history->world.now += NM_MINUTE;
         deployment = world_latest_deployment(&history->world);
         if (rounds == 2 && deployment && nm_streq(deployment->status, "failed")) {
+            struct nm_job *job = world_copy_job(&history->world);
+
             TRACE(history, "job is submitted again\n");
-            world_put_job(&history->world, world_copy_job(&history->world));
+            job->stable = false;
+            world_put_job(&history->world, job);
         }
     } while (history_evaluate(history) || history_promote(history) || rounds == 1);
 }
@@ -492,8 +515,8 @@ static uint64_t number_from_environment(const char *name, uint64_t otherwise)
 static void each_index_runs_once_after_reconnection(void **state)
 {
     /* These histories have shown faults. A change of the events makes them ordinary. */
-    static const uint64_t rare_seeds[] = { 490,   2724,  11894, 12121,
-                                           24130, 27348, 40642, 43388 };
+    static const uint64_t rare_seeds[] = { 490,   2724,  11894, 12121, 24130,
+                                           27348, 40642, 43388, 94948 };
     uint64_t chosen = number_from_environment("DISCONNECT_SEED", 0);
     uint64_t n = number_from_environment("DISCONNECT_SEEDS", chosen ? 1 : HISTORIES);
 
