@@ -1438,8 +1438,8 @@ static bool alloc_is_missed(const struct health_tally *tally,
              gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
-/* Returns true if a system job no longer selects the node of a missed allocation. The
- * scheduler then neither replaces nor stops this allocation. */
+/* Returns true if a system job no longer selects the node of an ended allocation. The
+ * scheduler then neither replaces nor stops this allocation. The node must exist. */
 static bool alloc_node_is_excluded(struct health_tally *tally,
                                    const struct nm_alloc *alloc)
 {
@@ -1447,6 +1447,19 @@ static bool alloc_node_is_excluded(struct health_tally *tally,
            !sched_group_selects_node(
                tally->job, sched_group(tally->job, alloc->task_group),
                store_node(tally->store, alloc->node_id), &tally->work);
+}
+
+/* Returns true if the update of a system job has not reached the node of an ended
+ * allocation, although the job wants this node. */
+static bool alloc_awaits_update(struct health_tally *tally,
+                                const struct group_tally *group,
+                                const struct nm_alloc *alloc)
+{
+    const struct nm_node *node = store_node(tally->store, alloc->node_id);
+
+    return tally->is_system && group->count && !sched_alloc_server_terminal(alloc) &&
+           alloc->job->version != tally->job->version && node && sched_node_ready(node) &&
+           !alloc_node_is_excluded(tally, alloc);
 }
 
 uint64_t health_tally_take_work(struct health_tally *tally)
@@ -2054,10 +2067,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             return;
         }
         group_add_cause(tally, group, alloc);
-        /* A failed update has not reached this node, even if the old task has ended. */
-        tally->has_outdated |= tally->is_system && presence != NODE_LOST &&
-                               !sched_alloc_server_terminal(alloc) &&
-                               alloc->job->version != tally->job->version;
+        if (!tally->has_outdated && presence != NODE_LOST)
+            tally->has_outdated = alloc_awaits_update(tally, group, alloc);
         group->has_failed_item |= !is_surplus && sched_alloc_has_failed(alloc) &&
                                   alloc_is_missed(tally, alloc) &&
                                   alloc->job->version == tally->job->version;
@@ -2260,7 +2271,7 @@ static bool group_is_short(const struct health_tally *tally,
         !group->present && !group->has_completed)
         return true;
     if (tally->is_system && !tally->is_batch && count && !group->present &&
-        !group_start_is_halted(tally, group))
+        (group->established || !group_start_is_halted(tally, group)))
         return true;
     /* A system job needs only the nodes that exist, but at least one. A lost node counts
      * if it was the last one of the group, or has left work unfinished. */
