@@ -555,6 +555,20 @@ static void wish_set_registered(struct catalog_desired_state *desired, uint64_t 
     alloc_runner_note_checks(registration->services->alloc);
 }
 
+/* Notes that the catalog lacks the service. A catalog without health reports no conflict,
+ * so the service counts as missing until it is registered again [I3]. */
+static void wish_set_absent(struct catalog_desired_state *desired)
+{
+    struct services_registration *registration = desired->registration;
+
+    desired->registered = false;
+    if (!registration || !registration->registered ||
+        catalog_has_health(desired->catalog))
+        return;
+    registration->registered = false;
+    alloc_runner_changed(registration->services->alloc);
+}
+
 /* ---- applying changes -------------------------------------------------------------- */
 static void wish_set_refused(struct service_catalog *catalog,
                              struct catalog_desired_state *desired, const char *reason)
@@ -622,6 +636,8 @@ static void catalog_on_applied(const struct nm_error *error, const int *codes,
             desired->refusal_logged = false;
             if (catalog->registers[i])
                 wish_set_registered(desired, catalog->versions[i]);
+            else
+                wish_set_absent(desired);
             wish_save(desired);
         }
         if (!desired || desired->version != catalog->versions[i] || codes[i] == -EAGAIN)
@@ -1211,6 +1227,8 @@ static void catalog_compare(struct service_catalog *catalog,
             continue;
         }
         desired->seen = true;
+        if (!catalog_has_health(catalog) && registered->port != desired->service->port)
+            wish_set_absent(desired); /* A plugin marks incomplete entries in this way. */
         desired->registered |= service_is_same(registered, desired->service);
         desired->dirty = desired->must_register || !wish_must_exist(catalog, desired) ||
                          (!desired->from_earlier_run &&
@@ -1228,7 +1246,7 @@ static void catalog_compare(struct service_catalog *catalog,
             continue;
         }
         wish_read_health(desired, NULL);
-        desired->registered = false;
+        wish_set_absent(desired);
         wish_save(desired);
         /* A wish to remove stays dirty, so that catalog_on_applied deletes it. */
         desired->dirty = wish_must_exist(catalog, desired) || desired->remove;

@@ -315,6 +315,78 @@ static void ignored_warning_keeps_a_service_in_a_catalog_without_health(void **s
     assert_true(catalog_has(client_alloc(world->client, ALLOC_1)->services->list));
 }
 
+static bool web_has_state(struct world *world, const char *expected)
+{
+    const nomad_map *states = &alloc_last_report(world, ALLOC_1)->service_states;
+
+    return nm_streq(nm_s(nm_map_value(states, "consul/web")), expected);
+}
+
+/* The check passes again, but an outage keeps the service out of the catalog. */
+static void world_recover_during_outage(struct world *world)
+{
+    struct alloc_runner *alloc = client_alloc(world->client, ALLOC_1);
+    const struct probe_result success = { .ok = true, .output = "" };
+
+    fake_catalog.away = true;
+    check_set_result(&success, alloc->services->list->checks);
+    UNTIL(world, alloc->services->list->outside->failures >= 3);
+    assert_true(catalog_fails_service(alloc->services->list));
+    UNTIL(world, strstr(nm_s(alloc->service_fault), "is unavailable") &&
+                     web_has_state(world, NM_SERVICE_FAILS));
+    fake_catalog.away = false;
+    UNTIL(world, fake_service(WEB) && !alloc->service_fault &&
+                     web_has_state(world, NM_SERVICE_PASSES));
+}
+
+static void outage_is_a_fault_for_a_removed_service(void **state)
+{
+    struct world *world = *state;
+
+    world_speed_up(world, 10);
+    world_run_until_warning(world, "ignore");
+    UNTIL(world, !fake_service(WEB) && !fake_catalog.unanswered);
+    world_recover_during_outage(world);
+}
+
+/* The removal is reported as failed, and only the next list shows its effect. */
+static void outage_is_a_fault_after_an_unconfirmed_removal(void **state)
+{
+    struct world *world = *state;
+    const struct service_catalog *catalog;
+
+    world_speed_up(world, 10);
+    world_run_until_warning(world, "ignore");
+    catalog = nm_map_get(world->client->catalogs, "consul");
+    fake_catalog.away = true;
+    UNTIL(world, catalog->failures);
+    fake_catalog.n = 0;
+    fake_catalog.away = false;
+    UNTIL(world, !catalog->failures && !fake_catalog.unanswered);
+    world_recover_during_outage(world);
+}
+
+/* Azure DNS lists the port -1 if somebody has replaced the records of an instance. */
+static void replaced_service_that_is_refused_is_a_fault(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc;
+
+    world_speed_up(world, 50);
+    fake_catalog.flags = NOMAD_ONLY_PASSING;
+    world_start_client(world);
+    world_run_service(world);
+    alloc = client_alloc(world->client, ALLOC_1);
+    UNTIL(world, catalog_has(alloc->services->list));
+    fake_service(WEB)->port = -1;
+    fake_catalog.refuse = -EEXIST;
+    UNTIL(world, catalog_count_refused(world, true));
+    assert_true(catalog_is_missing(alloc->services->list));
+    UNTIL(world, strstr(nm_s(alloc->service_fault), "is not registered"));
+    fake_catalog.refuse = 0;
+    UNTIL(world, fake_service(WEB)->port == 9 && !alloc->service_fault);
+}
+
 /* Returns the check as `nomad alloc checks` shows it. */
 static const char *check_describe(struct world *world)
 {
@@ -1120,6 +1192,9 @@ int main(void)
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(warning_removes_a_service_from_a_catalog_without_health),
         WORLD_TEST(ignored_warning_keeps_a_service_in_a_catalog_without_health),
+        WORLD_TEST(outage_is_a_fault_for_a_removed_service),
+        WORLD_TEST(outage_is_a_fault_after_an_unconfirmed_removal),
+        WORLD_TEST(replaced_service_that_is_refused_is_a_fault),
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(lost_check_is_a_fault),
         WORLD_TEST(fault_of_a_list_survives_agent_restart),
