@@ -20,6 +20,8 @@
 #define ENTRY_USUAL_BYTES 2000u
 /* least memory that a proposal reserves: small rows are larger than their entries */
 #define RESERVED_MIN_BYTES 1024u
+/* The assured sizes of all namespaces add up to this part of one namespace's limit. */
+#define ASSURED_DIVISOR 3
 
 struct pending_proposal {
     struct server *server;
@@ -227,6 +229,15 @@ static void pending_refuse(struct pending_proposal *proposal)
                   server);
 }
 
+/* Returns the size that each namespace can reach, however large the others are. Only
+ * operators create namespaces, so a team cannot multiply or reduce this size. */
+static int64_t namespace_get_assured_bytes(const struct server *server)
+{
+    int64_t count = (int64_t)store_count(server->store, STORE_NAMESPACES);
+
+    return server->o.namespace_bytes_max / ASSURED_DIVISOR / NM_MAX(count, 1);
+}
+
 int server_check_namespace_size(const struct server *server, const char *namespace,
                                 enum server_growth growth, struct nm_error *error)
 {
@@ -239,7 +250,7 @@ int server_check_namespace_size(const struct server *server, const char *namespa
     int64_t total_percent = (int64_t)growth + SERVER_GROWTH_REPAIR;
     bool fits = bytes * 100 / growth < limit;
 
-    if (limit <= 0)
+    if (limit <= 0 || bytes * 100 / growth < namespace_get_assured_bytes(server))
         return 0;
     if (fits && server->o.namespaces_share_bytes && total * 100 / total_percent >= limit)
         return nm_fail_http(error, 400,

@@ -684,14 +684,16 @@ static void namespaces_share_the_default_limit(void **state)
 {
     struct server *server = nm_alloc(sizeof *server);
     struct server_options *options = (void *)(uintptr_t)server_get_options(server);
-    /* "a" takes all that it can get, and "b" still has its limit and its reserves. */
+    /* "a" takes all that it can get, and "b" still has its limit and its reserves.
+     * The others keep their assured sizes, also after each other's repairs. */
     const struct {
         const char *name;
         enum server_growth growth;
-        int percent;
+        double percent;
     } steps[] = { { "a", SERVER_GROWTH_REPAIR, 150 }, { "b", SERVER_GROWTH_NEW, 100 },
-                  { "c", SERVER_GROWTH_NEW, 0 },      { "b", SERVER_GROWTH_UPDATE, 125 },
-                  { "b", SERVER_GROWTH_REPAIR, 150 }, { "c", SERVER_GROWTH_REPAIR, 0 } };
+                  { "b", SERVER_GROWTH_UPDATE, 125 }, { "b", SERVER_GROWTH_REPAIR, 150 },
+                  { "c", SERVER_GROWTH_NEW, 6.667 },  { "c", SERVER_GROWTH_REPAIR, 10 },
+                  { "d", SERVER_GROWTH_REPAIR, 10 },  { "e", SERVER_GROWTH_NEW, 6.667 } };
     int count = 0;
 
     server->store = store_new();
@@ -699,6 +701,12 @@ static void namespaces_share_the_default_limit(void **state)
     options->namespace_bytes_max = LARGE_BYTES;
     options->namespaces_share_bytes = true;
     store_begin(server->store, 1);
+    for (size_t i = 0; i < NM_COUNT(steps); i++) {
+        struct nm_namespace *namespace = world_keep(*state, NM_MAKE(nm_namespace));
+
+        namespace->name = steps[i].name;
+        store_put(server->store, STORE_NAMESPACES, namespace);
+    }
     for (size_t i = 0; i < NM_COUNT(steps); i++) {
         while (!server_check_namespace_size(server, steps[i].name, steps[i].growth,
                                             NM_UNREAD)) {
@@ -709,7 +717,7 @@ static void namespaces_share_the_default_limit(void **state)
             store_put(server->store, STORE_EVALS, eval);
         }
         assert_true(llabs(store_namespace_bytes(server->store, steps[i].name) -
-                          LARGE_BYTES / 100 * steps[i].percent) < 1000);
+                          (int64_t)(LARGE_BYTES * steps[i].percent / 100)) < 1000);
     }
     store_end(server->store);
     store_free(server->store);
