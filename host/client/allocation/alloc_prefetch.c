@@ -353,8 +353,7 @@ static nomad_strings task_list_paths(const struct task_runner *task,
     for (uint32_t i = 0; i < spec->templates.n; i++) {
         const struct nm_template *template = spec->templates.v[i];
 
-        if (nm_empty(template->embedded_tmpl) &&
-            !task->alloc->client->o.template_any_file)
+        if (nm_empty(template->embedded_tmpl) && !alloc_can_read_node_files(task->alloc))
             nm_strings_push(arena, &paths, nm_s(template->source_path));
     }
     return paths;

@@ -55,13 +55,27 @@ bool client_assigns_ports_per_address(const struct client *client)
            nm_streq(client_option(client, "ports.per_address", NULL, ""), "true");
 }
 
+static bool list_allows_namespace(const struct client *client, const char *allowed,
+                                  const char *namespace)
+{
+    return !client_is_hardened(client) || option_list_has(allowed, "*", 1) ||
+           option_list_has(allowed, namespace, strlen(namespace));
+}
+
 static bool option_allows_namespace(const struct client *client, const char *option,
                                     const char *namespace)
 {
-    const char *allowed = client_option(client, option, NULL, "");
+    return list_allows_namespace(client, client_option(client, option, NULL, ""),
+                                 namespace);
+}
 
-    return !client_is_hardened(client) || option_list_has(allowed, "*", 1) ||
-           option_list_has(allowed, namespace, strlen(namespace));
+bool alloc_can_read_node_files(const struct alloc_runner *alloc)
+{
+    const struct client *client = alloc->client;
+    const char *allowed = client_option(client, "node_files.namespaces", NULL, "default");
+
+    return client->o.template_any_file &&
+           list_allows_namespace(client, allowed, alloc->alloc->namespace);
 }
 
 bool client_allows_metadata(const struct client *client, const char *namespace)

@@ -113,6 +113,8 @@ bool client_allows_propagation(const struct client *client, const char *namespac
 bool client_allows_outer_volumes(const struct client *client, const char *namespace);
 /* Returns true if tasks of the namespace can write template sources for each other. */
 bool client_allows_shared_templates(const struct client *client, const char *namespace);
+/* Returns true if disable_file_sandbox applies to the templates of the allocation. */
+bool alloc_can_read_node_files(const struct alloc_runner *alloc);
 /* Returns true if jobs of the namespace can use the agent's credential for a catalog. */
 bool client_allows_catalog_token(const struct client *client, const char *catalog,
                                  const char *namespace);

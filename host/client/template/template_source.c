@@ -100,14 +100,35 @@ static int template_read_host_file(struct task_templates *templates, const char 
                   : template_read_fd(fd, at, out, reterr);
 }
 
+/* Refuses a file of the node if disable_file_sandbox is only for other namespaces. */
+static int path_check_node_file(const struct task_runner *task,
+                                const struct task_env *env, const char *path,
+                                struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct alloc_runner *alloc = task->alloc;
+    bool escapes = false;
+
+    if (alloc->client->o.template_any_file && !alloc_can_read_node_files(alloc))
+        (void)task_env_client_path(env, arena, path, false, &escapes);
+    if (!escapes)
+        return 0;
+    return nm_fail(reterr, NM_EINVALID,
+                   "'%.200s' is a file of the node: list the namespace in the client's "
+                   "option \"node_files.namespaces\"",
+                   path);
+}
+
 int template_read_file(struct task_templates *templates, const char *path,
                        struct nm_buf *out, struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char *rel;
 
-    if (templates->task->alloc->client->o.template_any_file)
+    if (alloc_can_read_node_files(templates->task->alloc))
         return template_read_host_file(templates, path, out, reterr);
+    if (path_check_node_file(templates->task, templates->env, path, reterr) < 0)
+        return reterr->code;
     rel = hook_path(templates->task, templates->env, arena, path, true, reterr);
     return rel ? template_read_alloc_file(templates->task, rel, out, reterr)
                : reterr->code;
@@ -268,7 +289,7 @@ static const char *source_get_path(struct task_runner *task, const struct task_e
                                    struct nm_arena *arena)
 {
     return hook_path(task, env, arena, nm_s(template->source_path),
-                     !task->alloc->client->o.template_any_file, NM_UNREAD);
+                     !alloc_can_read_node_files(task->alloc), NM_UNREAD);
 }
 
 int template_source_check(struct task_runner *task, const struct task_env *env,
@@ -277,7 +298,11 @@ int template_source_check(struct task_runner *task, const struct task_env *env,
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char *rel;
 
-    if (!nm_empty(template->embedded_tmpl) || alloc_can_share_sources(task->alloc))
+    if (!nm_empty(template->embedded_tmpl))
+        return 0;
+    if (path_check_node_file(task, env, nm_s(template->source_path), reterr) < 0)
+        return reterr->code;
+    if (alloc_can_share_sources(task->alloc))
         return 0;
     rel = source_get_path(task, env, template, arena);
     if (!rel || !source_is_shared(task->alloc, rel))

@@ -612,6 +612,44 @@ static void hardened_client_refuses_shared_sources(void **state)
     }
 }
 
+static void node_files_need_a_listed_namespace(void **state)
+{
+    static const struct {
+        const char *hardened, *namespaces, *namespace;
+        bool is_refused;
+    } cases[] = {
+        { "true", NULL, "team", true },    { "true", NULL, "default", false },
+        { "true", "team", "team", false }, { "true", "team", "default", true },
+        { "false", NULL, "team", false },
+    };
+    const char *keys[] = { "driver.hardened", "node_files.namespaces" };
+    struct world *world = *state;
+
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        const char *values[] = { cases[i].hardened, cases[i].namespaces };
+        _cleanup_free_ char *id = nm_asprintf("11111111-0000-4000-8000-%012zu", i);
+        struct nm_alloc *alloc =
+            alloc_new(id, "batch",
+                      "{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\","
+                      "\"Config\":{},\"RestartPolicy\":{\"Mode\":\"fail\"},\"Templates\":"
+                      "[{\"SourcePath\":\"/etc/passwd\",\"DestPath\":\"local/a\"}]}]}");
+
+        alloc->namespace = cases[i].namespace;
+        world->options = (nomad_map){ cases[i].namespaces ? 2 : 1, keys, values };
+        world->template_any_file = true;
+        world_start_client(world);
+        world_put_alloc(world, alloc);
+        UNTIL(world, alloc_has_status(world, id, "failed") ||
+                         events_contain(world, id, "Task started"));
+        assert_int_equal(events_contain(world, id, keys[1]), cases[i].is_refused);
+        assert_int_equal(events_contain(world, id, "Task started"), !cases[i].is_refused);
+        world_remove_alloc(world, id);
+        UNTIL(world, !nm_map_get(world->client->allocs, id));
+        world_stop_client(world, true);
+        world->options = (nomad_map){ 0 };
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -621,6 +659,7 @@ int main(void)
         WORLD_TEST(null_bytes_count_as_source_text),
         WORLD_TEST(saved_sources_are_limited_and_removed),
         WORLD_TEST(hardened_client_refuses_shared_sources),
+        WORLD_TEST(node_files_need_a_listed_namespace),
         WORLD_TEST(null_bytes_count_for_all_tasks),
         WORLD_TEST(folder_private_is_refused),
         WORLD_TEST(templates_of_an_allocation_share_limits),

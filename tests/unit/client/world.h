@@ -35,6 +35,7 @@ struct world {
     bool stopped;
     int64_t gc_max_allocs, agent_port;
     int64_t (*template_cpu_ns)(void);
+    bool template_any_file;
     nomad_map meta, options;
     nm_list host_volumes;
     struct net_tls *agent_tls;
@@ -319,6 +320,7 @@ static inline void world_start_client(struct world *w)
     options.host_volumes = &w->host_volumes;
     options.agent_ports[0] = w->agent_port;
     options.template_cpu_ns = w->template_cpu_ns;
+    options.template_any_file = w->template_any_file;
     options.gc_max_allocs = w->gc_max_allocs;
     assert_int_equal(client_new(&options, &w->client, &error), 0);
     assert_int_equal(client_start(w->client, &error), 0);
