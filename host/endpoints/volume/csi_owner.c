@@ -371,7 +371,7 @@ static void snapshot_search_read_page(struct snapshot_search *search, const char
     request->starting_token = nm_arena_str(search->call->arena, token);
     request->secrets = search->wanted.secrets;
     csi_ask_controller(search->call->server, search->wanted.plugin_id,
-                       RPC_client_csi_controller_list_snapshots, request, NULL,
+                       RPC_client_csi_controller_list_snapshots, request, NULL, NULL,
                        snapshot_search_on_page, search);
 }
 

@@ -133,7 +133,8 @@ static void csi_claim_attach(struct endpoint_call *call,
     }
     csi_ask_controller(call->server, volume->plugin_id,
                        RPC_client_csi_controller_attach_volume, request,
-                       request->volume_id, csi_claim_on_attached, call);
+                       volume->namespace, request->volume_id, csi_claim_on_attached,
+                       call);
 }
 
 static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,

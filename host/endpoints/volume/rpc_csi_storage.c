@@ -181,7 +181,7 @@ static void csi_external_list(struct endpoint_call *call)
     request->max_entries = call->options->per_page;
     request->starting_token = call->options->next_token;
     csi_ask_controller(call->server, plugin->id, RPC_client_csi_controller_list_volumes,
-                       request, NULL, csi_external_on_listed, call);
+                       request, NULL, NULL, csi_external_on_listed, call);
 }
 
 static void csi_snapshot_on_listed(void *arg, const struct nm_error *error,
@@ -224,7 +224,7 @@ static void csi_snapshot_list(struct endpoint_call *call)
     request->starting_token = call->options->next_token;
     request->secrets = in->secrets;
     csi_ask_controller(call->server, plugin->id, RPC_client_csi_controller_list_snapshots,
-                       request, NULL, csi_snapshot_on_listed, call);
+                       request, NULL, NULL, csi_snapshot_on_listed, call);
 }
 
 /* ---- snapshots, processed one after another ---------------------------------------- */
@@ -344,7 +344,8 @@ static void snapshot_work_create(struct csi_storage_work *work,
         nm_map_normalize(&request->secrets, NM_K_MAP);
         csi_ask_controller(work->call->server, plugin,
                            RPC_client_csi_controller_create_snapshot, request,
-                           nm_s(volume->external_id), snapshot_work_on_created, work);
+                           volume->namespace, nm_s(volume->external_id),
+                           snapshot_work_on_created, work);
     }
 }
 
@@ -390,7 +391,8 @@ static void snapshot_work_on_owner_checked(void *arg, const struct nm_error *err
     request->secrets = snapshot->secrets;
     csi_ask_controller(work->call->server, snapshot->plugin_id,
                        RPC_client_csi_controller_delete_snapshot, request,
-                       nm_s(snapshot->id), snapshot_work_on_deleted, work);
+                       endpoint_ns(work->call), nm_s(snapshot->id),
+                       snapshot_work_on_deleted, work);
 }
 
 static void snapshot_work_delete(struct csi_storage_work *work,

@@ -263,7 +263,7 @@ static void volume_work_validate(struct csi_volume_work *work)
     request->parameters = work->v->parameters;
     request->context = work->v->context;
     csi_ask_controller(work->call->server, plugin->id,
-                       RPC_client_csi_controller_validate_volume, request, NULL,
+                       RPC_client_csi_controller_validate_volume, request, NULL, NULL,
                        volume_work_on_validated, work);
 }
 
@@ -416,7 +416,8 @@ static void volume_work_expand(struct csi_volume_work *work)
     request->volume_capability = csi_volume_make_capability(arena, volume);
     csi_ask_controller(work->call->server, volume->plugin_id,
                        RPC_client_csi_controller_expand_volume, request,
-                       nm_s(volume->external_id), volume_work_on_expanded, work);
+                       volume->namespace, nm_s(volume->external_id),
+                       volume_work_on_expanded, work);
 }
 
 /* ---- creation ---------------------------------------------------------------------- */
@@ -458,7 +459,8 @@ static void volume_work_create(struct csi_volume_work *work)
     request->requested_topologies = volume->requested_topologies;
     csi_ask_controller(work->call->server, volume->plugin_id,
                        RPC_client_csi_controller_create_volume, request,
-                       nm_s(volume->name), volume_work_on_created, work);
+                       volume->namespace, nm_s(volume->name), volume_work_on_created,
+                       work);
 }
 
 static void volume_work_on_snapshot_checked(void *arg, const struct nm_error *error)
@@ -772,7 +774,8 @@ static void removal_delete_next(struct csi_volume_removal *removal)
         nm_map_normalize(&request->secrets, NM_K_MAP);
         csi_ask_controller(removal->call->server, volume->plugin_id,
                            RPC_client_csi_controller_delete_volume, request,
-                           nm_s(volume->external_id), removal_on_deleted, removal);
+                           volume->namespace, nm_s(volume->external_id),
+                           removal_on_deleted, removal);
     }
 }
 

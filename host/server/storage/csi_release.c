@@ -288,7 +288,8 @@ static void release_detach_by_controller(struct csi_release *release,
                    volume->secrets.v[i]);
     csi_ask_controller(release->server, volume->plugin_id,
                        RPC_client_csi_controller_detach_volume, request,
-                       request->volume_id, release_on_controller_detached, release);
+                       volume->namespace, request->volume_id,
+                       release_on_controller_detached, release);
 }
 
 /* ---- one release ------------------------------------------------------------------- */

@@ -6,13 +6,15 @@
  * for each plugin, because parallel attachments can choose the same device name.
  *
  * A plugin that does not answer delays the next request by ANSWER_WAIT at most. After a
- * failure, the other volumes come first, so the requests of one volume cannot add up. */
+ * failed or slow change, other namespaces come first, and then the other volumes of its
+ * namespace. The delays of one volume or one namespace therefore cannot add up. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "rpc/rpc.h"
 #include "base/text/strings.h"
 
 #define ANSWER_WAIT (5 * NM_MINUTE)
+#define SLOW_CHANGE_NS NM_MINUTE
 
 struct csi_request {
     struct nm_list node;
@@ -23,6 +25,8 @@ struct csi_request {
     enum rpc_method_id id;
     void *req;
     const char *subject; /* volume or snapshot that changes; NULL: no queue is needed */
+    const char *namespace; /* of the subject */
+    int64_t began_ns;      /* monotonic time at which the change left the queue */
     bool under_way;
     uint32_t next; /* position of the next controller */
     struct rpc_pending *pending;
@@ -88,27 +92,34 @@ static void csi_plugin_start_next_request(struct server *server, const char *plu
         struct csi_request *request = NM_CONTAINER(n, struct csi_request, node);
 
         if (request->subject && nm_streq(request->plugin, plugin)) {
-            if (!request->under_way)
+            if (!request->under_way) {
+                request->began_ns = env_mono(server_env(server));
                 csi_request_start(request);
+            }
             return;
         }
     }
 }
 
-/* Moves the waiting changes of the same subject to the end of the queue, in their order.
- */
-static void csi_request_defer_subject(const struct csi_request *failed)
+/* Moves the waiting changes of the same subject, and optionally of the same namespace, to
+ * the end of the queue. Each subject keeps its order, even if namespaces share it. */
+static void csi_request_defer_related(const struct csi_request *ended,
+                                      bool includes_namespace)
 {
-    struct nm_list *list = &failed->server->csi->questions;
+    _cleanup_(nm_map_freep) struct nm_map *deferred = nm_map_new();
+    struct nm_list *list = &ended->server->csi->questions;
     const struct nm_list *last = list->prev;
 
     for (struct nm_list *item = NULL, *next = list->next; item != last;) {
-        const struct csi_request *request = NM_CONTAINER(next, struct csi_request, node);
+        struct csi_request *request = NM_CONTAINER(next, struct csi_request, node);
 
         item = next;
         next = item->next;
-        if (request->subject && nm_streq(request->subject, failed->subject) &&
-            nm_streq(request->plugin, failed->plugin)) {
+        if (!request->subject || !nm_streq(request->plugin, ended->plugin))
+            continue;
+        if (request == ended || nm_map_get(deferred, request->subject) ||
+            (includes_namespace && nm_streq(request->namespace, ended->namespace))) {
+            nm_map_put(deferred, request->subject, request);
             nm_list_del(item);
             nm_list_add(list, item);
         }
@@ -130,9 +141,12 @@ static void csi_request_finish(struct csi_request *request, const struct nm_erro
     const char *plugin = request->subject ? request->plugin : NULL;
     csi_response_cb *cb = request->cb;
     void *arg = request->arg;
+    int64_t took_ns = env_mono(server_env(server)) - request->began_ns;
 
-    if (plugin && error)
-        csi_request_defer_subject(request);
+    if (plugin && (error || took_ns >= SLOW_CHANGE_NS)) {
+        csi_request_defer_related(request, false);
+        csi_request_defer_related(request, true);
+    }
     csi_request_free(request);
     cb(arg, error, resp);
     if (plugin)
@@ -326,11 +340,13 @@ static struct csi_request *csi_request_new(struct server *server, const void *re
 }
 
 void csi_ask_controller(struct server *server, const char *plugin, enum rpc_method_id id,
-                        void *req, const char *subject, csi_response_cb *cb, void *arg)
+                        void *req, const char *namespace, const char *subject,
+                        csi_response_cb *cb, void *arg)
 {
     struct csi_request *request = csi_request_new(server, req, id, cb, arg);
 
     request->plugin = nm_arena_str(request->arena, plugin);
+    request->namespace = nm_arena_str(request->arena, nm_s(namespace));
     request->subject = subject ? nm_arena_str(request->arena, subject) : NULL;
     if (subject)
         csi_plugin_start_next_request(server, plugin);

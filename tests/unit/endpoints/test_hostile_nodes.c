@@ -305,13 +305,13 @@ static void controller_cancel(void *call)
     rpc_reply(call);
 }
 
-/* Does not answer for the volume "stuck". */
+/* Does not answer for volumes whose names begin with "stuck". */
 static void controller_hang(struct rpc_call *call, void *arg)
 {
     const struct nm_client_csi_controller_attach_volume_request *request = call->req;
 
     nm_buf_printf(arg, "%s ", request->client_csi_node_id);
-    if (nm_streq(request->volume_id, "stuck"))
+    if (nm_has_prefix(request->volume_id, "stuck"))
         rpc_on_cancel(call, controller_cancel, call);
     else
         rpc_reply(call);
@@ -323,26 +323,49 @@ static void controller_ignore_answer(void *arg, const struct nm_error *error,
     (void)arg, (void)error, (void)response;
 }
 
-static void hanging_volume_delays_others_once(void **state)
+/* Each letter of `namespaces` is the namespace of one volume. */
+static void controller_queue_changes(struct world *world, const char *const *volumes,
+                                     const char *namespaces, struct nm_buf *order)
 {
-    static const char *const volumes[] = { "stuck", "stuck", "a", "stuck", "b" };
-    struct world *world = *state;
-    struct nm_buf order = { 0 };
-
     volume_register(world);
     rpc_handle(world->rpc, RPC_client_csi_controller_attach_volume, NULL, NULL);
     rpc_handle(world->rpc, RPC_client_csi_controller_attach_volume, controller_hang,
-               &order);
-    for (size_t i = 0; i < NM_COUNT(volumes); i++) {
+               order);
+    for (size_t i = 0; namespaces[i]; i++) {
+        const char namespace[] = { namespaces[i], 0 };
         struct nm_client_csi_controller_attach_volume_request *request =
             REQ(world, nm_client_csi_controller_attach_volume_request);
 
         request->volume_id = volumes[i];
         request->client_csi_node_id = nm_arena_printf(nm_arena_of(request), "%zu", i);
         csi_ask_controller(world->server, "disks",
-                           RPC_client_csi_controller_attach_volume, request, volumes[i],
-                           controller_ignore_answer, NULL);
+                           RPC_client_csi_controller_attach_volume, request, namespace,
+                           volumes[i], controller_ignore_answer, NULL);
     }
+}
+
+static void hanging_namespace_delays_others_once(void **state)
+{
+    static const char *const volumes[] = { "stuck1", "stuck2", "shared",
+                                           "a",      "shared", "b" };
+    struct world *world = *state;
+    struct nm_buf order = { 0 };
+
+    controller_queue_changes(world, volumes, "xxxyyy", &order);
+    world_advance(world, 6 * NM_MINUTE);
+    assert_string_equal(nm_buf_cstr(&order), "0 3 5 1 ");
+    world_advance(world, 5 * NM_MINUTE);
+    assert_string_equal(nm_buf_cstr(&order), "0 3 5 1 2 4 ");
+    nm_buf_done(&order);
+}
+
+static void hanging_volume_delays_others_once(void **state)
+{
+    static const char *const volumes[] = { "stuck", "stuck", "a", "stuck", "b" };
+    struct world *world = *state;
+    struct nm_buf order = { 0 };
+
+    controller_queue_changes(world, volumes, "xxxxx", &order);
     world_advance(world, 4 * NM_MINUTE);
     assert_string_equal(nm_buf_cstr(&order), "0 ");
     world_advance(world, 2 * NM_MINUTE);
@@ -1597,6 +1620,7 @@ int main(void)
         HOSTILE_TEST(controller_without_job_gets_no_mount_flags),
         HOSTILE_TEST(controller_without_job_needs_a_listed_pool),
         HOSTILE_TEST(hanging_volume_delays_others_once),
+        HOSTILE_TEST(hanging_namespace_delays_others_once),
         HOSTILE_TEST(job_cannot_weaken_mount_options),
         HOSTILE_TEST(job_cannot_choose_the_source_of_a_mount),
         HOSTILE_TEST(rights_for_host_volumes_include_the_index),
