@@ -13,6 +13,7 @@
 #include <time.h>
 
 #include "common/text/json_lossy.h"
+#include "common/text/text.h"
 #include "kube.h"
 
 #define WATCH_S 290
@@ -230,24 +231,28 @@ static int watch_request_missing(struct kubernetes_watch *watch)
     return is_answered ? 1 : -EAGAIN;
 }
 
+static void watch_on_listed_pod(void *watch, const json_t *pod)
+{
+    watch_dispatch_pod(watch, pod, false);
+}
+
 static bool watch_list_pods(struct kubernetes_watch *watch)
 {
+    char *path =
+        text_url_format("/api/v1/namespaces/%s/pods?labelSelector=" NODE_LABEL "%%3D%s",
+                        watch->namespace, watch->node);
     struct http_answer answer;
-    json_t *value;
-    size_t i;
-    int r = kube_request(watch->in, watch->in, "GET", NULL, &answer,
-                         "/api/v1/namespaces/%s/pods?labelSelector=" NODE_LABEL
-                         "%%3D%s&resourceVersion=0",
-                         watch->namespace, watch->node);
-    bool ok = r == 0 && answer.status < 300;
+    int r = 0;
+    bool ok;
 
-    if (r == 0 && !ok)
+    watch->round++;
+    kube_list_cached(watch->in, path, watch_on_listed_pod, watch, &answer);
+    free(path);
+    ok = answer.status == 200;
+    if (answer.status && !ok)
         nomad_warn(watch->in, "the pods of namespace '%s' cannot be listed: %s",
                    watch->namespace, answer.message);
     if (ok) {
-        watch->round++;
-        json_array_foreach (json_object_get(answer.json, "items"), i, value)
-            watch_dispatch_pod(watch, value, false);
         while (!watch->closing && (r = watch_request_missing(watch)) > 0)
             ;
         ok = r >= 0; /* A watch would never report a deletion that precedes the list. */

@@ -120,7 +120,7 @@ int kube_request_raw(const void *ref, struct nomad_instance *in,
 
 static const char *api_content_type(const char **method)
 {
-    if (!strcmp(*method, "LIST"))
+    if (!strcmp(*method, "LIST") || !strcmp(*method, "PAGE"))
         *method = "GET";
     if (!strcmp(*method, "APPLY")) {
         *method = "PATCH";
@@ -207,8 +207,9 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
                  json_t *body, struct http_answer *ret, const char *fmt, ...)
 {
     static const char *keys[] = { "Accept", "Content-Type" };
-    const bool is_page = !strcmp(method, "LIST");
-    const char *values[] = { is_page ? ACCEPT_METADATA : "application/json",
+    const bool is_metadata = !strcmp(method, "LIST");
+    const bool is_page = is_metadata || !strcmp(method, "PAGE");
+    const char *values[] = { is_metadata ? ACCEPT_METADATA : "application/json",
                              api_content_type(&method) };
     struct nomad_http_request rq = {
         .method = method,
@@ -248,9 +249,9 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
     return 0;
 }
 
-void kube_list_metadata(struct nomad_instance *in, const char *path,
-                        void (*visit)(void *arg, const json_t *meta), void *arg,
-                        struct http_answer *ret)
+static void api_list_pages(struct nomad_instance *in, const char *path, bool is_metadata,
+                           void (*visit)(void *arg, const json_t *item), void *arg,
+                           struct http_answer *ret)
 {
     struct http_answer previous = { 0 }; /* owns `next` */
     int limit = PAGE_OBJECTS_MAX;
@@ -259,8 +260,8 @@ void kube_list_metadata(struct nomad_instance *in, const char *path,
     size_t i;
 
     for (;;) {
-        int code = kube_request(in, in, "LIST", NULL, ret, "%-s&limit=%d&continue=%s",
-                                path, limit, next);
+        int code = kube_request(in, in, is_metadata ? "LIST" : "PAGE", NULL, ret,
+                                "%-s&limit=%d&continue=%s", path, limit, next);
 
         /* Jobs choose labels and annotations, so the metadata can be huge, too. */
         if (code == -EFBIG && limit > 1) {
@@ -269,10 +270,32 @@ void kube_list_metadata(struct nomad_instance *in, const char *path,
         }
         answer_done(&previous);
         json_array_foreach (json_object_get(ret->json, "items"), i, object)
-            visit(arg, json_object_get(object, "metadata"));
+            visit(arg, is_metadata ? json_object_get(object, "metadata") : object);
         next = json_text(json_object_get(ret->json, "metadata"), "continue");
         if (!*next)
             return;
         previous = *ret;
     }
+}
+
+void kube_list_metadata(struct nomad_instance *in, const char *path,
+                        void (*visit)(void *arg, const json_t *meta), void *arg,
+                        struct http_answer *ret)
+{
+    api_list_pages(in, path, true, visit, arg, ret);
+}
+
+void kube_list_cached(struct nomad_instance *in, const char *path,
+                      void (*visit)(void *arg, const json_t *object), void *arg,
+                      struct http_answer *ret)
+{
+    json_t *object;
+    size_t i;
+
+    /* The server's cache is much cheaper than pages, but can ignore `limit`. */
+    if (kube_request(in, in, "PAGE", NULL, ret, "%-s&resourceVersion=0", path) == -EFBIG)
+        api_list_pages(in, path, false, visit, arg, ret);
+    else
+        json_array_foreach (json_object_get(ret->json, "items"), i, object)
+            visit(arg, object);
 }

@@ -96,7 +96,8 @@ void kube_login_reject_token(struct kube_login *login, const char *token);
 
 /* ---- the API server (api.c) -------------------------------------------------------- */
 /* Sends one request. method is an HTTP method, APPLY or MERGE for the two forms of PATCH,
- * or LIST for a page of metadata. fmt is the path, formatted by text_url_format().
+ * PAGE for a page of objects, or LIST for a page of metadata. fmt is the path, formatted
+ * by text_url_format().
  * Returns 0, or a negative code if the server could not be reached. */
 int kube_request(const void *ref, struct nomad_instance *in, const char *method,
                  json_t *body, struct http_answer *ret, const char *fmt, ...)
@@ -106,6 +107,10 @@ int kube_request(const void *ref, struct nomad_instance *in, const char *method,
 void kube_list_metadata(struct nomad_instance *in, const char *path,
                         void (*visit)(void *arg, const json_t *meta), void *arg,
                         struct http_answer *ret);
+/* Does the same with whole objects, which can be outdated. */
+void kube_list_cached(struct nomad_instance *in, const char *path,
+                      void (*visit)(void *arg, const json_t *object), void *arg,
+                      struct http_answer *ret);
 /* Sends the request `rq` to the path `fmt`. This function sets the size, URL and
  * credentials in `rq`; the caller sets the other members. */
 int kube_request_raw(const void *ref, struct nomad_instance *in,

@@ -1161,6 +1161,35 @@ static void huge_pods_do_not_block_the_cleanup(void **state)
     nomad_mock_free(mock);
 }
 
+/* Returns only small pages. The second one has the pod "last". */
+static int cluster_page_huge_pods(void *arg, const struct nomad_http_request *request,
+                                  struct nomad_http_response *response)
+{
+    (void)arg;
+    if (!strstr(request->url, "limit=2&") || strstr(request->url, "resourceVersion"))
+        return -EFBIG;
+    response->status = 200;
+    if (strstr(request->url, "continue=more"))
+        nomad_mock_body(response, "{\"items\":[{\"metadata\":{\"name\":\"last\"},"
+                                  "\"status\":{\"phase\":\"Failed\"}}]}");
+    else
+        nomad_mock_body(response, "{\"metadata\":{\"continue\":\"more\"}}");
+    return 0;
+}
+
+static void huge_pods_do_not_hide_the_end_of_a_pod(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct pod *pod;
+
+    (void)state;
+    nomad_mock_http(mock, cluster_page_huge_pods, NULL);
+    pod = pod_new(nomad_mock_task(mock, &config), "default", "last", "main");
+    assert_int_equal(pod_wait(pod, POD_RUNS, 30 * SECOND), POD_ENDED);
+    pod_free(pod);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1178,6 +1207,7 @@ int main(void)
         cmocka_unit_test(size_of_a_pod_is_limited),
         cmocka_unit_test(kill_timeout_limits_the_grace_period),
         cmocka_unit_test(huge_pods_do_not_block_the_cleanup),
+        cmocka_unit_test(huge_pods_do_not_hide_the_end_of_a_pod),
         cmocka_unit_test(privileged_pod_is_rejected),
         cmocka_unit_test(objects_without_a_rule_are_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
