@@ -5,10 +5,13 @@
  * is removed last, because its logs show why the group does not run. The servers are not
  * involved: the allocations remain in their state. A retained disk, and a disk that a
  * successor may still need, are never removed here. If a namespace has too many of them,
- * its new allocations wait instead. */
+ * its new allocations wait instead. A disk without any space is reported to the
+ * scheduler. */
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "client/allocation/allocation.h"
+#include "client/node/node.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "jobspec/jobspec.h"
@@ -16,6 +19,10 @@
 #define ALLOC_STATE_BYTES (64u << 10) /* an estimate for the state of an allocation */
 /* On a full disk, a namespace can retain this part of the space that is still free. */
 #define FREE_SPACE_DIVISOR 2
+/* The space that the start of a small task needs. */
+#define START_BYTES (4u << 20)
+#define START_INODES 64u
+#define SPACE_RECHECK_NS (2 * NM_SECOND)
 
 static bool gc_disk_is_full(const struct client *client)
 {
@@ -288,6 +295,39 @@ static void gc_wake_delayed(struct client *client)
     }
 }
 
+/* ---- a disk without space ---------------------------------------------------------- */
+
+static bool gc_disk_lacks_space(const struct client *client)
+{
+    /* The margin keeps small changes from registering the node again and again. */
+    uint64_t factor = client->lacks_space ? 2 : 1, free_blocks;
+    struct statvfs disk;
+
+    if (statvfs(client->o.alloc_dir, &disk) < 0 || !disk.f_blocks)
+        return false;
+    free_blocks = geteuid() == 0 ? disk.f_bfree : disk.f_bavail;
+    return free_blocks * disk.f_frsize < factor * START_BYTES ||
+           (disk.f_files && disk.f_favail < factor * START_INODES);
+}
+
+/* Polls while space is missing, because no event reports that files were deleted. */
+static void gc_report_space(void *arg)
+{
+    struct client *client = arg;
+    bool lacks_space = gc_disk_lacks_space(client);
+    const char *text = lacks_space ? "The disk is full: the scheduler avoids this node"
+                                   : "The disk has free space again";
+
+    if (lacks_space)
+        env_timer(client->env, &client->space_timer, SPACE_RECHECK_NS, gc_report_space,
+                  client);
+    if (lacks_space == client->lacks_space)
+        return;
+    client->lacks_space = lacks_space;
+    node_event(client, "Storage", text, "path", client->o.alloc_dir);
+    node_schedule_register(client);
+}
+
 /* ---- schedule ---------------------------------------------------------------------- */
 
 static void gc_on_timer(void *arg)
@@ -297,12 +337,14 @@ static void gc_on_timer(void *arg)
     gc_limit_memory(client);
     gc_run(client);
     gc_wake_delayed(client);
+    gc_report_space(client);
     env_timer(client->env, &client->gc_timer, client->o.gc_interval_ns, gc_on_timer,
               client);
 }
 
 void gc_start(struct client *client)
 {
+    gc_report_space(client);
     env_timer(client->env, &client->gc_timer, client->o.gc_interval_ns, gc_on_timer,
               client);
 }
@@ -310,12 +352,14 @@ void gc_start(struct client *client)
 void gc_stop(struct client *client)
 {
     env_timer_cancel(client->env, &client->gc_timer);
+    env_timer_cancel(client->env, &client->space_timer);
 }
 
 void gc_schedule(struct client *client)
 {
     if (client->stopping)
         return;
+    gc_report_space(client);
     gc_limit_memory(client);
     if (nm_map_count(client->allocs) > (size_t)client->o.gc_max_allocs)
         gc_run(client);

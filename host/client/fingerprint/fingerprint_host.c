@@ -5,6 +5,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "base/node_attributes.h"
 #include "base/signal_names.h"
 #include "client/node/node.h"
 
@@ -158,6 +159,8 @@ void fp_storage(struct client *client, struct nm_node *node)
     path_find_device(client->o.alloc_dir, dev, sizeof dev);
     fp_attr(node, "unique.storage.volume", dev);
     fp_attrf(node, "unique.storage.bytestotal", "%lld", (long long)total);
+    if (client->lacks_space)
+        fp_attr(node, NM_STORAGE_FULL, "true");
     node->node_resources->disk->disk_mb =
         client->o.disk_free_mb > 0 ? client->o.disk_free_mb : total / MIB;
 }

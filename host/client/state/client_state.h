@@ -125,6 +125,8 @@ struct client {
     struct device_source **devices; /* one for each plugin, sorted by name (devices.c) */
     size_t devices_n;
     struct nm_timer gc_timer, leave_timer, heartstop;
+    bool lacks_space;            /* no task can start in alloc_dir (gc.c) */
+    struct nm_timer space_timer; /* armed while lacks_space is true */
     struct network_providers *network_providers;
     struct nm_list change_waits; /* struct change_wait (changes.c) */
     struct nm_list validations;  /* unanswered requests (serve_validate.c) */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the feasibility of nodes and caches the answers per class: see feasible.h. */
+#include "base/node_attributes.h"
 #include "jobspec/admission/governance.h"
 #include "jobspec/admission/implied.h"
 #include "jobspec/jobspec.h"
@@ -448,11 +449,26 @@ static const char *request_check_group_without_drivers(struct group_request *req
     return reason ? reason : request_check_secrets(request, node);
 }
 
+/* Refuses a node with a full disk, unless the group needs this node. A sticky disk must
+ * not lose its data because of a shortage that its own stop can end. */
+static const char *request_check_space(const struct group_request *request, uint32_t slot)
+{
+    const struct nm_ephemeral_disk *disk = request->tg->ephemeral_disk;
+    const char *type = request->job->type;
+
+    if (!nm_map_value(&request->v->node[slot].node->attributes, NM_STORAGE_FULL) ||
+        (disk && disk->sticky) || nm_streq(type, "system") || nm_streq(type, "sysbatch"))
+        return NULL;
+    return "the disk of the node is full";
+}
+
 static const char *request_check_group(struct group_request *request, uint32_t slot)
 {
     const char *reason = request_check_drivers(request, slot);
 
-    return reason ? reason : request_check_group_without_drivers(request, slot);
+    if (!reason)
+        reason = request_check_group_without_drivers(request, slot);
+    return reason ? reason : request_check_space(request, slot);
 }
 
 /* ---- the check of a node ----------------------------------------------------------- */

@@ -34,6 +34,30 @@ def test_job_that_fills_the_disk_can_be_stopped():
     agent.wait_for_alloc('next', 'complete')
 
 
+def test_new_work_waits_for_a_full_disk():
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server, config=DISK_SIZE + '\nclient { gc_interval = "200ms" }')
+    small_disk_mount(client.data)
+    client.start()
+    job_submit(server, 'old', shell('exec sleep 600'))
+    old = server.wait_for_alloc('old')
+    subprocess.run(f'cat /dev/zero >> {client.data}/fill', shell=True, stderr=subprocess.DEVNULL)
+    server.until(lambda: 'nomad.storage.full' in server.get(f'/v1/node/{old["NodeID"]}')['Attributes'], 'the report')
+    server.until(lambda: 'The disk is full' in server.cli('node', 'status', old['NodeID']), 'the event')
+    job_submit(server, 'next', shell('true'))
+    server.until(lambda: 'the disk of the node is full' in server.cli('job', 'status', 'next'), 'the reason')
+
+    job = server.get('/v1/job/next')
+    for kind, sticky, is_refused in ('batch', False, True), ('batch', True, False), ('sysbatch', False, False):
+        group = {'Name': 'g', 'Tasks': job['TaskGroups'][0]['Tasks'], 'EphemeralDisk': {'Sticky': sticky}}
+        plan = server.put('/v1/job/new/plan', {'Job': {'ID': 'new', 'Type': kind, 'TaskGroups': [group]}})
+        check_equal(bool(plan['FailedTGAllocs']), is_refused)
+
+    (client.data / 'fill').unlink()
+    server.wait_for_alloc('next', 'complete')
+    check_equal([alloc['ClientStatus'] for name in ('old', 'next') for alloc in server.allocs(name)], ['running', 'complete'])
+
+
 def test_work_that_ends_on_a_full_disk_runs_once():
     """One job ends before its agent is killed, and one afterward. The agent can save neither result."""
     server = Agent(jobs=False).start(node=False)
