@@ -392,8 +392,8 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
 void alloc_health_update(struct alloc_runner *alloc)
 {
     alloc_health_update_readiness(alloc);
+    alloc_services_update_proxies(alloc); /* decides which services can be missing */
     alloc_health_update_fault(alloc);
-    alloc_services_update_proxies(alloc);
     if (alloc->health)
         alloc_health_check(alloc->health);
 }

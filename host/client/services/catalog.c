@@ -304,6 +304,16 @@ void catalog_register(struct services_registration *registration)
     catalog_schedule_run(registration->outside);
 }
 
+void catalog_update_offer(struct services_registration *registration)
+{
+    const struct catalog_desired_state *desired =
+        nm_map_get(registration->outside->wishes, registration->id);
+
+    if ((plugin_driver_flags(registration->outside->plugin) & NOMAD_ONLY_PASSING) &&
+        desired && desired->registration == registration)
+        catalog_update_health(registration);
+}
+
 /* Registers the service again after a check has a new result. A catalog that supports
  * only passing services gets only changes between passing and critical: an update for
  * each result could take longer than the interval of the check. */
@@ -552,7 +562,8 @@ static void wish_set_registered(struct catalog_desired_state *desired, uint64_t 
         return;
     registration->registered = true;
     registration->why = NULL;
-    alloc_runner_note_checks(registration->services->alloc);
+    /* An immediate update of the health could replace the wish that the caller uses. */
+    alloc_runner_changed(registration->services->alloc);
 }
 
 /* Notes that the catalog lacks the service. A catalog without health reports no conflict,

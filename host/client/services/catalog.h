@@ -78,7 +78,14 @@ struct nomad_service *catalog_service(struct services_registration *registration
 /* Estimates the bytes that a service can occupy in a message or in a catalog's list. */
 size_t catalog_service_size(const struct nomad_service *service);
 int64_t catalog_check_status(const struct services_check *check);
-/* Returns the worst status of the service's checks. */
+/* Returns true if DNS can return the instance: its checks pass, and its task runs. This
+ * rule applies to the built-in DNS and to catalogs without health. (services.c) */
+bool registration_is_offered(const struct services_registration *registration);
+/* Adds the service to a catalog without health, or removes it, if that result has
+ * changed. Ignores other catalogs. (catalog.c) */
+void catalog_update_offer(struct services_registration *registration);
+/* Returns the worst status of the service's checks. In a catalog without health, an
+ * offered service is passing, and each other one is critical. */
 int64_t catalog_status(const struct services_registration *registration);
 const char *catalog_namespace(const struct client_services *services);
 nomad_map catalog_map(struct nm_arena *arena, const nomad_map *map); /* copies a map */

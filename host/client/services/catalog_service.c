@@ -59,6 +59,8 @@ int64_t catalog_status(const struct services_registration *registration)
 {
     int64_t worst = NOMAD_PASSING;
 
+    if (plugin_driver_flags(registration->outside->plugin) & NOMAD_ONLY_PASSING)
+        return registration_is_offered(registration) ? NOMAD_PASSING : NOMAD_CRITICAL;
     for (size_t i = 0; i < registration->checks_n; i++)
         worst = NM_MAX(worst, catalog_check_status(&registration->checks[i]));
     return worst;

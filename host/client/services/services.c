@@ -10,7 +10,7 @@
 #include "client/mesh/mesh.h"
 #include "client/node/node.h"
 #include "client/secrets/secret_store.h"
-#include "client/services/services.h"
+#include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "client/task/task_run.h"
@@ -283,36 +283,51 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
     return registration_is_served(registration);
 }
 
+/* Returns true if the check has no result, unless an external catalog counts it as
+ * passing meanwhile, for example because of initial_status. */
+static bool check_awaits_result(const struct services_check *check)
+{
+    return check->status == CHECK_PENDING &&
+           !(check->registration->outside &&
+             catalog_check_status(check) == NOMAD_PASSING);
+}
+
 /* Returns false if a check of the instance does not pass. While a check has no result,
  * as after an update of the job, the previous state stays. */
 static bool registration_is_healthy(const struct services_registration *registration)
 {
     bool is_pending = false;
 
-    if (registration->outside)
-        return true;
     for (size_t i = 0; i < registration->checks_n; i++) {
         if (registration->checks[i].status == CHECK_FAILURE)
             return false;
-        is_pending |= registration->checks[i].status == CHECK_PENDING;
+        is_pending |= check_awaits_result(&registration->checks[i]);
     }
     return !is_pending || registration->is_healthy;
 }
 
-/* Returns true if the allocation runs, but not the task of a group's service. In the
- * other cases the servers read the allocation's status, which saves a second
- * registration. A restarted task counts when its checks have a new result. */
+/* Returns true if the task of the service does not run. A restarted task counts when its
+ * checks have a new result. */
 static bool registration_lacks_task(const struct services_registration *registration)
 {
-    if (registration->outside)
-        return false;
+    const struct client_services *services = registration->services;
+
     for (size_t i = 0; i < registration->checks_n; i++)
         if (registration->checks[i].start_ns &&
-            registration->checks[i].status == CHECK_PENDING)
+            check_awaits_result(&registration->checks[i]))
             return true;
-    return !registration->services->task &&
-           nm_state_is(registration->services->alloc->status, NM_ALLOC_RUNNING) &&
-           !registration_is_served(registration);
+    /* The servers read these cases from the allocation, which saves a registration. */
+    if (!registration->outside &&
+        (services->task || !nm_state_is(services->alloc->status, NM_ALLOC_RUNNING)))
+        return false;
+    return services->task ? !task_runner_accepts_requests(services->task)
+                          : !registration_is_served(registration);
+}
+
+bool registration_is_offered(const struct services_registration *registration)
+{
+    return registration_is_healthy(registration) &&
+           !registration_lacks_task(registration);
 }
 
 static void registration_encode(struct nm_service_registration *to,
@@ -335,7 +350,7 @@ static void registration_encode(struct nm_service_registration *to,
     to->tags.v = NM_GET_N(arena, 1, const char *);
     for (uint32_t i = 0; i < tags->n; i++)
         nm_strings_push(arena, &to->tags, tags->v[i]);
-    to->unhealthy = !registration->is_healthy || registration->lacks_task;
+    to->unhealthy = !registration_is_offered(registration);
     if (!registration->is_healthy &&
         nm_map_value(&registration->service->meta, NM_REPORTS_HEALTH_KEY))
         nm_strings_push(arena, &to->tags, NM_UNHEALTHY_TAG);
@@ -360,10 +375,10 @@ static void services_register(struct client_services *services)
         struct nm_service_registration *to;
 
         services->list[i].is_healthy = registration_is_healthy(&services->list[i]);
+        services->list[i].lacks_task = registration_lacks_task(&services->list[i]);
         if (services->list[i].outside)
             continue;
         to = NM_NEW(arena, nm_service_registration);
-        services->list[i].lacks_task = registration_lacks_task(&services->list[i]);
         services->list[i].offers_proxy =
             registration_is_ready_for_mesh(&services->list[i]);
         services->list[i].ingress_health =
@@ -409,8 +424,10 @@ static void services_update_health(struct alloc_runner *alloc,
     bool changed = false;
 
     for (size_t i = 0; services && i < services->n; i++) {
-        const struct services_registration *registration = &services->list[i];
+        struct services_registration *registration = &services->list[i];
 
+        if (registration->outside)
+            catalog_update_offer(registration);
         changed |=
             registration->is_healthy != registration_is_healthy(registration) ||
             registration->lacks_task != registration_lacks_task(registration) ||

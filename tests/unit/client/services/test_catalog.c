@@ -253,6 +253,12 @@ static void service_that_cannot_be_written_is_a_fault(void **state)
     }
 }
 
+static void restart_keeps_services_in_a_catalog_without_health(void **state)
+{
+    fake_catalog.flags = NOMAD_ONLY_PASSING;
+    restart_keeps_registered_services(state);
+}
+
 /* A catalog without health status gets only services whose checks pass. */
 static void catalog_without_health_gets_passing_services_only(void **state)
 {
@@ -267,6 +273,55 @@ static void catalog_without_health_gets_passing_services_only(void **state)
             "\"Timeout\":1000000000}]"));
     UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_catalog.applied);
     assert_null(fake_service(WEB));
+}
+
+static void catalog_without_health_follows_the_task(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task;
+
+    fake_catalog.flags = NOMAD_ONLY_PASSING;
+    world_start_client(world);
+    world_run_service(world);
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    assert_int_equal(task_runner_override(task, TASK_FORCE_PAUSE, NM_UNREAD), 0);
+    UNTIL(world, task->st == TASK_PAUSED && !fake_service(WEB));
+    assert_null(task->alloc->service_fault);
+    assert_int_equal(task_runner_override(task, TASK_FORCE_RUN, NM_UNREAD), 0);
+    UNTIL(world, fake_service(WEB));
+}
+
+/* Returns the status of a running service whose check has no result. */
+static int64_t world_get_initial_status(struct world *world, const char *initial)
+{
+    _cleanup_free_ char *spec =
+        nm_asprintf(",\"Checks\":[{\"Type\":\"tcp\",\"Interval\":3600000000000,"
+                    "\"Timeout\":1000000000,\"InitialStatus\":\"%s\"}]",
+                    initial);
+    struct nm_alloc *alloc = alloc_new_with_service(spec);
+    struct nm_task_group *group = alloc->job->task_groups.v[0];
+    const struct services_registration *registration;
+
+    ((struct nm_task *)group->tasks.v[0])->services = group->services;
+    group->services = (nm_list){ 0 };
+    fake_catalog.flags = NOMAD_ONLY_PASSING;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_catalog.listed);
+    registration = client_alloc(world->client, ALLOC_1)->tasks[0]->services->list;
+    assert_int_equal(registration->checks->status, CHECK_PENDING);
+    return catalog_status(registration);
+}
+
+static void catalog_without_health_omits_an_initial_warning(void **state)
+{
+    assert_int_equal(world_get_initial_status(*state, "warning"), NOMAD_CRITICAL);
+    assert_int_equal(fake_catalog.n, 0);
+}
+
+static void catalog_without_health_accepts_an_initial_success(void **state)
+{
+    assert_int_equal(world_get_initial_status(*state, "passing"), NOMAD_PASSING);
 }
 
 /* Runs a service in a catalog without health status, until its script has ended with the
@@ -1188,8 +1243,12 @@ int main(void)
         WORLD_TEST(waiting_login_is_reported),
         WORLD_TEST(renamed_service_replaces_the_old_one_when_registered),
         WORLD_TEST(restart_keeps_registered_services),
+        WORLD_TEST(restart_keeps_services_in_a_catalog_without_health),
         WORLD_TEST(services_are_registered_again_after_data_loss),
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
+        WORLD_TEST(catalog_without_health_follows_the_task),
+        WORLD_TEST(catalog_without_health_omits_an_initial_warning),
+        WORLD_TEST(catalog_without_health_accepts_an_initial_success),
         WORLD_TEST(warning_removes_a_service_from_a_catalog_without_health),
         WORLD_TEST(ignored_warning_keeps_a_service_in_a_catalog_without_health),
         WORLD_TEST(outage_is_a_fault_for_a_removed_service),
