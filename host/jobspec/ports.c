@@ -120,6 +120,25 @@ bool jobspec_task_lists_port(const struct nm_task *task, const char *label)
     return config_find_mapping(task, label) != NULL;
 }
 
+enum service_task jobspec_service_identify_task(const struct nm_service *service,
+                                                const struct nm_task_group *group)
+{
+    uint32_t main_count = 0;
+
+    if (service->checks.n || !nm_empty(service->task_name))
+        return SERVICE_TASK_DECLARED;
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        if (!task || task->lifecycle)
+            continue;
+        if (jobspec_task_lists_port(task, nm_s(service->port_label)))
+            return SERVICE_TASK_LISTS_PORT;
+        main_count++;
+    }
+    return main_count > 1 ? SERVICE_TASK_UNKNOWN : SERVICE_TASK_ONLY_MAIN;
+}
+
 bool jobspec_task_publishes_port(const struct nm_task_group *group,
                                  const struct nm_task *task, const char *label,
                                  bool has_address, bool always_publishes)

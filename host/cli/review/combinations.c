@@ -607,40 +607,14 @@ static void volume_check_use(struct job_review *review, const struct job_setting
                           "a volume_mount block to a task.");
 }
 
-/* Returns why a node cannot tell which task serves a service of the group, or NULL. See
- * registration_is_served() in client/services/services.c. */
-static const char *service_explain_unknown_server(const struct nm_service *service,
-                                                  const struct nm_task_group *group)
+static bool service_has_unknown_server(const struct nm_service *service,
+                                       const struct nm_task_group *group)
 {
-    uint32_t main_count = 0;
-    bool sidecar_listens = false;
-
-    if (service->checks.n || !nm_empty(service->task_name) ||
-        !review_pattern_matches("^(nomad)?$", service->provider))
-        return NULL;
     /* No main task serves a gateway, or a service that only has upstreams. */
     if (service->connect && (service->connect->gateway || nm_empty(service->port_label)))
-        return NULL;
-    for (uint32_t i = 0; i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-        bool listens = task && jobspec_task_lists_port(task, nm_s(service->port_label));
-
-        if (!task)
-            continue;
-        if (task->lifecycle)
-            sidecar_listens |= listens && task->lifecycle->sidecar;
-        else if (listens)
-            return NULL;
-        else
-            main_count++;
-    }
-    if (sidecar_listens)
-        return "A sidecar task lists the port of this service, but the node watches only "
-               "the main tasks.";
-    if (main_count > 1)
-        return "The group has several main tasks, and nothing shows which one listens "
-               "for this service.";
-    return NULL;
+        return false;
+    return review_pattern_matches("^(nomad)?$", service->provider) &&
+           jobspec_service_identify_task(service, group) == SERVICE_TASK_UNKNOWN;
 }
 
 static void service_check_use(struct job_review *review, const struct job_setting *block)
@@ -649,18 +623,16 @@ static void service_check_use(struct job_review *review, const struct job_settin
     const struct job_setting *restart = setting_find_child(block, "check_restart");
     const struct job_setting *canary = setting_find_child(block, "canary_tags");
     const struct nm_update_strategy *update = block->group->update;
-    const char *unknown_server =
-        block->task ? NULL : service_explain_unknown_server(block->object, block->group);
 
     if (restart && !setting_find_child(block, "check"))
         review_report(review, HCL_WARNING, restart,
                       "The service has no check. Add one, or remove this block.");
-    if (unknown_server)
+    if (!block->task && service_has_unknown_server(block->object, block->group))
         review_report(review, HCL_WARNING, block,
-                      "%s DNS therefore keeps the instance after a crash of that task. "
-                      "Add a check block. With the provider \"nomad\", you can also name "
-                      "the task: task = \"NAME\".",
-                      unknown_server);
+                      "The group has several main tasks, and nothing shows which one "
+                      "listens for this service. DNS therefore keeps the instance after "
+                      "a crash of that task. Add a check block. With the provider "
+                      "\"nomad\", you can also name the task: task = \"NAME\".");
     if (!canary)
         canary = setting_find_child(block, "canary_meta");
     if (canary && !(update && update->canary) && !(job->update && job->update->canary))

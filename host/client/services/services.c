@@ -242,17 +242,22 @@ static bool registration_is_served(const struct services_registration *registrat
 {
     const struct nm_service *service = registration->service;
     const struct alloc_runner *alloc = registration->services->alloc;
+    enum service_task server = jobspec_service_identify_task(service, alloc->tg);
     bool has_holder = false;
 
     if (!registration_has_running_task(registration))
         return false;
-    if (service->checks.n || !nm_empty(service->task_name))
+    if (server == SERVICE_TASK_DECLARED)
         return true;
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
+        const struct nm_task_lifecycle_config *lifecycle = task->task->lifecycle;
 
-        if (task->task->lifecycle ||
-            !jobspec_task_lists_port(task->task, service->port_label))
+        /* A sidecar counts only if no main task lists the port. */
+        if (lifecycle && (server == SERVICE_TASK_LISTS_PORT || !lifecycle->sidecar ||
+                          nm_streq(lifecycle->hook, "poststop")))
+            continue;
+        if (!jobspec_task_lists_port(task->task, service->port_label))
             continue;
         if (!task_runner_is_missing(task, false))
             return true;

@@ -22,6 +22,16 @@ bool jobspec_task_implies_host_mode(const struct nm_task_group *group,
 /* Returns true if the task's "ports" or "port_map" contains the label. Any thread can
  * call this function. (ports.c) */
 bool jobspec_task_lists_port(const struct nm_task *task, const char *label);
+enum service_task {
+    SERVICE_TASK_DECLARED,   /* The service names its task, or has a check. */
+    SERVICE_TASK_LISTS_PORT, /* At least one main task lists the port. */
+    SERVICE_TASK_ONLY_MAIN,
+    SERVICE_TASK_UNKNOWN, /* Each of several main tasks can listen. */
+};
+/* Returns how a node knows which task listens for a service of the group: the first value
+ * that applies. Any thread can call this function. (ports.c) */
+enum service_task jobspec_service_identify_task(const struct nm_service *service,
+                                                const struct nm_task_group *group);
 /* Returns true if the task leaves the network of its group with network_mode, and its
  * engine publishes the port with this label for TCP. Variables give false, and so does a
  * static port that the engine can ignore. `has_address` is true if the driver has

@@ -301,6 +301,17 @@ static void instance_without_check_needs_the_task_with_its_port(void **state)
     assert_true(instance_outlasts_exit(world, tasks[1], 1));
 }
 
+static void instance_without_check_needs_the_sidecar_with_its_port(void **state)
+{
+    struct world *world = *state;
+    struct task_runner **tasks = world_run_unchecked_pair(
+        world, "service",
+        "{\"ports\":[\"http\"]},\"Lifecycle\":{\"Hook\":\"prestart\",\"Sidecar\":true}");
+
+    assert_false(instance_outlasts_exit(world, tasks[0], 1));
+    task_end_backoff(world, tasks[0]);
+}
+
 static void instance_outlasts_finished_batch_work(void **state)
 {
     struct world *world = *state;
@@ -1374,6 +1385,7 @@ int main(void)
         WORLD_TEST(failing_check_counts_for_a_tcp_port_and_an_outdated_proxy),
         WORLD_TEST(crash_of_an_unknown_task_only_makes_a_fallback),
         WORLD_TEST(instance_without_check_needs_the_task_with_its_port),
+        WORLD_TEST(instance_without_check_needs_the_sidecar_with_its_port),
         WORLD_TEST(instance_outlasts_finished_batch_work),
         WORLD_TEST(recovery_does_not_offer_a_stopping_task),
         WORLD_TEST(check_results_decide_the_health),
