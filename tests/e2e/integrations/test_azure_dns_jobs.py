@@ -182,6 +182,25 @@ def test_lost_node():
     specification_check(azure)
 
 
+def test_disconnected_node():
+    """The zone omits a disconnected node until it returns."""
+    azure = Azure()
+    zone = azure.manager
+    heartbeats = 'server {\n min_heartbeat_ttl = "1s"\n heartbeat_grace = "5s"\n}\n'
+    (server,), (client,) = cluster_start(1, 1, server_config=heartbeats + azure.dns_block(), client_config=azure.dns_block(has_identity=False))
+    nodes_wait_for_plugin(server)
+    job = JOB.replace('group "g" {', 'group "g" {\n disconnect {\n lost_after = "1h"\n replace = false\n }')
+    server.cli('job', 'run', '-detach', server.job_file(job % {'provider': 'azure_dns', 'count': 1}))
+    server.until(lambda: len(zone.names()) == 4, 'all records of the instance')
+    before = zone.names()
+    client.proc.send_signal(signal.SIGSTOP)
+    try:
+        server.until(lambda: not zone.names() and server.allocs('web', 'unknown'), 'an empty zone', timeout=60)
+    finally:
+        client.proc.send_signal(signal.SIGCONT)
+    server.until(lambda: zone.names() == before, 'the same records', timeout=60)
+
+
 def test_new_leader_continues():
     azure = Azure()
     zone = azure.manager
