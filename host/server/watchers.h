@@ -71,10 +71,6 @@ int keyring_decrypt(struct keyring *keyring, const char *id, const nm_bytes *in,
                     struct nm_buf *out);
 
 /* ---- deploy.c, periodic.c, gc.c, drain.c ------------------------------------------- */
-/* Begins the description of a deployment that has failed because of its allocations. */
-#define DEPLOY_FAULT_PREFIX "Failed due to "
-/* Is part of the description if the failure has reverted the job. */
-#define DEPLOY_REVERT_TEXT " - rolling back to job version "
 void deploy_init(struct server *server);
 void deploy_free(struct server *server);
 

@@ -145,7 +145,7 @@ struct nm_job *deploy_rollback(struct server *server, struct nm_arena *arena,
                                 *desc, (unsigned long long)stable->version);
         return NULL;
     }
-    *desc = nm_arena_printf(arena, "%s" DEPLOY_REVERT_TEXT "%llu", *desc,
+    *desc = nm_arena_printf(arena, "%s - rolling back to job version %llu", *desc,
                             (unsigned long long)stable->version);
     job = NM_COPY(arena, nm_job, stable);
     job->version_tag = NULL;

@@ -628,13 +628,19 @@ static bool alloc_reverts_failed_start(const struct health_tally *tally,
         store_alloc(tally->store, nm_s(alloc->previous_allocation));
     const struct nm_deployment *deployment =
         previous ? store_deployment(tally->store, nm_s(previous->deployment_id)) : NULL;
+    const struct nm_deployment_state *group;
 
-    if (!deployment || deployment->job_version + 1 != alloc->job->version ||
+    /* Only the copy that auto_revert registers is stable before it has started. */
+    if (!deployment || !nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) ||
+        deployment->job_version + 1 != alloc->job->version || !alloc->job->stable ||
         alloc_start_is_decided(alloc) || alloc_has_restarted_task(alloc) ||
         (alloc_start_is_decided(previous) && previous->deployment_status->healthy))
         return false;
-    return nm_has_prefix(nm_s(deployment->status_description), DEPLOY_FAULT_PREFIX) &&
-           strstr(deployment->status_description, DEPLOY_REVERT_TEXT);
+    /* An operator can also reject an update that has no fault. */
+    group = nm_dict_get(&deployment->task_groups, alloc->task_group);
+    return group && (group->unhealthy_allocs ||
+                     (!nm_time_is_zero(group->require_progress_by) &&
+                      nm_time_to_ns(group->require_progress_by) <= alloc->create_time));
 }
 
 /* Returns true if a check decides about a route, but not about the result of a start. */
