@@ -272,14 +272,15 @@ static void kubernetes_add_object(struct kubernetes *kubernetes, struct input *o
                *name = input_peek(object, "metadata.name"),
                *namespace = input_peek(object, "metadata.namespace");
     struct nm_arena *arena = kubernetes->import->arena;
+    bool is_custom = strchr(version, '.') && !strstr(version, ".k8s.io/");
 
-    if (*kind < 'A' || *kind > 'Z') {
+    if (!*kind || (!is_custom && (*kind < 'A' || *kind > 'Z'))) {
         input_reject(object, "Give the object a kind, such as Deployment.");
         return;
     }
     object->scope = kind;
     object->key = nm_arena_printf(arena, "%s/%s", kind, name);
-    if (strchr(version, '.') && !strstr(version, ".k8s.io/")) {
+    if (is_custom) {
         object->scope = "custom"; /* an extension can reuse a kind, such as Service */
         return;
     }

@@ -151,17 +151,20 @@ static bool node_is_plain(const yaml_node_t *node)
            node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
 }
 
-/* Returns true if the key of a pair is the rest of the previous value, as in {a: b,c}. */
+/* Returns true if the key of a pair can be the rest of the previous value, as in {a: b,c}
+ * and {a: b, c}. An empty value begins at the next comma or brace. */
 static bool pair_continues_value(yaml_document_t *document, const yaml_node_pair_t *pair)
 {
     const yaml_node_t *previous = yaml_document_get_node(document, pair[-1].value),
                       *key = yaml_document_get_node(document, pair->key),
                       *value = yaml_document_get_node(document, pair->value);
+    bool lacks_blank = key->start_mark.index == previous->end_mark.index + 1;
+    bool lacks_colon = value->start_mark.index < key->end_mark.index + strlen(": ");
 
     return node_is_plain(previous) && previous->data.scalar.length &&
            key->start_mark.line == previous->end_mark.line &&
-           key->start_mark.column == previous->end_mark.column + 1 &&
-           node_is_plain(value) && !value->data.scalar.length;
+           (lacks_blank || lacks_colon) && node_is_plain(value) &&
+           !value->data.scalar.length;
 }
 
 /* Adds the members of a mapping, and then those of its merge key "<<" that are missing.
@@ -198,8 +201,8 @@ static bool map_load(struct input *map, yaml_document_t *document, int id, int d
         /* The report and the job file show keys. */
         if (pair > source->data.mapping.pairs.start &&
             pair_continues_value(document, pair))
-            return input_fail(map, "A comma ends a value here. Put the value in quotes, "
-                                   "or write a space after the comma.");
+            return input_fail(map, "A comma ends a value here, and a name without a "
+                                   "value follows. Put the whole value in quotes.");
         if (!input_reserve(map->import, key->data.scalar.length + map->count))
             return false;
         member = map_peek_member(map, name);
