@@ -450,7 +450,10 @@ static int body_set_ports(struct nomad_task *task, const struct config *config,
                           "Trying to map ports but no network interface is available");
     for (uint32_t i = 0; i < config->ports.n; i++) {
         const struct nomad_port *port = docker_port_find(task, config->ports.v[i]);
+        const nomad_strings earlier = { .n = i, .v = config->ports.v };
 
+        if (create_list_contains(&earlier, config->ports.v[i]))
+            continue; /* A second binding would collide with the first one. */
         if (!port)
             return nomad_fail(task, -EINVAL, "Port \"%s\" not found, check network block",
                               config->ports.v[i]);

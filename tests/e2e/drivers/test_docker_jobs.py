@@ -671,6 +671,9 @@ def test_errors_of_the_engine():
             return agent.until(lambda: next((e['DisplayMessage'] for a in agent.allocs(name) for t in (a['TaskStates'] or {}).values()
                                              for e in t['Events'] if e['Type'] == 'Driver Failure'), None), f'a failure of {name}', 90)
 
+        # A repeated label must not collide with its own port.
+        submit('twice', {'ports': ['p', 'p'], 'command': '/bin/echo', 'args': ['started']}, {}, {'Networks': [{'DynamicPorts': [{'Label': 'p'}]}]})
+        agent.wait_for_log(agent.wait_for_alloc('twice', 'complete')['ID'], 'started')
         for i, (*job, _) in enumerate(rows):
             submit(f'e{i}', *job)
         for i, (*_, wanted) in enumerate(rows):
