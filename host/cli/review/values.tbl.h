@@ -418,6 +418,21 @@ V(WARNING, "restart.attempts", ANY, "^-", ALWAYS,
 /* Shells and many other programs replace ${NAME} in their files themselves. */
 V(WARNING, "template.data", ANY, "(^|[\\n{;])\\s*(listen|proxy_pass|server) [^\\n;]*\\$\\{NOMAD_\\w+\\}[^\\n;]*;", "destination", "\\.conf$",
   "Neither a template nor nginx replaces ${NOMAD_...}. Write {{ env \"NAME\" }}. If envsubst reads the file, end its name with .template.")
+V(WARNING, "template.data", ANY, "\\{\\{-? *env [\"`]\\$", "left_delimiter", "^(\\{\\{)?$",
+  "No variable has a name with $, so the result is empty. Write only the name, as in {{ env \"NOMAD_DC\" }}.")
+V(WARNING, "template.data", CONTAINER, "\\{\\{-? *file [\"`]/(etc|home|opt|root|srv|usr|var)/", "left_delimiter", "^(\\{\\{)?$",
+  "By default, the node searches this path in the folder of the task. For a file beside the job file, write data = file(\"NAME\").")
+/* The sibling is the first item, which names the program. */
+V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w./-]+ ", "entrypoint", "^[\\w./-]+ ",
+  "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
+MOUNT(WARNING, "target", ":r[ow]$", ALWAYS,
+  "The text after the colon becomes a part of the path. Remove it, and set readonly instead.")
+V(WARNING, "task.config.memory_hard_limit", "^docker$", "^\\d{8,}$", ALWAYS,
+  "This size is in MiB, not in bytes. Write for example memory_hard_limit = 512.")
+V(WARNING, "=service.name", ANY, "^[^$]*[A-Z]", "provider", "^nomad$",
+  "The built-in DNS does not find a name with capital letters. If clients use DNS, write the name in lower case.")
+V(WARNING, "attribute", ANY, "^\\$\\{attr\\.plugins\\.cni\\.version\\.", "attribute", "!\\.(bridge|firewall|host-local|loopback|portmap|consul-cni)\\}$",
+  "Nodes of this program do not report the version of this CNI program. Remove the block: the mode \"cni/NAME\" already selects the nodes with that network.")
 CRON("cron")
 CRON("crons")
 NAMESPACE_MODE("host|private|container:.+", "pid_mode")
