@@ -471,6 +471,14 @@ static int address_check_variables(const char *address, struct nm_error *reterr)
                    address);
 }
 
+static bool command_has_reference(const struct nm_service_check *spec)
+{
+    for (uint32_t i = 0; i < spec->args.n; i++)
+        if (strstr(nm_s(spec->args.v[i]), "${"))
+            return true;
+    return strstr(nm_s(spec->command), "${");
+}
+
 /* Replaces the variables of `task` in all commands that the group's services run in it.
  * These checks share one environment, with its cost and its limit for references. */
 static void checks_resolve_commands(struct client_services *services,
@@ -478,6 +486,7 @@ static void checks_resolve_commands(struct client_services *services,
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct task_env *env = task_runner_env(task, arena);
+    bool awaits_variables = task_awaits_variables(task);
 
     for (size_t i = 0; i < services->n; i++) {
         for (size_t k = 0; k < services->list[i].checks_n; k++) {
@@ -494,6 +503,7 @@ static void checks_resolve_commands(struct client_services *services,
                                     NM_UNREAD) < 0)
                 nm_unref(nm_take(&check->resolved));
             check->resolved_ns = now_ns;
+            check->lacks_variable = awaits_variables && command_has_reference(spec);
         }
     }
 }
@@ -504,7 +514,6 @@ static void check_run_command(struct services_check *check)
     struct task_runner *task = check_task(check);
     int64_t now_ns = env_now(services->alloc->client->env);
     int64_t waited_ns = now_ns - services->alloc->check_results->loaded_ns;
-    const nm_list specs = { .v = (void *[]){ (void *)(uintptr_t)check->spec }, .n = 1 };
 
     if (task &&
         (task->st == TASK_RECOVERING ||
@@ -521,15 +530,15 @@ static void check_run_command(struct services_check *check)
         check_set_obstacle(check, "the driver has not recovered the task");
         return;
     }
-    if (!services->task && task && task->st == TASK_RUNNING &&
-        task_awaits_variables(task) &&
-        task_blocks_lack_variable(task, &nm_service_check_schema, &specs)) {
-        check_set_obstacle(check, "it needs a value from a secret or a template");
-        return;
+    if (!services->task && task && task->st == TASK_RUNNING) {
+        if (check->resolved_ns < NM_MAX(task->started_ns, now_ns - RESOLVED_VALID_NS) ||
+            (check->lacks_variable && !task_awaits_variables(task)))
+            checks_resolve_commands(services, task, now_ns);
+        if (check->lacks_variable) {
+            check_set_obstacle(check, "it needs a value from a secret or a template");
+            return;
+        }
     }
-    if (!services->task && task && task->st == TASK_RUNNING &&
-        check->resolved_ns < NM_MAX(task->started_ns, now_ns - RESOLVED_VALID_NS))
-        checks_resolve_commands(services, task, now_ns);
     if (check->resolved_ns && !check->resolved) {
         struct probe_result result = {
             .output = "the agent has no memory for the command: raise resources.memory"

@@ -24,6 +24,7 @@ struct services_check {
      * variables of its task, or NULL, and when the copy was made (wall clock). */
     struct nm_service_check *resolved;
     int64_t resolved_ns;
+    bool lacks_variable; /* `resolved` can need a value that its task still awaits */
     char id[65];
     enum check_status status;
     int64_t status_code;

@@ -37,10 +37,21 @@ static const struct task_runner *task_find_owner(struct task_runner *task,
     return NULL;
 }
 
+/* Returns the owner that join_options[index] names. A search builds the environment of
+ * the task, which is too slow for each check of a waiting guest. */
+static const struct task_runner *task_get_owner(struct task_runner *task, size_t index)
+{
+    static_assert(NM_COUNT(task->run->owners) == NM_COUNT(join_options), "one for each");
+    for (size_t i = 0; !task->run->knows_owners && i < NM_COUNT(join_options); i++)
+        task->run->owners[i] = task_find_owner(task, join_options[i]);
+    task->run->knows_owners = true;
+    return task->run->owners[index];
+}
+
 static bool task_is_guest_of(struct task_runner *task, const struct task_runner *owner)
 {
     for (size_t i = 0; i < NM_COUNT(join_options); i++)
-        if (task_find_owner(task, join_options[i]) == owner)
+        if (task_get_owner(task, i) == owner)
             return true;
     return false;
 }
@@ -51,7 +62,7 @@ static const struct task_runner *task_find_absent_owner(struct task_runner *task
     bool awaits_kill = task->alloc->ending && task->run->tracker.on_success;
 
     for (size_t i = 0; i < NM_COUNT(join_options); i++) {
-        const struct task_runner *owner = task_find_owner(task, join_options[i]);
+        const struct task_runner *owner = task_get_owner(task, i);
 
         /* If neither task has run, their order can be impossible, and the driver must
          * report that. */
@@ -70,7 +81,7 @@ static int64_t task_get_latest_start(struct task_runner *task)
     int64_t latest_ns = 0;
 
     for (size_t i = 0; i < NM_COUNT(join_options); i++) {
-        const struct task_runner *owner = task_find_owner(task, join_options[i]);
+        const struct task_runner *owner = task_get_owner(task, i);
 
         if (owner && owner->st == TASK_RUNNING)
             latest_ns = NM_MAX(latest_ns, NM_MAX(owner->started_ns, task->started_ns));
@@ -80,9 +91,12 @@ static int64_t task_get_latest_start(struct task_runner *task)
 
 bool task_excuse_failed_start(struct task_runner *task, int64_t *ret_delay_ns)
 {
-    int64_t latest_ns = task_get_latest_start(task);
-    bool is_repeated = latest_ns == task->run->failed_epoch_ns;
+    int64_t latest_ns;
+    bool is_repeated;
 
+    task->run->knows_owners = false;
+    latest_ns = task_get_latest_start(task);
+    is_repeated = latest_ns == task->run->failed_epoch_ns;
     task->run->failed_epoch_ns = task->run->attempt_epoch_ns;
     if (task_find_absent_owner(task))
         return true;

@@ -402,6 +402,7 @@ void task_action_start(struct task_runner *task)
 void task_enter_running(struct task_runner *task)
 {
     task->st = TASK_RUNNING;
+    task->run->knows_owners = false;
     task->alloc->ran = true;
     task_set_state(task, NM_TASK_RUNNING);
     node_ports_update_weights(task);

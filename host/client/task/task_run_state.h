@@ -48,6 +48,10 @@ struct task_run_state {
     /* The result of task_get_latest_start() at the beginning of this attempt, and at the
      * beginning of the last attempt that failed (task_guests.c). */
     int64_t attempt_epoch_ns, failed_epoch_ns;
+    /* For each option that can join a container, the task that it names, or NULL. A start
+     * can change the variables in these options, so its end clears `knows_owners`. */
+    const struct task_runner *owners[3];
+    bool knows_owners;
     enum task_override override;
 };
 

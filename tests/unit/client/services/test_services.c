@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests services of the built-in catalog and their health checks. */
+#include "env_counter.h"
 #include "world.h"
 
 #include <netinet/in.h>
@@ -1049,6 +1050,37 @@ static struct task_runner *world_run_unrecovered_service(struct world *world)
     return task;
 }
 
+static void checks_without_a_variable_share_an_environment(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *alloc = alloc_new_with_service(
+        "{\"Type\":\"script\",\"Interval\":10000000,\"TaskName\":\"t\","
+        "\"Command\":\"/bin/true\",\"Args\":[\"${LATER}\"]}",
+        "", 24110);
+    struct services_check *check;
+    struct task_runner *task;
+
+    fake_flags = NOMAD_EXEC_IN_TASK;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    check = task->alloc->services->list->checks;
+    UNTIL(world, check->status == CHECK_SUCCESS);
+    task->changes.secret_recovery = (void *)task;
+    check->resolved_ns = 0; /* as after a restart of the agent */
+    task_count_environments(task);
+    for (int attempt = 0; attempt < 5; attempt++) {
+        free(nm_take(&check->obstacle));
+        UNTIL(world, check->obstacle);
+    }
+    task->changes.secret_recovery = NULL;
+    assert_in_range(environment_count, 1, 2);
+    nm_map_set(world->client->arena, &task->template_env, "LATER", "value");
+    UNTIL(world, !check->obstacle);
+    assert_string_equal(check->resolved->args.v[0], "value");
+}
+
 static void recovery_ends_the_obstacle_of_a_check(void **state)
 {
     struct world *world = *state;
@@ -1407,6 +1439,7 @@ int main(void)
         WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
         WORLD_TEST(checks_stay_true_without_the_driver),
         WORLD_TEST(script_check_forgets_its_success_after_a_reboot),
+        WORLD_TEST(checks_without_a_variable_share_an_environment),
         WORLD_TEST(recovery_ends_the_obstacle_of_a_check),
         WORLD_TEST(kill_removes_the_service_of_an_unrecovered_task),
         WORLD_TEST(remote_service_keeps_its_address_without_the_driver),

@@ -4,6 +4,7 @@
 
 #include "client/node/node.h"
 #include "client/task/task.h"
+#include "env_counter.h"
 #include "world.h"
 
 #include "client/task/pids.h"
@@ -1125,6 +1126,25 @@ static struct alloc_runner *world_start_guests(struct world *world, const char *
 
 #define WEB_GUEST "{\"network_mode\":\"task:web\"}"
 
+static void waiting_guest_builds_no_environments(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_start_guests(world, WEB_GUEST, "{}", "");
+    struct task_runner *owner = alloc_runner_task(alloc, "web"),
+                       *side = alloc_runner_task(alloc, "side");
+    int64_t checked_ns;
+
+    UNTIL(world, side->st == TASK_RUNNING);
+    assert_int_equal(task_runner_override(owner, TASK_FORCE_PAUSE, NM_UNREAD), 0);
+    UNTIL(world, owner->st == TASK_PAUSED);
+    assert_int_equal(task_runner_restart(side, "why", false, NM_UNREAD), 0);
+    UNTIL(world, nm_streq(side->events[side->events_n - 1]->type, "Waiting"));
+    task_count_environments(side);
+    checked_ns = side->wait_until_ns;
+    UNTIL(world, side->wait_until_ns != checked_ns);
+    assert_int_equal(environment_count, 0);
+}
+
 static void chain_of_guests_restarts_once(void **state)
 {
     struct world *world = *state;
@@ -1370,6 +1390,7 @@ int main(void)
         WORLD_TEST(all_tasks_restart_on_request),
         WORLD_TEST(poststart_task_restarts_after_the_main_task),
         WORLD_TEST(only_guests_follow_their_owner),
+        WORLD_TEST(waiting_guest_builds_no_environments),
         WORLD_TEST(chain_of_guests_restarts_once),
         WORLD_TEST(guest_survives_a_start_without_its_owner),
         WORLD_TEST(guest_survives_a_start_error_before_the_exit_of_its_owner),
