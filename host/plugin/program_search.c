@@ -14,11 +14,19 @@
 #include "plugin/supervise.h"
 #include "plugin/task_memory.h"
 
+/* The job chooses the numbers and lengths of the searched and of the provided paths.
+ * Beyond these limits for one search, each file counts as present. */
+#define SEARCH_MEMORY_MAX (1u << 20)
+#define SEARCH_WORK_MAX 4096 /* bytes of the searched paths */
+#define WORK_PER_PATH 32
+
 struct program_search {
     const struct exec_spec *spec;
     const nomad_strings *provided_paths;
     struct nm_arena *arena;
     nomad_strings remote; /* the result of nm_remote_mounts_list() */
+    nomad_strings hidden; /* the real paths of the agent's private files */
+    size_t *work;
 };
 
 /* Returns the path as "/a/b", or "" for the root. Returns NULL for a path with a variable
@@ -51,7 +59,8 @@ static bool path_can_be_in(const char *path, const char *folder, struct nm_arena
 }
 
 /* Returns false if `folder` of the node lacks `below`. A link counts as present, because
- * the task can see other files at its target. */
+ * the task can see other files at its target. So does each name in a closed folder,
+ * because the agent can have more rights than the task. */
 static bool folder_can_have(const char *folder, const char *below, struct nm_arena *arena)
 {
     size_t length = 0;
@@ -65,8 +74,19 @@ static bool folder_can_have(const char *folder, const char *below, struct nm_are
         if (lstat(nm_arena_printf(arena, "%s%.*s", folder, (int)length, below), &status) <
             0)
             return errno != ENOENT;
-    } while (below[length] && !S_ISLNK(status.st_mode));
+    } while (below[length] && !S_ISLNK(status.st_mode) && (status.st_mode & S_IXOTH));
     return true;
+}
+
+static void search_resolve_hidden(struct program_search *search)
+{
+    const nomad_strings *paths = &search->spec->private_paths;
+    char real[PATH_MAX];
+
+    for (uint32_t i = 0; i < paths->n; i++)
+        if (!path_can_hang(paths->v[i], &search->remote) && realpath(paths->v[i], real))
+            nm_strings_push(search->arena, &search->hidden,
+                            nm_arena_str(search->arena, real));
 }
 
 /* Returns true if `below` in `folder` of the node is among the agent's private files. The
@@ -74,16 +94,14 @@ static bool folder_can_have(const char *folder, const char *below, struct nm_are
 static bool folder_hides(const struct program_search *search, const char *folder,
                          const char *below)
 {
-    const nomad_strings *hidden = &search->spec->private_paths;
     char real[PATH_MAX];
     const char *path;
 
     if (!realpath(folder, real))
         return false;
     path = nm_arena_printf(search->arena, "%s%s", real[1] ? real : "", below);
-    for (uint32_t i = 0; i < hidden->n; i++)
-        if (!path_can_hang(hidden->v[i], &search->remote) &&
-            realpath(hidden->v[i], real) && path_can_be_in(path, real, search->arena))
+    for (uint32_t i = 0; i < search->hidden.n; i++)
+        if (path_can_be_in(path, search->hidden.v[i], search->arena))
             return true;
     return false;
 }
@@ -105,6 +123,9 @@ static bool task_can_see(const struct program_search *search, const char *path)
     const struct exec_spec *spec = search->spec;
     struct nm_arena *arena = search->arena;
 
+    *search->work += WORK_PER_PATH + strlen(path);
+    if (*search->work > SEARCH_WORK_MAX || nm_arena_size(arena) > SEARCH_MEMORY_MAX)
+        return true;
     if (*path != '/' || !(path = path_simplify(path, arena)))
         return true;
     for (uint32_t i = 0; i < spec->mounts.n; i++)
@@ -293,8 +314,12 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
                            struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct program_search search = { spec, &task->provided_paths, arena,
-                                           nm_remote_mounts_list(arena) };
+    size_t work = 0;
+    struct program_search search = { .spec = spec,
+                                     .provided_paths = &task->provided_paths,
+                                     .arena = arena,
+                                     .remote = nm_remote_mounts_list(arena),
+                                     .work = &work };
     const char *command = nm_s(spec->command);
     bool is_in_alloc = strstr(command, task->m.alloc_id);
     bool has_root = !nm_empty(spec->root);
@@ -305,6 +330,8 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
         return 0;
     if (!task->are_files_known || strstr(command, "${") || strlen(command) >= PATH_MAX)
         return 0;
+    if (has_root)
+        search_resolve_hidden(&search);
     if (is_in_alloc ? alloc_can_have(&search, &task->m, command)
                     : name_can_be_found(&search, command))
         return program_check_interpreter(&search, task, reterr);

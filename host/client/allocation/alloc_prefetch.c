@@ -51,6 +51,7 @@
 #include "client/network/providers.h"
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
+#include "client/state/share.h"
 #include "client/template/template_hook.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
@@ -68,7 +69,8 @@
 /* A task with more pairs of a template and an artifact is not checked for collisions,
  * because each pair costs a lookup. */
 #define COLLISION_PAIRS_MAX 1024
-#define SCRIPT_LINE_MAX 127 /* bytes; every kernel reads the whole of a shorter line */
+#define COLLISION_DEPTH_MAX 32 /* Each folder of a path costs a lookup, too. */
+#define SCRIPT_LINE_MAX 127    /* bytes; every kernel reads the whole of a shorter line */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
@@ -85,6 +87,8 @@ struct alloc_prefetch_download {
     struct policy_request *delegation_request;
     struct plugin_request *device_request;
     struct template_probe *probe;
+    struct share_ticket ticket; /* counts as one running download while it waits */
+    void (*paced_step)(struct alloc_prefetch_download *download);
     nomad_map device_env;    /* valid only during download_on_container_device() */
     uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
@@ -211,14 +215,23 @@ static bool task_value_is_known(struct task_runner *task, const struct nm_value 
 }
 
 /* Returns the value that a text will have at the start of the task, or UNKNOWN_VALUE. */
-static const char *task_predict_text(struct task_runner *task, const char *text,
+static const char *task_predict_text(const struct task_runner *task,
+                                     const struct task_env *env, const char *text,
                                      struct nm_arena *arena)
 {
-    if (!strstr(nm_s(text), "${"))
-        return nm_s(text);
-    if (!task_value_is_known(task, nm_value_str(arena, text)))
+    if (text_can_use_template(nm_s(text)) && task_lacks_template_env(task))
         return UNKNOWN_VALUE;
-    return task_env_replace(task_runner_env(task, arena), arena, text);
+    text = task_env_replace(env, arena, text);
+    return strstr(text, "${") ? UNKNOWN_VALUE : text;
+}
+
+static const char *task_predict_user(struct task_runner *task, struct nm_arena *arena)
+{
+    const char *user = nm_s(task->task->user);
+
+    if (!strstr(user, "${"))
+        return user;
+    return task_predict_text(task, task_runner_env(task, arena), user, arena);
 }
 
 static bool task_is_local_container(const struct task_runner *task)
@@ -284,6 +297,8 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
 {
     struct nomad_mount mount = { .size = sizeof mount, .task_path = UNKNOWN_VALUE };
     const struct nm_task *spec = task->task;
+    const struct task_env *env =
+        spec->volume_mounts.n ? task_runner_env(task, arena) : NULL;
     nm_list mounts = { 0 };
 
     mount.host_path = mount.propagation = mount.selinux_label = "";
@@ -298,7 +313,7 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
         const struct nomad_mount *resolved =
             hook_volumes_predict_mount(task, i, arena, NM_UNREAD);
 
-        mount.task_path = task_predict_text(task, wanted->destination, arena);
+        mount.task_path = task_predict_text(task, env, wanted->destination, arena);
         mount.readonly = resolved ? resolved->readonly : wanted->read_only;
         mount.host_path =
             resolved && task_is_local_container(task) ? resolved->host_path : "";
@@ -364,11 +379,15 @@ static uint32_t places_find_parent(const struct nm_places *places, const char *p
                                    struct nm_arena *arena)
 {
     char *parent = nm_arena_strn(arena, path, strnlen(path, PATH_MAX));
+    char *slash = strchr(parent, '/');
     uint32_t found = NM_NOWHERE;
 
-    for (char *slash; found == NM_NOWHERE && (slash = strrchr(parent, '/')) != NULL;) {
+    for (int depth = 0; slash && found == NM_NOWHERE && depth < COLLISION_DEPTH_MAX;
+         depth++) {
         *slash = '\0';
         found = nm_places_get(places, parent);
+        *slash = '/';
+        slash = strchr(slash + 1, '/');
     }
     return found;
 }
@@ -711,12 +730,14 @@ static int task_check_mount_targets(struct task_runner *task, struct nm_arena *a
                                     struct nm_error *reterr)
 {
     const nm_list *mounts = &task->task->volume_mounts;
+    const struct task_env *env;
 
-    if (plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+    if (!mounts->n || plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
         return 0;
+    env = task_runner_env(task, arena);
     for (uint32_t i = 0; i < mounts->n; i++) {
-        const char *target = nm_s(task_predict_text(
-            task, NM_AT(nm_volume_mount, *mounts, i)->destination, arena));
+        const char *target = task_predict_text(
+            task, env, NM_AT(nm_volume_mount, *mounts, i)->destination, arena);
 
         if (!nm_path_is_below_root(target))
             return nm_fail(reterr, NM_EINVALID,
@@ -736,8 +757,9 @@ static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
 
     if (!networks->n || plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
         return 0;
-    name = task_predict_text(task, NM_AT(nm_network_resource, *networks, 0)->hostname,
-                             arena);
+    name = nm_s(NM_AT(nm_network_resource, *networks, 0)->hostname);
+    if (strstr(name, "${"))
+        name = task_predict_text(task, task_runner_env(task, arena), name, arena);
     if (strlen(name) <= HOST_NAME_MAX)
         return 0;
     return nm_fail(reterr, -EINVAL,
@@ -1070,6 +1092,45 @@ void alloc_prefetch_finish(struct alloc_runner *alloc)
 
 static void prefetch_retry(void *arg);
 static void download_start_image(struct alloc_prefetch_download *download);
+static void download_finish(struct alloc_prefetch_download *download);
+
+static void download_run_step(struct alloc_prefetch_download *download)
+{
+    const struct client *client = download->task->alloc->client;
+    int64_t start_cpu_ns = client->o.template_cpu_ns();
+
+    download->paced_step(download);
+    share_charge_cpu(&download->ticket, client->o.template_cpu_ns() - start_cpu_ns);
+    share_release(&download->ticket);
+}
+
+static void download_on_granted(void *download)
+{
+    download_run_step(download);
+    download_finish(download);
+}
+
+/* Runs `step` now, or when the share of the namespace allows it. A short job can make the
+ * checks of a task slow, and can repeat them for many tasks, attempts and plans. */
+static void download_pace(struct alloc_prefetch_download *download,
+                          void (*step)(struct alloc_prefetch_download *download))
+{
+    struct alloc_runner *alloc = download->task->alloc;
+
+    download->paced_step = step;
+    if (share_acquire(alloc->client, alloc->alloc->namespace, &download->ticket))
+        download_run_step(download);
+    else
+        alloc->prefetch->running++;
+}
+
+bool alloc_prefetch_awaits_share(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; alloc->prefetch && i < alloc->tasks_n; i++)
+        if (alloc->prefetch->v[i].ticket.is_waiting)
+            return true;
+    return false;
+}
 
 /* Repeats the checks of processes, which now know the names of the staged files, and
  * compares these files with the templates. No other check must be running. */
@@ -1087,7 +1148,7 @@ static void prefetch_check_new_files(struct alloc_runner *alloc)
             prefetch_reject(download->task, &error);
         if (driver && !alloc->prefetch->must_repeat &&
             plugin_driver_isolation(driver) != NOMAD_FS_IMAGE)
-            download_start_image(download);
+            download_pace(download, download_start_image);
     }
 }
 
@@ -1129,8 +1190,8 @@ static struct policy_request *policy_request_new(struct alloc_prefetch_download 
     return request;
 }
 
-/* Cancels the probe, and the requests to the launcher and to plugins. Returns their
- * number. */
+/* Cancels the wait for the share, the probe, and the requests to the launcher and to
+ * plugins. Returns their number. */
 static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
     struct policy_request *requests[] = {
@@ -1139,6 +1200,8 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
     };
     size_t count = download->device_request ? 1 : 0;
 
+    count += download->ticket.is_waiting;
+    share_release(&download->ticket);
     if (download->connect_request) {
         plugin_request_cancel(nm_take(&download->connect_request));
         count++;
@@ -1291,7 +1354,7 @@ static void download_check_policy(struct alloc_prefetch_download *download)
         download_check_next_device(download);
         return;
     }
-    user = task_predict_text(task, task->task->user, arena);
+    user = task_predict_user(task, arena);
     (void)task_list_host_mounts(task, arena, &mounts, NM_UNREAD); /* checked before */
     hook_storage_add_mounts(task, arena, &mounts);
     download->policy_request = policy_request_new(download);
@@ -1372,6 +1435,17 @@ static void prefetch_check_network(struct alloc_runner *alloc)
     }
 }
 
+static void download_continue_with_user(struct alloc_prefetch_download *download)
+{
+    struct task_runner *task = download->task;
+
+    task->plugin = task_driver(task);
+    if (!task->plugin)
+        return;
+    download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
+    download_check_policy(download);
+}
+
 /* Calls the driver only for an accepted user, so that a task has one reason to fail. */
 static void download_on_user(const struct nm_error *error, void *arg)
 {
@@ -1380,12 +1454,10 @@ static void download_on_user(const struct nm_error *error, void *arg)
 
     download->user_check = NULL;
     task->plugin = task_driver(task);
-    if (error) {
+    if (error)
         prefetch_reject(task, error);
-    } else if (task->plugin) {
-        download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
-        download_check_policy(download);
-    }
+    else
+        download_pace(download, download_continue_with_user);
     download_finish(download);
 }
 
@@ -1524,7 +1596,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (!plugin_driver_prefetches(task->plugin))
         return;
     if (can_be_partial)
-        options.user = task_predict_text(task, task->task->user, arena);
+        options.user = task_predict_user(task, arena);
     options.env = task_predict_env(task, options.env, arena);
     options.device_env = download->device_env;
     if (!options.device_env.n && task_is_known_container(task))
@@ -1571,7 +1643,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
         (task_has_final_secrets(task) &&
          task_check_secret_keys(task, task_runner_env(task, arena), arena, &error) < 0))
         download_fail(download, &error, true);
-    user = task_predict_text(task, task->task->user, arena);
+    user = task_predict_user(task, arena);
     if (!nm_streq(user, UNKNOWN_VALUE))
         download->user_check = hook_user_check(task, user, download_on_user, download);
     if (download->user_check)
@@ -1661,7 +1733,7 @@ static void download_on_credentials(const struct nm_error *error, void *arg)
             download, error,
             !task_blocks_lack_variable(task, &nm_secret_schema, &task->task->secrets));
     else
-        download_start(download);
+        download_pace(download, download_start);
     download_finish(download);
 }
 
@@ -1708,7 +1780,7 @@ static void prefetch_start_downloads(struct alloc_runner *alloc)
         if (download->awaits_credentials)
             waiting++;
         else
-            download_start(download);
+            download_pace(download, download_start);
     }
     alloc->prefetch->running += waiting;
     if (waiting)
@@ -1804,8 +1876,14 @@ static void prefetch_create(struct alloc_runner *alloc)
 {
     alloc->prefetch =
         nm_alloc(sizeof *alloc->prefetch + alloc->tasks_n * sizeof *alloc->prefetch->v);
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        alloc->prefetch->v[i].task = alloc->tasks[i];
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct alloc_prefetch_download *download = &alloc->prefetch->v[i];
+
+        download->task = alloc->tasks[i];
+        download->ticket = (struct share_ticket){ .kind = SHARE_UPDATE_CHECK,
+                                                  .on_granted = download_on_granted,
+                                                  .arg = download };
+    }
 }
 
 void alloc_prefetch_start(struct alloc_runner *alloc)
@@ -1833,6 +1911,18 @@ static void validation_check_schema(struct task_runner *task)
         validation_reject(task, &error);
 }
 
+static void validation_check_task(struct alloc_prefetch_download *download)
+{
+    struct alloc_runner *alloc = download->task->alloc;
+
+    if (download == alloc->prefetch->v)
+        prefetch_check_network(alloc);
+    if (alloc->prefetch->rejection)
+        return;
+    download_start_image(download);
+    download_check_metadata(download);
+}
+
 void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *done,
                              void *arg)
 {
@@ -1843,17 +1933,13 @@ void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *don
     prefetch_create(alloc);
     alloc->prefetch->validated = done;
     alloc->prefetch->validated_arg = arg;
-    if (is_placed)
-        prefetch_check_network(alloc);
     for (size_t i = 0; i < alloc->tasks_n && !alloc->prefetch->rejection; i++) {
         if (!task_driver(alloc->tasks[i]))
             alloc->prefetch->is_incomplete = true;
-        if (is_placed) {
-            download_start_image(&alloc->prefetch->v[i]);
-            download_check_metadata(&alloc->prefetch->v[i]);
-        } else {
+        if (is_placed)
+            download_pace(&alloc->prefetch->v[i], validation_check_task);
+        else
             validation_check_schema(alloc->tasks[i]);
-        }
     }
     prefetch_continue(alloc);
 }

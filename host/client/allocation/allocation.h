@@ -181,6 +181,8 @@ typedef void alloc_validated_cb(const char *rejection, bool is_complete, void *a
  * alloc_prefetch_cancel() is called earlier. */
 void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *done,
                              void *arg);
+/* Returns true if the checks of a task wait for the share of its namespace. */
+bool alloc_prefetch_awaits_share(const struct alloc_runner *alloc);
 void alloc_prefetch_cancel(struct alloc_runner *alloc);
 /* Does the same for an allocation that will start, and revokes the reported failures. */
 void alloc_prefetch_finish(struct alloc_runner *alloc);

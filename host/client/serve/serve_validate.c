@@ -49,7 +49,9 @@ static void validation_finish(const char *rejection, bool is_complete, void *arg
 
 static void validation_on_timeout(void *arg)
 {
-    validation_finish(NULL, true, arg);
+    struct alloc_validation *validation = arg;
+
+    validation_finish(NULL, !alloc_prefetch_awaits_share(validation->alloc), validation);
 }
 
 static bool client_has_room(struct client *client, const struct nm_alloc *alloc)

@@ -15,6 +15,7 @@
 /* After an idle time, a namespace can start the operations of this time at once. */
 #define BURST_NS (4 * NM_SECOND)
 #define BYTES_PER_START (16u << 10)
+#define PAUSE_PER_CPU_TIME 10
 #define GRANTS_PER_ITERATION 32
 #define WARNINGS_APART_NS (10 * NM_MINUTE)
 
@@ -37,6 +38,8 @@ static const struct {
     [SHARE_LARGE_ANSWER] = { "large catalog answers for templates", 8, 1000 },
     /* a thread of a secrets plugin, and its answer there and in the agent */
     [SHARE_SECRET_READ] = { "secret reads of templates", 64, 500 },
+    /* the event loop, so only the rate applies */
+    [SHARE_UPDATE_CHECK] = { "checks of updates", RUNNING_ASSURED, 250 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */
@@ -152,6 +155,11 @@ bool share_acquire(struct client *client, const char *namespace,
     nm_list_add(&share->waiting, &ticket->item);
     share_schedule(share);
     return false;
+}
+
+void share_charge_cpu(struct share_ticket *ticket, int64_t used_ns)
+{
+    ticket->share->paid_ns += used_ns * PAUSE_PER_CPU_TIME;
 }
 
 void share_release(struct share_ticket *ticket)

@@ -14,6 +14,7 @@ enum share_kind {
     SHARE_SERVICE_READ,
     SHARE_LARGE_ANSWER,
     SHARE_SECRET_READ,
+    SHARE_UPDATE_CHECK,
     SHARE_KIND_COUNT
 };
 
@@ -33,6 +34,9 @@ struct share_ticket {
  * earlier ones of its namespace, and the event loop calls on_granted() later. */
 bool share_acquire(struct client *client, const char *namespace,
                    struct share_ticket *ticket);
+/* Delays the next operations of a granted ticket's namespace and kind, in proportion to
+ * the CPU time that this operation has taken on the event loop. */
+void share_charge_cpu(struct share_ticket *ticket, int64_t used_ns);
 /* Ends the operation or its wait. Ignores a ticket that was not acquired. All tickets
  * must be released before the client is freed. */
 void share_release(struct share_ticket *ticket);

@@ -3,10 +3,11 @@
 import json
 import pathlib
 import re
+import shutil
 
 import pytest
 
-from lib import Agent, check_contains
+from lib import Agent, Failure, check_contains
 from lib.hostile import job_events, job_submit, shell
 from lib.registry import Registry
 
@@ -16,8 +17,8 @@ GROWTH_MAX_MB = 150
 
 
 class Node:
-    def __init__(self):
-        self.agent = Agent().start()
+    def __init__(self, config=''):
+        self.agent = Agent(config=config).start()
         self.before = self.peak_megabytes()
 
     def peak_megabytes(self):
@@ -51,6 +52,31 @@ def test_texts_of_a_service(blocks):
     node.checks()
     node.check_memory()
     check_contains(node.agent.log.read_text(), 'is longer than 1024 bytes')
+
+
+def test_checks_of_a_plan():
+    """The node checks the plan, because it renames a running group."""
+    def plan(command='/bin/true', **task):
+        group = {'Name': 'new', 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v', 'ReadOnly': True}},
+                 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': {'command': command}, **task}]}
+        assert not node.agent.call('PUT', '/v1/job/j/plan', {'Job': {'ID': 'j', 'TaskGroups': [group]}})['FailedTGAllocs']
+        node.check_memory()
+
+    node = Node('client {\n host_volume "v" {\n path = "/usr/share"\n}\n}')
+    node.run()
+    plan(Env={'X': 'x' * 100000} | {f'V{i}': '${X}' for i in range(5)},
+         VolumeMounts=[{'Volume': 'v', 'Destination': f'/${{NOMAD_TASK_NAME}}{i}'} for i in range(COUNT)])
+    plan('local/script', Env={'X': 'x' * 3000, 'PATH': ':'.join(['/'] * 2000)},
+         Templates=[{'DestPath': f'local/{name}', 'EmbeddedTmpl': '#!/usr/bin/env missing\n'} for name in ['script', *(f'${{X}}{i}' for i in range(40))]])
+
+    # The answer does not show the names in a folder that only the agent can enter.
+    folder = pathlib.Path('/etc/closed')
+    folder.mkdir(mode=0o700)
+    shutil.chown(folder, 'nomad')
+    plan('/etc/closed/missing')
+    folder.chmod(0o755)
+    with pytest.raises(Failure, match='will not find the program'):
+        plan('/etc/closed/missing')
 
 
 def test_watches_of_secrets():

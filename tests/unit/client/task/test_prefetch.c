@@ -358,6 +358,48 @@ static void successors_can_arrive_in_any_order(void **state)
     world_finish_update(world, 3);
 }
 
+static int64_t check_cpu_ns; /* the time that each check seems to take */
+
+static int64_t read_slow_clock(void)
+{
+    static int64_t now_ns;
+
+    return now_ns += check_cpu_ns;
+}
+
+static void world_run_slow_check(struct world *world, int64_t cpu_ns)
+{
+    check_cpu_ns = cpu_ns;
+    world->template_cpu_ns = read_slow_clock;
+    world_run_first(world);
+    world_put_version(world, 1, "");
+    UNTIL(world, alloc_has_status(world, ids[1], "running"));
+}
+
+static void update_continues_after_a_slow_check(void **state)
+{
+    struct world *world = *state;
+    struct nm_task_group *group;
+
+    world_run_slow_check(world, 2 * NM_SECOND);
+    group = world_put_version(world, 2, "")->job->task_groups.v[0];
+    group->update->healthy_deadline.ns = 10000 * NM_MINUTE;
+    UNTIL(world, fake_started == 3);
+}
+
+static void slow_check_delays_only_its_namespace(void **state)
+{
+    struct world *world = *state;
+
+    world_run_slow_check(world, 1000 * NM_MINUTE);
+    world_put_version(world, 2, "");
+    UNTIL(world, fake_stopped == 2 ||
+                     strstr(task_event_types(world, ids[2], "t"), "Alloc Unhealthy"));
+    assert_int_equal(fake_stopped, 1);
+    world_put_version(world, 3, "")->namespace = "other";
+    UNTIL(world, fake_started == 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -375,6 +417,8 @@ int main(void)
         WORLD_TEST(restore_returns_a_collected_successor),
         WORLD_TEST(restore_while_the_agent_is_stopped),
         WORLD_TEST(successors_can_arrive_in_any_order),
+        WORLD_TEST(update_continues_after_a_slow_check),
+        WORLD_TEST(slow_check_delays_only_its_namespace),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
