@@ -7,6 +7,7 @@
 #include "client/network/transparent.h"
 #include "jobspec/environment/taskenv.h"
 #include "jobspec/jobspec.h"
+#include "jobspec/admission/proxy_program.h"
 
 static const struct nm_task *group_find_task(const struct nm_task_group *tg,
                                              const char *name)
@@ -86,7 +87,8 @@ struct nm_alloc *alloc_new_adapted(const struct client *client,
         }
         if (!is_standard)
             continue;
-        if (!now && driver && command)
+        if (!now && driver && command &&
+            jobspec_node_allows_proxy_program(client->node.desc, alloc->namespace))
             proxy_set_program(task, driver, command, nm_arena_of(copy));
         proxy_set_user(task, now, transparent_get_uid(client, tg), nm_arena_of(copy));
     }

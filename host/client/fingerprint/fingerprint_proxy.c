@@ -4,13 +4,15 @@
  * The metadata connect.proxy_driver and connect.proxy_command replace both choices.
  *
  * Only an operator can select raw_exec: a job controls the environment and the
- * configuration of its proxy, and so gets the rights of this driver. */
+ * configuration of its proxy, and so gets the rights of this driver. For the same reason,
+ * the automatic choice of a hardened client applies only to the namespace "default". */
 #include <unistd.h>
 
 #include "client/node/node.h"
 #include "client/mesh/proxy_plugin.h"
 #include "jobspec/jobspec.h"
 #include "jobspec/fixed_names.h"
+#include "jobspec/admission/proxy_program.h"
 
 static bool node_has_driver(const struct client *client, const char *name)
 {
@@ -25,8 +27,9 @@ void fp_proxies(struct client *client, struct nm_node *node)
     const char *driver = nm_map_value(&node->meta, "connect.proxy_driver");
     const char *command = nm_map_value(&node->meta, "connect.proxy_command");
     const struct plugin *plugin = proxy_plugin_find_xds(client);
+    bool is_automatic = nm_empty(driver);
 
-    if (nm_empty(driver)) {
+    if (is_automatic) {
         if (node_has_driver(client, jobspec_standard_proxy_driver))
             return;
         driver = node_has_driver(client, jobspec_isolated_driver)
@@ -44,4 +47,6 @@ void fp_proxies(struct client *client, struct nm_node *node)
         return;
     fp_attr(node, NM_PROXY_DRIVER, driver);
     fp_attr(node, NM_PROXY_COMMAND, command);
+    if (is_automatic && client_is_hardened(client))
+        fp_attr(node, NM_PROXY_NAMESPACE, "default");
 }

@@ -4,6 +4,7 @@
 #include "jobspec/admission/governance.h"
 #include "jobspec/admission/implied.h"
 #include "jobspec/jobspec.h"
+#include "jobspec/admission/proxy_program.h"
 #include "sched/ctx.h"
 #include "sched/node/devices.h"
 #include "sched/node/driver_namespaces.h"
@@ -312,6 +313,12 @@ static const char *request_check_drivers(struct group_request *request, uint32_t
         if (driver) {
             request->refusal_can_pass = node_has_driver(node, driver);
             return "missing drivers";
+        }
+        if (jobspec_task_is_standard_proxy(task) &&
+            !jobspec_node_allows_proxy_program(node, request->job->namespace)) {
+            request->refusal_can_pass = node_has_driver(node, task->driver);
+            return "the proxy needs a healthy container engine, or the node's metadata "
+                   "connect.proxy_driver";
         }
         reason = request_check_driver_namespaces(request, node, task);
         if (reason)

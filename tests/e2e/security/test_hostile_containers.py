@@ -103,3 +103,13 @@ def test_update_in_place_keeps_the_driver():
     agent.cli('alloc', 'restart', alloc)
     agent.until(lambda: [event['Type'] for event in agent.allocs('j')[0]['TaskStates']['t']['Events']].count('Started') == 2, 'the restart')
     check_equal(engine.run_client('ps', '-aq'), '')
+
+    # The servers have admitted only Docker, so another namespace gets the program only if the operator has chosen its driver.
+    agent.put('/v1/namespace/team', {'Name': 'team', 'Capabilities': {'EnabledTaskDrivers': ['docker']}})
+    job_submit(agent, 'proxy', 'image = "${meta.connect.gateway_image}"\n args = ["0"]', driver='docker', task='kind = "connect-gateway"',
+               namespace='team')
+    agent.until(lambda: any(one['Status'] == 'complete' for one in agent.get('/v1/job/proxy/evaluations?namespace=team')), 'the evaluation')
+    check_equal(agent.get('/v1/job/proxy/allocations?namespace=team'), [])
+    check_contains(agent.cli('job', 'status', '-namespace', 'team', 'proxy'), 'connect.proxy_driver')
+    agent.cli('node', 'meta', 'apply', 'connect.proxy_driver=exec')
+    check_contains(job_events(agent, 'proxy', 'team'), 'Exit Code: 0')
