@@ -8,6 +8,7 @@
 #include "endpoints/volume/csi_options.h"
 
 #define SNAPSHOT_PAGES_MAX 1000
+#define PREFIX_DIGEST_BYTES 5
 #define NAME_CHARACTERS                                                                  \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.[]"
 
@@ -82,9 +83,9 @@ static bool caller_may_run_plugins(struct endpoint_call *call, const char *names
     return endpoint_may(call, namespace, ACL_BIT(ACL_NS_CSI_REGISTER_PLUGIN));
 }
 
-/* Returns true if the cluster has a namespace of another team. The operator cannot delete
- * "default", so this namespace counts only if it is in use. */
-static bool caller_has_neighbors(struct endpoint_call *call)
+/* Returns true if the cluster has a namespace in which the caller lacks this right. The
+ * operator cannot delete "default", so this namespace counts only if it is in use. */
+static bool caller_has_neighbors(struct endpoint_call *call, const struct acl_need *need)
 {
     const struct store *store = endpoint_store(call);
     struct store_iter namespaces = store_namespaces(store, NULL);
@@ -96,14 +97,56 @@ static bool caller_has_neighbors(struct endpoint_call *call)
 
     while ((namespace = store_next(&namespaces)) != NULL)
         if ((default_is_used || !nm_streq(namespace->name, "default")) &&
-            !endpoint_may(call, namespace->name, ACL_BIT(ACL_NS_CSI_WRITE_VOLUME)))
+            !acl_meets_need(call->caller.acl, need, namespace->name))
             return true;
     return false;
 }
 
 static bool caller_manages_storage(struct endpoint_call *call, const char *namespace)
 {
-    return caller_may_run_plugins(call, namespace) || !caller_has_neighbors(call);
+    return caller_may_run_plugins(call, namespace) ||
+           !caller_has_neighbors(call, acl_need_find("CSI_WRITE"));
+}
+
+/* The prefix has a fixed length, so that no two namespaces can form the same name. Its
+ * characters are valid in a DNS label, as some storage systems require. */
+const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
+                                       const char *name)
+{
+    char digits[2 * PREFIX_DIGEST_BYTES + 1];
+    uint8_t digest[64];
+
+    if (nm_empty(name) || caller_manages_storage(call, namespace))
+        return name;
+    nm_digest(NM_SHA256, namespace, strlen(namespace), digest);
+    nm_hex(digest, PREFIX_DIGEST_BYTES, digits);
+    return nm_arena_printf(call->arena, "ns%s-%s", digits, name);
+}
+
+void csi_owner_filter_list(struct endpoint_call *call, const char *plugin,
+                           nm_list *entries, size_t id_offset)
+{
+    struct store_iter volumes = store_scan(
+        endpoint_store(call), STORE_CSI_VOLUMES_BY_PLUGIN, 1, plugin, NULL, NULL);
+    _cleanup_(nm_places_done) struct nm_places ids = { 0 };
+    const struct acl_need *need = acl_need_find("CSI_LIST");
+    const struct nm_csi_volume *volume;
+    nm_list visible = { 0 };
+
+    if (caller_manages_storage(call, endpoint_ns(call)) ||
+        !caller_has_neighbors(call, need))
+        return;
+    while ((volume = store_next(&volumes)) != NULL)
+        if (acl_meets_need(call->caller.acl, need, volume->namespace))
+            nm_places_insert(&ids, jobspec_csi_remote_id(volume));
+    for (uint32_t i = 0; i < entries->n; i++) {
+        char *entry = entries->v[i];
+        const char **id = entry ? (void *)(entry + id_offset) : NULL;
+
+        if (id && nm_places_get(&ids, nm_s(*id)) != NM_NOWHERE)
+            nm_list_push(call->arena, &visible, entry);
+    }
+    *entries = visible;
 }
 
 static int owner_refuse(const char *action, const char *plugin, struct nm_error *reterr)
@@ -219,14 +262,18 @@ static bool namespace_uses_options(struct endpoint_call *call,
 
 /* Checks the name of a new volume or snapshot. Plugins copy it into paths, and into IDs
  * that they later split at characters such as '#'. SMB ignores a dot at its end. */
-static int name_check(struct endpoint_call *call, const char *plugin, const char *name,
-                      struct nm_error *reterr)
+static int name_check(struct endpoint_call *call, const struct nm_csi_volume *volume,
+                      const char *name, struct nm_error *reterr)
 {
+    const char *plugin = volume->plugin_id;
+
     if (name[strspn(name, NAME_CHARACTERS)] || *name == '.' || *name == '-' ||
         nm_has_suffix(name, "."))
         return owner_refuse("choose another name, of letters and digits with \"-_.[]\" "
                             "between them: this name",
                             plugin, reterr);
+    /* An operator can have registered this storage in another namespace. */
+    name = csi_owner_get_storage_name(call, volume->namespace, name);
     if (*name && others_have_volume(call, plugin, volume_mentions_name, name))
         return owner_refuse(
             "choose another name: one that occurs in a volume of another namespace",
@@ -246,7 +293,7 @@ int csi_owner_check_volume(struct endpoint_call *call, const struct nm_csi_volum
     if (code < 0)
         return code;
     /* For a known name, a controller returns the existing volume. */
-    if (creates && !stored &&
+    if (creates && !stored && caller_manages_storage(call, volume->namespace) &&
         others_have_volume(call, plugin, volume_has_name, volume->name))
         return owner_refuse_sharing(volume, reterr);
     /* A type such as devtmpfs gives access to the node, also without other teams. */
@@ -268,7 +315,7 @@ int csi_owner_check_volume(struct endpoint_call *call, const struct nm_csi_volum
         return owner_refuse("changing the context of a volume", plugin, reterr);
     if (!creates)
         return owner_refuse("registering existing storage", plugin, reterr);
-    if (name_check(call, plugin, nm_s(volume->name), reterr) < 0)
+    if (name_check(call, volume, nm_s(volume->name), reterr) < 0)
         return reterr->code;
     if (!nm_empty(volume->clone_id) &&
         !namespace_has_volume(call, volume->namespace, plugin, volume_has_remote_id,
@@ -303,7 +350,7 @@ int csi_owner_check_new_snapshot(struct endpoint_call *call,
 
     if (caller_manages_storage(call, volume->namespace))
         return 0;
-    if (name_check(call, plugin, nm_s(snapshot->name), reterr) < 0)
+    if (name_check(call, volume, nm_s(snapshot->name), reterr) < 0)
         return reterr->code;
     for (uint32_t i = 0; i < parameters->n; i++)
         if (!csi_parameter_only_tunes(parameters->k[i]) &&

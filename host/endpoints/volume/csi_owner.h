@@ -9,6 +9,15 @@
 
 #include "endpoints/internal.h"
 
+/* Returns the name that the plugin gets for a new volume or snapshot. For a known name, a
+ * controller returns the existing storage, even if no volume is registered for it. So the
+ * names of such a caller get a prefix that belongs to the namespace. */
+const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
+                                       const char *name);
+/* Removes the entries from a list of the plugin that the caller cannot see. Each entry
+ * has the external ID of a volume at `id_offset`. The old array stays unchanged. */
+void csi_owner_filter_list(struct endpoint_call *call, const char *plugin,
+                           nm_list *entries, size_t id_offset);
 /* Checks a volume before the plugin gets a request, except for its snapshot. `creates` is
  * false for a registration. */
 int csi_owner_check_volume(struct endpoint_call *call, const struct nm_csi_volume *volume,

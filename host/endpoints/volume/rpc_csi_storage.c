@@ -5,6 +5,8 @@
 #include "acl/acl.h"
 #include "endpoints/volume/csi_owner.h"
 
+#define HIDDEN_PAGES_MAX 1000
+
 /* ---- plugins ----------------------------------------------------------------------- */
 
 static void csi_plugin_watch(struct endpoint_call *call, struct store_watch *watch)
@@ -122,11 +124,40 @@ csi_plugin_find_with_feature(struct endpoint_call *call, const char *id, size_t 
     return NULL;
 }
 
-static void list_limit_to_page(const struct endpoint_call *call, nm_list *l)
+/* The state of a call that lists volumes or snapshots. */
+struct csi_listing {
+    const char *plugin;
+    size_t id_offset; /* see csi_owner_filter_list() */
+    const char *token;
+    unsigned hidden_page_count;
+};
+
+static void listing_start(struct endpoint_call *call, const char *plugin,
+                          size_t id_offset)
 {
-    if (call->options->per_page > 0 &&
-        l->n > call->options->per_page) /* some plugins ignore the requested page size */
-        l->n = (uint32_t)call->options->per_page;
+    struct csi_listing *listing = call->state = NM_GET(call->arena, struct csi_listing);
+
+    *listing = (struct csi_listing){ .plugin = plugin,
+                                     .id_offset = id_offset,
+                                     .token = call->options->next_token };
+}
+
+/* Reduces a page to the entries for the caller. Returns false if the call must read the
+ * next page instead, because commands stop at an empty page. */
+static bool listing_accept_page(struct endpoint_call *call, nm_list *entries,
+                                const char *next_token)
+{
+    struct csi_listing *listing = call->state;
+    int64_t per_page = call->options->per_page;
+
+    if (!entries->n)
+        return true;
+    csi_owner_filter_list(call, listing->plugin, entries, listing->id_offset);
+    if (per_page > 0 && entries->n > per_page) /* Some plugins ignore the page size. */
+        entries->n = (uint32_t)per_page;
+    listing->token = nm_arena_str(call->arena, nm_s(next_token));
+    return entries->n || nm_empty(next_token) ||
+           ++listing->hidden_page_count == HIDDEN_PAGES_MAX;
 }
 
 /* Returns copies of the volumes without their context, which can contain credentials. */
@@ -146,6 +177,8 @@ static nm_list csi_external_hide_context(struct nm_arena *arena, const nm_list *
     return copies;
 }
 
+static void csi_external_read_page(struct endpoint_call *call);
+
 static void csi_external_on_listed(void *arg, const struct nm_error *error,
                                    const void *resp)
 {
@@ -157,13 +190,29 @@ static void csi_external_on_listed(void *arg, const struct nm_error *error,
         endpoint_fail(call, error);
         return;
     }
-    endpoint_keep(call, in);
     response->volumes = in->entries;
+    if (!listing_accept_page(call, &response->volumes, in->next_token)) {
+        csi_external_read_page(call);
+        return;
+    }
+    endpoint_keep(call, in);
     response->next_token = in->next_token;
-    list_limit_to_page(call, &response->volumes);
     if (!acl_meets_need(call->caller.acl, acl_need_find("CSI_READ"), endpoint_ns(call)))
         response->volumes = csi_external_hide_context(call->arena, &response->volumes);
     endpoint_reply(call);
+}
+
+static void csi_external_read_page(struct endpoint_call *call)
+{
+    const struct csi_listing *listing = call->state;
+    struct nm_client_csi_controller_list_volumes_request *request =
+        NM_NEW(call->arena, nm_client_csi_controller_list_volumes_request);
+
+    request->max_entries = call->options->per_page;
+    request->starting_token = listing->token;
+    csi_ask_controller(call->server, listing->plugin,
+                       RPC_client_csi_controller_list_volumes, request, NULL, NULL,
+                       csi_external_on_listed, call);
 }
 
 static void csi_external_list(struct endpoint_call *call)
@@ -173,16 +222,15 @@ static void csi_external_list(struct endpoint_call *call)
         call, in->plugin_id,
         offsetof(struct nm_csi_controller_info, supports_list_volumes),
         "unimplemented for this plugin");
-    struct nm_client_csi_controller_list_volumes_request *request;
 
     if (!plugin)
         return;
-    request = NM_NEW(call->arena, nm_client_csi_controller_list_volumes_request);
-    request->max_entries = call->options->per_page;
-    request->starting_token = call->options->next_token;
-    csi_ask_controller(call->server, plugin->id, RPC_client_csi_controller_list_volumes,
-                       request, NULL, NULL, csi_external_on_listed, call);
+    listing_start(call, in->plugin_id,
+                  offsetof(struct nm_csi_volume_external_stub, external_id));
+    csi_external_read_page(call);
 }
+
+static void csi_snapshot_read_page(struct endpoint_call *call);
 
 static void csi_snapshot_on_listed(void *arg, const struct nm_error *error,
                                    const void *resp)
@@ -195,11 +243,29 @@ static void csi_snapshot_on_listed(void *arg, const struct nm_error *error,
         endpoint_fail(call, error);
         return;
     }
-    endpoint_keep(call, in);
     response->snapshots = in->entries;
+    if (!listing_accept_page(call, &response->snapshots, in->next_token)) {
+        csi_snapshot_read_page(call);
+        return;
+    }
+    endpoint_keep(call, in);
     response->next_token = in->next_token;
-    list_limit_to_page(call, &response->snapshots);
     endpoint_reply(call);
+}
+
+static void csi_snapshot_read_page(struct endpoint_call *call)
+{
+    const struct nm_csi_snapshot_list_request *in = call->req;
+    const struct csi_listing *listing = call->state;
+    struct nm_client_csi_controller_list_snapshots_request *request =
+        NM_NEW(call->arena, nm_client_csi_controller_list_snapshots_request);
+
+    request->max_entries = call->options->per_page;
+    request->starting_token = listing->token;
+    request->secrets = in->secrets;
+    csi_ask_controller(call->server, listing->plugin,
+                       RPC_client_csi_controller_list_snapshots, request, NULL, NULL,
+                       csi_snapshot_on_listed, call);
 }
 
 static void csi_snapshot_list(struct endpoint_call *call)
@@ -209,7 +275,6 @@ static void csi_snapshot_list(struct endpoint_call *call)
         call, in->plugin_id,
         offsetof(struct nm_csi_controller_info, supports_list_snapshots),
         "plugin does not support listing snapshots");
-    struct nm_client_csi_controller_list_snapshots_request *request;
     struct nm_error error = { 0 };
 
     if (!plugin)
@@ -219,12 +284,9 @@ static void csi_snapshot_list(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
-    request = NM_NEW(call->arena, nm_client_csi_controller_list_snapshots_request);
-    request->max_entries = call->options->per_page;
-    request->starting_token = call->options->next_token;
-    request->secrets = in->secrets;
-    csi_ask_controller(call->server, plugin->id, RPC_client_csi_controller_list_snapshots,
-                       request, NULL, NULL, csi_snapshot_on_listed, call);
+    listing_start(call, in->plugin_id,
+                  offsetof(struct nm_csi_snapshot, external_source_volume_id));
+    csi_snapshot_read_page(call);
 }
 
 /* ---- snapshots, processed one after another ---------------------------------------- */
@@ -333,7 +395,8 @@ static void snapshot_work_create(struct csi_storage_work *work,
         arena = nm_arena_of(request);
         nm_arena_keep(arena, work->call->arena);
         request->external_source_volume_id = nm_arena_str(arena, volume->external_id);
-        request->name = snapshot->name;
+        request->name =
+            csi_owner_get_storage_name(work->call, volume->namespace, snapshot->name);
         request->parameters = snapshot->parameters;
         for (uint32_t i = 0; i < volume->secrets.n; i++)
             nm_map_add(arena, &request->secrets, volume->secrets.k[i],

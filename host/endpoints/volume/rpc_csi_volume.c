@@ -447,7 +447,8 @@ static void volume_work_create(struct csi_volume_work *work)
         NM_NEW(work->call->arena, nm_client_csi_controller_create_volume_request);
     const struct nm_csi_volume *volume = work->v;
 
-    request->name = volume->name;
+    request->name =
+        csi_owner_get_storage_name(work->call, volume->namespace, volume->name);
     request->volume_capabilities = volume->requested_capabilities;
     request->mount_options = volume->mount_options;
     request->parameters = volume->parameters;
@@ -459,7 +460,7 @@ static void volume_work_create(struct csi_volume_work *work)
     request->requested_topologies = volume->requested_topologies;
     csi_ask_controller(work->call->server, volume->plugin_id,
                        RPC_client_csi_controller_create_volume, request,
-                       volume->namespace, nm_s(volume->name), volume_work_on_created,
+                       volume->namespace, nm_s(request->name), volume_work_on_created,
                        work);
 }
 

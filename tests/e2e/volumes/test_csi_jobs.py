@@ -279,15 +279,42 @@ def test_storage_of_other_namespace():
         return agent.cli('volume', 'snapshot', 'create', *secret, volume, volume, **caller).splitlines()[1].split()[0]
 
     write('create', 'own')
-    for attack in ('register', 'any', 'external_id = "vol-own"'), ('create', 'any', 'mount_options { fs_type = "devtmpfs" }'):
+    own_id = agent.get('/v1/volume/csi/own?namespace=team')['ExternalID']
+    for attack in ('register', 'any', f'external_id = "{own_id}"'), ('create', 'any', 'mount_options { fs_type = "devtmpfs" }'):
         assert 'csi-register-plugin' in write(*attack, code=None)  # although only the team uses the plugin
-    write('register', 'alias', 'external_id = "vol-own"', caller={'NOMAD_NAMESPACE': 'team'})  # by the operator
+    write('register', 'alias', f'external_id = "{own_id}"', caller={'NOMAD_NAMESPACE': 'team'})  # by the operator
     volume_create(agent, 'db_1')
     (storage / 'volumes/vol-db_1/mark').touch()
     own, foreign = snapshot_create('own', **team), snapshot_create('db_1')
     marks = set(storage.rglob('mark'))
-    write('register', 'old', 'external_id = "vol-db_1"\ncontext { share = "/export/ledger" }', caller={})
-    for name in 'db_1#', 'DB_1', 'db_1.', 'db_1 ', '#', 'ledger', 'Vol-db_1':  # other names of the same storage
+
+    # No name leads to foreign storage, even without a registered volume. The team still finds its own storage again.
+    (storage / 'volumes/vol-left').mkdir()
+    (storage / 'volumes/vol-left/mark').touch()
+    marks.add(storage / 'volumes/vol-left/mark')
+    for name in 'left', 'db_1', 'Vol-db_1':
+        write('create', name)
+        agent.cli('volume', 'delete', *secret, name, **team)
+        assert set(storage.rglob('mark')) == marks, name
+    assert foreign not in agent.cli('volume', 'snapshot', 'create', *secret, 'own', 'db_1', **team)
+    agent.cli('volume', 'deregister', 'own', **team)
+    write('create', 'own')
+
+    def listed(path, **caller):
+        return agent.cli('operator', 'api', f'/v1/volumes/{path}plugin_id=folders&namespace=team', **caller)
+
+    for path in 'external?', 'external?per_page=1&', 'snapshot?':
+        assert 'vol-db_1' in listed(path)
+        assert own_id in listed(path, **team) and 'vol-db_1' not in listed(path, **team)
+
+    # The operator has given storage of the team to another namespace.
+    given = own_id.replace('own', 'db_1')
+    (storage / 'volumes' / given).mkdir()
+    (storage / 'volumes' / given / 'mark').touch()
+    marks.add(storage / 'volumes' / given / 'mark')
+    prefix = own_id.removeprefix('vol-').removesuffix('own')
+    write('register', f'{prefix}db_1', f'external_id = "{given}"\ncontext {{ share = "/export/{prefix}ledger" }}', caller={})
+    for name in 'db_1#', 'DB_1', 'db_1.', 'db_1 ', '#', 'ledger':  # other names of the same storage
         spelled = VOLUME.replace('name         = "%(id)s"', f'name = "{name}"') % {'id': 'spelled', 'more': ''}
         answer = agent.cli('volume', 'create', agent.job_file(spelled), code=None, **team)
         agent.cli('volume', 'delete', 'spelled', code=None, **team)
@@ -314,12 +341,12 @@ def test_storage_of_other_namespace():
         ('snapshot', 'delete', *secret, '-secret', 'share=db_1', 'folders', own), ('delete', '-secret', 'share=db_1', 'own'))]
     assert not [answer for answer in answers if 'needs the capability csi-' not in answer]
     assert set(storage.rglob('mark')) == marks
-    assert {volume['ExternalID'] for volume in agent.get('/v1/volumes?type=csi&namespace=team')} == {'vol-own'}
+    assert {volume['ExternalID'] for volume in agent.get('/v1/volumes?type=csi&namespace=team')} == {own_id}
 
     write('create', 'own')
     write('create', 'Ledger-v1.2[0]')
-    write('register', 'alias', 'external_id = "vol-own"')
-    write('create', 'clone', 'clone_id = "vol-own"')
+    write('register', 'alias', f'external_id = "{own_id}"')
+    write('create', 'clone', f'clone_id = "{own_id}"')
     write('create', 'tuned', 'parameters { type = "ssd" }\nmount_options { mount_flags = ["rw,vers=4.1"] }')
     write('create', 'approved', 'parameters { pool = "team" }', caller={'NOMAD_NAMESPACE': 'team'})  # by the operator
     for name, caller in ('first', {'NOMAD_NAMESPACE': 'team'}), ('second', team):
@@ -337,7 +364,7 @@ def test_storage_of_other_namespace():
     manager = {'NOMAD_TOKEN': agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['storage']})['SecretID']}
     (storage / 'volumes/vol-existing').mkdir()
     write('register', 'existing', 'external_id = "vol-existing"', caller=manager)
-    assert 'both namespaces' in write('register', 'taken', 'external_id = "vol-own"', code=None, caller=manager)
+    assert 'both namespaces' in write('register', 'taken', f'external_id = "{own_id}"', code=None, caller=manager)
 
 
 def test_only_team_registers_storage():
