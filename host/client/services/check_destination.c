@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides at which ports the checks of a job can reach the node.
+/* Decides where the checks of a job can reach the node and its containers.
  *
  * A check starts in the network of the node, and the job chooses its address, method and
  * body. Services of the node, and its firewall, often trust such local requests. So a
  * hardened client allows them only to groups that can use the node's network anyway. */
-#include <linux/rtnetlink.h>
-#include <unistd.h>
-
 #include "base/destination.h"
+#include "base/route.h"
 #include "client/network/network.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
@@ -102,58 +100,49 @@ static bool alloc_receives_connection(const struct alloc_runner *alloc,
     return false;
 }
 
-/* Returns 1 if the kernel delivers packets for the address to this node, 0 if it does
- * not, or a negative errno. Unlike a list of interfaces, the route also covers local
- * networks, and its cost does not grow with the number of tasks. See rtnetlink(7). */
-static int route_is_local(const struct nm_ip *ip)
+/* Returns 1 if a task of the group has its address in this named network, 0 if none has,
+ * or a negative code. */
+static int alloc_is_in_network(const struct alloc_runner *alloc, int named_network,
+                               struct nm_error *reterr)
 {
-    _cleanup_close_ int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
-    size_t size = (size_t)ip->width / 8;
-    struct {
-        struct nlmsghdr header;
-        struct rtmsg route;
-        struct rtattr attribute;
-        uint8_t address[16];
-    } message = {
-        .header = { .nlmsg_len =
-                        (uint32_t)NLMSG_LENGTH(sizeof(struct rtmsg) + RTA_LENGTH(size)),
-                    .nlmsg_type = RTM_GETROUTE,
-                    .nlmsg_flags = NLM_F_REQUEST },
-        .route = { .rtm_family = ip->width == 32 ? AF_INET : AF_INET6,
-                   .rtm_dst_len = (uint8_t)ip->width },
-        .attribute = { .rta_len = (uint16_t)RTA_LENGTH(size), .rta_type = RTA_DST },
-    };
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+        struct nm_route route;
+        struct nm_ip ip;
 
-    for (size_t i = 0; i < size; i++)
-        message.address[i] = (uint8_t)(ip->addr >> 8 * (size - 1 - i));
-    /* The kernel answers within send(2). The rest of its answer is discarded. */
-    if (fd < 0 || send(fd, &message, message.header.nlmsg_len, 0) < 0 ||
-        recv(fd, &message, sizeof message, MSG_DONTWAIT) < 0)
-        return -errno;
-    return message.header.nlmsg_type == RTM_NEWROUTE &&
-           message.route.rtm_type == RTN_LOCAL;
+        if (!task->has_network || nm_ip_parse(nm_s(task->network.ip), &ip) < 0)
+            continue;
+        if (nm_route_find(&ip, &route, reterr) < 0)
+            return reterr->code;
+        if (route.named_network == named_network)
+            return 1;
+    }
+    return 0;
 }
 
 int alloc_check_destination(const struct alloc_runner *alloc,
                             const struct sockaddr *address, struct nm_error *reterr)
 {
     struct nm_ip ip = nm_destination_get_ip(address);
-    int port = nm_destination_get_port(address), is_local = 1;
+    int port = nm_destination_get_port(address);
+    struct nm_route route = { .is_local = true };
+    bool is_loopback = nm_destination_is_loopback(&ip);
     char text[NM_IP_TEXT];
 
     if (!alloc_has_confined_checks(alloc) || alloc_receives_connection(alloc, &ip, port))
         return 0;
-    /* The public URL of a service can lead to a proxy on the same node. */
-    if (!nm_destination_is_loopback(&ip))
-        is_local = port == 80 || port == 443 ? 0 : route_is_local(&ip);
-    if (is_local < 0) {
-        bool is_shortage = is_local == -EMFILE || is_local == -ENFILE ||
-                           is_local == -ENOBUFS || is_local == -ENOMEM;
+    if (!is_loopback && nm_route_find(&ip, &route, reterr) < 0)
+        return reterr->code;
+    if (route.named_network) {
+        int is_member = alloc_is_in_network(alloc, route.named_network, reterr);
 
-        return nm_fail(reterr, is_shortage ? -EAGAIN : is_local,
-                       "cannot find the route: %s", strerror(-is_local));
+        if (is_member)
+            return NM_MIN(is_member, 0);
+        return nm_destination_check_container(
+            &ip, nm_s(alloc->client->o.plugins.allowed_networks), reterr);
     }
-    if (!is_local)
+    /* The public URL of a service can lead to a proxy on the same node. */
+    if (!route.is_local || (!is_loopback && (port == 80 || port == 443)))
         return 0;
     nm_ip_text(&ip, text);
     return nm_fail(reterr, -EPERM,

@@ -202,6 +202,7 @@ static _Noreturn void child_run(const struct fetch_process *process, pid_t paren
     close(worker->fd);
     worker->fd = -1;
     worker->host.log = child_log;
+    worker->denies_containers = process->download->metadata != FETCH_METADATA_OPEN;
     child_set_temporary(process);
     child_limit_memory();
     shared->code = folder = child_confine(process);

@@ -78,6 +78,19 @@ static bool proxy_has_address(const char *proxy, const struct curl_sockaddr *add
     return is_found;
 }
 
+static int http_guard_check_address(const struct http_guard *guard,
+                                    const struct sockaddr *address,
+                                    struct nm_error *reterr)
+{
+    int code = nm_destination_check(address, guard->allowed, reterr);
+    struct nm_ip ip;
+
+    if (code < 0 || !guard->denies_containers)
+        return code;
+    ip = nm_destination_get_ip(address);
+    return nm_destination_check_container(&ip, guard->allowed, reterr);
+}
+
 static curl_socket_t http_guard_open_socket(void *arg, curlsocktype purpose,
                                             struct curl_sockaddr *address)
 {
@@ -85,7 +98,7 @@ static curl_socket_t http_guard_open_socket(void *arg, curlsocktype purpose,
     struct nm_error error = { 0 };
 
     (void)purpose;
-    if (nm_destination_check(&address->addr, guard->allowed, &error) < 0 &&
+    if (http_guard_check_address(guard, &address->addr, &error) < 0 &&
         !(guard->has_proxy && (proxy_has_address(http_proxy_find("http:"), address) ||
                                proxy_has_address(http_proxy_find("https:"), address)))) {
         guard->refusal = error;
@@ -117,7 +130,7 @@ static int http_guard_check_url(struct http_guard *guard, const char *base,
                        "with a proxy, each URL must have a scheme and a host in ASCII");
     addresses = host_resolve(host, NULL);
     for (const struct addrinfo *one = addresses; one && code == 0; one = one->ai_next)
-        code = nm_destination_check(one->ai_addr, guard->allowed, &guard->refusal);
+        code = http_guard_check_address(guard, one->ai_addr, &guard->refusal);
     if (addresses)
         freeaddrinfo(addresses);
     return code;

@@ -180,6 +180,7 @@ struct worker {
     struct nm_arena *arena;
     char *alloc_dir;
     const char *allowed_networks; /* for a fetcher (base/destination.h); in `arena` */
+    bool denies_containers;       /* for the process of one download (http_guard.h) */
     bool inited;
 
     pthread_mutex_t out_lock;

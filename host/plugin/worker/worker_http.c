@@ -648,6 +648,8 @@ int service_http(const void *ref, const struct nomad_http_request *given,
     rs->headers = (nomad_map){ 0 };
     call.max = rq.max ? rq.max : MAX_DEFAULT;
     call.guard.allowed = http_get_allowed_networks(ref, &rq);
+    if (call.guard.allowed)
+        call.guard.denies_containers = worker_of_instance(ref)->denies_containers;
     call.curl = curl_easy_init();
     r = call.curl ? http_check_request(&rq) : reason_set(-ENOMEM, "out of memory");
     if (r == 0 && !http_limit_timeout(&rq))

@@ -176,8 +176,12 @@ def test_checks_reach_no_service_of_the_node():
     engine.create_image('web:1')
     engine.run_client('network', 'create', 'named')
     engine.run_client('network', 'create', '--internal', 'internal')
+    engine.run_client('network', 'create', '--subnet', '10.91.0.0/24', 'foreign')
+    closed, opened = '10.91.0.8', '10.91.0.9'
+    for address in closed, opened:
+        engine.run_client('run', '-d', '--network', 'foreign', '--ip', address, 'web:1', 'sh', '-c', 'echo > /file; exec busybox httpd -f -h /')
     agent.config.write_text(agent.config.read_text() + f'''consul {{\n address = "{consul.addr}"\n}}
-        client {{\n options {{\n "metadata.namespaces" = "trusted"\n}}\n}}\n''')
+        client {{\n options {{\n "metadata.namespaces" = "trusted"\n}}\n artifact {{\n {SETTING} = ["{opened}/32"]\n}}\n}}\n''')
     (agent.dir / 'far').mkdir()
     metadata_service_start(agent.dir / 'far', (80, 8000))
     subprocess.run(['ip', 'address', 'add', 'fd00:5::1', 'dev', 'lo'], check=True)
@@ -202,14 +206,15 @@ def test_checks_reach_no_service_of_the_node():
         'bridge': bridge + local('denied-loopback') + service('denied-name', 'localhost', 2375) + service('denied-any', '0.0.0.0', 2375) +
         service('denied-mapped', '::ffff:127.0.0.1', 2375) + service('denied-node', NODE_IP, 2376) + service('denied-six', 'fd00:5::1', 2376) +
         service('denied-address', '127.0.0.1', 'p') + service('denied-redirect', NODE_IP, 80, redirect) + service('200-own', '', 'p', '/passwd') +
-        service('200-alloc', '', 'p', '/passwd', more='address_mode = "alloc"') + service('200-far', CLOUD_IP, 8000) + service('404-proxy', NODE_IP, 80),
+        service('200-alloc', '', 'p', '/passwd', more='address_mode = "alloc"') + service('200-far', CLOUD_IP, 8000) + service('404-proxy', NODE_IP, 80) +
+        service('foreign-bridge', closed, 80) + service('200-opened', opened, 80, '/file'),
         'consul': bridge + local('denied-consul', 'consul') + service('denied-consul-redirect', NODE_IP, 80, redirect, 'consul') +
         service('200-consul', '', 'p', '/passwd', 'consul'),
         'none': network('none', 'static = 2376') + service('denied-reserved', '', 'p'),
         'task': network('bridge') + f'''task "u" {{\n driver = "exec"\n config {{\n{shell("exec sleep 600")}\n}}\n{service("denied-task", "", "q")}
             resources {{\n cpu = 20\n memory = 32\n network {{\n port "q" {{\n static = 2377\n}}\n}}\n}}\n}}\n''',
         'host': network('host') + local('404-consul', 'consul'),
-        'plain': local('404-plain'),
+        'plain': local('404-plain') + service('200-plain', closed, 80, '/file'),
         'trusted': network('bridge') + local('404-trusted')}
     for name, group in groups.items():
         job_submit(agent, name, shell(web if group.startswith(bridge) else 'exec sleep 600'), kind='service', group=group,
@@ -227,14 +232,22 @@ def test_checks_reach_no_service_of_the_node():
                              ('denied-internal', 'internal', 'static = 2380'), ('200-named', 'named', ''), ('200-static', 'bridge', 'static = 2381')):
         job_submit(agent, name, container + f'network_mode = "{mode}"\n ports = ["p"]', driver='docker', kind='service', memory=32,
                    group=network('none', f'to = 8000\n{port}'), task=service(name, '', 'p', '/page'))
+    job_submit(agent, 'member', container + 'network_mode = "named"', driver='docker', kind='service', memory=32,
+               task=service('200-member', '', 8000, '/page', 'consul', driver).replace('check {', driver + 'check {'),
+               group=service('foreign-member', closed, 80, provider='consul'))
+    tasks_check(agent, 'fetch', [(download(f'http://{closed}/file'), SETTING), (download(f'git::http://{closed}/x'), SETTING),
+                                 (download(f'http://{opened}/file'), None)])
+    tasks_check(agent, 'fetch', [(download(f'http://{closed}/file'), None)], 'trusted')
 
     def is_expected(check):
         result = check['Service'].split('-')[0]
+        if result == 'foreign':
+            return 'named network' in check['Output'] and SETTING in check['Output']
         if result == 'denied':
             return "cannot request the node's port" in check['Output'] and 'metadata.namespaces' in check['Output']
         return result == str(check.get('StatusCode')) or f': {result} ' in check['Output']
 
-    expected = ''.join(groups.values()).count('check {') + 8
+    expected = ''.join(groups.values()).count('check {') + 10
     seen = {}
 
     def results_are_expected():
