@@ -78,8 +78,11 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
         out->set(out->ref, "driver.docker.os_type", json_text(answer.json, "OSType"));
         out->set(out->ref, "driver.docker.runtimes", list);
     }
-    if (settings->hardened || settings->old_runtime_namespaces.v)
+    if (settings->hardened || settings->old_runtime_namespaces.v) {
         runtime_inspect_docker(version, answer.json, "", &defects);
+        if (!settings->allow_unconfined)
+            runtime_inspect_confinement(answer.json, &defects);
+    }
     if (*defects.text)
         runtime_report_namespaces(
             &settings->old_runtime_namespaces,

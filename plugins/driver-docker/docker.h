@@ -62,6 +62,7 @@ struct settings {
     struct modes_settings *allowed_modes;
     nomad_strings allow_registries, archive_namespaces, overcommit_namespaces;
     nomad_strings privileged_namespaces, old_runtime_namespaces;
+    bool allow_unconfined;
     bool hardened;
     bool allow_privileged, disable_log_collection, windows_allow_insecure_container_admin;
     const char *nvidia_runtime, *infra_image;

@@ -66,6 +66,8 @@ int task_check_engine(struct nomad_task *task)
                           version.status >= 300 ? version.message : info.message);
     if (code == 0) {
         runtime_inspect_docker(version.json, info.json, selected, &defects);
+        if (!settings->allow_unconfined)
+            runtime_inspect_confinement(info.json, &defects);
         code = runtime_refuse_if_old(task, &defects);
     }
     answer_done(&version);

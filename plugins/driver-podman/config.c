@@ -34,6 +34,7 @@ static const struct nomad_field settings_rows[] = {
     F(settings, archive_namespaces, .doc = RIGHTS_ARCHIVES_DOC),
     F(settings, overcommit_namespaces, .doc = RIGHTS_OVERCOMMIT_DOC),
     F(settings, old_runtime_namespaces, .doc = RUNTIME_NAMESPACES_DOC),
+    F(settings, allow_unconfined, .doc = RUNTIME_UNCONFINED_DOC),
     F(settings, allow_privileged,
       .doc = "Allow privileged tasks, init_path, and namespaces of other containers."),
     F(settings, privileged_namespaces, .doc = RIGHTS_PRIVILEGED_DOC),

@@ -167,6 +167,7 @@ static int defects_read(struct nomad_task *task, struct runtime_defects *ret)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     const struct timespec pause = { 0, LOCK_RETRY_NS };
+    const struct settings *settings = task->instance->config;
     struct plugin_state *plugin = task->instance->state;
     uint64_t earlier_count = plugin->check_count;
     int code = 0;
@@ -185,6 +186,8 @@ static int defects_read(struct nomad_task *task, struct runtime_defects *ret)
             plugin->answered_check = number;
             plugin->checked = (struct runtime_defects){ "" };
             runtime_inspect_podman(info, &plugin->checked);
+            if (!settings->allow_unconfined)
+                runtime_inspect_confinement(info, &plugin->checked);
             code = 0;
         } else if (code != -ECANCELED) {
             code = -EAGAIN;
@@ -229,8 +232,11 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
         const json_t *host = json_object_get(info, "host");
         struct runtime_defects defects = { "" };
 
-        if (settings->hardened || settings->old_runtime_namespaces.v)
+        if (settings->hardened || settings->old_runtime_namespaces.v) {
             runtime_inspect_podman(info, &defects);
+            if (!settings->allow_unconfined)
+                runtime_inspect_confinement(info, &defects);
+        }
         if (r == 0)
             info_save(in, info, &defects);
         state->engine_responded = true;

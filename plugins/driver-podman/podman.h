@@ -34,6 +34,7 @@ struct settings {
     nomad_strings allow_caps, allow_devices, allow_security_opts, allow_registries,
         allow_sysctls, archive_namespaces, overcommit_namespaces, privileged_namespaces,
         old_runtime_namespaces, namespaces;
+    bool allow_unconfined;
     nomad_duration client_http_timeout;
 };
 struct auth {

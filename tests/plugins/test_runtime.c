@@ -203,10 +203,40 @@ static void only_an_old_go_is_reported(void **state)
     }
 }
 
+static void root_must_be_confined(void **state)
+{
+    static const struct {
+        const char *of_docker, *of_podman;
+        bool is_confined;
+    } rows[] = {
+        { "name=cgroupns", "seccompEnabled", false },
+        { "name=apparmor,profile=default", "", true },
+        { "name=selinux", "", true },
+        { "name=userns", "", true },
+        { "name=rootless", "", true },
+        { "", "apparmorEnabled", true },
+        { "", "selinuxEnabled", true },
+        { "", "rootless", true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct runtime_defects defects = { "" };
+        json_t *info = json_pack("{s:[s,s],s:{s:{s:b}}}", "SecurityOptions",
+                                 "name=seccomp", rows[i].of_docker, "host", "security",
+                                 rows[i].of_podman, *rows[i].of_podman);
+
+        runtime_inspect_confinement(info, &defects);
+        assert_int_equal(!*defects.text, rows[i].is_confined);
+        json_decref(info);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(only_an_old_runc_is_reported),
                                         cmocka_unit_test(selected_runtime_is_inspected),
+                                        cmocka_unit_test(root_must_be_confined),
                                         cmocka_unit_test(
                                             list_replaces_the_default_exemptions),
                                         cmocka_unit_test(exempt_namespaces_are_reported),

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the versions of runc and of the engine's Go with their repaired releases. A
  * distribution can add the repairs to an older version, so the operator can exempt all
- * namespaces. Other runtimes than runc have no minimum. */
+ * namespaces. Other runtimes than runc have no minimum. An engine that does not confine
+ * root counts as an old one. */
 #include "runtime.h"
 
 #include <errno.h>
@@ -141,6 +142,34 @@ void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
     if (line)
         runc_inspect(line + strlen(prefix), defects);
     go_inspect(json_text(json_object_get(info, "version"), "GoVersion"), defects);
+}
+
+/* Root owns the kernel's files in /proc, and needs no capability to change them. */
+void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects)
+{
+    static const struct {
+        const char *of_docker, *of_podman;
+    } kinds[] = { { "name=apparmor", "apparmorEnabled" },
+                  { "name=selinux", "selinuxEnabled" },
+                  { "name=rootless", "rootless" },
+                  { "name=userns", "" } }; /* A job of Podman chooses its own userns. */
+    const json_t *security = json_object_get(json_object_get(info, "host"), "security");
+    const json_t *option;
+    size_t index;
+
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        const char *name = kinds[i].of_docker;
+
+        if (json_is_true(json_object_get(security, kinds[i].of_podman)))
+            return;
+        json_array_foreach (json_object_get(info, "SecurityOptions"), index, option)
+            if (json_is_string(option) &&
+                !strncmp(json_string_value(option), name, strlen(name)))
+                return;
+    }
+    defects_add(defects, "The engine does not confine root in containers; enable "
+                         "AppArmor, SELinux or Docker's userns-remap, or accept the risk "
+                         "with allow_unconfined");
 }
 
 bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Refuses containers if the engine or its OCI runtime is too old to isolate a job. */
+/* Refuses containers if the engine or its OCI runtime cannot isolate a job. */
 #ifndef ENGINE_RUNTIME_H
 #define ENGINE_RUNTIME_H
 
@@ -12,6 +12,9 @@
     "Namespaces whose jobs can start containers with an old runtime or engine, and so "  \
     "reach the node's files. \"*\" means all. Not set: all, or with hardened only "      \
     "\"default\" and those to which allow_privileged applies."
+#define RUNTIME_UNCONFINED_DOC                                                           \
+    "Accept an engine without AppArmor, SELinux or user namespace remapping. Otherwise " \
+    "old_runtime_namespaces applies to it."
 
 /* The defects of an engine with their remedies; "": none is known. */
 struct runtime_defects {
@@ -23,6 +26,9 @@ struct runtime_defects {
 void runtime_inspect_docker(const json_t *version, const json_t *info,
                             const char *selected, struct runtime_defects *defects);
 void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects);
+/* Adds a defect if nothing confines the user root of containers. `info` is the response
+ * of Docker or Podman to /info. */
+void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects);
 
 /* Returns true if the task can use an engine with defects. `listed` is the setting
  * old_runtime_namespaces. */

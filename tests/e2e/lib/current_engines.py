@@ -6,6 +6,7 @@ import shutil
 
 from lib.common import conda_install, installation_folder
 from lib.consul import package_unpack
+from lib.installed import UNCONFINED_ENGINES, Agent
 
 DOCKER_PACKAGES = {'docker.io': ['dockerd', 'docker-proxy'], 'containerd': ['containerd', 'containerd-shim-runc-v2']}  # of Debian 13
 
@@ -32,6 +33,7 @@ def programs_find():
 def engines_upgrade():
     """Applies to engines that start later. For runc, it also applies to running engines."""
     programs = programs_find()
+    Agent.engine_config = UNCONFINED_ENGINES
     for name, path in programs.items():
         program_replace(name, path)
     os.makedirs('/usr/lib/podman', exist_ok=True)

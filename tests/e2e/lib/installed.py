@@ -35,6 +35,7 @@ FAST_KEYS = '/usr/lib/fast_keys.so'  # tests/fast_keys.c
 SERVICE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'  # systemd.exec(5)
 ALL_AGED = 'NOMAD_E2E_AGED' in os.environ  # the option --aged
 NO_DISK_COLLECTION = 'client {\n  gc_disk_usage_threshold = 100\n  gc_inode_usage_threshold = 100\n}\n'  # the machine's disk can be nearly full
+UNCONFINED_ENGINES = ''.join('plugin "%s" {\n  config {\n    allow_unconfined = true\n  }\n}\n' % name for name in ('docker', 'podman'))
 LOOPBACK_DOWNLOADS = 'client {\n  artifact {\n    allowed_networks = ["127.0.0.0/8"]\n  }\n}\n'
 ALL_NAMESPACES = 'client {\n  meta {\n    "nomad.namespaces" = "*"\n  }\n}\n'  # so that tests need no client beside the server
 _machine_numbers = itertools.count(1)
@@ -115,6 +116,7 @@ class Agent(PlainAgent):
 
     as_root = False  # set before the start: the operator has added User=root to the unit (docs/guide/security/hardening.md)
     is_aged = False  # of the first machine: age() was called for its region
+    engine_config = ''  # set by current_engines.py
 
     def __init__(self, *, name='e2e', config='', args=(), join=None, server=False, jobs=True, servers=1, region='global', ip='127.0.0.1',
                  ports=None, raw_exec=True, federate=None, node_pool='default', all_namespaces=True):
@@ -150,7 +152,7 @@ class Agent(PlainAgent):
         self.token = self.management_token = re.search(r'NOMAD_TOKEN=(\S+)', (self.founder.etc / 'env').read_text())[1]
         # The sandbox has only the loopback interface, so the web servers of tests listen there, too.
         (self.etc / 'sandbox.hcl').write_text(self.config.read_text() + 'client {\n  network_interface = "lo"\n}\n' + LOOPBACK_DOWNLOADS +
-                                              NO_DISK_COLLECTION + ALL_NAMESPACES * all_namespaces +
+                                              NO_DISK_COLLECTION + self.engine_config + ALL_NAMESPACES * all_namespaces +
                                               'plugin "raw_exec" {\n  config {\n    enabled = true\n  }\n}\n' * raw_exec)
         self.config.unlink()
         self.config = self.etc / 'test.hcl'

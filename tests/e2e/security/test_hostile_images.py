@@ -45,7 +45,7 @@ class Node:
             self.newer = Newer(self.engine)
             settings += f'endpoint = "unix://{self.newer.sock}"'
         allowed = '' if registries is None else f'allow_registries = {json.dumps(registries)}'
-        self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n {allowed}\n{settings}\n}}\n}}')
+        self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n allow_unconfined = true\n {allowed}\n{settings}\n}}\n}}')
         self.agent.env.update(env)
         self.agent.start()
 

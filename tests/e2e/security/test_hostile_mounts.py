@@ -218,7 +218,7 @@ def test_podman_creates_the_user_namespace():
 def test_storage_plugin_needs_a_privileged_namespace():
     """A controller runs in each namespace, but without the node's /dev."""
     engine_start('docker')
-    agent = agent_create(False, 'plugin "docker" {\n config {\n privileged_namespaces = ["other", "storage"]\n}\n}').start()
+    agent = agent_create(False, 'plugin "docker" {\n config {\n privileged_namespaces = ["other", "storage"]\n allow_unconfined = true\n}\n}').start()
     agent.cli('namespace', 'apply', 'storage')
     for namespace, kind, result in (('default', 'node', 'privileged_namespaces'), ('default', 'monolith', 'privileged_namespaces'),
                                     ('default', 'controller', 'Exit Code: 7'), ('storage', 'node', 'Exit Code: 8')):

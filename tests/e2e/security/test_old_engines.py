@@ -11,6 +11,7 @@ import pytest
 from lib import Agent, check_contains, check_equal
 from lib.engine import Engine
 from lib.hostile import job_events, job_submit, shell
+from lib.installed import UNCONFINED_ENGINES
 from lib.podman import Podman
 from test_hostile_paths import program_wrap
 
@@ -126,3 +127,21 @@ def test_driver_follows_an_upgrade_and_a_downgrade(driver):
     if node.allocs('refused'):
         check_contains(job_events(node.agent, 'refused', 'team-a'), 'upgrade the container engine', SETTING, 'runc 1.1.15')
     check_equal(node.created(), created)
+
+
+@pytest.mark.engines('current')
+def test_engine_must_confine_root(driver):
+    node = Node(driver)
+    settings = node.agent.etc / 'sandbox.hcl'
+    settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
+    node.restart('')
+    security = node.engine.run_client('info', '-f', '{{json .SecurityOptions}}' if driver == 'docker' else '{{json .Host.Security}}')
+    is_confined = re.search(r'name=(apparmor|selinux)|(apparmor|selinux)Enabled":true', security)
+    node.wait_for_namespaces(None if is_confined else 'default')
+    node.submit('job', 'team-a')
+    if not is_confined:
+        node.agent.until(lambda: FILTERED in node.failures('job'), 'the placement failure')
+        check_contains(node.health()['HealthDescription'], 'AppArmor', 'allow_unconfined')
+        check_equal(node.created(), [])
+        node.restart('allow_unconfined = true')
+    check_contains(job_events(node.agent, 'job', 'team-a'), SUCCESS)
