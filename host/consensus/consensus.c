@@ -398,6 +398,24 @@ static void consensus_begin_own_term(struct consensus *consensus)
             now - consensus->raft.follower_state.randomized_election_timeout;
 }
 
+static void follower_forget_leader(struct raft *raft)
+{
+    raft_free(raft->follower_state.current_leader.address);
+    raft->follower_state.current_leader.address = NULL;
+    raft->follower_state.current_leader.id = 0;
+}
+
+/* The engine forgets a silent leader only in an election, which a standby never starts.
+ * A removed server expects no messages, and forwards requests until it is added again. */
+static void standby_forget_leader(struct raft *raft)
+{
+    const struct raft_configuration *conf = &raft->configuration;
+
+    for (unsigned i = 0; raft_state(raft) == RAFT_FOLLOWER && i < conf->n; i++)
+        if (conf->servers[i].id == raft->id && conf->servers[i].role == RAFT_STANDBY)
+            follower_forget_leader(raft);
+}
+
 /* number of election timeouts without a leader after which the reason is logged */
 #define SILENT_ELECTIONS 10
 
@@ -410,9 +428,7 @@ static bool consensus_waits_for_committed(struct consensus *consensus, raft_time
 
     if (raft_state(raft) != RAFT_FOLLOWER || !consensus_lacks_committed(consensus))
         return false;
-    raft_free(raft->follower_state.current_leader.address);
-    raft->follower_state.current_leader.address = NULL;
-    raft->follower_state.current_leader.id = 0;
+    follower_forget_leader(raft);
     raft->election_timer_start = now;
     consensus_report_advance(consensus);
     if (!consensus->logged_behind && env_mono(consensus->env) - consensus->contact >
@@ -445,6 +461,7 @@ static void consensus_on_timeout(void *arg)
         consensus_waits_for_committed(consensus, now)) {
         consensus_arm_timer(consensus);
     } else if (now >= raft_timeout(&consensus->raft)) {
+        standby_forget_leader(&consensus->raft);
         consensus_begin_own_term(consensus);
         candidate_repeat_pre_vote(consensus);
         consensus_step(consensus, &ev);
@@ -508,9 +525,7 @@ void consensus_receive_closed(struct consensus *consensus, uint64_t id)
     if (consensus->dead || !consensus->started || raft_state(raft) != RAFT_FOLLOWER ||
         raft->follower_state.current_leader.id != id)
         return;
-    raft_free(raft->follower_state.current_leader.address);
-    raft->follower_state.current_leader.address = NULL;
-    raft->follower_state.current_leader.id = 0;
+    follower_forget_leader(raft);
     left = full / 100 + consensus_election_place(consensus, id) * full / 8;
     if (now + left > raft->follower_state.randomized_election_timeout)
         raft->election_timer_start =
