@@ -11,7 +11,9 @@
  *
  *   [F1] A write whose result is unknown is never sent again: the caller gets an error.
  *   [F2] A forwarded call is not forwarded again. Otherwise calls could circulate while
- *        the leader changes. */
+ *        the leader changes.
+ *   [F3] Without a leader, a heartbeat gets "No cluster leader" after 5 s even if it was
+ *        sent. This server can be cut off, and the node must reach another in time. */
 #include "endpoints/internal.h"
 #include "rpc/rpc.h"
 
@@ -114,6 +116,12 @@ static void forward_check_leader(void *arg)
     const char *leader = server_leader_address(call->server);
     struct nm_error error = { 0 };
 
+    if (!leader && rpc_method_is_heartbeat(call->rpc->method->id) &&
+        env_mono(server_env(call->server)) >= call->deadline) { /* [F3] */
+        nm_fail(&error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
+        endpoint_fail(call, &error);
+        return;
+    }
     request->deposed += leader && !nm_streq(leader, request->leader);
     if (!request->deposed ||
         (rpc_call_sent(request->to) && request->deposed < DEPOSED_CHECKS_MAX)) {

@@ -7,7 +7,8 @@
  *   session opens:     calls wait until the server has passed the check, if one is set
  *   session closes:    its calls fail with "rpc error: EOF"; the next call connects
  *   "No cluster leader": closes the session; the next call connects to the next server
- *   silent server:     the same, if it sends nothing after a new session or a heartbeat
+ *   silent server:     the same, if it sends nothing after a new session, a heartbeat
+ *                      or the lookup of a service
  *
  * [I1] cb is called from the loop, never inside rpc_call() and never after a
  *      cancellation.
@@ -28,6 +29,7 @@
  * period of its heartbeat, which is ten seconds by default. */
 #define PROBE_ANSWER_NS (5 * NM_SECOND)
 #define PROBE_STEPS 10
+#define LOOKUP_IDLE_NS NM_SECOND /* without input, before a lookup causes a probe */
 /* number of "no leader" errors after which the caller switches servers even though the
  * current server has active calls on the session */
 #define LEADERLESS_MAX 3
@@ -97,40 +99,50 @@ static void waiter_free(struct caller_waiter *waiter)
 
 static void caller_leave_session(struct rpc_caller *caller);
 
+/* Switches to another machine among the first `count` servers, or returns false. A server
+ * can be in the list twice: under its announced address, and under a configured one. */
+static bool caller_switch_server(struct rpc_caller *caller, size_t count)
+{
+    size_t current = caller->next % caller->servers_n;
+
+    for (size_t i = (current + 1) % count; i != current; i = (i + 1) % count)
+        if (!nm_streq(caller->servers[i], caller->servers[current]) &&
+            !nm_streq(caller->servers[i], caller->session->peer)) {
+            caller->next = i;
+            caller_leave_session(caller);
+            return true;
+        }
+    return false;
+}
+
 /* Switches to another server, because a server without a leader may be cut off from the
  * others, or no longer be part of the cluster. Switching would end the streams and logs
  * that the server forwards through this session. While any of them are open, the caller
  * switches only after LEADERLESS_MAX "no leader" errors, to allow time for an election.
- */
-static void caller_on_no_leader(struct rpc_caller *caller)
+ * A heartbeat does not have this time. */
+static void caller_on_no_leader(struct rpc_caller *caller, enum rpc_method_id id)
 {
     if (caller->is_server_link || !caller->session || caller->servers_n < 2 ||
-        (!nm_list_empty(&caller->session->serving) &&
+        (!nm_list_empty(&caller->session->serving) && !rpc_method_is_heartbeat(id) &&
          ++caller->no_leader_count < LEADERLESS_MAX))
         return;
-    caller_leave_session(caller);
+    if (caller_switch_server(caller, caller->servers_n))
+        return;
+    caller_leave_session(caller); /* One name can lead to several machines. */
     caller->next++;
 }
 
-/* Switches to another machine. A server can be in the list twice: under its announced
- * address, and under a configured address or name. */
 static void caller_on_silence(struct rpc_caller *caller)
 {
-    size_t count = caller->servers_n, current = caller->next % count;
+    size_t count = caller->servers_n;
 
     /* If all servers are slow, or the network is, new sessions would only add load. */
     if (caller->silent_count >= count)
         return;
-    if (current < caller->learnt_n && caller->learnt_n > 1)
+    if (caller->next % count < caller->learnt_n && caller->learnt_n > 1)
         count = caller->learnt_n;
-    for (size_t i = (current + 1) % count; i != current; i = (i + 1) % count)
-        if (!nm_streq(caller->servers[i], caller->servers[current]) &&
-            !nm_streq(caller->servers[i], caller->session->peer)) {
-            caller->silent_count++;
-            caller->next = i;
-            caller_leave_session(caller);
-            return;
-        }
+    if (caller_switch_server(caller, count))
+        caller->silent_count++;
 }
 
 /* The wait has steps, so that a pause of this process does not count against the server.
@@ -162,6 +174,20 @@ static void caller_probe(struct rpc_caller *caller)
               caller_on_probe_timer, caller);
 }
 
+/* Returns true if a call must not wait for a silent server: a heartbeat, or the lookup of
+ * a service, on which DNS depends. A new probe would prolong an unanswered one. */
+static bool caller_needs_probe(const struct rpc_caller *caller, enum rpc_method_id id)
+{
+    int64_t input_ns;
+
+    if (!caller->session || (id != RPC_service_get && !rpc_method_is_heartbeat(id)))
+        return false;
+    input_ns = yamux_get_input_ns(caller->session->yamux);
+    if (caller->probe.armed && input_ns < caller->probe_ns)
+        return false;
+    return id != RPC_service_get || env_mono(caller->env) - input_ns >= LOOKUP_IDLE_NS;
+}
+
 static void waiter_finish(const struct nm_error *error, void *resp, void *arg)
 {
     struct caller_waiter *waiter = arg;
@@ -171,7 +197,7 @@ static void waiter_finish(const struct nm_error *error, void *resp, void *arg)
     if (caller && caller->session)
         caller->answered = true;
     if (caller && error && error->code == -NM_ENOLEADER) {
-        caller_on_no_leader(caller);
+        caller_on_no_leader(caller, waiter->id);
     } else if (caller && error && !caller->is_server_link && !caller->session &&
                *caller->tls_error && error->code == -NM_EREMOTE) {
         nm_fail(&told, error->code, "%s (%s)", error->what, caller->tls_error);
@@ -561,7 +587,7 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
     if (id == RPC_node_update_status && caller->session && !caller->is_server_link &&
         yamux_is_full(caller->session->yamux))
         caller_leave_session(caller);
-    if (id == RPC_node_update_status || id == RPC_node_register)
+    if (caller_needs_probe(caller, id))
         caller_probe(caller);
     if (!caller->loop) {
         waiter->local =

@@ -164,3 +164,8 @@ const struct nm_write_options *rpc_get_write_options(const struct rpc_call *call
     return rpc_request_get_options(call->method->req, call->req,
                                    &nm_write_options_schema);
 }
+
+bool rpc_method_is_heartbeat(enum rpc_method_id id)
+{
+    return id == RPC_node_update_status || id == RPC_node_register;
+}

@@ -87,6 +87,8 @@ struct rpc_method {
     const char *to_node;
 };
 const struct rpc_method *rpc_method(enum rpc_method_id id);
+/* Returns true if the method renews the time to live of a node. */
+bool rpc_method_is_heartbeat(enum rpc_method_id id);
 /* Finds a method by the name that is used to call a server or, if `to_node` is set, a
  * node. Returns NULL if there is no such method. */
 const struct rpc_method *rpc_method_find(const char *name, bool to_node);

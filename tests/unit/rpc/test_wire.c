@@ -569,6 +569,7 @@ static void server_without_leader_is_avoided(void **state)
     assert_int_equal(rpc_listen(lost, world->loop, "127.0.0.1:0", &error), 0);
     nm_strings_push(world->arena, &strings,
                     nm_arena_printf(world->arena, "127.0.0.1:%d", rpc_port(lost)));
+    nm_strings_push(world->arena, &strings, strings.v[0]); /* learned and configured */
     nm_strings_push(
         world->arena, &strings,
         nm_arena_printf(world->arena, "127.0.0.1:%d", rpc_port(world->server)));
@@ -656,6 +657,40 @@ static void server_without_power_fails_no_call(void **state)
 static void on_wait_over(void *loop)
 {
     net_loop_stop(loop);
+}
+
+/* DNS must not fail until the next heartbeat. */
+static void lookup_notices_silent_server(void **state)
+{
+    static const uint8_t ping_answer[12] = { 0, 2, 0, 2 };
+    struct world *world = *state;
+    struct sockaddr_in address;
+    struct nm_timer timer = { 0 };
+    nomad_strings servers = { 0 };
+    int silent = silent_server_open(8, &address), peer;
+
+    servers_add(world, &servers, "127.0.0.1", ntohs(address.sin_port));
+    servers_add(world, &servers, "127.0.0.1", rpc_port(world->server));
+    rpc_caller_set_servers(world->caller, &servers);
+    rpc_call_cancel(rpc_call(world->caller, RPC_status_leader,
+                             NM_NEW(world->arena, nm_generic_request), on_leader, world));
+    while (!rpc_caller_server(world->caller))
+        net_loop_run_once(world->loop);
+    peer = accept(silent, NULL, NULL);
+    assert_int_equal(write(peer, ping_answer, sizeof ping_answer), sizeof ping_answer);
+    for (int i = 0; i < 15 && rpc_caller_server(world->caller); i++) {
+        rpc_call_cancel(
+            rpc_call(world->caller, RPC_service_get,
+                     NM_NEW(world->arena, nm_service_registration_by_name_request),
+                     on_leader, world));
+        env_timer(world->env, &timer, NM_SECOND, on_wait_over, world->loop);
+        net_loop_run(world->loop);
+    }
+    assert_null(rpc_caller_server(world->caller));
+    leader_request(world);
+    assert_string_equal(world->text, "10.0.0.1:4647");
+    close(peer);
+    close(silent);
 }
 
 static void caller_waits_if_all_servers_are_slow(void **state)
@@ -795,6 +830,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(methods_of_servers_are_denied, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(server_without_leader_is_avoided, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(lookup_notices_silent_server, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(silent_server_is_avoided_under_each_name,
                                         wire_set_up, wire_tear_down),

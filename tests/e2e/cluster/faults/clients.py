@@ -7,7 +7,7 @@ import time
 from lib import Failure, fail_unless
 
 from .checks import check_counts, check_processes, job_request, task_processes
-from .machines import SHORT_HEARTBEATS, Cluster, scenario, wait_until
+from .machines import SERVER, SHORT_HEARTBEATS, Cluster, Machine, scenario, wait_until
 
 SECOND = 10 ** 9
 
@@ -150,3 +150,47 @@ def full_disk_of_a_client(rng):
     fail_unless({i: p for i, p in task_processes().items() if i in tasks} == tasks, 'tasks were restarted')
     check_processes(c)
     return '5 tasks ran on, 2 new ones started'
+
+
+def isolate_server_of_client(has_vote, grace):
+    """Cuts a follower off from the other servers while it forwards a heartbeat and a log. Its client must move in time."""
+    c = Cluster(servers=3 if has_vote else 1, clients=1, server=f'min_heartbeat_ttl = "400ms"\n  heartbeat_grace = "{grace}"')
+    client, = c.clients
+    c.start()
+    leader = c.leader()
+    alone = c.followers()[0] if has_vote else \
+        Machine('reader', 20, join=leader, server=True, config=SERVER % 'non_voting_server = true').start(node=False)
+    others = [server for server in c.servers if server is not alone]
+
+    def list_connections():
+        return subprocess.check_output([*client.prefix, 'ss', '-tnH', 'state', 'established'], text=True)
+    client.stop()
+    client.servers = [alone]
+    client.start()
+    leader.put('/v1/jobs', job_request('web', 1))
+    alloc = leader.wait_for_alloc('web')
+    task, = alloc['TaskStates']
+    with alone.open(f'/v1/client/fs/logs/{alloc["ID"]}?task={task}&type=stdout&follow=true'):
+        fail_unless(f'{alone.ip}:' in list_connections(), 'the client uses another server')
+        for server in others:
+            alone.cut_network(peer=server)
+        began = time.monotonic()
+        wait_until(lambda: any(f'{server.ip}:' in list_connections() for server in others), 'a connection to another server', 40)
+    seconds = time.monotonic() - began
+    wait_until(lambda: client.get('/v1/agent/self')['stats']['client']['last_heartbeat'].endswith('ms'), 'a heartbeat')
+    fail_unless([a['ID'] for a in leader.allocs('web', 'running') if a['DesiredStatus'] == 'run'] == [alloc['ID']],
+                f'the allocation was lost; the client moved after {seconds:.1f} s')
+    wait_until(lambda: set(task_processes()) == {alloc['ID']}, 'the process of this allocation')
+    return f'the client moved after {seconds:.1f} s'
+
+
+@scenario()
+def client_leaves_isolated_voter(rng):
+    """A client keeps its allocations if its server loses the other servers."""
+    return isolate_server_of_client(has_vote=True, grace='10s')
+
+
+@scenario(short=True)
+def client_leaves_isolated_non_voter(rng):
+    """A server without a vote starts no election, but must also notice that it has lost the leader."""
+    return isolate_server_of_client(has_vote=False, grace='30s')
