@@ -11,9 +11,7 @@
  *
  * An object is abandoned if its node is down, disconnected or deleted, and its allocation
  * is stopped or lost. The servers ignore the objects of unknown nodes, which can belong
- * to another cluster. A ready node removes its objects itself. For a discovery plugin
- * with NOMAD_ONLY_PASSING and without `login`, only the state of the node decides. Such a
- * node registers its services again when it returns.
+ * to another cluster. A ready node removes its objects itself.
  *
  * The leader calls the plugins of the kinds that servers run, such as discovery. Each
  * client calls its other plugins, so several clients can remove an object concurrently.

@@ -117,9 +117,6 @@ static bool owner_is_lost(struct server *server, const char *node_id,
     return *alloc_id ? node_lacks_contact(node) : nm_state_is(node->status, NM_NODE_DOWN);
 }
 
-/* Without allocation IDs, the objects are records of a catalog without health. Like the
- * built-in DNS, such a catalog omits a node without contact, even if its tasks can run.
- */
 nm_bytes endpoints_find_abandoned(struct server *server,
                                   const struct nm_owners_request *owners,
                                   struct nm_arena *arena)
@@ -129,15 +126,12 @@ nm_bytes endpoints_find_abandoned(struct server *server,
 
     for (uint32_t i = 0; i < abandoned.n; i++) {
         const char *node_id = nm_s(owners->node_ids.v[i]);
-        const struct nm_node *node = store_node(server_store(server), node_id);
 
         if (!node_is_confirmed(server, node_id))
             abandoned.p[i] = false;
         else if (i < owners->job_ids.n && i < owners->namespaces.n)
             abandoned.p[i] = owner_job_has_ended(server, nm_s(owners->namespaces.v[i]),
                                                  nm_s(owners->job_ids.v[i]));
-        else if (!owners->alloc_ids.n)
-            abandoned.p[i] = !node || node_lacks_contact(node);
         else
             abandoned.p[i] = owner_is_lost(server, node_id, nm_s(owners->alloc_ids.v[i]));
     }

@@ -183,22 +183,23 @@ def test_lost_node():
 
 
 def test_disconnected_node():
-    """The zone omits a disconnected node until it returns."""
+    """The zone keeps an instance that can still work, until its job stops."""
     azure = Azure()
     zone = azure.manager
     heartbeats = 'server {\n min_heartbeat_ttl = "1s"\n heartbeat_grace = "5s"\n}\n'
     (server,), (client,) = cluster_start(1, 1, server_config=heartbeats + azure.dns_block(), client_config=azure.dns_block(has_identity=False))
     nodes_wait_for_plugin(server)
-    job = JOB.replace('group "g" {', 'group "g" {\n disconnect {\n lost_after = "1h"\n replace = false\n }')
+    job = JOB.replace('group "g" {', 'group "g" {\n disconnect {\n lost_after = "1h"\n }')
     server.cli('job', 'run', '-detach', server.job_file(job % {'provider': 'azure_dns', 'count': 1}))
     server.until(lambda: len(zone.names()) == 4, 'all records of the instance')
     before = zone.names()
-    client.proc.send_signal(signal.SIGSTOP)
-    try:
-        server.until(lambda: not zone.names() and server.allocs('web', 'unknown'), 'an empty zone', timeout=60)
-    finally:
-        client.proc.send_signal(signal.SIGCONT)
-    server.until(lambda: zone.names() == before, 'the same records', timeout=60)
+    register(server, 'default', without='10.0.0.1')
+    server.until(lambda: len(zone.names()) == 8 and server.allocs('web', 'running'), 'the records of a job without a disconnect block')
+    client.kill()
+    server.wait_for_alloc('web', 'unknown')
+    server.until(lambda: zone.names() == before, 'the removal of only the lost instance')
+    server.cli('job', 'stop', '-detach', 'web')
+    server.until(lambda: not zone.names(), 'an empty zone')
 
 
 def test_new_leader_continues():
