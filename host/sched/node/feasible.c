@@ -457,14 +457,15 @@ static const char *request_check_group_without_drivers(struct group_request *req
 }
 
 /* Refuses a node with a full disk, unless the group needs this node. A sticky disk must
- * not lose its data because of a shortage that its own stop can end. */
+ * not lose its data because of a shortage that its own stop can end. The node keeps
+ * a migrating disk until a replacement has it, so only that can free the space. */
 static const char *request_check_space(const struct group_request *request, uint32_t slot)
 {
-    const struct nm_ephemeral_disk *disk = request->tg->ephemeral_disk;
     const char *type = request->job->type;
 
     if (!nm_map_value(&request->v->node[slot].node->attributes, NM_STORAGE_FULL) ||
-        (disk && disk->sticky) || nm_streq(type, "system") || nm_streq(type, "sysbatch"))
+        jobspec_group_passes_disk(request->tg) || nm_streq(type, "system") ||
+        nm_streq(type, "sysbatch"))
         return NULL;
     return "the disk of the node is full";
 }

@@ -48,8 +48,9 @@ def test_new_work_waits_for_a_full_disk():
     server.until(lambda: 'the disk of the node is full' in server.cli('job', 'status', 'next'), 'the reason')
 
     job = server.get('/v1/job/next')
-    for kind, sticky, is_refused in ('batch', False, True), ('batch', True, False), ('sysbatch', False, False):
-        group = {'Name': 'g', 'Tasks': job['TaskGroups'][0]['Tasks'], 'EphemeralDisk': {'Sticky': sticky}}
+    for kind, disk, is_refused in (('batch', {}, True), ('batch', {'Sticky': True}, False), ('batch', {'Migrate': True}, False),
+                                   ('sysbatch', {}, False)):
+        group = {'Name': 'g', 'Tasks': job['TaskGroups'][0]['Tasks'], 'EphemeralDisk': disk}
         plan = server.put('/v1/job/new/plan', {'Job': {'ID': 'new', 'Type': kind, 'TaskGroups': [group]}})
         check_equal(bool(plan['FailedTGAllocs']), is_refused)
 
