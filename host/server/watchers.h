@@ -135,5 +135,8 @@ void node_set_status(struct server *server, const char *node_id, const char *sta
  * decides about absent nodes. (health/instance.c) */
 bool health_instance_is_passing(const struct store *store,
                                 const struct nm_service_registration *service);
+/* Also returns true if the allocation is unknown, and passed at its last report. */
+bool health_instance_can_be_passing(const struct store *store,
+                                    const struct nm_service_registration *service);
 
 #endif

@@ -118,6 +118,11 @@ static bool service_is_passing(struct endpoint_page *page, const void *row)
            !store_node_is_disconnected(store_node(store, nm_s(service->node_id)));
 }
 
+static bool service_can_be_passing(struct endpoint_page *page, const void *row)
+{
+    return health_instance_can_be_passing(endpoint_store(page->call), row);
+}
+
 static bool service_is_absent(const struct store *store,
                               const struct nm_service_registration *service)
 {
@@ -154,10 +159,11 @@ static bool tags_are_covered(const nomad_strings *const *wanted, int wanted_coun
     return is_covered;
 }
 
-/* Returns true if at least half of the passing instances are on connected nodes, and at
- * least one for each tag, which is a name in DNS too. Otherwise the servers may be the
- * ones that are cut off, and few instances would get all requests. */
-static bool services_are_mostly_present(struct endpoint_page *page, const char *name)
+/* Omits absent nodes if at least half of the passing instances are on connected nodes,
+ * and at least one for each tag, which is a name in DNS too. Otherwise the servers may be
+ * the ones that are cut off, and few instances would get all requests. For the same
+ * reason, disconnected nodes count if no other instance passes. */
+static void services_set_passing_filter(struct endpoint_page *page, const char *name)
 {
     const struct store *store = endpoint_store(page->call);
     struct store_iter instances =
@@ -175,9 +181,14 @@ static bool services_are_mostly_present(struct endpoint_page *page, const char *
         else
             present_tags[present_count++] = &service->tags;
     }
-    return present_count && present_count >= absent_count &&
-           (!absent_count ||
-            tags_are_covered(absent_tags, absent_count, present_tags, present_count));
+    if (!present_count && !absent_count)
+        page->keep = service_can_be_passing;
+    else if (!absent_count ||
+             (present_count >= absent_count &&
+              tags_are_covered(absent_tags, absent_count, present_tags, present_count)))
+        page->keep = service_is_passing_and_present;
+    else
+        page->keep = service_is_passing;
 }
 
 static void service_add_to_list(struct endpoint_page *page, const void *row)
@@ -308,9 +319,7 @@ static int service_run_get(struct endpoint_call *call, struct nm_error *error)
     else
         endpoint_set_index_from_one(call, STORE_SERVICES);
     if (in->passing) {
-        page.keep = services_are_mostly_present(&page, in->service_name)
-                        ? service_is_passing_and_present
-                        : service_is_passing;
+        services_set_passing_filter(&page, in->service_name);
         endpoint_set_index_of_table(call, STORE_ALLOCS);
         endpoint_set_index_of_table(call, STORE_JOB_HEALTH);
     }

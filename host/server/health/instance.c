@@ -79,3 +79,21 @@ bool health_instance_is_passing(const struct store *store,
     return alloc && nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
            !health_instance_outlives_task(service, alloc);
 }
+
+bool health_instance_can_be_passing(const struct store *store,
+                                    const struct nm_service_registration *service)
+{
+    const struct nm_alloc *alloc = store_alloc(store, service->alloc_id);
+
+    if (!alloc || !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN))
+        return health_instance_is_passing(store, service);
+    if (service->unhealthy || !nm_state_is(alloc->desired_status, NM_DESIRED_RUN))
+        return false;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && nm_state_is(task->state, NM_TASK_RUNNING))
+            return !health_instance_outlives_task(service, alloc);
+    }
+    return false;
+}
