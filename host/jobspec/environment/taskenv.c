@@ -13,6 +13,10 @@
 #include "jobspec/environment/taskenv.h"
 #include "jobspec/jobspec.h"
 
+/* Limit for the values of the ${...} in the variables themselves, which each use of the
+ * environment pays for. By default, Linux starts no program with more. */
+#define VARIABLE_REFERENCES_MAX_MIB 2u
+
 struct taskenv_build {
     const struct task_env_input *in;
     struct nm_arena *arena;
@@ -31,16 +35,16 @@ static const char *indexed_get(const nomad_map *map, const struct nm_places *ind
     return position == NM_NOWHERE ? NULL : map->v[position];
 }
 
-/* Works like nm_map_set(), in constant time. `name` must live as long as the index. */
+/* Works like nm_map_set(), in constant time, but copies neither `name` nor `value`. */
 static void indexed_set(struct nm_arena *arena, nomad_map *map, struct nm_places *index,
                         const char *name, const char *value)
 {
     uint32_t position = nm_places_put(index, name, map->n);
 
-    if (position < map->n)
-        map->v[position] = nm_arena_str(arena, value);
-    else
-        nm_map_add(arena, map, name, value);
+    if (position == map->n)
+        nm_map_add(arena, map, "", "");
+    map->k[position] = name;
+    map->v[position] = value;
 }
 
 /* Returns an index of the map that needs no nm_places_done(). */
@@ -126,7 +130,8 @@ const char *task_env_host_port(struct nm_arena *arena, const char *ip, int64_t p
 
 static void task_env_set(struct taskenv_build *build, const char *name, const char *value)
 {
-    indexed_set(build->arena, build->env, build->index, name, nm_s(value));
+    indexed_set(build->arena, build->env, build->index, nm_arena_str(build->arena, name),
+                nm_arena_str(build->arena, nm_s(value)));
 }
 
 static void task_env_set_nonempty(struct taskenv_build *build, const char *name,
@@ -510,9 +515,11 @@ static void task_env_add_replaced(struct taskenv_build *build, const nomad_map *
     _cleanup_(nm_places_done) struct nm_places index = { 0 };
 
     for (uint32_t i = 0; i < n; i++) {
+        const char *references = nm_s(strstr(nm_s(map->v[i]), "${"));
+
         all[i] = (struct taskenv_entry){
             map->k[i], map->v[i],
-            nm_arena_printf(build->arena, "%s %s", map->k[i], map->v[i]), false
+            nm_arena_printf(build->arena, "%s %s", map->k[i], references), false
         };
         nm_places_put(&index, map->k[i], i);
     }
@@ -525,8 +532,9 @@ static void task_env_add_replaced(struct taskenv_build *build, const nomad_map *
             while (depth && !(entry = entry_next_used(path[depth - 1], all, &index))) {
                 const struct taskenv_entry *ready = path[--depth];
 
-                task_env_set(build, task_env_replace_while_building(build, ready->name),
-                             task_env_replace_while_building(build, ready->value));
+                indexed_set(build->arena, build->env, build->index,
+                            task_env_replace_while_building(build, ready->name),
+                            task_env_replace_while_building(build, ready->value));
             }
         }
     }
@@ -619,13 +627,15 @@ static nomad_map task_env_node_attrs(const struct task_env_input *in,
 }
 
 static nomad_map task_env_build_variables(const struct task_env_input *in,
-                                          const struct task_env *result,
-                                          struct nm_arena *arena)
+                                          struct task_env *result, struct nm_arena *arena)
 {
+    size_t *left = result->references_left;
+    size_t withheld = *left - NM_MIN(*left, (size_t)VARIABLE_REFERENCES_MAX_MIB << 20);
     _cleanup_(nm_places_done) struct nm_places index = { 0 };
     nomad_map env = { 0 };
     struct taskenv_build build = { in, arena, &env, &index, result };
 
+    *left -= withheld;
     for (uint32_t i = 0; in->host_env && i < in->host_env->n; i++)
         task_env_set(&build, in->host_env->k[i], in->host_env->v[i]);
     task_env_add_alloc(&build);
@@ -639,6 +649,10 @@ static nomad_map task_env_build_variables(const struct task_env_input *in,
     task_env_add_replaced(&build, in->task ? &in->task->env : NULL);
     for (uint32_t i = 0; in->template_env && i < in->template_env->n; i++)
         task_env_set(&build, in->template_env->k[i], in->template_env->v[i]);
+    if (*left)
+        *left += withheld;
+    else if (withheld)
+        result->references_max_mib = VARIABLE_REFERENCES_MAX_MIB;
     return task_env_clean_names(arena, &env);
 }
 
@@ -706,7 +720,9 @@ static const char *task_env_replace_from(const struct task_env *env,
             nm_buf_puts(&buffer, value);
             p += n + 3;
         } else {
-            nm_buf_putc(&buffer, *p++);
+            n = 1 + strcspn(p + 1, "$");
+            nm_buf_put(&buffer, p, n);
+            p += n;
         }
     }
     return nm_arena_str(arena, nm_buf_cstr(&buffer));

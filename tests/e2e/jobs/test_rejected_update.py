@@ -259,14 +259,14 @@ def test_node_checks_the_size_of_the_process_before_the_stop(driver):
         config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
     agent = Agent().start()
 
-    def submit(count, length=100_000, **members):
-        env = {f'V{i}': '${NOMAD_META_text}' for i in range(count)}
+    def submit(count, length=100_000, value='${NOMAD_META_text}', **members):
+        env = {f'V{i}': value for i in range(count)}
         return update_submit(agent, {'Driver': driver, 'Config': config, 'Env': env,
                                      'Meta': {'text': 'x' * length}} | members)
 
     old = submit(18)
     agent.wait_for_log(old, 'up')
-    for size, reason in {(20,): 'too long together', (45,): 'variables', (2000,): 'MiB',
+    for size, reason in {(20,): 'too long together', (45, 1, 'x' * 100_000): 'variables', (2000,): 'MiB',
                          (1, 32 * os.sysconf('SC_PAGESIZE')): 'is too long'}.items():
         new = f'/v1/allocation/{submit(*size)}'
         agent.until(lambda: reason in str(agent.get(new)['TaskStates']), reason)

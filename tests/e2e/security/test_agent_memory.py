@@ -34,13 +34,13 @@ def wait_for_refusals(agent, count):
 
 
 @pytest.mark.parametrize('members', [
-    template('{{ nomadVar "nomad/jobs" }}') | {'Env': {'X': 'x' * 100000, 'Y': '${X}' * 30}},
+    template('{{ nomadVar "nomad/jobs" }}') | {'Env': {'X': 'x' * 100000, 'Y': '${X}' * 20}},
     template('{{ range 50 }}{{ nomadVar (printf "%100000d" .) }}{{ end }}'),
     {'Artifacts': [{'GetterSource': 'http://127.0.0.1:1/a', 'GetterHeaders': {'A': LARGE + '${X}' * 16}}], 'Meta': {'a': 'x' * 800000}},
 ], ids=['references', 'watches', 'artifacts'])
 def test_sum_is_limited(members):
     agent = Agent(config=SMALL_NODE).start()
-    submit(agent, 'many', group(8, members))
+    submit(agent, 'many', group(26 if 'Env' in members else 8, members))
     wait_for_refusals(agent, 1)
 
 
@@ -94,11 +94,11 @@ def resize_output(agent, megabytes, suffix=''):
         agent.until(lambda: file.stat().st_size == megabytes * 10**6 + 1 + len(suffix), 'the new file')
 
 
-def start_resizable(count, megabytes, config=''):
+def start_resizable(count, megabytes, config='', variables='X'):
     agent = Agent(config=SMALL_NODE + config).start()
     agent.cli('namespace', 'apply', 'other')
     resize_output(agent, megabytes)
-    submit(agent, 'many', group(count, RESIZABLE))
+    submit(agent, 'many', group(count, RESIZABLE | {'Env': dict.fromkeys(variables, 'x' * 100000)}))
     agent.until(lambda: len(agent.allocs('many', 'running')) == count, 'the tasks')
     return agent
 
@@ -110,7 +110,7 @@ def run_neighbor(agent, task_group, status):
 
 
 def test_running_tasks_can_grow_beside_a_neighbor():
-    agent = start_resizable(4, 16)
+    agent = start_resizable(4, 16, variables='XYZ')
     run_neighbor(agent, group(1, OUTPUT), 'running')
     resize_output(agent, 16, 'x' * 10000)
 
@@ -148,7 +148,7 @@ vault {
 
 def test_postponed_change_keeps_leases():
     vault = Vault().start()
-    agent = start_resizable(8, 1, VAULT_CONFIG % vault.addr)
+    agent = start_resizable(8, 1, VAULT_CONFIG % vault.addr, variables='XYZ')
     vault.trust_agent(agent, 'path "*" { capabilities = ["read", "update"] }', '1h')
     vault.call('PUT', 'sys/mounts/ssh', {'type': 'ssh'})
     vault.call('PUT', 'ssh/roles/otp',

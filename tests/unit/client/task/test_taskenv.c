@@ -295,6 +295,7 @@ static void size_of_the_environment_is_limited(void **state)
                                                        nm_value_get(minimal, "node")),
                                  .hook_env = &twice };
     struct nm_error err = { 0 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_env *env;
 
     nm_map_set(fixture->arena, &twice, "V0", "0123456789");
@@ -303,7 +304,17 @@ static void size_of_the_environment_is_limited(void **state)
     for (int i = 1; i < 60; i++)
         nm_map_set(fixture->arena, &twice, nm_arena_printf(fixture->arena, "V%d", i),
                    nm_arena_printf(fixture->arena, "${V%d}${V%d}", i - 1, i - 1));
-    env = task_env_build(&in, fixture->arena);
+    env = task_env_build(&in, arena);
+    assert_int_equal(task_env_check_size(env, &err), -E2BIG);
+    assert_non_null(strstr(err.what, "exceeds 2 MiB"));
+    assert_in_range(nm_arena_size(arena), 1, 3u << 20);
+
+    twice.n = 17; /* 1.25 MiB; other texts can use the rest of the task's limit */
+    env = task_env_build(&in, arena);
+    for (int i = 0; i < 22; i++) {
+        assert_int_equal(task_env_check_size(env, &err), 0);
+        task_env_replace(env, arena, "${V16}");
+    }
     assert_int_equal(task_env_check_size(env, &err), -E2BIG);
     assert_non_null(strstr(err.what, "exceeds 16 MiB"));
 }
