@@ -10,9 +10,12 @@
 /* Returns the text after `part` and a dash, or NULL if `id` is NULL or lacks them. */
 static const char *service_id_skip(const char *id, const char *part)
 {
-    if (!id || !nm_has_prefix(id, part))
+    size_t length = id ? strlen(part) : 0;
+
+    /* nm_has_prefix() is too slow for each pair of an instance and a task. */
+    if (!id || strncmp(id, part, length) != 0)
         return NULL;
-    id += strlen(part);
+    id += length;
     return *id == '-' ? id + 1 : NULL;
 }
 
