@@ -11,6 +11,7 @@
  * the event loop. */
 #define HOSTS_CHECKED_MAX 256
 #define WARNINGS_MAX 8 /* warnings about conflicts, for one job */
+#define ROUTES_COMPARED_MAX (4 * INGRESS_NAMESPACE_ROUTES_MAX) /* of other jobs */
 
 /* ---- owners of host names ---------------------------------------------------------- */
 static int service_check_hosts(struct endpoint_call *call, const char *ns,
@@ -159,7 +160,7 @@ static void conflicts_check_hosts(struct job_ingress_conflicts *conflicts,
 }
 
 /* Compares the job with each other live job that has routes. Returns the total number of
- * their routes. */
+ * their routes, but stops far above the limit of the namespace. */
 static size_t conflicts_check_jobs(struct job_ingress_conflicts *conflicts,
                                    struct server *server, const struct nm_job *job)
 {
@@ -167,7 +168,7 @@ static size_t conflicts_check_jobs(struct job_ingress_conflicts *conflicts,
                                        conflicts->arena, job->namespace);
     size_t count = 0;
 
-    for (uint32_t i = 0; i < others.n; i++) {
+    for (uint32_t i = 0; i < others.n && count < ROUTES_COMPARED_MAX; i++) {
         const struct nm_job *other = others.v[i];
         nm_list routes;
 

@@ -5,6 +5,9 @@
 #include "base/text/join.h"
 
 enum { SERVICE_NAME_MAX = 63, NOTES_MAX = 255 };
+/* Limits the name and the port with their references. The servers copy these texts for
+ * each route and each allocation. */
+enum { WRITTEN_BYTES_MAX = 1024 };
 
 /* ---- checks ------------------------------------------------------------------------ */
 static bool check_needs_port(const struct nm_service_check *check)
@@ -305,6 +308,12 @@ void service_validate(const struct nm_service *service, struct validation_faults
         faults_add(faults,
                    "The identity of a service cannot provide a certificate; move the "
                    "identity block to a task");
+    if (strlen(service->name) > WRITTEN_BYTES_MAX ||
+        strlen(nm_s(service->port_label)) > WRITTEN_BYTES_MAX)
+        faults_add(faults,
+                   "The name or port of the service is longer than %d bytes; shorten it, "
+                   "or the names of its variables",
+                   WRITTEN_BYTES_MAX);
     if (!service_name_is_valid(service->name))
         faults_add(
             faults,
@@ -460,7 +469,7 @@ void group_services_validate(const struct validation_scope *in,
         unique_add_service(&key, service, "group", id_prefix, faults);
         service_validate(service, &inner);
         faults_add_list_with_prefix(
-            faults, &inner, "Service[%u] %s validation failed: ", i, service->name);
+            faults, &inner, "Service[%u] %.256s validation failed: ", i, service->name);
         if (!inner.v.n)
             group_service_validate(in, service, faults);
     }

@@ -28,6 +28,10 @@
 #include "server/internal.h"
 
 #define PORT_MAX 65535
+/* A namespace can exceed the limit of its routes, for example if ended jobs start again.
+ * After this many routes of older jobs, those of jobs without backends are not even
+ * listed. Proxies get far fewer routes (endpoints/node/rpc_ingress.c). */
+#define LISTED_ROUTES_MAX 4000
 
 /* ---- owners of host names ---------------------------------------------------------- */
 struct ingress_owner {
@@ -228,7 +232,8 @@ struct ingress_entry {
 
 struct ingress_job {
     char *namespace, *id;
-    bool declares_routes; /* the result of job_declares_routes() */
+    bool declares_routes;  /* the result of job_declares_routes() */
+    uint64_t create_index; /* set by ingress_cache_sort_jobs() */
     size_t backend_count;
     size_t canary_count;    /* among the backends */
     struct nm_arena *arena; /* owns the entries; NULL if they are outdated */
@@ -787,6 +792,39 @@ nm_list ingress_list_jobs(struct ingress_cache *cache, struct nm_arena *arena,
     return jobs;
 }
 
+static int ingress_job_compare(const void *left, const void *right)
+{
+    const struct ingress_job *x = *(void *const *)left, *y = *(void *const *)right;
+    int order = strcmp(x->namespace, y->namespace);
+
+    if (!order)
+        order = (x->create_index > y->create_index) - (x->create_index < y->create_index);
+    return order ? order : strcmp(x->id, y->id);
+}
+
+/* Returns the wanted jobs (struct ingress_job) by namespace, the oldest ones first. */
+static nm_list ingress_cache_sort_jobs(struct ingress_cache *cache,
+                                       struct nm_arena *arena,
+                                       ingress_namespace_filter *wanted, void *arg)
+{
+    nm_list jobs = { 0 };
+
+    ingress_cache_fill(cache);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
+        struct ingress_job *job = iter.val;
+        const struct nm_job *stored;
+
+        if (!wanted(arg, job->namespace))
+            continue;
+        stored = store_job(cache->server->store, job->namespace, job->id);
+        job->create_index = stored ? stored->create_index : UINT64_MAX;
+        nm_list_push(arena, &jobs, job);
+    }
+    if (jobs.n)
+        qsort(jobs.v, jobs.n, sizeof *jobs.v, ingress_job_compare);
+    return jobs;
+}
+
 /* ---- runs of entries --------------------------------------------------------------- */
 /* Entries are sorted by these keys, in this order. A run is a sequence of entries whose
  * keys are equal up to a given key. */
@@ -1177,13 +1215,18 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
     nm_list routes = { 0, NM_GET_N(arena, 1, void *) }, entries = { 0 }, host, path;
     const struct server *server = cache->server;
     _cleanup_(nm_map_freep) struct nm_map *addresses = proxies_map_addresses(server, tmp);
+    nm_list jobs = ingress_cache_sort_jobs(cache, tmp, wanted, arg);
+    uint32_t namespace_start = 0; /* position in `entries` */
 
-    ingress_cache_fill(cache);
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
-        struct ingress_job *job = iter.val;
+    for (uint32_t k = 0; k < jobs.n; k++) {
+        struct ingress_job *job = jobs.v[k];
 
-        if (!wanted(arg, job->namespace))
+        if (k && !nm_streq(job->namespace, NM_AT(ingress_job, jobs, k - 1)->namespace))
+            namespace_start = entries.n;
+        if (!job->backend_count && entries.n - namespace_start >= LISTED_ROUTES_MAX) {
+            nm_arena_unref(nm_take(&job->arena));
             continue;
+        }
         if (!job->arena)
             ingress_job_read(job, server->store);
         nm_arena_keep(arena, job->arena);

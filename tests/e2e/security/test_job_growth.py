@@ -88,6 +88,37 @@ def test_checks_of_scaling_policy():
         agent.put('/v1/jobs', {'Job': job_create({'Scaling': {'Max': 2, 'Policy': {'check': checks}}})})
 
 
+def test_references_in_services():
+    """The servers would copy these texts for each route, and for the health of each allocation."""
+    agent = Agent(jobs=False).start(node=False)
+    text = '${%s}' % LONG[:2000]
+    routes = [{'Hosts': ['a.test'], 'TLS': 'none', 'Paths': [f'/{number}' for number in range(64)]}]
+    for service in {'Name': text, 'PortLabel': 'p', 'Ingress': routes}, {'Name': 's', 'PortLabel': text}:
+        job = job_create({'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Services': [{'Provider': 'nomad', **service}]})
+        check_contains(job_send(agent, job, agent.token), 'is longer than 1024 bytes')
+
+
+def test_routes_of_restarted_jobs():
+    """The routes of an ended job do not count toward the limit of its namespace, and a scaling starts it again."""
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/namespace/other', {'Name': 'other', 'IngressConfiguration': {'Hosts': ['other.test']}})
+
+    def submit(name, namespace, count):
+        routes = [{'Hosts': [f'{namespace}.test'], 'TLS': 'none', 'Paths': [f'/{number}' for number in range(50)]}]
+        services = [{'Name': f's{number}', 'Provider': 'nomad', 'PortLabel': 'p', 'Ingress': routes} for number in range(20)]
+        group = {'Count': count, 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Services': services}
+        agent.put('/v1/jobs', {'Job': job_create(group, ID=name, Type='batch', Namespace=namespace)})
+
+    for name in 'fedcba':
+        submit(name, 'default', 0)
+        agent.until(lambda: agent.get(f'/v1/job/{name}')['Status'] == 'dead', 'the end of the job')
+    for name in 'abcdef':
+        agent.put(f'/v1/job/{name}/scale', {'Count': 1, 'Target': {'Group': 'g'}})
+        agent.until(lambda: agent.get(f'/v1/job/{name}')['Status'] != 'dead', 'the start of the job')
+    submit('z', 'other', 1)
+    check_equal({route['JobID'] for route in agent.get('/v1/ingress/routes?namespace=*')}, set('fedcz'))
+
+
 def test_tags_of_services():
     agent = Agent(jobs=False, config='server {\n heartbeat_grace = "10m"\n}').start(node=False)
     node = Node(agent)
