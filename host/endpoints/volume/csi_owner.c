@@ -110,17 +110,56 @@ static bool caller_manages_storage(struct endpoint_call *call, const char *names
 
 /* The prefix has a fixed length, so that no two namespaces can form the same name. Its
  * characters are valid in a DNS label, as some storage systems require. */
-const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
-                                       const char *name)
+static const char *namespace_get_prefix(struct nm_arena *arena, const char *namespace)
 {
     char digits[2 * PREFIX_DIGEST_BYTES + 1];
     uint8_t digest[64];
 
-    if (nm_empty(name) || caller_manages_storage(call, namespace))
-        return name;
     nm_digest(NM_SHA256, namespace, strlen(namespace), digest);
     nm_hex(digest, PREFIX_DIGEST_BYTES, digits);
-    return nm_arena_printf(call->arena, "ns%s-%s", digits, name);
+    return nm_arena_printf(arena, "ns%s-", digits);
+}
+
+const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
+                                       const char *name)
+{
+    if (nm_empty(name) || caller_manages_storage(call, namespace))
+        return name;
+    return nm_arena_printf(call->arena, "%s%s",
+                           namespace_get_prefix(call->arena, namespace), name);
+}
+
+static bool cluster_can_have_teams(struct endpoint_call *call)
+{
+    struct store_iter namespaces = store_namespaces(endpoint_store(call), NULL);
+
+    (void)store_next(&namespaces); /* "default" always exists. */
+    return server_get_options(call->server)->acl_enabled && store_next(&namespaces);
+}
+
+void csi_owner_warn_of_name(struct endpoint_call *call,
+                            const struct nm_csi_volume *volume)
+{
+    const char *prefix = namespace_get_prefix(call->arena, volume->namespace);
+    const char *name = volume->name, *text = NULL;
+
+    if (nm_empty(name) || !cluster_can_have_teams(call))
+        return;
+    if (!caller_manages_storage(call, volume->namespace))
+        text = nm_arena_printf(
+            call->arena,
+            "The storage has the name \"%s%s\". If you expect the data of earlier "
+            "storage named \"%s\", an operator must register that storage instead.",
+            prefix, name, name);
+    else if (!nm_has_prefix(name, prefix))
+        text = nm_arena_printf(
+            call->arena,
+            "The storage has the name \"%s\". If you expect the data of storage that a "
+            "team's token has created, deregister this volume, and create it with such "
+            "a token, or with name = \"%s%s\".",
+            name, prefix, name);
+    if (text)
+        nm_strings_push(call->arena, &call->warnings, text);
 }
 
 void csi_owner_filter_list(struct endpoint_call *call, const char *plugin,

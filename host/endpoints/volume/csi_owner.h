@@ -14,6 +14,10 @@
  * names of such a caller get a prefix that belongs to the namespace. */
 const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
                                        const char *name);
+/* Adds a warning with both names if another caller would get other storage for this new
+ * volume. The servers cannot know which name a deregistered volume had. */
+void csi_owner_warn_of_name(struct endpoint_call *call,
+                            const struct nm_csi_volume *volume);
 /* Removes the entries from a list of the plugin that the caller cannot see. Each entry
  * has the external ID of a volume at `id_offset`. The old array stays unchanged. */
 void csi_owner_filter_list(struct endpoint_call *call, const char *plugin,

@@ -447,6 +447,7 @@ static void volume_work_create(struct csi_volume_work *work)
         NM_NEW(work->call->arena, nm_client_csi_controller_create_volume_request);
     const struct nm_csi_volume *volume = work->v;
 
+    csi_owner_warn_of_name(work->call, volume);
     request->name =
         csi_owner_get_storage_name(work->call, volume->namespace, volume->name);
     request->volume_capabilities = volume->requested_capabilities;

@@ -298,7 +298,17 @@ def test_storage_of_other_namespace():
         assert set(storage.rglob('mark')) == marks, name
     assert foreign not in agent.cli('volume', 'snapshot', 'create', *secret, 'own', 'db_1', **team)
     agent.cli('volume', 'deregister', 'own', **team)
-    write('create', 'own')
+
+    # The same file gives the operator other storage. The warning has the name that leads to the team's data.
+    operator, own_name = {'NOMAD_NAMESPACE': 'team'}, own_id.removeprefix('vol-')
+    assert f'name = "{own_name}"' in write('create', 'own', caller=operator)
+    agent.cli('volume', 'delete', *secret, 'own', **operator)
+    named = VOLUME.replace('name         = "%(id)s"', f'name = "{own_name}"') % {'id': 'own', 'more': ''}
+    for caller in operator, team:  # A registered volume keeps its storage.
+        answer = agent.cli('volume', 'create', agent.job_file(named), **caller)
+        assert own_id in answer and 'Warning' not in answer
+    agent.cli('volume', 'deregister', 'own', **team)
+    assert f'has the name "{own_name}"' in write('create', 'own')
 
     def listed(path, **caller):
         return agent.cli('operator', 'api', f'/v1/volumes/{path}plugin_id=folders&namespace=team', **caller)
