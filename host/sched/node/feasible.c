@@ -293,8 +293,9 @@ static const char *request_check_driver_namespaces(const struct group_request *r
         item += length + strspn(item + length, ",");
     }
     return nm_arena_printf(request->arena,
-                           "driver %s refuses the namespace: upgrade the node's runtime, "
-                           "or list all trusted namespaces in old_runtime_namespaces",
+                           "driver %s refuses the namespace: upgrade or confine the "
+                           "node's engine (see nomad node status -verbose), or list all "
+                           "trusted namespaces in old_runtime_namespaces",
                            driver);
 }
 

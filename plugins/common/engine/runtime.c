@@ -167,9 +167,9 @@ void runtime_inspect_confinement(const json_t *info, struct runtime_defects *def
                 !strncmp(json_string_value(option), name, strlen(name)))
                 return;
     }
+    /* The text omits userns-remap, with which no container joins a group's network. */
     defects_add(defects, "The engine does not confine root in containers; enable "
-                         "AppArmor, SELinux or Docker's userns-remap, or accept the risk "
-                         "with allow_unconfined");
+                         "AppArmor or SELinux, or accept the risk with allow_unconfined");
 }
 
 bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,

@@ -141,6 +141,8 @@ def test_engine_must_confine_root(driver):
     node.submit('job', 'team-a')
     if not is_confined:
         node.agent.until(lambda: FILTERED in node.failures('job'), 'the placement failure')
+        check_contains(node.failures('job'), 'nomad node status -verbose')
+        check_contains(node.agent.cli('node', 'status', '-verbose', '-self'), 'allow_unconfined')
         check_contains(node.health()['HealthDescription'], 'AppArmor', 'allow_unconfined')
         check_equal(node.created(), [])
         node.restart('allow_unconfined = true')
