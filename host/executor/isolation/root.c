@@ -122,6 +122,14 @@ static void root_restrict_tree(const struct executor_root *root, int tree,
                    nm_code_text(code));
 }
 
+static bool root_is_target(const struct executor_root *root, int target)
+{
+    struct stat top, status;
+
+    return fstat(root->fd, &top) == 0 && fstat(target, &status) == 0 &&
+           top.st_dev == status.st_dev && top.st_ino == status.st_ino;
+}
+
 /* Mounts a tree at a path below the root. Closes `tree`. */
 static void root_place_mount(const struct executor_root *root, int tree, const char *what,
                              const char *path, bool folder, unsigned exceptions)
@@ -131,6 +139,12 @@ static void root_place_mount(const struct executor_root *root, int tree, const c
     if (target < 0)
         child_fail(root->child, target, "cannot create '%s' in the task's root: %s", path,
                    nm_code_text(target));
+    /* mounts_lock() would fail: a covered root counts as a chroot (clone(2), EPERM). */
+    if (root->child->spec->flags & NOMAD_NO_NEW_PRIVS && root_is_target(root, target))
+        child_fail(root->child, EINVAL,
+                   "cannot mount %s at '%s': a link of the job leads from there to the "
+                   "task's root. Remove this link",
+                   what, path);
     code = nm_mount_attach(tree, target, exceptions);
     if (code < 0)
         child_fail(root->child, code, "cannot mount %s at '%s': %s", what, path,

@@ -479,6 +479,14 @@ def test_files_of_job_lie_over_files_of_node(as_root):
     check_equal([(folder / name).read_text() for name in ('kept', 'replaced', 'emptied')], ['node,'] * 3)
 
 
+def test_link_to_the_root_is_named():
+    """The error must not blame the node's settings for user namespaces."""
+    agent = agent_create(False).start()
+    url = archive_serve({}, [], {'etc': '.'})
+    job_submit(agent, 'link', shell('true'), task=f'artifact {{\n source = "{url}"\n destination = "."\n}}')
+    check_contains(job_events(agent, 'link'), "at '/etc': a link of the job leads")
+
+
 def test_api_serves_no_closed_file_of_node():
     """In an overlay, a chown that changes nothing would copy the file into the allocation's folder."""
     agent = agent_create(True).start()
