@@ -131,10 +131,9 @@ static void csi_claim_attach(struct endpoint_call *call,
         request->mount_options->filesystem = volume->mount_options->fs_type;
         request->mount_options->mount_flags = volume->mount_options->mount_flags;
     }
-    csi_ask_controller(call->server, volume->plugin_id,
-                       RPC_client_csi_controller_attach_volume, request,
-                       volume->namespace, request->volume_id, csi_claim_on_attached,
-                       call);
+    csi_ask_controller(
+        call->server, volume->plugin_id, RPC_client_csi_controller_attach_volume, request,
+        volume->namespace, request->volume_id, csi_claim_on_attached, call);
 }
 
 static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,

@@ -459,10 +459,9 @@ static void volume_work_create(struct csi_volume_work *work)
     request->snapshot_id = volume->snapshot_id;
     request->clone_id = volume->clone_id;
     request->requested_topologies = volume->requested_topologies;
-    csi_ask_controller(work->call->server, volume->plugin_id,
-                       RPC_client_csi_controller_create_volume, request,
-                       volume->namespace, nm_s(request->name), volume_work_on_created,
-                       work);
+    csi_ask_controller(
+        work->call->server, volume->plugin_id, RPC_client_csi_controller_create_volume,
+        request, volume->namespace, nm_s(request->name), volume_work_on_created, work);
 }
 
 static void volume_work_on_snapshot_checked(void *arg, const struct nm_error *error)
