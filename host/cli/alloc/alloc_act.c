@@ -93,6 +93,19 @@ int cli_alloc_signal(struct cli *cli)
     return r;
 }
 
+/* Prints a hint if the scheduler can postpone the stop of the allocation. */
+static void alloc_hint_postponed_stop(struct cli *cli, const json_t *alloc)
+{
+    if (!nm_state_is(json_text(alloc, "ClientStatus"), NM_ALLOC_UNKNOWN) ||
+        !cli_hints_enabled(cli))
+        return;
+    fprintf(stderr,
+            "==> The allocation is unknown. If its node is disconnected, the stop waits "
+            "until the node returns or is down.\n"
+            "    If the machine no longer runs, end the wait with: nomad node purge %s\n",
+            json_text(alloc, "NodeID"));
+}
+
 int cli_alloc_stop(struct cli *cli)
 {
     json_t *a = NULL, *answer = NULL;
@@ -104,6 +117,8 @@ int cli_alloc_stop(struct cli *cli)
     r = cli_put(cli, NULL, &answer, "/v1/allocation/%s/stop?no_shutdown_delay=%s",
                 json_text(a, "ID"),
                 cli_flag(cli, "no-shutdown-delay") ? "true" : "false");
+    if (r >= 0)
+        alloc_hint_postponed_stop(cli, a);
     json_decref(a);
     if (r < 0)
         return cli_fail("Error stopping allocation: %s", cli->err.what);

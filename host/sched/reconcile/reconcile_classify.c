@@ -51,13 +51,24 @@ static bool node_is_connected(const struct nm_node *node)
            !nm_state_is(node->status, NM_NODE_DOWN);
 }
 
-static bool alloc_is_expired(const struct nm_alloc *alloc, int64_t now_ns)
+static bool alloc_must_leave(const struct nm_alloc *alloc)
+{
+    return alloc->desired_transition && alloc->desired_transition->migrate;
+}
+
+/* Returns true if the wait for an unknown allocation is over: its node was purged, it
+ * must leave a node that is down, or its lost_after has passed. */
+static bool alloc_is_expired(const struct nm_alloc *alloc, const struct nm_node *node,
+                             int64_t now_ns)
 {
     int64_t since = alloc_unknown_since_ns(alloc),
             limit = task_group_lost_after_ns(sched_alloc_group(alloc));
 
-    return alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN) && since && limit &&
-           since + limit <= now_ns;
+    if (!alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN))
+        return false;
+    if (!node || (nm_state_is(node->status, NM_NODE_DOWN) && alloc_must_leave(alloc)))
+        return true;
+    return since && limit > 0 && since + limit <= now_ns;
 }
 
 /* Returns true if the client reported the allocation after the servers had lost contact.
@@ -103,11 +114,10 @@ static unsigned alloc_class(const struct reconciler *reconciler,
         if (m)
             return m;
     }
-    if (alloc->desired_transition && alloc->desired_transition->migrate &&
-        !sched_alloc_server_terminal(alloc) &&
+    if (alloc_must_leave(alloc) && !sched_alloc_server_terminal(alloc) &&
         !alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN))
         return RA_MIGRATE;
-    if (supports && alloc_is_expired(alloc, now))
+    if (alloc_is_expired(alloc, node, now))
         return RA_EXPIRING;
     if (reconnect && sched_alloc_server_terminal(alloc))
         return RA_IGNORE;

@@ -375,8 +375,10 @@ bool alloc_waits_for_client_stop(const struct sched_context *ctx,
 {
     const struct nm_eval *next;
 
+    /* An allocation that was unknown still refers to the evaluation for lost_after. */
     if (nm_empty(alloc->followup_eval_id) ||
-        !nm_streq(alloc->desired_description, WHY_LOST))
+        !nm_streq(alloc->desired_description, WHY_LOST) ||
+        !jobspec_group_client_stop_ns(sched_alloc_group(alloc)))
         return false;
     next = store_eval(ctx->st, alloc->followup_eval_id);
     return next && nm_state_is(next->status, NM_EVAL_PENDING) &&
@@ -1081,7 +1083,7 @@ static void group_count_ignored(struct reconcile_group *group)
         group->desired->ignore += (group->v[i].marks & RA_IGNORE) != 0;
 }
 
-/* Marks unknown allocations as lost if their lost_after has passed. A stopped one no
+/* Marks unknown allocations as lost if the wait for them is over. A stopped one no
  * longer counts for its group, so it needs no replacement and holds no name. */
 static void group_expire_unknown(struct reconcile_group *group)
 {

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from lib import BUILD, Agent, fail_unless, pip_install
+from lib import BUILD, Agent, check_contains, fail_unless, pip_install
 from lib.azure import Azure
 from lib.azure_specification import specification_check
 from lib.installed import cluster_start
@@ -182,8 +182,9 @@ def test_lost_node():
     specification_check(azure)
 
 
-def test_disconnected_node():
-    """The zone keeps an instance that can still work, until its job stops."""
+@pytest.mark.parametrize('end', ['stop', 'purge'])
+def test_disconnected_node(end):
+    """The zone keeps an instance that can still work, until its job stops or its node is purged."""
     azure = Azure()
     zone = azure.manager
     heartbeats = 'server {\n min_heartbeat_ttl = "1s"\n heartbeat_grace = "5s"\n}\n'
@@ -196,9 +197,13 @@ def test_disconnected_node():
     register(server, 'default', without='10.0.0.1')
     server.until(lambda: len(zone.names()) == 8 and server.allocs('web', 'running'), 'the records of a job without a disconnect block')
     client.kill()
-    server.wait_for_alloc('web', 'unknown')
+    alloc = server.wait_for_alloc('web', 'unknown')
     server.until(lambda: zone.names() == before, 'the removal of only the lost instance')
-    server.cli('job', 'stop', '-detach', 'web')
+    if end == 'stop':
+        server.cli('job', 'stop', '-detach', 'web')
+    else:
+        check_contains(server.cli('alloc', 'stop', '-detach', alloc['ID'], NOMAD_CLI_SHOW_HINTS='1'), f'nomad node purge {alloc["NodeID"]}')
+        server.cli('node', 'purge', alloc['NodeID'])
     server.until(lambda: not zone.names(), 'an empty zone')
 
 
