@@ -447,6 +447,25 @@ raft_server_get_id_address(struct endpoint_call *call,
     return address;
 }
 
+#define TRANSFER_WAIT_NS (5 * NM_SECOND)
+
+/* Answers when the chosen server leads. Raft gives up silently if that server is slow. */
+static void leadership_wait_for_transfer(void *arg)
+{
+    struct endpoint_call *call = arg;
+    uint64_t leader = consensus_get_leader(server_consensus(call->server), NULL);
+    struct consensus_server to;
+
+    if (leader && leader == raft_server_find(call, call->req, &to))
+        endpoint_reply(call);
+    else if (env_mono(server_env(call->server)) < call->deadline)
+        endpoint_wait_until_ready(call, call->deadline, leadership_wait_for_transfer);
+    else
+        endpoint_fail_http(call, 500,
+                           "the server has not become the leader in time; check it with "
+                           "'nomad operator autopilot health', and try again");
+}
+
 static void leadership_transfer(struct endpoint_call *call)
 {
     const struct nm_raft_peer_request *in = call->req;
@@ -478,7 +497,8 @@ static void leadership_transfer(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
-    endpoint_reply(call);
+    call->deadline = env_mono(server_env(call->server)) + TRANSFER_WAIT_NS;
+    leadership_wait_for_transfer(call);
 }
 
 /* ---- system ------------------------------------------------------------------------ */
