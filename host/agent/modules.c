@@ -700,6 +700,8 @@ int agent_start_client(struct agent *ag, struct nm_error *error)
     if (ag->server)
         servers = server_get_local_address(ag);
     ag->client_caller = rpc_caller_dial(ag->loop, &servers, ag->rpc);
+    if (ag->server)
+        rpc_caller_set_alias(ag->client_caller, ag->set.rpc_advertise);
     tls_files_apply_to_rpc(ag);
     options.servers = ag->client_caller;
     r = env_open_dir(ag, ag->set.client_dir, &options.env, error);

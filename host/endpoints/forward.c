@@ -10,10 +10,13 @@
  *              another server leads, and the request was never sent -> start again
  *
  *   [F1] A write whose result is unknown is never sent again: the caller gets an error.
+ *        A heartbeat is the exception, because its node would repeat it, too.
  *   [F2] A forwarded call is not forwarded again. Otherwise calls could circulate while
  *        the leader changes.
- *   [F3] Without a leader, a heartbeat gets "No cluster leader" after 5 s even if it was
- *        sent. This server can be cut off, and the node must reach another in time. */
+ *   [F3] If the leader is unknown or silent, a heartbeat gets "No cluster leader" after
+ *        5 s even if it was sent. This server can be cut off, and the node must reach
+ *        another in time. Raft does not always notice that: its messages arrive on
+ *        another connection, and a follower keeps its leader while its disk hangs. */
 #include "endpoints/internal.h"
 #include "rpc/rpc.h"
 
@@ -27,6 +30,8 @@
 #define RETRY_DELAY (50 * NM_MILLISECOND)
 /* how long a read waits for a new leader after the old one was lost */
 #define NEW_LEADER_WAIT (5 * NM_SECOND)
+/* time without input, despite pings, after which the leader counts as silent [F3] */
+#define LEADER_SILENCE_NS (4 * NM_SECOND)
 
 struct forward_request {
     struct endpoint_call *call;
@@ -57,9 +62,13 @@ static void forward_end(struct forward_request *request)
 static bool forward_may_repeat(const struct endpoint_call *call,
                                const struct nm_error *error)
 {
+    bool is_repeatable =
+        call->options || (rpc_method_is_heartbeat(call->rpc->method->id) && /* [F1] */
+                          env_mono(server_env(call->server)) < call->deadline);
+
     if (error->code == -NM_ENOLEADER) /* the request was never sent */
         return true;
-    return call->options && (rpc_error_reason(error) == RPC_WHY_LOST ||
+    return is_repeatable && (rpc_error_reason(error) == RPC_WHY_LOST ||
                              rpc_error_reason(error) == RPC_WHY_UNREACHED);
 }
 
@@ -107,6 +116,21 @@ static void forward_on_response(const struct nm_error *error, void *resp, void *
     endpoint_reply(call);
 }
 
+/* Returns true if the calling node must try another server [F3]. On a new connection, its
+ * heartbeat waits for Status.History. */
+static bool forward_is_cut_off(struct forward_request *request)
+{
+    struct endpoint_call *call = request->call;
+    enum rpc_method_id id = call->rpc->method->id;
+    bool is_silent;
+
+    if (!rpc_method_is_heartbeat(id) && id != RPC_status_history)
+        return false;
+    is_silent = rpc_call_probe_link(request->to) >= LEADER_SILENCE_NS;
+    return (is_silent || !server_leader_address(call->server)) &&
+           env_mono(server_env(call->server)) >= call->deadline;
+}
+
 /* Checks whether the leader that got the call was replaced. The old leader may still
  * answer, or may be unreachable. */
 static void forward_check_leader(void *arg)
@@ -116,8 +140,7 @@ static void forward_check_leader(void *arg)
     const char *leader = server_leader_address(call->server);
     struct nm_error error = { 0 };
 
-    if (!leader && rpc_method_is_heartbeat(call->rpc->method->id) &&
-        env_mono(server_env(call->server)) >= call->deadline) { /* [F3] */
+    if (forward_is_cut_off(request)) {
         nm_fail(&error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
         endpoint_fail(call, &error);
         return;

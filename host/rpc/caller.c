@@ -29,7 +29,7 @@
  * period of its heartbeat, which is ten seconds by default. */
 #define PROBE_ANSWER_NS (5 * NM_SECOND)
 #define PROBE_STEPS 10
-#define LOOKUP_IDLE_NS NM_SECOND /* without input, before a lookup causes a probe */
+#define PROBE_IDLE_NS NM_SECOND /* time without input after which a session is idle */
 /* number of "no leader" errors after which the caller switches servers even though the
  * current server has active calls on the session */
 #define LEADERLESS_MAX 3
@@ -44,6 +44,7 @@ struct rpc_caller {
     /* the first learnt_n were announced by a server; the rest are configured */
     char **servers;
     size_t servers_n, learnt_n, next, tried;
+    const char *alias; /* announced address of the configured server, or NULL */
     struct net_dial *dial;
     struct server_handshake
         *greet; /* instead of `dial`, for connections between servers */
@@ -105,6 +106,8 @@ static bool caller_switch_server(struct rpc_caller *caller, size_t count)
 {
     size_t current = caller->next % caller->servers_n;
 
+    if (caller->alias && nm_streq(caller->servers[current], caller->alias))
+        current = count - 1; /* Skip the configured address, which follows its alias. */
     for (size_t i = (current + 1) % count; i != current; i = (i + 1) % count)
         if (!nm_streq(caller->servers[i], caller->servers[current]) &&
             !nm_streq(caller->servers[i], caller->session->peer)) {
@@ -185,7 +188,7 @@ static bool caller_needs_probe(const struct rpc_caller *caller, enum rpc_method_
     input_ns = yamux_get_input_ns(caller->session->yamux);
     if (caller->probe.armed && input_ns < caller->probe_ns)
         return false;
-    return id != RPC_service_get || env_mono(caller->env) - input_ns >= LOOKUP_IDLE_NS;
+    return id != RPC_service_get || env_mono(caller->env) - input_ns >= PROBE_IDLE_NS;
 }
 
 static void waiter_finish(const struct nm_error *error, void *resp, void *arg)
@@ -480,9 +483,23 @@ void rpc_caller_set_learned(struct rpc_caller *caller, const nomad_strings *serv
 {
     nomad_strings set = { (uint32_t)(caller->servers_n - caller->learnt_n),
                           (const char **)caller->servers + caller->learnt_n };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings sorted = { 0 };
 
+    /* The alias stands next to the configured address, so that the caller tries all other
+     * machines before it returns to this one. */
+    for (uint32_t i = 0; i < servers->n; i++)
+        if (!caller->alias || !nm_streq(servers->v[i], caller->alias))
+            nm_strings_push(arena, &sorted, servers->v[i]);
+    if (sorted.n < servers->n)
+        nm_strings_push(arena, &sorted, caller->alias);
     if (caller->loop)
-        caller_replace_servers(caller, servers, &set);
+        caller_replace_servers(caller, &sorted, &set);
+}
+
+void rpc_caller_set_alias(struct rpc_caller *caller, const char *address)
+{
+    caller->alias = address;
 }
 
 nomad_strings rpc_caller_servers(const struct rpc_caller *caller)
@@ -638,6 +655,22 @@ bool rpc_call_sent(const struct rpc_pending *pending)
     const struct caller_waiter *waiter = (const struct caller_waiter *)pending;
 
     return waiter->local || waiter->call;
+}
+
+int64_t rpc_call_probe_link(struct rpc_pending *pending)
+{
+    struct rpc_caller *caller = ((struct caller_waiter *)pending)->caller;
+    int64_t now = env_mono(caller->env), input_ns;
+
+    assert(caller->is_server_link);
+    if (!caller->session)
+        return INT64_MAX;
+    input_ns = yamux_get_input_ns(caller->session->yamux);
+    if (now - NM_MAX(input_ns, caller->probe_ns) >= PROBE_IDLE_NS) {
+        caller->probe_ns = now;
+        yamux_probe(caller->session->yamux);
+    }
+    return now - input_ns;
 }
 
 void rpc_caller_fail_calls(struct rpc_caller *caller)

@@ -285,6 +285,9 @@ void rpc_caller_set_servers(struct rpc_caller *caller, const nomad_strings *serv
 /* Sets the servers that a server has announced. They are tried before the servers that
  * rpc_caller_set_servers() has set. */
 void rpc_caller_set_learned(struct rpc_caller *caller, const nomad_strings *servers);
+/* Sets the announced address of the only configured server, so that the caller does not
+ * take it for another machine. The string must outlive `caller`. */
+void rpc_caller_set_alias(struct rpc_caller *caller, const char *address);
 /* Returns the announced servers or, if there are none, the configured ones. The list is
  * valid until it changes. */
 nomad_strings rpc_caller_servers(const struct rpc_caller *caller);
@@ -324,6 +327,9 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
 void rpc_call_cancel(struct rpc_pending *pending); /* cb is not called */
 bool rpc_call_sent(
     const struct rpc_pending *pending); /* false: it waits for a connection */
+/* Returns the nanoseconds since the last input on the server link of a call, or INT64_MAX
+ * without a connection. Pings an idle link, so that a slow server is not silent. */
+int64_t rpc_call_probe_link(struct rpc_pending *pending);
 /* Opens a stream to a server, with an `origin` as for rpc_call_for(). Returns NULL if no
  * session exists at the moment. */
 struct rpc_stream_call *rpc_stream(const char *origin, struct rpc_caller *caller,

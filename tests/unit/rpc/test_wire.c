@@ -556,6 +556,21 @@ static void handle_without_leader(struct rpc_call *call, void *arg)
     rpc_fail(call, &error);
 }
 
+static void own_server_is_tried_last(void **state)
+{
+    struct world *world = *state;
+    const char *announced[] = { "10.0.0.1:4647", "10.0.0.2:4647", "10.0.0.3:4647" };
+    nomad_strings servers;
+
+    rpc_caller_set_alias(world->caller, announced[1]);
+    rpc_caller_set_learned(world->caller, &(nomad_strings){ 3, announced });
+    servers = rpc_caller_servers(world->caller);
+    assert_int_equal(servers.n, 3);
+    assert_string_equal(servers.v[0], announced[0]);
+    assert_string_equal(servers.v[1], announced[2]);
+    assert_string_equal(servers.v[2], announced[1]);
+}
+
 /* If a server answers that there is no leader, the next call goes to the next server. */
 static void server_without_leader_is_avoided(void **state)
 {
@@ -830,6 +845,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(methods_of_servers_are_denied, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(server_without_leader_is_avoided, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(own_server_is_tried_last, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(lookup_notices_silent_server, wire_set_up,
                                         wire_tear_down),

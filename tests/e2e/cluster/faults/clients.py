@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Scenarios in which clients are cut off, restarted, or have no disk space."""
 import contextlib
+import re
 import subprocess
 import time
 
@@ -152,7 +153,7 @@ def full_disk_of_a_client(rng):
     return '5 tasks ran on, 2 new ones started'
 
 
-def isolate_server_of_client(has_vote, grace):
+def isolate_server_of_client(has_vote, grace, cut=Machine.cut_network):
     """Cuts a follower off from the other servers while it forwards a heartbeat and a log. Its client must move in time."""
     c = Cluster(servers=3 if has_vote else 1, clients=1, server=f'min_heartbeat_ttl = "400ms"\n  heartbeat_grace = "{grace}"')
     client, = c.clients
@@ -173,7 +174,7 @@ def isolate_server_of_client(has_vote, grace):
     with alone.open(f'/v1/client/fs/logs/{alloc["ID"]}?task={task}&type=stdout&follow=true'):
         fail_unless(f'{alone.ip}:' in list_connections(), 'the client uses another server')
         for server in others:
-            alone.cut_network(peer=server)
+            cut(alone, peer=server)
         began = time.monotonic()
         wait_until(lambda: any(f'{server.ip}:' in list_connections() for server in others), 'a connection to another server', 40)
     seconds = time.monotonic() - began
@@ -194,3 +195,33 @@ def client_leaves_isolated_voter(rng):
 def client_leaves_isolated_non_voter(rng):
     """A server without a vote starts no election, but must also notice that it has lost the leader."""
     return isolate_server_of_client(has_vote=False, grace='30s')
+
+
+@scenario()
+def client_leaves_server_behind_firewall(rng):
+    """A follower still receives the messages of its leader, but cannot call it. Its client keeps its allocations."""
+    def close_port(server, peer):
+        server.change_firewall('-A', 'OUTPUT', '-d', peer.ip, '-p', 'tcp', '--dport', str(peer.rpc), '-j', 'DROP')
+    return isolate_server_of_client(has_vote=True, grace='10s', cut=close_port)
+
+
+@scenario()
+def client_leaves_its_own_server(rng):
+    """Each follower in turn loses its link to the leader. Its own client, which uses the loopback address, moves to the third server."""
+    c = Cluster(jobs=True, server='min_heartbeat_ttl = "400ms"', more='addresses {\n  rpc = "0.0.0.0"\n}\n').start()
+    leader = c.leader()
+    leader.put('/v1/jobs', job_request('web', 3, Constraints=[{'Operand': 'distinct_hosts'}]))
+    check_counts(c, {'web': 3})
+    check_processes(c)
+    tasks = task_processes()
+    for alone in c.followers():
+        def has_heartbeat(alone=alone):
+            return not re.fullmatch(r'([3-9]|\d\d)(\.\d+)?s', alone.get('/v1/agent/self')['stats']['client']['last_heartbeat'])
+        alone.cut_network(peer=leader)
+        wait_until(lambda: not has_heartbeat(), 'three seconds without a heartbeat')
+        wait_until(has_heartbeat, 'a heartbeat through another server')
+        fail_unless('node TTL expired' not in leader.log.read_text(), f'a node was down while {alone.name} was cut off')
+        alone.restore_network()
+        c.settled()
+    fail_unless(task_processes() == tasks, 'tasks were restarted')
+    return 'no node was down'

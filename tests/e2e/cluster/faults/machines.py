@@ -108,10 +108,10 @@ class Machine(Agent):
 class Cluster:
     """Servers and clients. `server` and `client` are lines of these blocks, `more` stands outside of them.
     With `acl=False`, access control is disabled. Clusters of one scenario need different places, which are added to their addresses and names.
-    `region` can have the arguments `region` and `federate` of Agent."""
+    With `jobs`, the servers also run jobs. `region` can have the arguments `region` and `federate` of Agent."""
 
-    def __init__(self, servers=3, clients=0, server='', client='', more='', acl=True, place=0, **region):
-        first = Machine(f's{place + 1}', place + 11, config=more + SERVER % server, servers=servers, jobs=False, **region)
+    def __init__(self, servers=3, clients=0, server='', client='', more='', acl=True, place=0, jobs=False, **region):
+        first = Machine(f's{place + 1}', place + 11, config=more + SERVER % server, servers=servers, jobs=jobs, **region)
         self.servers = [first] + [Machine(f's{place + i + 1}', place + 11 + i, config=more + SERVER % server, join=first, server=True)
                                   for i in range(1, servers)]
         self.clients = [Machine(f'c{place + i + 1}', place + 101 + i, config=more + CLIENT % client, join=first) for i in range(clients)]
