@@ -528,6 +528,16 @@ static void start_read_supervisor(struct nomad_task *task, struct previous_start
     start->unseen = start->shim < 0 && shim_begun(&start->gate) == BEGUN_UNKNOWN;
 }
 
+/* Returns true if the operator accepts that the task can reach files of the node. */
+static bool task_is_trusted(const struct nomad_task *task,
+                            const struct engine_rights *rights)
+{
+    const struct settings *settings = task->instance->config;
+
+    return !rights->hardened || rights_are_privileged(rights) ||
+           namespace_is_granted(&settings->old_runtime_namespaces, true, task->ns);
+}
+
 static bool health_interval_is_short(const json_t *check, const char *name)
 {
     int64_t interval_ns = json_int(check, name);
@@ -536,7 +546,8 @@ static bool health_interval_is_short(const json_t *check, const char *name)
 }
 
 /* Slows the HEALTHCHECK of the image, because the engine's work for it does not count
- * toward the task's limits. The engine takes the omitted members from the image. */
+ * toward the task's limits. The engine takes the omitted members from the image.
+ * Only trusted tasks keep this check, because the driver cannot choose its streams. */
 static int body_limit_health_check(struct nomad_task *task,
                                    const struct engine_rights *rights, json_t *body)
 {
@@ -547,6 +558,10 @@ static int body_limit_health_check(struct nomad_task *task,
     if (!rights->hardened || rights_are_privileged(rights) ||
         json_object_get(body, "Healthcheck"))
         return 0;
+    if (!task_is_trusted(task, rights)) {
+        json_object_set_new(body, "Healthcheck", json_pack("{s:[s]}", "Test", "NONE"));
+        return 0;
+    }
     code = image_describe(task, json_text(body, "Image"), &image);
     check = json_object_get(json_object_get(image.json, "Config"), "Healthcheck");
     limits = json_object();

@@ -24,6 +24,7 @@
  * caller, and still detects a cancellation, which has no event of its own. */
 #define INPUT_HIGH (256u << 10)
 #define CANCEL_CHECK_MS 200
+#define KILL_WAIT_MS 2000 /* for the shell that kills a command */
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
 /* bytes of output that the host accepts without a wait */
@@ -130,8 +131,9 @@ static int exec_create(struct nomad_task *task, const char *container,
 
     for (uint32_t i = 0; i < io->command.n; i++)
         json_array_append_new(cmd, json_string(io->command.v[i]));
-    body = json_pack("{s:b,s:b,s:b,s:b,s:o}", "AttachStdin", io->read != NULL,
-                     "AttachStdout", 1, "AttachStderr", 1, "Tty", io->tty, "Cmd", cmd);
+    /* Each stream must be a pipe or a terminal, and not a file of the node. */
+    body = json_pack("{s:b,s:b,s:b,s:b,s:o}", "AttachStdin", 1, "AttachStdout", 1,
+                     "AttachStderr", 1, "Tty", io->tty, "Cmd", cmd);
     r = engine_request(task, task->instance, "POST", body, &answer, "/containers/%s/exec",
                        container);
     r = exec_convert_loss(r);
@@ -142,6 +144,27 @@ static int exec_create(struct nomad_task *task, const char *container,
         snprintf(ret_id, size, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
     return r;
+}
+
+/* Starts the command, always attached. The caller frees the response, and closes its
+ * descriptor. */
+static int exec_start(struct nomad_task *task, const char *id, bool has_terminal,
+                      struct nomad_http_response *ret, bool *ret_is_remote)
+{
+    static const char *keys[] = { "Content-Type" }, *values[] = { "application/json" };
+    const char *body = has_terminal ? "{\"Detach\":false,\"Tty\":true}"
+                                    : "{\"Detach\":false,\"Tty\":false}";
+    struct nomad_http_request request = { .method = "POST",
+                                          .upgrade = true,
+                                          .timeout = { ENGINE_TIMEOUT_NS },
+                                          .headers = { 1, keys, values },
+                                          .body = body,
+                                          .body_n = strlen(body) };
+    int code =
+        engine_request_raw(task, task->instance, &request, ret, "/exec/%s/start", id);
+
+    *ret_is_remote = !request.unix_socket;
+    return exec_convert_loss(code);
 }
 
 static void exec_on_frame(void *ref, bool is_stderr, const uint8_t *data, size_t size,
@@ -569,17 +592,18 @@ static void command_kill_inside(struct nomad_task *task, const char *container,
     const char *argv[] = { "sh", "-c", script, inner };
     struct nomad_exec_io io = { .command = { .n = 4, .v = argv } };
     long inner_id = process_get_inner_id(pid);
-    struct http_answer answer;
-    json_t *body;
+    struct nomad_http_response response = { 0 };
+    bool is_remote;
 
     snprintf(inner, sizeof inner, "%ld", inner_id);
     if (inner_id <= 1 || exec_create(task, container, &io, exec_id, sizeof exec_id) < 0)
         return;
-    body = json_pack("{s:b}", "Detach", true);
-    (void)engine_request(task, task->instance, "POST", body, &answer, "/exec/%s/start",
-                         exec_id);
-    json_decref(body);
-    answer_done(&answer);
+    if (exec_start(task, exec_id, false, &response, &is_remote) == 0 &&
+        response.fd >= 0) {
+        (void)poll(&(struct pollfd){ response.fd, POLLRDHUP, 0 }, 1, KILL_WAIT_MS);
+        close(response.fd);
+    }
+    task->host->http_free(&response);
 }
 
 /* Kills the command and its process group. Engines have no request for this. */
@@ -633,27 +657,17 @@ static int exec_get_exit_code(struct engine_exec_session *session)
 
 int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *io)
 {
-    static const char *keys[] = { "Content-Type" }, *values[] = { "application/json" };
     struct engine_exec_session session = {
         .task = task, .io = io, .fd = -1, .tail = { .lock = PTHREAD_MUTEX_INITIALIZER }
     };
-    struct nomad_http_request rq = { .method = "POST",
-                                     .upgrade = true,
-                                     .timeout = { ENGINE_TIMEOUT_NS },
-                                     .headers = { 1, keys, values } };
     struct nomad_http_response rs = { 0 };
-    char body[64], message[512];
+    char message[512];
     int r = exec_create(task, id, io, session.id, sizeof session.id);
 
     if (r < 0)
         return r;
-    snprintf(body, sizeof body, "{\"Detach\":false,\"Tty\":%s}",
-             io->tty ? "true" : "false");
-    rq.body = body;
-    rq.body_n = strlen(body);
     session.link.safe_until_ns = exec_now_ns() + LINK_DISCARD_NS;
-    r = engine_request_raw(task, task->instance, &rq, &rs, "/exec/%s/start", session.id);
-    r = exec_convert_loss(r);
+    r = exec_start(task, session.id, io->tty, &rs, &session.is_remote);
     if (r == 0 && rs.status != 101 && rs.status != 200) {
         engine_read_error(rs.body, rs.body_n, message, sizeof message);
         r = nomad_fail(task, -EIO, "failed to start exec object: %s", message);
@@ -666,7 +680,8 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         /* The wait for a slow engine must not count as a timeout of the command. */
         session.deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0;
         session.fd = rs.fd;
-        session.is_remote = !rq.unix_socket;
+        session.input_ended = !io->read;
+        input_send(&session);
         if (session.is_remote && !session.deadline_ns)
             r = link_start(&session);
         if (rs.body_n)

@@ -702,3 +702,31 @@ def test_docker_pauses_between_health_checks_of_an_image():
             expected = '0s 1m0s'  # Engines before 25 do not know this interval.
         template = '{{with .Config.Healthcheck}}{{.Test}} {{.Interval}} {{.StartPeriod}}{{end}}'
         check_equal(node.engine.run_client('inspect', '-f', template, f't-{alloc}').strip(), f'[CMD false] {expected}')
+
+
+@pytest.mark.parametrize('driver', ENGINES)
+def test_container_gets_no_null_device_of_the_node(driver):
+    """Commands without an input get this file from the engine (runc issue 3674).
+    Each process records the file system of its input, and whether it can set the mode."""
+    def record(name):
+        return f'busybox chmod 666 /proc/self/fd/0; echo $? $(busybox stat -L -c %d /proc/self/fd/0) >> /local/{name}'
+
+    registry, node = Registry(), Node(driver)
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    image = registry.add_image('checked', {'Healthcheck': {'Test': ['CMD-SHELL', record('health')], 'Interval': 5 * 10 ** 9}})
+    # The driver ends a slow command with the program "sh" of the container.
+    task = (f'env {{\n PATH = "/local:/bin"\n}}\n'
+            f'template {{\n destination = "local/sh"\n perms = "755"\n data = "#!/bin/sh\\n{record("kill")}; exec /bin/sh \\"$@\\""\n}}\n'
+            f'template {{\n destination = "local/value"\n data = "{{{{ nomadVarExists `nomad/jobs` }}}}"\n splay = "0s"\n change_mode = "script"\n'
+            f'change_script {{\n timeout = "2s"\n {shell(record("script") + "; exec sleep 601")}\n}}\n}}')
+    job = node.submit(image, shell(record('main') + '; exec sleep 600'), task=task, namespace='team')
+    alloc = node.agent.until(lambda: [alloc['ID'] for alloc in node.agent.get(f'/v1/job/{job}/allocations?namespace=team')
+                                      if alloc['ClientStatus'] == 'running'], 'the start')[0]
+    node.agent.cli('var', 'put', '-namespace', 'team', 'nomad/jobs', 'a=b')
+    local = node.agent.data / 'alloc' / alloc / 't/local'
+    node.agent.until(lambda: (local / 'script').exists() and (local / 'script').read_text(), 'the script')
+    if driver == 'podman':  # The Docker of the tests has its own process IDs, so the driver cannot kill its commands.
+        node.agent.until(lambda: 'sleep 601' not in node.engine.run_client('exec', f't-{alloc}', 'busybox', 'ps'), 'the end of the script')
+        assert (local / 'kill').read_text()
+    check_equal([path.name for path in local.iterdir() if f'0 {os.stat("/dev/null").st_dev}\n' in path.read_text()], [])
+    check_contains(node.engine.run_client('inspect', '-f', '{{json .Config.Healthcheck}}', f't-{alloc}'), 'NONE')
