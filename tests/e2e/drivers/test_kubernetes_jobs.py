@@ -216,7 +216,15 @@ echo shown=$SHOWN raw=$NOMAD_SECRETS_DIR''') + '\n env { SHOWN = "yes" }', '''
     world.job_submit('seven', shell_config('echo out; exit 7'))
     alloc = world.wait_for_job('seven', 'failed')
     assert any('Exit Code: 7' in e for e in world.task_events(alloc)), world.task_events(alloc)
-    world.job_submit('greedy', shell_config('exec tail /dev/zero'))
+    if world.kube.is_real:  # containerd can miss an OOM kill at the start or the end of a container (its issues 8180 and 12260).
+        world.job_submit('greedy', shell_config('pause() { until [ -e /local/$1 ]; do sleep 0.1; done; }\n'
+                                                'pause begin; tail /dev/zero; code=$?; pause end; exit $code'))
+        greedy, before = world.wait_for_job('greedy', 'running')['ID'], world.kube.count_oom_events()
+        world.kube.create_file(greedy, 'local/begin')
+        wait_until(lambda: world.kube.count_oom_events() > before, 'an OOM event in containerd')
+        world.kube.create_file(greedy, 'local/end')
+    else:
+        world.job_submit('greedy', shell_config('exec tail /dev/zero'))
     alloc = world.wait_for_job('greedy', 'failed')
     assert any('OOM Killed' in e for e in world.task_events(alloc)), world.task_events(alloc)
     if world.kube.is_real:  # On a busy machine, containerd drops output that it has not stored soon after the end of a container.

@@ -285,6 +285,9 @@ class RealKube:
         log, = pathlib.Path('/var/log/pods').glob(f'*{alloc[:8]}*/*/0.log')
         return log.read_text().count('\n')
 
+    def count_oom_events(self):
+        return (self.dir / 'containerd.log').read_text().count('TaskOOM event')
+
     def create_file(self, alloc, path):
         for process in pathlib.Path('/proc').glob('[0-9]*'):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
