@@ -221,15 +221,14 @@ def members_change_under_writes(rng):
         s = rng.choice(c.servers)
         servers = s.get('/v1/operator/raft/configuration')['Servers']
         peer = next(x for x in servers if x['Address'] == f'{to.ip}:{to.rpc}')
-        # Raft gives up if the next leader pauses for a second. The request then fails.
-        wait_until(lambda s=s, peer=peer: s.put(f'/v1/operator/raft/transfer-leadership?id={peer["ID"]}'), 'an accepted transfer', 20)
+        s.put(f'/v1/operator/raft/transfer-leadership?id={peer["ID"]}')
         wait_until(lambda to=to: c.leader() is to, f'the transfer of leadership to {to.name}')
         writers.wait_for_writes(3)
     gone = c.followers()[0]
     peer = next(x for x in c.any.get('/v1/operator/raft/configuration')['Servers'] if x['Address'] == f'{gone.ip}:{gone.rpc}')
     c.any.call('DELETE', f'/v1/operator/raft/peer?id={peer["ID"]}')
     writers.wait_for_writes(10)
-    c.settled(90)  # a removed server that still runs joins again at the leader's next comparison, which is due every 60 s
+    c.settled()  # a removed server that still runs joins again
     dead = c.followers()[0]
     dead.kill()
     c.any.cli('operator', 'raft', 'transfer-leadership', '-peer-address', f'{dead.ip}:{dead.rpc}', code=1)
