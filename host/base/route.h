@@ -15,7 +15,8 @@ struct nm_route {
 };
 
 /* Clears *ret if the address has no route. Returns -EAGAIN if the process lacks the
- * resources for the question. */
+ * resources for the request, and -errno for other failures. Any thread can call this
+ * function, which does not block. Source: RTM_GETROUTE in rtnetlink(7). */
 int nm_route_find(const struct nm_ip *ip, struct nm_route *ret, struct nm_error *reterr);
 
 #endif

@@ -11,7 +11,8 @@
 
 /* Returns the name that the plugin gets for a new volume or snapshot. For a known name, a
  * controller returns the existing storage, even if no volume is registered for it. So the
- * names of such a caller get a prefix that belongs to the namespace. */
+ * name gets a prefix of the namespace, unless the caller manages the storage. The result
+ * is `name` itself, or belongs to the arena of the call. */
 const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *namespace,
                                        const char *name);
 /* Adds a warning with both names if another caller would get other storage for this new

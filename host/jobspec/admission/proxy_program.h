@@ -11,6 +11,8 @@
 /* If a node has this attribute, NM_PROXY_DRIVER applies only to the named namespace. */
 #define NM_PROXY_NAMESPACE "connect.proxy.namespace"
 
+/* Returns false if the node runs such a program only for another namespace. Any thread
+ * can call this function. */
 static inline bool jobspec_node_allows_proxy_program(const struct nm_node *node,
                                                      const char *namespace)
 {
