@@ -92,11 +92,24 @@ void plugin_cleanup_remove(struct plugin_cleanup *cleanup, const struct nm_error
                                 CLEANUP_CALL_NS, cleanup_on_removed, cleanup);
 }
 
+/* Returns true if the objects are the records of a catalog without health. A catalog with
+ * logins can also list credentials, which a running task still needs. */
+static bool cleanup_has_only_records(const struct plugin_cleanup *cleanup)
+{
+    const struct plugin *plugin =
+        plugins_find(cleanup->options.plugins, cleanup->kind, cleanup->plugin_name);
+
+    return plugin && cleanup->kind == NOMAD_DISCOVERY &&
+           (plugin_driver_flags(plugin) & NOMAD_ONLY_PASSING) &&
+           !plugin_catalog_logs_in(plugin);
+}
+
 static void cleanup_select_batch(struct plugin_cleanup *cleanup)
 {
     _cleanup_unref_ struct nm_owners_request *owners = NM_MAKE(nm_owners_request);
     uint32_t end = cleanup->next_object + cleanup_get_batch_size(cleanup);
 
+    owners->has_only_records = cleanup_has_only_records(cleanup);
     for (uint32_t i = cleanup->next_object; i < end; i++) {
         nm_strings_push(nm_arena_of(owners), &owners->node_ids,
                         cleanup->objects->node_ids.v[i]);

@@ -13,6 +13,10 @@
  * is stopped or lost. The servers ignore the objects of unknown nodes, which can belong
  * to another cluster. A ready node removes its objects itself.
  *
+ * A discovery plugin with NOMAD_ONLY_PASSING and without `login` also loses the objects
+ * of a disconnected allocation, if its group has the same services on a connected node.
+ * The disconnected node registers its services again when it returns.
+ *
  * The leader calls the plugins of the kinds that servers run, such as discovery. Each
  * client calls its other plugins, so several clients can remove an object concurrently.
  * The calls begin within one heartbeat after a loss. The agent repeats them after a

@@ -37,6 +37,9 @@
 #define LIST_INTERVAL_EXPENSIVE (5 * NM_MINUTE)
 #define LIST_INTERVAL_CHECKS (3 * NM_SECOND) /* the catalog decides about health */
 #define LIST_INTERVAL_FAILING NM_SECOND      /* one of these checks does not pass */
+/* The leader can still be removing the services of a node that has returned. These lists,
+ * at LIST_INTERVAL, outlast the deadline of that call (plugin/cleanup.c). */
+#define EARLY_LIST_COUNT 4
 /* A catalog checks a proxy every ten seconds, so a failure can predate its start. */
 #define PROXY_GRACE_NS (15 * NM_SECOND)
 /* All services of a node share one list and one batch of changes, which must fit into a
@@ -298,7 +301,9 @@ void catalog_register(struct services_registration *registration)
     if (!registration->since) {
         registration->since = desired->version;
         registration->registered = wish_is_saved(desired);
-        if (!registration->registered)
+        if (registration->registered) /* The node can have been disconnected since. */
+            registration->outside->early_list_count = EARLY_LIST_COUNT;
+        else
             registration_remove_record(registration);
     }
     catalog_schedule_run(registration->outside);
@@ -1317,6 +1322,8 @@ static void catalog_on_listed(const struct nm_error *error,
     } else {
         catalog->list_ns = env_mono(catalog->client->env);
         catalog->listed_settings = plugin_hash_settings(catalog->plugin);
+        if (catalog->early_list_count)
+            catalog->early_list_count--;
         /* The leader can list a copy, so only a change shows that a failure has ended. */
         if (!plugin_catalog_has_one_writer(catalog->plugin))
             catalog_clear_failures(catalog);
@@ -1342,7 +1349,7 @@ static int64_t catalog_list_interval(const struct service_catalog *catalog)
         const struct catalog_desired_state *desired = iter.val;
         const struct services_registration *registration = desired->registration;
 
-        if (desired->refused)
+        if (desired->refused || catalog->early_list_count)
             ns = NM_MIN(ns, LIST_INTERVAL);
         if (registration && registration->registered && !seldom &&
             catalog_has_health(catalog))
@@ -1415,6 +1422,19 @@ void catalogs_start(struct client *client)
         catalog_schedule_run(catalog);
         node_schedule_register(
             client); /* the node may have registered without the catalogs */
+    }
+}
+
+void catalogs_repeat(struct client *client)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->catalogs, &iter);) {
+        struct service_catalog *catalog = iter.val;
+
+        if (catalog_has_health(catalog) || !nm_map_count(catalog->wishes))
+            continue;
+        catalog->early_list_count = EARLY_LIST_COUNT;
+        catalog->list_ns = 0;
+        catalog_schedule_run(catalog);
     }
 }
 

@@ -57,6 +57,7 @@ struct service_catalog {
     struct nm_timer timer;
     int64_t list_ns;          /* monotonic time at which the last list has ended */
     uint64_t listed_settings; /* plugin_hash_settings() at the last successful list */
+    unsigned early_list_count; /* lists that are still due after a return of the node */
     uint64_t version;
     unsigned failures;
     /* Seconds for which calls and their retries have had no success. They are counted as
@@ -96,6 +97,8 @@ const char *catalog_get_conflict(const struct services_registration *registratio
 
 struct service_catalog *catalog_get(struct client *client, struct plugin *plugin);
 void catalog_schedule_run(struct service_catalog *catalog);
+/* Restores the services that the leader has removed while the node had no contact. */
+void catalogs_repeat(struct client *client);
 /* Reports the catalog as unavailable, once. -EAGAIN means a temporary error. */
 void catalog_set_unavailable(struct service_catalog *catalog, int code,
                              const char *reason);

@@ -414,6 +414,7 @@ static void services_schedule_repeat(struct client_services *services)
 
 void client_services_repeat(struct client *client)
 {
+    catalogs_repeat(client);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         struct alloc_runner *alloc = iter.val;
 

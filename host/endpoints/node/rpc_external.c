@@ -16,9 +16,11 @@
 #include "base/limits.h"
 #include "endpoints/internal.h"
 #include "endpoints/node/rpc_external.h"
+#include "model/service_fault.h"
 
 /* Each server remembers at least this many deleted nodes. */
 #define DELETED_NODES_MAX 4096
+#define SUBSTITUTES_MAX 8              /* allocations that one search unpacks */
 #define CHECK_VALID_NS (3 * NM_MINUTE) /* exceeds the pause between attempts [X3] */
 
 /* The calls of one node to this leader. */
@@ -117,6 +119,60 @@ static bool owner_is_lost(struct server *server, const char *node_id,
     return *alloc_id ? node_lacks_contact(node) : nm_state_is(node->status, NM_NODE_DOWN);
 }
 
+/* Returns the allocation if it has not ended and its node is disconnected, or NULL. */
+static const struct nm_alloc *alloc_find_disconnected(const struct store *store,
+                                                      const char *alloc_id)
+{
+    const struct store_alloc *record = store_alloc_record(store, alloc_id);
+
+    if (!record || record->is_terminal ||
+        !store_node_is_disconnected(store_node(store, record->node_id)))
+        return NULL;
+    return store_alloc(store, alloc_id);
+}
+
+/* Returns true if the catalogs have a passing instance of `other` for each passing
+ * instance of `alloc`. */
+static bool alloc_is_covered(const struct nm_alloc *alloc, const struct nm_alloc *other)
+{
+    const nomad_map *states = &alloc->service_states;
+
+    for (uint32_t i = 0; i < states->n; i++)
+        if (nm_streq(states->v[i], NM_SERVICE_PASSES) &&
+            !nm_streq(nm_map_value(&other->service_states, states->k[i]),
+                      NM_SERVICE_PASSES))
+            return false;
+    return states->n && nm_state_is(other->client_status, NM_ALLOC_RUNNING);
+}
+
+/* Returns true if the allocation is disconnected, and its group serves the same names on
+ * a connected node. Without such a substitute, the servers can be the ones that are cut
+ * off, and the last records must stay. The built-in DNS has the same rule. */
+static bool owner_has_substitute(const struct store *store, const char *alloc_id)
+{
+    const struct nm_alloc *alloc = alloc_find_disconnected(store, alloc_id);
+    const struct store_alloc *other;
+    struct store_iter others;
+    int unpacked_count = 0;
+
+    if (!alloc)
+        return false;
+    others = store_allocs_by_job(store, alloc->namespace, alloc->job_id);
+    while (unpacked_count < SUBSTITUTES_MAX && (other = store_next_alloc(&others))) {
+        const struct nm_node *node;
+
+        if (other->is_terminal || !nm_streq(other->task_group, alloc->task_group))
+            continue;
+        node = store_node(store, other->node_id);
+        if (!node || node_lacks_contact(node))
+            continue;
+        if (alloc_is_covered(alloc, store_alloc(store, other->id)))
+            return true;
+        unpacked_count++;
+    }
+    return false;
+}
+
 nm_bytes endpoints_find_abandoned(struct server *server,
                                   const struct nm_owners_request *owners,
                                   struct nm_arena *arena)
@@ -126,6 +182,7 @@ nm_bytes endpoints_find_abandoned(struct server *server,
 
     for (uint32_t i = 0; i < abandoned.n; i++) {
         const char *node_id = nm_s(owners->node_ids.v[i]);
+        const char *alloc_id = nm_s(owners->alloc_ids.v[i]);
 
         if (!node_is_confirmed(server, node_id))
             abandoned.p[i] = false;
@@ -133,7 +190,9 @@ nm_bytes endpoints_find_abandoned(struct server *server,
             abandoned.p[i] = owner_job_has_ended(server, nm_s(owners->namespaces.v[i]),
                                                  nm_s(owners->job_ids.v[i]));
         else
-            abandoned.p[i] = owner_is_lost(server, node_id, nm_s(owners->alloc_ids.v[i]));
+            abandoned.p[i] = owner_is_lost(server, node_id, alloc_id) ||
+                             (owners->has_only_records &&
+                              owner_has_substitute(server_store(server), alloc_id));
     }
     return abandoned;
 }
@@ -241,6 +300,19 @@ static void losses_add_deleted(struct server *server, const struct nm_node *node
     nm_map_put(losses->deleted, node->id, deleted);
 }
 
+/* Returns true if the report of a replacement makes its predecessor's records obsolete.
+ * The periodic cleanup finds the other substitutes. */
+static bool alloc_supersedes_records(const struct store *store,
+                                     const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous;
+
+    if (!alloc->service_states.n)
+        return false;
+    previous = alloc_find_disconnected(store, nm_s(alloc->previous_allocation));
+    return previous && alloc_is_covered(previous, alloc);
+}
+
 static bool fact_is_loss(struct server *server, const struct fsm_fact *fact)
 {
     const struct nm_alloc *alloc = fact->obj;
@@ -248,8 +320,10 @@ static bool fact_is_loss(struct server *server, const struct fsm_fact *fact)
     switch (fact->kind) {
     case FACT_NODE:
         return node_lacks_contact(fact->obj);
-    case FACT_ALLOC:
     case FACT_ALLOC_CLIENT:
+        return owner_is_lost(server, nm_s(alloc->node_id), alloc->id) ||
+               alloc_supersedes_records(server_store(server), alloc);
+    case FACT_ALLOC:
     case FACT_ALLOC_DELETED:
         return owner_is_lost(server, nm_s(alloc->node_id), alloc->id);
     default:

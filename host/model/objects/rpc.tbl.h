@@ -47,6 +47,7 @@ F(nm_owners_request, STRINGS, node_ids, "NodeIDs", NULL, 0, "")
 F(nm_owners_request, STRINGS, alloc_ids, "AllocIDs", NULL, 0, "")
 F(nm_owners_request, STRINGS, namespaces, "Namespaces", NULL, 0, "Empty, unless the owners are jobs.")
 F(nm_owners_request, STRINGS, job_ids, "JobIDs", NULL, 0, "Empty, unless the owners are jobs.")
+F(nm_owners_request, BOOL, has_only_records, "HasOnlyRecords", NULL, 0, "The objects are the records of a catalog without health, which a node restores when it returns.")
 E(nm_owners_request, opt, nm_query_options)
 END(nm_owners_request)
 

@@ -69,6 +69,10 @@ def job_ports(agent):
                   for a in agent.allocs('web', 'running'))
 
 
+def zone_ports(zone):
+    return sorted(record['port'] for record in zone.names().get(('SRV', '_web._tcp'), []))
+
+
 @pytest.mark.quick
 def test_records_of_services():
     """The zone gets records for two allocations. Records of another node, which writes at the same time, do not change."""
@@ -205,6 +209,29 @@ def test_disconnected_node(end):
         check_contains(server.cli('alloc', 'stop', '-detach', alloc['ID'], NOMAD_CLI_SHOW_HINTS='1'), f'nomad node purge {alloc["NodeID"]}')
         server.cli('node', 'purge', alloc['NodeID'])
     server.until(lambda: not zone.names(), 'an empty zone')
+
+
+def test_disconnected_node_is_replaced():
+    """The zone omits a disconnected instance when its replacement works, and has it again when the node returns."""
+    azure = Azure()
+    zone = azure.manager
+    heartbeats = 'server {\n min_heartbeat_ttl = "1s"\n heartbeat_grace = "5s"\n}\n'
+    (server,), clients = cluster_start(1, 2, server_config=heartbeats + azure.dns_block(), client_config=azure.dns_block(has_identity=False))
+    nodes_wait_for_plugin(server)
+    job = JOB.replace('group "g" {', 'group "g" {\n disconnect {\n lost_after = "1h"\n reconcile = "keep_original"\n }')
+    job = job.replace('group "g" {', 'update {\n min_healthy_time = "1s"\n }\n group "g" {')
+    server.cli('job', 'run', server.job_file(job % {'provider': 'azure_dns', 'count': 1}))
+    original = job_ports(server)
+    server.until(lambda: zone_ports(zone) == original, 'the record of the instance')
+    node_id = server.wait_for_alloc('web')['NodeID']
+    client, = (client for client in clients if client.get('/v1/agent/self')['stats']['client']['node_id'] == node_id)
+    client.proc.send_signal(signal.SIGSTOP)
+    try:
+        server.wait_for_alloc('web', 'unknown')
+        server.until(lambda: zone_ports(zone) == job_ports(server) != [], 'only the record of the replacement', timeout=60)
+    finally:
+        client.proc.send_signal(signal.SIGCONT)
+    server.until(lambda: zone_ports(zone) == original, 'only the record of the original', timeout=60)
 
 
 def test_new_leader_continues():

@@ -291,6 +291,25 @@ static void catalog_without_health_follows_the_task(void **state)
     UNTIL(world, fake_service(WEB));
 }
 
+/* The second removal has begun before the return of the node, and ends after it. */
+static void returned_node_restores_its_records(void **state)
+{
+    struct world *world = *state;
+    int64_t return_ns;
+
+    world_speed_up(world, 20);
+    fake_catalog.flags = NOMAD_ONLY_PASSING | NOMAD_LISTS_SELDOM;
+    world_start_client(world);
+    world_run_service(world);
+    return_ns = env_mono(world->client->env);
+    client_services_repeat(world->client);
+    for (int i = 0; i < 2; i++) {
+        fake_catalog.n = 0;
+        UNTIL(world, fake_service(WEB));
+    }
+    assert_true(env_mono(world->client->env) - return_ns < 4 * NM_MINUTE);
+}
+
 /* Returns the status of a running service whose check has no result. */
 static int64_t world_get_initial_status(struct world *world, const char *initial)
 {
@@ -1247,6 +1266,7 @@ int main(void)
         WORLD_TEST(services_are_registered_again_after_data_loss),
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(catalog_without_health_follows_the_task),
+        WORLD_TEST(returned_node_restores_its_records),
         WORLD_TEST(catalog_without_health_omits_an_initial_warning),
         WORLD_TEST(catalog_without_health_accepts_an_initial_success),
         WORLD_TEST(warning_removes_a_service_from_a_catalog_without_health),
