@@ -125,6 +125,9 @@ static void probe_prepare_http(struct secrets_probe *probe, struct nm_arena *are
  * again, which Nomad does not do. */
 static bool probe_is_redirected(const struct secrets_probe *probe, int code)
 {
+    /* Without an allocation, nothing restricts the address that a task could name. */
+    if (!probe->alloc)
+        return false;
     return code == 301 || code == 302 || code == 303 ||
            ((code == 307 || code == 308) && nm_empty(probe->body));
 }

@@ -230,7 +230,8 @@ int alloc_check_destination(const struct alloc_runner *alloc,
                             const struct sockaddr *address, struct nm_error *reterr);
 
 /* Probes a service once. fn is called once, later. `code` is the HTTP status. `alloc`
- * must outlive the probe, and is NULL for probes of the client. (check_probe.c) */
+ * must outlive the probe, and is NULL for probes of the client, which follow no redirect.
+ * (check_probe.c) */
 struct probe_result {
     bool ok, warns; /* warns: failed, but only a warning */
     int64_t code;

@@ -1295,8 +1295,10 @@ static void wait_for_a_lookup_does_not_fail_a_redirect(void **state)
 
     redirect_target = "/other";
     world_start_client(world);
-    probe_start(world->client, NULL, &spec, "localhost", net_listener_port(listener),
-                probe_store_result, &result);
+    world_put_alloc(world, alloc_new_with_service("", "", net_listener_port(listener)));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    probe_start(world->client, client_alloc(world->client, ALLOC_1), &spec, "localhost",
+                net_listener_port(listener), probe_store_result, &result);
     original_mono = world->env->mono;
     world->env->mono = clock_read_later;
     UNTIL(world, result.output);
@@ -1304,6 +1306,29 @@ static void wait_for_a_lookup_does_not_fail_a_redirect(void **state)
     net_listener_free(listener);
     world_stop_client(world, true);
     assert_int_equal(result.code, 200);
+}
+
+/* A task answers these probes, for example as an ingress proxy. */
+static void probe_of_the_client_follows_no_redirect(void **state)
+{
+    const struct nm_service_check spec = {
+        .type = "http", .protocol = "", .path = "/a/health", .timeout.ns = NM_MINUTE
+    };
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct probe_result result = { 0 };
+
+    redirect_target = "/other";
+    last_request[0] = 0;
+    world_start_client(world);
+    probe_start(world->client, NULL, &spec, "127.0.0.1", net_listener_port(listener),
+                probe_store_result, &result);
+    UNTIL(world, result.output);
+    redirect_target = NULL;
+    net_listener_free(listener);
+    world_stop_client(world, true);
+    assert_string_equal(last_request, "");
+    assert_int_equal(result.code, 302);
 }
 
 static void hanging_checks_do_not_fail_others(void **state)
@@ -1437,6 +1462,7 @@ int main(void)
         WORLD_TEST(command_waits_for_the_recovery_of_its_task),
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(wait_for_a_lookup_does_not_fail_a_redirect),
+        WORLD_TEST(probe_of_the_client_follows_no_redirect),
         WORLD_TEST(checks_stay_true_without_the_driver),
         WORLD_TEST(script_check_forgets_its_success_after_a_reboot),
         WORLD_TEST(checks_without_a_variable_share_an_environment),
