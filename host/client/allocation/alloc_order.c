@@ -104,7 +104,7 @@ static bool task_may_start(const struct task_runner *task,
 
     if (role == POSTSTOP)
         return !summary->others_alive && !task->alloc->timed_out;
-    if (ending)
+    if (ending || task_awaits_other_phase(task))
         return false;
     switch (role) {
     case PRESTART:

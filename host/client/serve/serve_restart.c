@@ -162,13 +162,17 @@ void serve_alloc_restart(struct rpc_call *call, void *arg)
             continue;
         if (rq->all_tasks && task->st == TASK_WAITING)
             continue; /* for example, a poststop task */
-        memset(&error, 0, sizeof error);
         request->v[request->n++] = (struct restarted_task){ task, task->started_ns };
-        if (rq->all_tasks && task_runner_revive(task, reason)) {
-            if (!alloc->services) /* removed after the failure of a task */
-                alloc_services_update(alloc);
+        if (rq->all_tasks && task_runner_revive(task, reason) && !alloc->services)
+            alloc_services_update(alloc); /* removed after the failure of a task */
+    }
+    /* The prestart tasks are due now, so no main task can start before them. */
+    for (size_t i = 0; i < request->n; i++) {
+        struct task_runner *task = request->v[i].task;
+
+        if (rq->all_tasks && task->st == TASK_WAITING)
             continue;
-        }
+        memset(&error, 0, sizeof error);
         if (task_runner_restart(task, reason, false, &error) < 0)
             nm_strings_push(call->arena, &errors, error.what);
     }

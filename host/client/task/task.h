@@ -192,8 +192,13 @@ void task_runner_kill(struct task_runner *task,
 int task_runner_restart(struct task_runner *task, const char *reason, bool counts,
                         struct nm_error *reterr);
 /* Makes a dead task of a running allocation wait for its start again. Returns false if
- * the task is not dead or the allocation does not run. */
+ * the task is not dead or the allocation does not run, and for a prestart task while a
+ * main task starts. */
 bool task_runner_revive(struct task_runner *task, const char *reason);
+/* Returns true if the task must not start, because prestart and main tasks share their
+ * resources (jobspec/needs.h). Both can be due after task_runner_revive(). The main tasks
+ * then end first, and start again when the prestart tasks have ended. */
+bool task_awaits_other_phase(const struct task_runner *task);
 void task_runner_signal(struct task_runner *task, const char *sig, const char *reason,
                         driver_cb *cb, void *arg);
 /* Marks the task as failed before it ran, with this reason. */

@@ -92,8 +92,43 @@ void task_finish_killed(struct task_runner *task)
 
 /* ---- start ------------------------------------------------------------------------- */
 
+static enum res_phase task_get_phase(const struct task_runner *task)
+{
+    return res_get_phase(task->task->lifecycle);
+}
+
+/* Returns true if the task is on its way to a program, so that it ignores a restart. */
+static bool task_is_launching(const struct task_runner *task)
+{
+    return task->st == TASK_PRESTART || task->st == TASK_STARTING ||
+           task->st == TASK_RECOVERING;
+}
+
+bool task_awaits_other_phase(const struct task_runner *task)
+{
+    enum res_phase phase = task_get_phase(task);
+
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct task_runner *other = task->alloc->tasks[i];
+
+        if (phase == RES_PHASE_MAIN && task_get_phase(other) == RES_PHASE_BEFORE &&
+            !task_runner_is_dead(other))
+            return true;
+        if (phase == RES_PHASE_BEFORE && task_get_phase(other) == RES_PHASE_MAIN &&
+            (task_is_launching(other) || other->handle))
+            return true;
+    }
+    return false;
+}
+
 void task_action_prepare(struct task_runner *task)
 {
+    if (task_awaits_other_phase(task)) {
+        task->st = TASK_WAITING;
+        task->wait_until_ns = 0;
+        task_set_state(task, NM_TASK_PENDING);
+        return;
+    }
     if (task_pause_before_start(task) || task_wait_for_owner(task))
         return;
     task->st = TASK_PRESTART;
@@ -113,34 +148,15 @@ void task_action_prepare_now(struct task_runner *task)
     task_action_prepare(task);
 }
 
-/* Returns true for a main task while a prestart task runs again (task_runner_revive). */
-static bool task_awaits_prestart(const struct task_runner *task)
-{
-    for (size_t i = 0; !task->task->lifecycle && i < task->alloc->tasks_n; i++) {
-        const struct task_runner *other = task->alloc->tasks[i];
-        const struct nm_task_lifecycle_config *lifecycle = other->task->lifecycle;
-
-        if (lifecycle && nm_streq(lifecycle->hook, "prestart") && !lifecycle->sidecar &&
-            !task_runner_is_dead(other))
-            return true;
-    }
-    return false;
-}
-
 /* After a restart of the agent, no task starts before the servers have sent their list of
  * allocations. */
 void task_action_prepare_again(struct task_runner *task)
 {
     if (task->alloc->is_mounting ||
-        (task->alloc->restored && !task_client(task)->synced.contacted)) {
+        (task->alloc->restored && !task_client(task)->synced.contacted))
         task_set_timer(task, SERVERS_CHECK_INTERVAL);
-    } else if (task_awaits_prestart(task)) {
-        task->st = TASK_WAITING;
-        task->wait_until_ns = 0;
-        task_set_state(task, NM_TASK_PENDING);
-    } else {
+    else
         task_action_prepare(task);
-    }
 }
 
 static void task_report_hook_failure(struct task_runner *task)
@@ -850,13 +866,17 @@ int task_runner_restart(struct task_runner *task, const char *reason, bool count
 
 bool task_runner_revive(struct task_runner *task, const char *reason)
 {
-    const struct nm_task_lifecycle_config *config = task->task->lifecycle;
+    enum res_phase phase = task_get_phase(task);
     struct nm_task_event *event;
 
     if (task->st != TASK_DEAD || task->alloc->ending ||
-        task->alloc->phase != ALLOC_RUNNING ||
-        (config && nm_streq(config->hook, "poststop")))
+        task->alloc->phase != ALLOC_RUNNING || phase == RES_PHASE_AFTER)
         return false;
+    /* A prestart task would wait forever for a main task that does not restart. */
+    for (size_t i = 0; phase == RES_PHASE_BEFORE && i < task->alloc->tasks_n; i++)
+        if (task_get_phase(task->alloc->tasks[i]) == RES_PHASE_MAIN &&
+            task_is_launching(task->alloc->tasks[i]))
+            return false;
     task->st = TASK_WAITING;
     task->state = nm_state_text(NM_TASK_PENDING);
     task->failed = task->run->killed = task->killing = task->begun = task->run->ended =

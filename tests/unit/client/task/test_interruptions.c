@@ -546,6 +546,40 @@ static void main_task_waits_for_a_repeated_prestart_task(void **state)
     UNTIL(world, fake_task_find("t"));
 }
 
+#define POSTSTART_SIDECAR                                                                \
+    TASK("side", ",'Lifecycle':{'Hook':'poststart','Sidecar':true}" LONG_DELAY)
+#define PRESTART_TASK TASK("prestart", ",'Lifecycle':{'Hook':'prestart'}")
+
+/* The servers reserve only the resources of the largest phase. */
+static void restart_of_all_tasks_separates_the_phases(void **state)
+{
+    _cleanup_unref_ struct nm_alloc_restart_request *request =
+        NM_MAKE(nm_alloc_restart_request);
+    struct world *world = *state;
+    int code = 1;
+
+    group_place(world, "service",
+                "'Tasks':[" TASK("t", "") "," POSTSTART_SIDECAR "," PRESTART_TASK "]");
+    UNTIL(world, fake_task_find("prestart"));
+    fake_task_end(fake_task_find("prestart"), 0, 0);
+    UNTIL(world, alloc_runner_task(task_get(world)->alloc, "side")->st == TASK_RUNNING);
+    request->alloc_id = ALLOC;
+    request->all_tasks = true;
+    rpc_local(world->serve, RPC_allocations_restart, request, on_restarted, &code);
+    UNTIL(world, task_get(world)->st == TASK_WAITING);
+    assert_int_equal(alloc_runner_task(task_get(world)->alloc, "prestart")->st,
+                     TASK_WAITING);
+    fake_task_end(fake_task_find("side"), 0, 0);
+    UNTIL(world, fake_task_find("prestart"));
+    assert_null(fake_task_find("t"));
+    assert_null(fake_task_find("side"));
+    fake_task_end(fake_task_find("prestart"), 0, 0);
+    UNTIL(world, code <= 0);
+    assert_int_equal(code, 0);
+    assert_non_null(fake_task_find("t"));
+    assert_non_null(fake_task_find("side"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -573,6 +607,7 @@ int main(void)
         WORLD_TEST(identity_is_renewed_during_a_slow_start),
         WORLD_TEST(script_that_a_restart_ends_does_not_fail_the_task),
         WORLD_TEST(restart_of_all_tasks_skips_poststop),
+        WORLD_TEST(restart_of_all_tasks_separates_the_phases),
         WORLD_TEST(unfinished_restart_fails_if_the_agent_stops),
         WORLD_TEST(finished_alloc_does_not_restart),
         WORLD_TEST(shutdown_delay_ends_with_the_last_task),
