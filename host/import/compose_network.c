@@ -15,24 +15,52 @@ struct compose_alias {
 };
 
 /* ---- networks ---------------------------------------------------------------------- */
-static void options_add(struct nm_buf *options, const char *name, struct input *value)
+/* The options of "docker network create", as quoted words that end with a blank. */
+struct network_options {
+    struct nm_buf complete;
+    struct nm_buf shown; /* for the job file, without the values that can be secrets */
+};
+
+static void options_add_flag(struct network_options *options, const char *flag)
 {
-    if (value)
-        nm_buf_printf(options, "--%s=%s ", name,
-                      import_quote_word(value->import, input_text(value, "")));
+    nm_buf_printf(&options->complete, "%s ", flag);
+    nm_buf_printf(&options->shown, "%s ", flag);
 }
 
-static void options_add_pairs(struct nm_buf *options, const char *name,
-                              struct input *pairs)
+static void options_add(struct network_options *options, const char *name,
+                        struct input *value)
+{
+    const char *word;
+
+    if (!value)
+        return;
+    word = import_quote_word(value->import, input_text(value, ""));
+    options_add_flag(options,
+                     nm_arena_printf(value->import->arena, "--%s=%s", name, word));
+}
+
+/* Adds an option for each pair. `public_keys` are patterns for those without secrets. */
+static void options_add_pairs(struct network_options *options, const char *name,
+                              struct input *pairs, const char *const *public_keys)
 {
     INPUT_EACH (item, pairs) {
-        const char *pair = input_text(item, "");
+        struct import *import = item->import;
+        const char *text = input_text(item, ""), *pair = text, *key;
 
         if (pairs->kind == INPUT_MAP)
-            pair = nm_arena_printf(item->import->arena, "%s=%s", item->key,
-                                   input_text(item, ""));
-        nm_buf_printf(options, "--%s=%s ", name, import_quote_word(item->import, pair));
+            pair = nm_arena_printf(import->arena, "%s=%s", item->key, text);
+        key = nm_arena_strn(import->arena, pair, strcspn(pair, "="));
+        pair = import_quote_word(import, pair);
+        nm_buf_printf(&options->complete, "--%s=%s ", name, pair);
+        nm_buf_printf(&options->shown, "--%s=%s ", name,
+                      input_text_matches(key, public_keys) ? pair : "...");
     }
+}
+
+static void options_done(struct network_options *options)
+{
+    nm_buf_done(&options->complete);
+    nm_buf_done(&options->shown);
 }
 
 /* Returns the name of a network, and adds the command that creates it. */
@@ -40,7 +68,11 @@ static const char *service_use_network(struct compose_service *service,
                                        struct input *origin, const char *key)
 {
     static const char *const portless_drivers[] = { "macvlan", "ipvlan", NULL };
-    _cleanup_(nm_buf_done) struct nm_buf options = { 0 };
+    /* The options of Docker's own drivers. Other drivers can need credentials. */
+    static const char *const public_options[] = { "com.docker.network.*", "parent",
+                                                  "*vlan_mode", "ipvlan_flag", NULL };
+    static const char *const all_keys[] = { "*", NULL }, *const no_keys[] = { NULL };
+    _cleanup_(options_done) struct network_options options = { 0 };
     struct compose *compose = service->compose;
     struct input *network = NULL, *binding;
     const char *name;
@@ -63,29 +95,31 @@ static const char *service_use_network(struct compose_service *service,
         input_report(network, DIFFERENCE_NETWORK_EXTERNAL);
     }
     if (input_flag(network, "internal", false))
-        nm_buf_puts(&options, "--internal ");
+        options_add_flag(&options, "--internal");
     else if (!input_text_matches(input_peek(network, "driver"), portless_drivers))
         service->can_publish = true;
     if (input_flag(network, "attachable", false))
-        nm_buf_puts(&options, "--attachable ");
+        options_add_flag(&options, "--attachable");
     if (input_flag(network, "enable_ipv6", false))
-        nm_buf_puts(&options, "--ipv6 ");
+        options_add_flag(&options, "--ipv6");
     options_add(&options, "driver", input_get(network, "driver"));
     options_add(&options, "ipam-driver", input_get(network, "ipam.driver"));
-    options_add_pairs(&options, "opt", input_get(network, "driver_opts"));
-    options_add_pairs(&options, "label", input_get(network, "labels"));
+    options_add_pairs(&options, "opt", input_get(network, "driver_opts"), public_options);
+    options_add_pairs(&options, "label", input_get(network, "labels"), no_keys);
     INPUT_EACH (range, input_get(network, "ipam.config")) {
         options_add(&options, "subnet", input_get(range, "subnet"));
         options_add(&options, "ip-range", input_get(range, "ip_range"));
         options_add(&options, "gateway", input_get(range, "gateway"));
-        options_add_pairs(&options, "aux-address", input_get(range, "aux_addresses"));
+        options_add_pairs(&options, "aux-address", input_get(range, "aux_addresses"),
+                          all_keys);
     }
     binding = input_member(input_get(network, "driver_opts"), BINDING_OPTION);
     if (binding && !input_accept(binding, "", "0.0.0.0"))
         service->port_address = input_text(binding, "");
-    if (options.n)
+    if (options.complete.n)
         input_report(network, DIFFERENCE_NETWORK_OPTIONS);
-    project_add_network(compose->import, name, nm_buf_cstr(&options));
+    project_add_network(compose->import, name, nm_buf_cstr(&options.complete),
+                        nm_buf_cstr(&options.shown));
     return name;
 }
 

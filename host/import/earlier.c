@@ -36,7 +36,7 @@ void earlier_write_record(struct import *import, struct nm_buf *out)
     record_put_lines(out, RECORD_STORAGE, import->storage);
     record_put_lines(out, RECORD_WRITER, import->writers);
     record_put_lines(out, RECORD_DEVICE, import->devices);
-    record_put_lines(out, RECORD_NETWORK, import->node_commands);
+    record_put_lines(out, RECORD_NETWORK, import->shown_commands);
 }
 
 /* Returns the text after each `mark`, up to one of the characters of `ends`. */
@@ -157,7 +157,7 @@ static void earlier_check_networks(const struct earlier_job *earlier)
     struct import *import = earlier->import;
 
     for (uint32_t i = 0; i < commands.n; i++) {
-        if (nm_strings_has(&import->node_commands, commands.v[i]))
+        if (nm_strings_has(&import->shown_commands, commands.v[i]))
             continue;
         for (uint32_t k = 0; k < import->node_commands.n; k++) {
             const char *command = import->node_commands.v[k];

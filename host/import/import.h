@@ -54,6 +54,7 @@ struct import {
     /* Results. */
     nm_list files;               /* struct import_file, in the order of their commands */
     nomad_strings node_commands; /* shell commands that prepare the project's node */
+    nomad_strings shown_commands;  /* each of them without secrets, for the job file */
     enum import_severity severity; /* of the most serious difference */
     nomad_strings
         open_risks; /* names of the risks that were found and are not accepted */

@@ -104,7 +104,7 @@ static void pod_join_network(struct kubernetes_pod *pod)
     if (pod_is_in_network(pod)) {
         network =
             nm_arena_printf(import->arena, "%s_default" OWN_NETWORK_SUFFIX, import->name);
-        project_add_network(import, network, "");
+        project_add_network(import, network, "", "");
     } else if (pod->kubernetes->pods.n > 1) {
         input_report(pod->workload, DIFFERENCE_NO_NAMES);
     }

@@ -3,6 +3,7 @@
  */
 #include "import/project.h"
 
+#define NETWORK_COMMAND_FORMAT "docker network create %s%s"
 #define HEALTHY_DEADLINE_S 300 /* the default; it includes the download of the image */
 #define YEAR_S (365 * 24 * 3600)
 
@@ -161,17 +162,23 @@ static bool name_is_valid(const char *name)
            !name[strspn(name, LETTERS DIGITS "_.-")];
 }
 
-void project_add_network(struct import *import, const char *name, const char *options)
+void project_add_network(struct import *import, const char *name, const char *options,
+                         const char *shown_options)
 {
-    const char *command = nm_arena_printf(import->arena, "docker network create %s%s",
-                                          options, import_quote_word(import, name));
+    const char *word = import_quote_word(import, name);
+    const char *command =
+        nm_arena_printf(import->arena, NETWORK_COMMAND_FORMAT, options, word);
 
     if (!name_is_valid(name))
         import_report(import, NULL, DIFFERENCE_INVALID,
                       "The name of a network must consist of letters, digits and _.-");
     import->needs_one_node = true;
-    if (!nm_strings_has(&import->node_commands, command))
-        nm_strings_push(import->arena, &import->node_commands, command);
+    if (nm_strings_has(&import->node_commands, command))
+        return;
+    nm_strings_push(import->arena, &import->node_commands, command);
+    nm_strings_push(
+        import->arena, &import->shown_commands,
+        nm_arena_printf(import->arena, NETWORK_COMMAND_FORMAT, shown_options, word));
 }
 
 void project_use_storage(struct import *import, const char *kind, const char *name,

@@ -111,8 +111,9 @@ void project_use_storage(struct import *import, const char *kind, const char *na
 /* Gives each of `count` instances a volume of its own. */
 void volume_set_copies(struct import_volume *volume, struct input *origin, int64_t count);
 /* Adds the command that creates a network. `options` are quoted words that end with ' '.
- */
-void project_add_network(struct import *import, const char *name, const char *options);
+ * The job file records `shown_options` instead, which must contain no secret. */
+void project_add_network(struct import *import, const char *name, const char *options,
+                         const char *shown_options);
 
 /* ---- task.c ------------------------------------------------------------------------ */
 struct import_task *group_add_task(struct import_group *group, struct input *origin,

@@ -190,6 +190,11 @@ static const struct {
       { "!PRIVATE", "lines with a $", "for it: SHOWN" } },
     { SERVICE("environment: [PW=$DB_PASSWORD, FOO]"), IMPORT_CHANGED, { "job \"" } },
     { SERVICE("environment: {PW: ab,hunter}"), IMPORT_INVALID, { "in quotes" } },
+    { SERVICE("") "networks: {default: {driver_opts: {key: k1, parent: eth0}, "
+                  "labels: [pw=k2]}}",
+      IMPORT_CHANGED,
+      { "needs: docker network create --opt=... --opt=parent=eth0 --label=... shop_",
+        "--opt=key=k1 --opt=parent=eth0 --label=pw=k2 shop_" } },
     { SERVICE("labels: {pw: ab,hunter}"), IMPORT_INVALID, { "in quotes" } },
     { POD("", "env: [{name: PW, value: ab,hunter}]"), IMPORT_INVALID, { "in quotes" } },
     { SERVICE("environment: {PW: ab, hunter}"), IMPORT_INVALID, { "in quotes" } },
