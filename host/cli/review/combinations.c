@@ -117,8 +117,13 @@ static bool task_writes_unknown_files(const struct job_setting *task)
 static void mount_check_source(struct job_review *review, const struct job_setting *task,
                                const struct job_setting *setting, const char *source)
 {
+    /* The standard folders of a task or allocation, and paths that can be absolute. */
     static const char intended[] =
-        "^(\\./)?(local|secrets|tmp)(/|$)|^(/|~|\\.\\./|$)|^[^.].*[$:]|^[$\\\\]";
+        "^(\\./|\\.\\./[^/]+/)?(local|secrets|tmp)(/|$)|^\\.\\./(alloc|\\.\\.)(/|$)|"
+        "^(\\.\\./)?([/~$\\\\]|$)|^[^.].*:";
+    /* These variables are names, so a path that begins with one is relative. */
+    static const char named[] = "^\\$\\{NOMAD_((JOB|GROUP|TASK|ALLOC)_(NAME|ID|INDEX)|"
+                                "SHORT_ALLOC_ID|NAMESPACE|DC|REGION)\\}";
     static const char file[] =
         "^(\\./)?(local|secrets)/[^$]*\\.(conf|cfg|ini|json|toml|xml|ya?ml)$";
 
@@ -129,7 +134,8 @@ static void mount_check_source(struct job_review *review, const struct job_setti
                       "No template of the task writes \"%s\". Write the same path here "
                       "and in the destination of a template.",
                       source);
-    else if (!review_pattern_matches(intended, source))
+    else if (!review_pattern_matches(intended, source) ||
+             review_pattern_matches(named, source))
         review_report(review, HCL_WARNING, setting,
                       "The source is a folder of the allocation, not a named volume or a "
                       "folder beside the job file. Its data is lost with the next "
