@@ -535,11 +535,22 @@ static bool yamux_on_frame(struct yamux *yamux, const uint8_t *h, const uint8_t 
     return true;
 }
 
+static bool input_has_only_pings(const struct nm_buf *in)
+{
+    size_t at = 0;
+
+    while (in->n - at >= HEADER && in->p[at + 1] == T_PING && (in->p[at + 3] & F_SYN))
+        at += HEADER;
+    return at == in->n;
+}
+
 void yamux_input(struct yamux *yamux, struct nm_buf *in)
 {
     size_t at = 0;
 
-    yamux->input_ns = env_mono(net_loop_env(yamux->loop));
+    /* A server also pings a client whose packets no longer arrive. */
+    if (!yamux->dialler || !input_has_only_pings(in))
+        yamux->input_ns = env_mono(net_loop_env(yamux->loop));
     yamux->ping_count = 0;
     while (!yamux->closing && in->n - at >= HEADER) {
         const uint8_t *h = in->p + at;

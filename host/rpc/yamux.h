@@ -60,7 +60,8 @@ struct yamux *yamux_new(struct net_loop *loop, struct net_conn *conn, bool diall
 void yamux_set_ping_interval(struct yamux *yamux, int64_t every_ns);
 /* Sends a ping. The session stays open if the other side does not respond to this one. */
 void yamux_probe(struct yamux *yamux);
-/* Returns the monotonic time at which the session has last received data. */
+/* Returns the monotonic time at which the session has last received data. If this side
+ * has opened the connection, pings of the other side do not count, but answers do. */
 int64_t yamux_get_input_ns(const struct yamux *yamux);
 void yamux_close(struct yamux *yamux);         /* `closed` is called later */
 bool yamux_is_full(const struct yamux *yamux); /* no further stream can be opened */

@@ -485,6 +485,35 @@ static void small_machine_keeps_less_input_of_streams(void **state)
     session_close(&session);
 }
 
+/* The packets of a client can be lost while those of its server still arrive. */
+static void ping_of_the_server_is_no_answer(void **state)
+{
+    static const struct yamux_ops ops = { reader_on_open, reader_on_close };
+    static const uint8_t ping[12] = { 0, 2, 0, 1 }, answer[12] = { 0, 2, 0, 2 };
+    struct net_loop *loop = net_loop_new();
+    struct reader reader = { 0 };
+    struct yamux *yamux;
+    uint8_t frame[12];
+    int64_t before_ns;
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    yamux = yamux_new(loop, net_open_fd(loop, fds[0]), true, &ops, &reader);
+    before_ns = yamux_get_input_ns(yamux);
+    assert_int_equal(send(fds[1], ping, sizeof ping, 0), sizeof ping);
+    while (recv(fds[1], frame, sizeof frame, MSG_DONTWAIT) <= 0)
+        net_loop_run_once(loop);
+    assert_int_equal(yamux_get_input_ns(yamux), before_ns);
+    assert_int_equal(send(fds[1], answer, sizeof answer, 0), sizeof answer);
+    while (yamux_get_input_ns(yamux) == before_ns)
+        net_loop_run_once(loop);
+    close(fds[1]);
+    while (!reader.closed_count)
+        net_loop_run_once(loop);
+    net_loop_free(loop);
+}
+
 static void flood_of_frames_leaves_time_for_others(void **state)
 {
     static const struct yamux_ops ops = { reader_on_open, reader_on_close };
@@ -566,6 +595,7 @@ int main(void)
         cmocka_unit_test(ended_stream_keeps_no_uncounted_memory),
         cmocka_unit_test(callback_can_reset_all_streams),
         cmocka_unit_test(flood_of_frames_leaves_time_for_others),
+        cmocka_unit_test(ping_of_the_server_is_no_answer),
         cmocka_unit_test(input_after_many_frames_precedes_timers),
         cmocka_unit_test(unsolicited_ping_answers_are_ignored),
         cmocka_unit_test(paused_stream_receives_one_window),
