@@ -188,16 +188,33 @@ static void route_write_middleware(const struct nomad_proxy_output *output,
                           name, route->path);
 }
 
-static void endpoints_write(const struct nomad_proxy_output *output,
-                            const nomad_blocks *endpoints, const char *key,
-                            const char *scheme)
+/* After an answer that asks for NTLM or Negotiate, Traefik gives the caller's connection
+ * one pool for all routes, whatever their transports are. A pool finds connections by the
+ * text of their address, so each address contains the namespace as a zone (RFC 6874). An
+ * IPv4 address needs its mapped form for this. Connections ignore an unknown zone. */
+static void route_write_servers(const struct nomad_proxy_output *output,
+                                const struct nomad_proxy_route *route)
 {
-    if (endpoints->n)
+    if (route->endpoints.n)
         nomad_proxy_print(output, "        servers:\n");
-    for (uint32_t i = 0; i < endpoints->n; i++) {
-        const struct nomad_proxy_endpoint *endpoint = endpoints->v[i];
+    for (uint32_t i = 0; i < route->endpoints.n; i++) {
+        const struct nomad_proxy_endpoint *endpoint = route->endpoints.v[i];
 
-        nomad_proxy_print(output, "          - %s: \"%s", key, scheme);
+        nomad_proxy_print(output, "          - url: \"http://[%s%s%%25ns.%s]:%d\"\n",
+                          strchr(endpoint->address, ':') ? "" : "::ffff:",
+                          endpoint->address, route->ns, (int)endpoint->port);
+    }
+}
+
+static void tcp_route_write_servers(const struct nomad_proxy_output *output,
+                                    const struct nomad_proxy_tcp_route *route)
+{
+    if (route->endpoints.n)
+        nomad_proxy_print(output, "        servers:\n");
+    for (uint32_t i = 0; i < route->endpoints.n; i++) {
+        const struct nomad_proxy_endpoint *endpoint = route->endpoints.v[i];
+
+        nomad_proxy_print(output, "          - address: \"");
         nomad_proxy_print(output,
                           strchr(endpoint->address, ':') ? "[%s]:%d\"\n" : "%s:%d\"\n",
                           endpoint->address, (int)endpoint->port);
@@ -243,7 +260,7 @@ static void route_write_service(const struct nomad_proxy_output *output,
                       "    to-%s:\n      loadBalancer:\n        passHostHeader: true\n"
                       "        serversTransport: via-%s\n",
                       name, route->ns);
-    endpoints_write(output, &route->endpoints, "url", "http://");
+    route_write_servers(output, route);
 }
 
 static void tcp_routes_write(const struct nomad_proxy_output *output,
@@ -267,7 +284,7 @@ static void tcp_routes_write(const struct nomad_proxy_output *output,
                           "    to-%s:\n      loadBalancer:\n"
                           "        serversTransport: default@internal\n",
                           route->port_label);
-        endpoints_write(output, &route->endpoints, "address", "");
+        tcp_route_write_servers(output, route);
     }
 }
 

@@ -228,7 +228,8 @@ def namespaces_share_no_connections(w):
     w.run('next', ingress('next.pool.test'), 'next', count=0)
     folder = w.agent.data / 'alloc' / w.proxy_id() / 'traefik/secrets/ingress'
     transport = w.until(lambda: re.search(r'(?s)to-next_pool_test__0:.*?serversTransport: (\S+)', (folder / 'routes.yml').read_text()), 'the route')[1]
-    balancer = {'serversTransport': transport, 'servers': [{'url': f'http://{instance["Address"]}:{instance["Port"]}'}]}
+    url = f'http://[::ffff:{instance["Address"]}%25ns.default]:{instance["Port"]}'  # equal to that of "pool", so that only the transports differ
+    balancer = {'serversTransport': transport, 'servers': [{'url': url}]}
     (folder / 'next.new').write_text(json.dumps({'http': {'routers': {'next': {'rule': 'Host(`c.pool.test`)', 'service': 'next'}},
                                                           'services': {'next': {'loadBalancer': balancer}}}}))
     (folder / 'next.new').chmod(0o644)
@@ -238,6 +239,7 @@ def namespaces_share_no_connections(w):
         for host in (*hosts, 'c.pool.test') * 5:
             w.until_status(200, 80, host)
         w.until(lambda: (200, ' '.join(hosts)) in [request(80, host) for host in hosts], 'one connection for the hosts of a namespace')
+        check_contains((folder / 'routes.yml').read_text(), url)
         answers = {request(80, host) for host in (*hosts, 'c.pool.test') * 5}
         service.shutdown()
     check_equal({text for status, text in answers if status == 200 and 'c.pool.test' in text}, {'c.pool.test'})

@@ -48,10 +48,11 @@ static void services_have_names_and_addresses(void **state)
     (void)state;
     assert_int_equal(proxy->routes(NULL, &input, &output), 0);
     fclose(output.ref);
-    assert_non_null(strstr(text, "        servers:\n"
-                                 "          - url: \"http://10.0.0.1:81\"\n"
-                                 "          - url: \"http://[fd00::1]:81\"\n"
-                                 "    to-a_test__1:\n"));
+    assert_non_null(strstr(text,
+                           "        servers:\n"
+                           "          - url: \"http://[::ffff:10.0.0.1%25ns.shop]:81\"\n"
+                           "          - url: \"http://[fd00::1%25ns.shop]:81\"\n"
+                           "    to-a_test__1:\n"));
     assert_null(strstr(text, "a_test__2"));
 }
 
