@@ -26,6 +26,8 @@
 
 #define COALESCE_NS (500 * NM_MILLISECOND) /* one entry has the results of this time */
 #define REST_PER_OBJECT_NS (NM_MILLISECOND / 5) /* [H2] */
+/* Endpoints cost less than routes, because the routes of a service share them. */
+#define ENDPOINTS_PER_OBJECT 8
 #define UPGRADE_POLL_NS (5 * NM_SECOND) /* no event reports that all servers are new */
 #define UNVERIFIED_POLL_NS NM_SECOND    /* [H3] */
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
@@ -257,7 +259,7 @@ static void health_add_route(struct health_watcher *watcher,
     bool is_empty =
         nm_streq(fault, "no instance") || nm_streq(fault, INGRESS_DISCONNECTED);
 
-    watcher->routes.object_count += 1 + route->endpoints.n;
+    watcher->routes.object_count += 1 + route->endpoints.n / ENDPOINTS_PER_OBJECT;
     watcher->routes.uses_variables |= !nm_empty(route->certificate);
     if (!routes) {
         routes = NM_GET(arena, struct health_routes);

@@ -29,8 +29,9 @@
 
 #define PORT_MAX 65535
 /* A namespace can exceed the limit of its routes, for example if ended jobs start again.
- * After this many routes of older jobs, those of jobs without backends are not even
- * listed. Proxies get far fewer routes (endpoints/node/rpc_ingress.c). */
+ * After this many routes of older jobs, a job without backends is not even listed, and
+ * another job gets one route, which reports the fault. Proxies get far fewer routes
+ * (endpoints/node/rpc_ingress.c). */
 #define LISTED_ROUTES_MAX 4000
 
 /* ---- owners of host names ---------------------------------------------------------- */
@@ -234,6 +235,7 @@ struct ingress_job {
     char *namespace, *id;
     bool declares_routes;  /* the result of job_declares_routes() */
     uint64_t create_index; /* set by ingress_cache_sort_jobs() */
+    bool is_over_limit;    /* set by ingress_list_routes(); see LISTED_ROUTES_MAX */
     size_t backend_count;
     size_t canary_count;    /* among the backends */
     struct nm_arena *arena; /* owns the entries; NULL if they are outdated */
@@ -1169,6 +1171,10 @@ static struct nm_ingress_route *route_new(const struct server *server,
         route->status = site->is_denied ? INGRESS_DENIED : "conflict";
         return route;
     }
+    if (entry->job->is_over_limit) {
+        route->status = INGRESS_OVER_LIMIT;
+        return route;
+    }
     if (entry->rank == rank && entry->endpoints.n)
         route->endpoints = entry->endpoints;
     if (!site->has_proxy)
@@ -1223,14 +1229,15 @@ nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
 
         if (k && !nm_streq(job->namespace, NM_AT(ingress_job, jobs, k - 1)->namespace))
             namespace_start = entries.n;
-        if (!job->backend_count && entries.n - namespace_start >= LISTED_ROUTES_MAX) {
+        job->is_over_limit = entries.n - namespace_start >= LISTED_ROUTES_MAX;
+        if (job->is_over_limit && !job->backend_count) {
             nm_arena_unref(nm_take(&job->arena));
             continue;
         }
         if (!job->arena)
             ingress_job_read(job, server->store);
         nm_arena_keep(arena, job->arena);
-        for (uint32_t i = 0; i < job->entries.n; i++)
+        for (uint32_t i = 0; i < job->entries.n && !(i && job->is_over_limit); i++)
             nm_list_push(tmp, &entries, job->entries.v[i]);
     }
     if (entries.n)

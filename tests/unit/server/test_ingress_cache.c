@@ -177,6 +177,38 @@ static void change_keeps_the_endpoints_of_other_jobs(void **state)
                      NM_AT(nm_ingress_route, after, 0)->endpoints.v);
 }
 
+/* No admission limits the routes of dispatched jobs. */
+static void jobs_far_above_the_limit_have_one_route(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct store *empty = store_new();
+    unsigned over_count = 0;
+    nm_list routes;
+
+    (void)state;
+    store_swap(server.store, empty);
+    store_free(empty);
+    row_write(STORE_ALLOCS, alloc_new("a", true), true);
+    for (unsigned job = 0; job < 200; job++) {
+        struct nm_service_registration *instance = instance_new("", 1000 + job);
+        struct nm_ingress *rule = instance->ingress->rules.v[0];
+
+        instance->job_id = instance->id;
+        for (unsigned path = 0; path < 50; path++)
+            nm_strings_push(nm_arena_of(rule), &rule->paths,
+                            nm_arena_printf(arena, "/%u", path));
+        row_write(STORE_SERVICES, instance, true);
+    }
+    routes = ingress_list_routes(&cache, arena, namespace_differs, "");
+    assert_int_equal(routes.n, 80 * 50 + 120);
+    for (uint32_t i = 0; i < routes.n; i++)
+        over_count += !ingress_route_is_served(routes.v[i]);
+    assert_int_equal(over_count, 120);
+    empty = store_new();
+    store_swap(server.store, empty);
+    store_free(empty);
+}
+
 static void cached_routes_equal_the_full_computation(void **state)
 {
     (void)state;
@@ -201,6 +233,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(change_keeps_the_endpoints_of_other_jobs),
+        cmocka_unit_test(jobs_far_above_the_limit_have_one_route),
         cmocka_unit_test(cached_routes_equal_the_full_computation),
     };
     uint64_t seed;
