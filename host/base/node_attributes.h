@@ -5,5 +5,10 @@
 
 /* Exists while the file system of alloc_dir has no space to start a task. */
 #define NM_STORAGE_FULL "nomad.storage.full"
+/* Each of these attributes lists ports that the node keeps for one namespace, such as
+ * "20001,20345", because ingress proxies can still have routes to them. The key ends with
+ * the CRC-32C of the namespace, whose name must stay hidden from readers of the node. */
+#define NM_RETAINED_PORTS_PREFIX "unique.network.retained-ports."
+#define NM_RETAINED_PORTS_FORMAT NM_RETAINED_PORTS_PREFIX "%08x"
 
 #endif

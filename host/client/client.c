@@ -22,6 +22,7 @@
 #include "client/template/template.h"
 #include "client/node/node_plugins.h"
 #include "client/network/bridge.h"
+#include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/secrets/secret_plugins.h"
 #include "client/task/pids.h"
@@ -485,6 +486,7 @@ static void client_release_all(struct client *client)
     leader_calls_stop(client);
     storages_done(client);
     network_providers_stop(client);
+    retained_ports_stop(client);
     if (client->plugins) {
         client_ref(client);
         plugins_close(nm_take(&client->plugins), client_on_plugins_closed, client);

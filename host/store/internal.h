@@ -8,7 +8,7 @@
 #include "store/store.h"
 #include "store/tree.h"
 
-#define STORE_HOOKS_MAX 8
+#define STORE_HOOKS_MAX 12
 
 struct watch_chan;
 

@@ -234,6 +234,7 @@ void alloc_runner_release_ports(struct alloc_runner *alloc)
     alloc->holds_ports = false;
     if (alloc->detached)
         return;
+    retained_ports_begin(alloc);
     node_ports_update(alloc);
     alloc_wake_successors(alloc);
 }
@@ -557,6 +558,7 @@ static void alloc_enter_running(struct alloc_runner *alloc)
     alloc->phase = alloc->ending ? ALLOC_STOPPING : ALLOC_RUNNING;
     if (!alloc->run_ns)
         alloc->run_ns = now;
+    retained_ports_record(alloc);
     alloc_runner_save(alloc);
     alloc_schedule_max_run(alloc);
     if (!alloc->ending) {
@@ -663,6 +665,8 @@ void alloc_runner_update(struct alloc_runner *a, const struct nm_alloc *alloc)
     alloc_update_tasks(a);
     alloc_identity_update(a, old_group);
     nm_unref(old);
+    if (a->phase == ALLOC_RUNNING)
+        retained_ports_record(a);
     alloc_runner_save(a);
     alloc_schedule_max_run(a);
     /* Without deployments, a new version repeats the checks of a rejected update. */

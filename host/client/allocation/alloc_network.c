@@ -152,6 +152,34 @@ static void alloc_report_port_wait(struct alloc_runner *alloc,
         task_runner_message(alloc->tasks[i], "Waiting for port", text);
 }
 
+/* Returns true if the allocation must wait because another namespace retains one of its
+ * ports. `wanted` has these ports by name, and `numbers` by number. */
+static bool alloc_wait_for_retained_port(struct alloc_runner *alloc,
+                                         struct nm_map *wanted, struct nm_map *numbers,
+                                         struct nm_arena *arena)
+{
+    bool is_per_address = client_assigns_ports_per_address(alloc->client);
+    nm_list ports = retained_ports_list(alloc->client, arena);
+
+    for (uint32_t i = 0; i < ports.n; i++) {
+        const struct retained_port *retained = ports.v[i];
+        const char *name = retained->port.name;
+
+        if (nm_streq(retained->namespace, alloc->alloc->namespace) ||
+            !(is_per_address ? nm_map_get(wanted, name)
+                             : nm_map_get(numbers, strrchr(name, ':'))))
+            continue;
+        retained_port_await(retained, alloc);
+        for (size_t k = 0; retained->cause && k < alloc->tasks_n; k++)
+            task_runner_message(
+                alloc->tasks[k], "Waiting for port",
+                nm_arena_printf(arena, "Requests for another namespace can reach %s: %s",
+                                name, retained->cause));
+        return true;
+    }
+    return false;
+}
+
 /* The scheduler can assign the port of a stopping allocation (alloc_wait.c), but that
  * allocation receives the connections until it has ended. An allocation that waits holds
  * no ports, and one that holds ports never waits, so waits cannot form a cycle. */
@@ -186,7 +214,7 @@ bool alloc_network_must_wait(struct alloc_runner *alloc)
             alloc_report_port_wait(alloc, holder, port);
         return true;
     }
-    return false;
+    return alloc_wait_for_retained_port(alloc, wanted, numbers, arena);
 }
 
 /* ---- creation ---------------------------------------------------------------------- */

@@ -157,8 +157,10 @@ void client_restore(struct client *client)
     client->node.desc = fingerprint_node(client);
     fingerprint_warn_of_settings(client, client->node.desc);
     log_places_load(client);
+    retained_ports_load(client);
     statedb_list(client->db, ".alloc", alloc_restore_file, client);
     client_networks_remove_orphans(client);
+    retained_ports_resume(client);
     node_ports_restore(client);
     /* Start allocations without a started task last, because they look up their
      * predecessors and the holders of their ports, which must be loaded by then. */

@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "base/ip.h"
+#include "base/node_attributes.h"
+#include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/fingerprint/warnings.h"
 #include "client/node/node.h"
@@ -234,6 +236,26 @@ void fp_plugin_networks(struct client *client, struct nm_node *node)
     network_providers_visit(client, node_add_plugin_network, node);
 }
 
+/* Lets the scheduler avoid the ports that stay retained for more than a moment. */
+static void node_add_retained_ports(const struct client *client, struct nm_node *node,
+                                    struct nm_arena *arena)
+{
+    nm_list ports = retained_ports_list(client, arena);
+
+    for (uint32_t i = 0; i < ports.n; i++) {
+        const struct retained_port *retained = ports.v[i];
+        const char *key = nm_arena_printf(
+            arena, NM_RETAINED_PORTS_FORMAT,
+            nm_crc32c(0, retained->namespace, strlen(retained->namespace)));
+        const char *earlier = nm_map_value(&node->attributes, key);
+
+        if (retained->cause)
+            fp_attr(node, key,
+                    nm_arena_printf(arena, "%s%s%lld", nm_s(earlier), earlier ? "," : "",
+                                    (long long)retained->port.number));
+    }
+}
+
 void fp_network(struct client *client, struct nm_node *node)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *own_arena = nm_arena_new();
@@ -244,6 +266,7 @@ void fp_network(struct client *client, struct nm_node *node)
 
     if (!client_assigns_ports_per_address(client))
         fp_attr(node, "nomad.ports.per_address", "false");
+    node_add_retained_ports(client, node, own_arena);
     nm_ifaces_read(own_arena, &host);
     ifaces_sort_by_family(client, &host);
     if (nm_empty(dev))

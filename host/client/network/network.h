@@ -34,10 +34,38 @@ void node_ports_create_groups(const struct client *client, const char *namespace
  * ports, and after all saved allocations have been loaded. */
 void node_ports_update(const struct alloc_runner *alloc);
 void node_ports_restore(const struct client *client);
+/* Reports the present holders of these ports (struct node_port). Set `are_released` if a
+ * previous holder has released them. */
+void node_ports_send_changes(const struct client *client, nm_list ports,
+                             bool are_released);
 /* Call this after a task has started or was removed. With each report, the launcher also
  * adjusts the CPU weights of the control groups that deny ports to containers. */
 void node_ports_update_weights(const struct task_runner *task);
 /* Call this periodically, because each reload of systemd resets these weights. */
 void node_ports_restore_weights(const struct client *client);
+
+/* ---- retained_ports.c -------------------------------------------------------------- */
+/* A port of an ended allocation, to which an ingress proxy can still send requests. */
+struct retained_port {
+    struct node_port port;
+    const char *alloc_id, *namespace;
+    /* Explains the wait to the user. NULL while the first answer is outstanding. */
+    const char *cause;
+};
+
+/* Loads the records. Call this before the allocations are restored, and call
+ * retained_ports_resume() afterward. */
+void retained_ports_load(struct client *client);
+void retained_ports_resume(struct client *client);
+/* Cancels all calls, and frees the state. The records remain. */
+void retained_ports_stop(struct client *client);
+/* Saves the ports to which the routes of this version of the allocation lead. */
+void retained_ports_record(const struct alloc_runner *alloc);
+/* Retains these ports after the allocation has released them. */
+void retained_ports_begin(const struct alloc_runner *alloc);
+/* Returns a struct retained_port for each port, valid until the next loop iteration. */
+nm_list retained_ports_list(const struct client *client, struct nm_arena *arena);
+/* Lets the allocation wait until the port is free, or until its `cause` changes. */
+void retained_port_await(const struct retained_port *port, struct alloc_runner *alloc);
 
 #endif

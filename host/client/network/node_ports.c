@@ -95,30 +95,35 @@ static bool lines_have_address(const struct report_line *line, const char *addre
     return line != NULL;
 }
 
-/* Adds a line, unless the report has it. An allocation that holds no ports yet gets only
- * addresses without a line. */
+/* Adds a line, unless the report has it or omits the port. */
+static void report_add_line(struct port_report *report, const struct node_port *port,
+                            const char *namespace, bool is_forwarded,
+                            struct nm_arena *arena)
+{
+    struct report_line **line = &report->lines[port->number];
+
+    if (!report->is_selected[port->number])
+        return;
+    for (; *line; line = &(*line)->next)
+        if (nm_streq((*line)->namespace, namespace) &&
+            nm_streq((*line)->address, port->address))
+            return;
+    *line = NM_GET(arena, struct report_line);
+    **line = (struct report_line){ namespace, port->address, NULL };
+    nm_buf_printf(&report->text, "%lld %s %s%s\n", (long long)port->number, namespace,
+                  port->address, is_forwarded ? " " FORWARDED : "");
+}
+
+/* An allocation that holds no ports yet gets only addresses without a line. */
 static void report_add_port(struct port_visitor *visitor, struct node_port port)
 {
     struct port_report *report = visitor->arg;
     const struct alloc_runner *alloc = report->alloc;
-    const char *namespace = alloc->alloc->namespace, *suffix = "";
-    struct report_line **line = &report->lines[port.number];
 
-    if (!report->is_selected[port.number])
-        return;
-    if (!alloc->holds_ports &&
-        (alloc->phase >= ALLOC_DEAD || lines_have_address(*line, port.address)))
-        namespace = RELEASED;
-    else if (alloc_has_own_network(alloc))
-        suffix = " " FORWARDED;
-    for (; *line; line = &(*line)->next)
-        if (nm_streq((*line)->namespace, namespace) &&
-            nm_streq((*line)->address, port.address))
-            return;
-    *line = NM_GET(visitor->arena, struct report_line);
-    **line = (struct report_line){ namespace, port.address, NULL };
-    nm_buf_printf(&report->text, "%lld %s %s%s\n", (long long)port.number, namespace,
-                  port.address, suffix);
+    if (alloc->holds_ports ||
+        !lines_have_address(report->lines[port.number], port.address))
+        report_add_line(report, &port, alloc->alloc->namespace,
+                        alloc_has_own_network(alloc), visitor->arena);
 }
 
 static void report_add_alloc(struct port_report *report, const struct alloc_runner *alloc,
@@ -131,9 +136,17 @@ static void report_add_alloc(struct port_report *report, const struct alloc_runn
 static void report_add_client(struct port_report *report, const struct client *client,
                               struct nm_arena *arena)
 {
+    nm_list retained = retained_ports_list(client, arena);
+
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)
         if (((struct alloc_runner *)iter.val)->holds_ports)
             report_add_alloc(report, iter.val, arena);
+    /* Like a forwarded port, a retained port receives requests at only one address. */
+    for (uint32_t i = 0; i < retained.n; i++) {
+        const struct retained_port *port = retained.v[i];
+
+        report_add_line(report, &port->port, port->namespace, true, arena);
+    }
     /* Without the allocations that wait, a port would be free during an update. */
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         struct alloc_runner *alloc = iter.val;
@@ -173,11 +186,10 @@ static void node_ports_on_updated(const struct launcher_answer *answer, void *ar
                  answer->error, NULL);
 }
 
-void node_ports_update(const struct alloc_runner *alloc)
+void node_ports_send_changes(const struct client *client, nm_list ports,
+                             bool are_released)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct client *client = alloc->client;
-    nm_list ports = alloc_list_ports(alloc, arena);
     struct port_report *report;
 
     if (!client_is_hardened(client) || !ports.n)
@@ -187,10 +199,19 @@ void node_ports_update(const struct alloc_runner *alloc)
         report->is_selected[((struct node_port *)ports.v[i])->number] = true;
     nm_buf_printf(&report->text, CHANGES);
     report_add_client(report, client, arena);
-    report_add_alloc(report, alloc, arena);
+    for (uint32_t i = 0; are_released && i < ports.n; i++)
+        report_add_line(report, ports.v[i], RELEASED, false, arena);
     launcher_set_held_ports(client->launcher, client->node.id, "",
                             nm_buf_cstr(&report->text), node_ports_on_updated, NULL);
     nm_buf_done(&report->text);
+}
+
+void node_ports_update(const struct alloc_runner *alloc)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    node_ports_send_changes(alloc->client, alloc_list_ports(alloc, arena),
+                            !alloc->holds_ports);
 }
 
 void node_ports_restore(const struct client *client)

@@ -152,6 +152,8 @@ struct client {
     void *stopped_arg;
     struct node_probe *node_probes; /* a list (node_plugins.c) */
     bool removal_notices;           /* client_enable_removal_notices() */
+    /* allocation ID -> struct port_retention (retained_ports.c); NULL: not in use */
+    struct nm_map *retentions;
 };
 
 #endif

@@ -4,7 +4,12 @@
  *
  * With each Ingress.View, a proxy reports the index of the routes that it has loaded.
  * Only the leader's memory has these indexes. A new leader learns them at once, because
- * the proxies repeat their blocking queries there. */
+ * the proxies repeat their blocking queries there.
+ *
+ * Before an instance stops, the call waits only for registered proxies on connected
+ * nodes. After the instance has ended, its client calls again to learn when another
+ * namespace can get its ports (client/network/retained_ports.c). That call waits for each
+ * proxy that can still run, also if it is stopping, disconnected or lost. */
 #include "endpoints/internal.h"
 #include "jobspec/jobspec.h"
 
@@ -22,6 +27,20 @@ struct ingress_drains {
     size_t sweep_at;       /* number of entries at which terminated proxies are removed */
     struct nm_list calls;  /* waiting calls: struct endpoint_call, linked by `paused` */
     struct nm_timer check;
+    /* allocation ID -> struct live_proxy; NULL until the first call needs it */
+    struct nm_map *live;
+    uint64_t generation; /* of the store from which `live` was filled */
+};
+
+/* An allocation for which ingress_alloc_has_live_proxy() is true. */
+struct live_proxy {
+    char *id, *namespace, *node_id;
+    uint64_t create_index;
+    /* A lost proxy has received no routes after this index. UINT64_MAX: it is not lost.
+     */
+    uint64_t lost_index;
+    uint64_t loaded_index; /* set by live_proxies_list() */
+    bool is_pending;
 };
 
 /* The route indexes that the proxies of a namespace have loaded, collected for one check
@@ -56,6 +75,122 @@ static struct proxy_indexes *proxy_indexes_new(const struct ingress_drains *drai
     return indexes;
 }
 
+static void live_proxy_free(struct live_proxy *proxy)
+{
+    if (!proxy)
+        return;
+    free(proxy->id);
+    free(proxy->namespace);
+    free(proxy->node_id);
+    free(proxy);
+}
+
+static void live_proxies_add(struct ingress_drains *drains,
+                             const struct store_alloc *record)
+{
+    const struct nm_task_group *group =
+        record->job ? sched_group(record->job, record->task_group) : NULL;
+    const struct nm_alloc *alloc;
+    struct live_proxy *proxy;
+
+    if (!group || !jobspec_group_find_ingress_plugin(group))
+        return;
+    alloc = store_alloc_open(record);
+    if (!ingress_alloc_has_live_proxy(alloc))
+        return;
+    proxy = nm_alloc(sizeof *proxy);
+    *proxy = (struct live_proxy){
+        .id = nm_strdup(record->id),
+        .namespace = nm_strdup(record->namespace),
+        .node_id = nm_strdup(nm_s(record->node_id)),
+        .create_index = record->create_index,
+        .lost_index = record->is_client_terminal ? record->modify_index : UINT64_MAX,
+        .is_pending = nm_state_is(alloc->client_status, NM_ALLOC_PENDING),
+    };
+    nm_map_put(drains->live, proxy->id, proxy);
+}
+
+static void live_proxies_clear(struct ingress_drains *drains)
+{
+    for (struct nm_map_iter iter = { 0 };
+         drains->live && nm_map_next(drains->live, &iter);)
+        live_proxy_free(iter.val);
+    nm_map_free(nm_take(&drains->live));
+}
+
+static bool live_proxies_are_filled(const struct ingress_drains *drains)
+{
+    return drains->live &&
+           drains->generation == store_generation(server_store(drains->server));
+}
+
+static void live_proxies_on_change(int table, const void *old, const void *new_,
+                                   uint64_t index, void *arg)
+{
+    struct ingress_drains *drains = arg;
+    const struct store_alloc *record = new_ ? new_ : old;
+
+    (void)index;
+    if (table != STORE_ALLOCS || !live_proxies_are_filled(drains))
+        return;
+    live_proxy_free(nm_map_del(drains->live, record->id));
+    if (new_)
+        live_proxies_add(drains, record);
+}
+
+static void live_proxies_fill(struct ingress_drains *drains)
+{
+    const struct store *store = server_store(drains->server);
+    struct store_iter allocs =
+        store_scan(store, STORE_ALLOCS_BY_JOB, 0, NULL, NULL, NULL);
+    const struct store_alloc *record;
+
+    if (live_proxies_are_filled(drains))
+        return;
+    live_proxies_clear(drains);
+    drains->live = nm_map_new();
+    drains->generation = store_generation(store);
+    while ((record = store_next_alloc(&allocs)) != NULL)
+        live_proxies_add(drains, record);
+}
+
+static bool live_proxy_can_run(const struct ingress_drains *drains,
+                               const struct live_proxy *proxy)
+{
+    const struct nm_node *node = store_node(server_store(drains->server), proxy->node_id);
+
+    if (proxy->lost_index != UINT64_MAX)
+        return ingress_node_can_run_lost_proxy(drains->server, proxy->node_id);
+    /* A proxy that has not asked for routes yet can itself wait for a retained port. */
+    if (node && proxy->is_pending && nm_state_is(node->status, NM_NODE_READY))
+        return nm_map_get(drains->loaded, proxy->id) != NULL;
+    return node != NULL;
+}
+
+/* Returns the proxies (struct live_proxy) that can have routes of the namespace. Each
+ * proxy can have those of a deleted namespace. */
+static nm_list *live_proxies_list(struct ingress_drains *drains, struct nm_arena *arena,
+                                  const char *ns)
+{
+    bool is_deleted = !store_namespace(server_store(drains->server), ns);
+    nm_list *proxies = NM_GET(arena, nm_list);
+
+    *proxies = (nm_list){ 0 };
+    live_proxies_fill(drains);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(drains->live, &iter);) {
+        struct live_proxy *proxy = iter.val;
+        const uint64_t *loaded;
+
+        if (!(is_deleted || ingress_is_served_by(drains->server, ns, proxy->namespace)) ||
+            !live_proxy_can_run(drains, proxy))
+            continue;
+        loaded = nm_map_get(drains->loaded, proxy->id);
+        proxy->loaded_index = loaded ? *loaded : 0;
+        nm_list_push(arena, proxies, proxy);
+    }
+    return proxies;
+}
+
 static bool alloc_is_backend(const struct store *store, const char *alloc_id)
 {
     struct store_iter it = store_services_by_alloc(store, alloc_id);
@@ -84,10 +219,8 @@ static void drain_on_services_changed(struct store_watch *watch, uint64_t index,
     drains_schedule_check(arg);
 }
 
-/* Returns true if no route leads to the allocation any more, and all proxies have loaded
- * routes without it. */
-static bool drain_is_complete(struct endpoint_call *call,
-                              const struct proxy_indexes *proxies)
+/* Sets the index that proxies must load, or 0 while routes lead to the allocation. */
+static void drain_update_required_index(struct endpoint_call *call)
 {
     const struct nm_ingress_drain_request *in = call->req;
     struct nm_ingress_drain_response *response = call->resp;
@@ -98,29 +231,66 @@ static bool drain_is_complete(struct endpoint_call *call,
         response->required_index =
             NM_MIN(response->required_index ? response->required_index : UINT64_MAX,
                    rpc_ingress_get_routes_index(call->server));
-    return response->required_index && proxies->lowest >= response->required_index;
+}
+
+static void drain_check_stopping(struct endpoint_call *call,
+                                 const struct proxy_indexes *proxies)
+{
+    struct nm_ingress_drain_response *response = call->resp;
+
+    response->drained =
+        response->required_index && proxies->lowest >= response->required_index;
+    for (size_t i = 0; call->timed_out && i < proxies->n; i++)
+        response->outdated_proxies += proxies->v[i] < response->required_index;
+}
+
+/* Ignores the proxies that were lost before the instance existed, and those that were
+ * created after its removal. */
+static void drain_check_ended(struct endpoint_call *call, const nm_list *proxies)
+{
+    const struct nm_ingress_drain_request *in = call->req;
+    struct nm_ingress_drain_response *response = call->resp;
+
+    for (uint32_t i = 0; i < proxies->n; i++) {
+        const struct live_proxy *proxy = proxies->v[i];
+
+        if (proxy->loaded_index >= response->required_index ||
+            proxy->create_index > response->required_index ||
+            proxy->lost_index < in->create_index)
+            continue;
+        if (call->timed_out) {
+            response->proxy_id = nm_arena_str(call->arena, proxy->id);
+            response->proxy_node_id = nm_arena_str(call->arena, proxy->node_id);
+        }
+        return;
+    }
+    response->drained = response->required_index != 0;
 }
 
 static void drains_check(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    _cleanup_(nm_map_freep) struct nm_map *by_namespace = nm_map_new();
+    _cleanup_(nm_map_freep) struct nm_map *registered = nm_map_new(); /* by namespace */
+    _cleanup_(nm_map_freep) struct nm_map *live = nm_map_new();       /* by namespace */
     struct ingress_drains *drains = arg;
 
     NM_LIST_EACH_SAFE (i, &drains->calls) {
         struct endpoint_call *call = NM_CONTAINER(i, struct endpoint_call, paused);
-        struct nm_ingress_drain_response *response = call->resp;
+        const struct nm_ingress_drain_request *in = call->req;
+        const struct nm_ingress_drain_response *response = call->resp;
         const char *ns = nm_arena_str(arena, call->state);
-        struct proxy_indexes *proxies = nm_map_get(by_namespace, ns);
 
-        if (!proxies) {
-            proxies = proxy_indexes_new(drains, arena, ns);
-            nm_map_put(by_namespace, ns, proxies);
+        drain_update_required_index(call);
+        if (nm_empty(in->ended_namespace)) {
+            if (!nm_map_get(registered, ns))
+                nm_map_put(registered, ns, proxy_indexes_new(drains, arena, ns));
+            drain_check_stopping(call, nm_map_get(registered, ns));
+        } else {
+            if (!nm_map_get(live, ns))
+                nm_map_put(live, ns, live_proxies_list(drains, arena, ns));
+            drain_check_ended(call, nm_map_get(live, ns));
         }
-        response->drained = drain_is_complete(call, proxies);
         if (response->drained || call->timed_out) {
-            for (size_t k = 0; !response->drained && k < proxies->n; k++)
-                response->outdated_proxies += proxies->v[k] < response->required_index;
             endpoint_reply(call);
             continue;
         }
@@ -146,12 +316,13 @@ static void drain_begin(struct endpoint_call *call)
     struct ingress_drains *drains = endpoint_methods(call->server)->ingress_drains;
     struct nm_ingress_drain_response *response = call->resp;
 
-    if (!alloc) {
+    if (!alloc && nm_empty(in->ended_namespace)) {
         endpoint_fail_http(call, 404, "the allocation does not exist");
         return;
     }
     response->required_index = in->required_index;
-    call->state = nm_arena_str(call->arena, alloc->namespace);
+    call->state =
+        nm_arena_str(call->arena, alloc ? alloc->namespace : in->ended_namespace);
     call->waiting = true;
     nm_list_del(&call->paused);
     nm_list_add(&drains->calls, &call->paused);
@@ -203,6 +374,7 @@ void rpc_ingress_drain_init(struct server *server)
     drains->loaded = nm_map_new();
     nm_list_init(&drains->calls);
     endpoint_methods(server)->ingress_drains = drains;
+    store_on_change(server_store(server), live_proxies_on_change, drains);
     endpoint_register(server, rows, NM_COUNT(rows));
 }
 
@@ -213,5 +385,6 @@ void rpc_ingress_drain_free(struct server *server)
     env_timer_cancel(server_env(server), &drains->check);
     drains_remove_proxies(drains, true);
     nm_map_free(drains->loaded);
+    live_proxies_clear(drains);
     free(drains);
 }

@@ -80,6 +80,9 @@ const char *jobspec_ingress_find_fault(const nm_list *rules, struct nm_arena *ar
 const struct nm_ingress_plugin *
 jobspec_group_find_ingress_plugin(const struct nm_task_group *tg);
 bool jobspec_group_has_ingress_rules(const struct nm_task_group *tg);
+/* Returns true if the label names a static port. The job chooses that number and its
+ * tasks need not listen there, so the port can lead to any program of the node. */
+bool jobspec_group_has_static_port(const struct nm_task_group *tg, const char *label);
 /* Returns false if a route of the group could lead to a program of another job. */
 bool jobspec_group_owns_ingress_addresses(const struct nm_task_group *group);
 /* Returns true if the group uses wildcards, own certificates or TCP routes. */

@@ -137,8 +137,5 @@ void job_add_launch_warnings(const struct nm_job *job, struct validation_faults 
 /* validate_ingress.c */
 void job_ingress_validate(const struct nm_job *job, struct validation_faults *faults);
 void job_add_ingress_warnings(const struct nm_job *job, struct validation_faults *faults);
-/* Returns true if the label names a static port. The job chooses that number and its
- * tasks need not listen there, so the port can lead to any program of the node. */
-bool jobspec_group_has_static_port(const struct nm_task_group *tg, const char *label);
 
 #endif

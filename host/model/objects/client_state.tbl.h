@@ -81,6 +81,13 @@ F(nm_saved_alloc, STRING, address_ipv6, "AddressIPv6", NULL, 0, "")
 F(nm_saved_alloc, STRING, dns, "DNS", NULL, 0, "nm_dns_config, as JSON")
 END(nm_saved_alloc)
 
+/* The record "<allocation ID>.ports", which outlives the allocation. */
+OBJECT(nm_saved_ports, "SavedPorts", 0)
+F(nm_saved_ports, STRING, namespace, "Namespace", NULL, 0, "")
+F(nm_saved_ports, UINT, create_index, "CreateIndex", NULL, 0, "of the allocation")
+F(nm_saved_ports, STRINGS, ports, "Ports", NULL, 0, "the ports to which routes have led, such as 10.0.0.1:20000")
+END(nm_saved_ports)
+
 OBJECT(nm_saved_certificate, "SavedCertificate", 0)
 F(nm_saved_certificate, STRING, root_id, "Root", NULL, 0, "")
 F(nm_saved_certificate, INT, names, "Names", NULL, PTR, "a hash of the certified service names")

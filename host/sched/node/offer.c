@@ -18,6 +18,7 @@ struct offer_state {
     struct view_node *vn;
     struct node_ports ports;
     struct node_ports foreign_ports; /* the result of node_list_foreign_ports() */
+    struct node_ports avoided_ports; /* see node_ports.avoided */
     struct node_ports lasting_ports; /* see node_ports.lasting */
     struct node_devices devices;
     struct resources_cores free_cores;
@@ -75,7 +76,9 @@ static const char *offer_load_used(struct offer_state *state)
         state->ports.list_arena = state->scratch;
         state->foreign_ports =
             node_list_foreign_ports(vn, request->job->namespace, state->scratch);
-        state->ports.avoided = &state->foreign_ports;
+        ports_init_from(&state->avoided_ports, &state->foreign_ports, state->scratch);
+        ports_add_retained(&state->avoided_ports, vn->node, request->job->namespace);
+        state->ports.avoided = &state->avoided_ports;
         state->ports.keeps_family = request->is_canary;
     }
     if (request->has_network && vn->n_stopping &&

@@ -12,6 +12,7 @@
 
 #include <inttypes.h>
 
+#include "base/node_attributes.h"
 #include "sched/sched.h"
 
 #define RANDOM_TRIES 20
@@ -277,6 +278,24 @@ int ports_init(struct node_ports *ports, const struct nm_node *node,
             r = ports_reserve_on_address(ports, network->ip, "", "", global, reterr);
     }
     return r;
+}
+
+void ports_add_retained(struct node_ports *ports, const struct nm_node *node,
+                        const char *ns)
+{
+    struct ports_reserve reserve = { ports, "" };
+
+    for (uint32_t i = 0; i < node->attributes.n; i++) {
+        char own_key[sizeof NM_RETAINED_PORTS_PREFIX + 8];
+
+        if (!nm_has_prefix(node->attributes.k[i], NM_RETAINED_PORTS_PREFIX))
+            continue;
+        snprintf(own_key, sizeof own_key, NM_RETAINED_PORTS_FORMAT,
+                 nm_crc32c(0, ns, strlen(ns)));
+        if (!nm_streq(node->attributes.k[i], own_key))
+            (void)ports_for_each_range(node->attributes.v[i], NM_UNREAD,
+                                       ports_reserve_range, &reserve);
+    }
 }
 
 void ports_init_from(struct node_ports *ports, const struct node_ports *base,

@@ -57,6 +57,9 @@
  * the usual age, because many readers unpack all allocations of a job. The last
  * allocation of an instance has its result and its reschedule tracker, and is never
  * superseded. Quick growth of the state starts an additional run.
+ *
+ * [G14] A lost ingress proxy stays while it can run, because the ports of its routes stay
+ * with their namespaces for this time (endpoints/node/rpc_ingress_drain.c).
  */
 #include "server/state/gc.h"
 
@@ -210,7 +213,8 @@ static bool alloc_may_run_on_client(const struct gc_run *run,
         !tombstones_get_time(run->server))
         return store_node(run->store, alloc->node_id) != NULL;
     if (fsm_alloc_is_client_terminal(alloc))
-        return false;
+        return ingress_alloc_has_live_proxy(alloc) &&
+               ingress_node_can_run_lost_proxy(run->server, alloc->node_id); /* [G14] */
     if (fsm_alloc_is_server_terminal(alloc) &&
         nm_state_is(alloc->client_status, NM_ALLOC_PENDING) && !alloc->task_states.n &&
         nm_empty(alloc->next_allocation) &&

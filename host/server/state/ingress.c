@@ -33,6 +33,8 @@
  * another job gets one route, which reports the fault. Proxies get far fewer routes
  * (endpoints/node/rpc_ingress.c). */
 #define LISTED_ROUTES_MAX 4000
+/* A node that returns reports its lost allocations within this time, if it has them. */
+#define LOST_REPORT_WAIT_NS (5 * NM_MINUTE)
 
 /* ---- owners of host names ---------------------------------------------------------- */
 struct ingress_owner {
@@ -198,6 +200,36 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
             return task;
     }
     return NULL;
+}
+
+bool ingress_alloc_has_live_proxy(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group =
+        alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+
+    if (!group || nm_state_is(alloc->client_status, NM_ALLOC_COMPLETE) ||
+        nm_state_is(alloc->client_status, NM_ALLOC_FAILED))
+        return false;
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state;
+
+        if (!task->ingress_plugin)
+            continue;
+        state = nm_dict_get(&alloc->task_states, task->name);
+        if (!state || !nm_state_is(state->state, NM_TASK_DEAD))
+            return true;
+    }
+    return false;
+}
+
+bool ingress_node_can_run_lost_proxy(struct server *server, const char *node_id)
+{
+    const struct nm_node *node = store_node(server->store, node_id);
+
+    return node && (!nm_state_is(node->status, NM_NODE_READY) ||
+                    server_now(server) - node->status_updated_at * NM_SECOND <
+                        LOST_REPORT_WAIT_NS);
 }
 
 /* ---- instances --------------------------------------------------------------------- */

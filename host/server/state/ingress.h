@@ -22,6 +22,11 @@ const char *ingress_find_port_assignee(const struct server *server, int64_t port
 /* Returns the task of the allocation with this name if it is a proxy, or NULL. */
 const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
                                               const char *name);
+/* Returns true if the allocation has a proxy whose end its client has not reported. */
+bool ingress_alloc_has_live_proxy(const struct nm_alloc *alloc);
+/* Returns true if a lost proxy of the node can still forward requests: the node exists,
+ * and is absent or has only just returned. */
+bool ingress_node_can_run_lost_proxy(struct server *server, const char *node_id);
 /* Returns the registrations of the port "http" or "https" of all proxies that serve the
  * namespace. */
 struct store_iter ingress_scan_proxies(const struct server *server, const char *ns,

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Agents, jobs and a false metadata service for the tests in which a job attacks its node."""
 import json
+import socket
 import subprocess
 import urllib.request
 
@@ -36,6 +37,29 @@ def job_events(agent, name, namespace='default'):
     alloc = agent.until(lambda: [alloc for alloc in agent.get(f'/v1/job/{name}/allocations?namespace={namespace}')
                                  if alloc['ClientStatus'] in ('complete', 'failed')], f'the end of {name}')[0]
     return ' '.join(event['DisplayMessage'] for event in alloc['TaskStates']['t']['Events'])
+
+
+# A socket keeps the control group and the user of its creator, so the test can use it in the place of the task.
+SOCKET_SOURCE = '''
+import os, socket
+server = socket.create_server(chr(0) + os.environ['NOMAD_NAMESPACE'], family=socket.AF_UNIX)
+print('ready', flush=True)
+while True:
+    with server.accept()[0] as peer, socket.socket(*peer.recv(2)) as new:
+        socket.send_fds(peer, [b'.'], [new.fileno()])
+'''
+
+
+def task_socket(namespace, kind=socket.SOCK_STREAM, address=None):
+    with socket.socket(socket.AF_UNIX) as source:
+        source.connect('\0' + namespace)
+        source.send(bytes([socket.AF_INET6 if address and ':' in address[0] else socket.AF_INET, kind]))
+        new = socket.socket(fileno=socket.recv_fds(source, 1, 1)[1][0])
+    new.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    new.settimeout(30)
+    if address:
+        new.bind(address)
+    return new
 
 
 def cluster_secrets(server):

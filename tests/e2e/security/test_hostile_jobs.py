@@ -16,7 +16,8 @@ from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, fre
 from lib.consul import Consul
 from lib.engine import Engine
 from lib.go_plugin import driver_install
-from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, agent_create, cluster_secrets, job_events, job_submit, metadata_service_start, shell
+from lib.hostile import (CLOUD_IP, METADATA_ADDRESSES, SOCKET_SOURCE, agent_create, cluster_secrets, job_events, job_submit, metadata_service_start,
+                         shell, task_socket)
 from lib.installed import cluster_create
 from lib.kube import Kube
 from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
@@ -519,29 +520,6 @@ def test_job_registers_no_check_in_consul(own_filter_group):
     agent.config.write_text(agent.config.read_text().replace('"trusted"', '"other"'))
     agent.start().until(lambda: any(SETTING in event['DisplayMessage'] for event in agent.get(
         f'/v1/allocation/{alloc}?namespace=trusted')['TaskStates']['t']['Events']), 'an event that names the setting')
-
-
-# A socket keeps the control group and the user of its creator, so the test can use it in the place of the task.
-SOCKET_SOURCE = '''
-import os, socket
-server = socket.create_server(chr(0) + os.environ['NOMAD_NAMESPACE'], family=socket.AF_UNIX)
-print('ready', flush=True)
-while True:
-    with server.accept()[0] as peer, socket.socket(*peer.recv(2)) as new:
-        socket.send_fds(peer, [b'.'], [new.fileno()])
-'''
-
-
-def task_socket(namespace, kind=socket.SOCK_STREAM, address=None):
-    with socket.socket(socket.AF_UNIX) as source:
-        source.connect('\0' + namespace)
-        source.send(bytes([socket.AF_INET6 if address and ':' in address[0] else socket.AF_INET, kind]))
-        new = socket.socket(fileno=socket.recv_fds(source, 1, 1)[1][0])
-    new.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-    new.settimeout(30)
-    if address:
-        new.bind(address)
-    return new
 
 
 def socket_receives(server, timeout_s, address=None):

@@ -1068,6 +1068,79 @@ static void disconnected_proxy_wakes_lists_and_delays_no_drain(void **state)
         CALL(world, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
 }
 
+/* Returns the proxy that keeps the ports of an ended and collected instance, or "". */
+static const char *ended_instance_find_proxy(struct world *world, const char *namespace,
+                                             uint64_t create_index)
+{
+    struct nm_ingress_drain_request *drain = REQ(world, nm_ingress_drain_request);
+    const struct nm_ingress_drain_response *response;
+
+    drain->alloc_id = "00000000-0000-4000-8000-000000000001";
+    drain->ended_namespace = namespace;
+    drain->create_index = create_index;
+    drain->opt.auth_token = world->toy[1].secret;
+    response = CALL(world, nm_ingress_drain_response, RPC_ingress_drain, drain);
+    assert_int_equal(response->drained, nm_empty(response->proxy_id));
+    return nm_s(response->proxy_id);
+}
+
+static void ended_instance_waits_for_the_proxies_of_its_namespace(void **state)
+{
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_job_deregister_request *stop = REQ(world, nm_job_deregister_request);
+
+    namespace_assign(world, "served", "a.test", "default");
+    namespace_assign(world, "apart", "b.test", "");
+    assert_string_equal(ended_instance_find_proxy(world, "served", 1), proxy->alloc_id);
+    assert_string_equal(ended_instance_find_proxy(world, "deleted", 1), proxy->alloc_id);
+    assert_string_equal(ended_instance_find_proxy(world, "apart", 1), "");
+    proxy->loaded_index =
+        CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    world_call(world, RPC_ingress_view, proxy);
+    assert_string_equal(ended_instance_find_proxy(world, "served", 1), "");
+
+    /* A stopped proxy counts until its client reports its end. */
+    namespace_assign(world, "apart", "c.test", "");
+    world->toy[0].up = false;
+    stop->job_id = "j";
+    stop->opt.namespace = "default";
+    world_call(world, RPC_job_deregister, stop);
+    assert_string_equal(ended_instance_find_proxy(world, "served", 1), proxy->alloc_id);
+    world->toy[0].up = true;
+    world_advance(world, NM_SECOND);
+    assert_string_equal(ended_instance_find_proxy(world, "served", 1), "");
+}
+
+static void lost_proxy_counts_until_its_node_is_purged(void **state)
+{
+    struct world *world = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_node_update_status_request *down =
+        REQ(world, nm_node_update_status_request);
+    struct nm_node_deregister_request *purge = REQ(world, nm_node_deregister_request);
+    const struct nm_alloc *lost;
+
+    namespace_assign(world, "other", "b.test", ""); /* changes the index of the routes */
+    world->toy[0].up = false;
+    down->node_id = purge->node_id = world->toy[0].id;
+    down->opt.auth_token = world->toy[0].secret;
+    down->status = "down";
+    world_call(world, RPC_node_update_status, down);
+    for (int i = 0; i < 12; i++) { /* longer than the age of collected allocations */
+        toy_register(world, &world->toy[1]);
+        world_advance(world, 10 * NM_MINUTE);
+    }
+    lost = store_alloc(world->server->store, proxy->alloc_id);
+    assert_non_null(lost);
+    assert_string_equal(lost->client_status, "lost");
+    assert_string_equal(
+        ended_instance_find_proxy(world, "default", lost->modify_index + 1), "");
+    assert_string_equal(ended_instance_find_proxy(world, "default", 1), proxy->alloc_id);
+    world_call(world, RPC_node_deregister, purge);
+    assert_string_equal(ended_instance_find_proxy(world, "default", 1), "");
+}
+
 /* An in-place update replaces a working route by one that has no proxy. */
 static void changed_route_is_read_before_the_job_is_healthy(void **state)
 {
@@ -1589,6 +1662,8 @@ int main(void)
         WORLD_TEST(job_with_count_0_disturbs_nothing),
         WORLD_TEST(disconnected_instance_is_the_last_choice),
         WORLD_TEST(disconnected_proxy_wakes_lists_and_delays_no_drain),
+        WORLD_TEST(ended_instance_waits_for_the_proxies_of_its_namespace),
+        WORLD_TEST(lost_proxy_counts_until_its_node_is_purged),
         WORLD_TEST(changed_route_is_read_before_the_job_is_healthy),
         WORLD_TEST(local_address_is_used_only_on_its_node),
         WORLD_TEST(old_instance_of_a_second_group_wakes_the_proxies),

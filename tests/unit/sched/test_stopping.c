@@ -2,6 +2,8 @@
 /* Tests who can get the resources of an allocation that is still stopping. */
 #include "world.h"
 
+#include "base/node_attributes.h"
+
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, cluster_setup, cluster_teardown)
 #define LARGE_MB 5000 /* a node has room for one such allocation */
 
@@ -316,6 +318,22 @@ static void port_is_held_in_other_host_networks(void **state)
     assert_int_equal(world_run_in_network(world, "other", "c", 0, "second", false), 0);
 }
 
+static void retained_port_is_assigned_only_to_its_namespace(void **state)
+{
+    struct world *world = *state;
+    struct nm_node *node;
+
+    world_add_address(world, "second", false);
+    node = world_copy_node(world, "n1");
+    nm_map_set(nm_arena_of(node), &node->attributes,
+               nm_arena_printf(nm_arena_of(node), NM_RETAINED_PORTS_FORMAT,
+                               nm_crc32c(0, "default", strlen("default"))),
+               "20001,20000");
+    world_put_node(world, node);
+    assert_int_equal(world_run_in_network(world, "other", "b", 0, "", false), 0);
+    assert_int_equal(world_run_in_network(world, "default", "a", 0, "", false), 1);
+}
+
 /* Each offer lists the used ports of the node, and those of the other namespace. */
 static void offers_keep_no_lists_of_ports(void **state)
 {
@@ -444,6 +462,7 @@ int main(void)
         WORLD_TEST(canary_keeps_the_address_family),
         WORLD_TEST(port_is_held_at_the_second_address),
         WORLD_TEST(port_is_held_in_other_host_networks),
+        WORLD_TEST(retained_port_is_assigned_only_to_its_namespace),
         WORLD_TEST(offers_keep_no_lists_of_ports),
         WORLD_TEST(paused_evaluation_takes_no_port_at_the_second_address),
         WORLD_TEST(update_in_place_changes_who_shares_a_port),
