@@ -192,8 +192,8 @@ void task_runner_kill(struct task_runner *task,
 int task_runner_restart(struct task_runner *task, const char *reason, bool counts,
                         struct nm_error *reterr);
 /* Makes a dead task of a running allocation wait for its start again. Returns false if
- * the task is not dead or the allocation does not run, and for a prestart task while a
- * main task starts. */
+ * the task is not dead, the allocation does not run, or a poststop task has begun, and
+ * for a prestart task while a main task starts. */
 bool task_runner_revive(struct task_runner *task, const char *reason);
 /* Returns true if the task must not start, because prestart and main tasks share their
  * resources (jobspec/needs.h). Both can be due after task_runner_revive(). The main tasks

@@ -872,11 +872,17 @@ bool task_runner_revive(struct task_runner *task, const char *reason)
     if (task->st != TASK_DEAD || task->alloc->ending ||
         task->alloc->phase != ALLOC_RUNNING || phase == RES_PHASE_AFTER)
         return false;
-    /* A prestart task would wait forever for a main task that does not restart. */
-    for (size_t i = 0; phase == RES_PHASE_BEFORE && i < task->alloc->tasks_n; i++)
-        if (task_get_phase(task->alloc->tasks[i]) == RES_PHASE_MAIN &&
-            task_is_launching(task->alloc->tasks[i]))
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct task_runner *other = task->alloc->tasks[i];
+
+        /* The poststop tasks have taken over the resources. */
+        if (task_get_phase(other) == RES_PHASE_AFTER && other->st != TASK_WAITING)
             return false;
+        /* A prestart task would wait forever for a main task that does not restart. */
+        if (phase == RES_PHASE_BEFORE && task_get_phase(other) == RES_PHASE_MAIN &&
+            task_is_launching(other))
+            return false;
+    }
     task->st = TASK_WAITING;
     task->state = nm_state_text(NM_TASK_PENDING);
     task->failed = task->run->killed = task->killing = task->begun = task->run->ended =

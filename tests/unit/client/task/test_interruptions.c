@@ -441,6 +441,17 @@ static void restart_of_all_tasks_skips_poststop(void **state)
     assert_int_equal(fake_started, 2);
 }
 
+static void main_task_does_not_return_beside_poststop(void **state)
+{
+    struct world *world = *state;
+
+    group_run(world, "batch", WITH_HOOK("poststop"));
+    fake_task_end(fake_task_find("t"), 0, 0);
+    UNTIL(world, fake_task_find("poststop"));
+    assert_true(alloc_restart_all_tasks(world) < 0);
+    assert_true(task_runner_is_dead(task_get(world)));
+}
+
 static void unfinished_restart_fails_if_the_agent_stops(void **state)
 {
     _cleanup_unref_ struct nm_alloc_restart_request *request =
@@ -607,6 +618,7 @@ int main(void)
         WORLD_TEST(identity_is_renewed_during_a_slow_start),
         WORLD_TEST(script_that_a_restart_ends_does_not_fail_the_task),
         WORLD_TEST(restart_of_all_tasks_skips_poststop),
+        WORLD_TEST(main_task_does_not_return_beside_poststop),
         WORLD_TEST(restart_of_all_tasks_separates_the_phases),
         WORLD_TEST(unfinished_restart_fails_if_the_agent_stops),
         WORLD_TEST(finished_alloc_does_not_restart),
