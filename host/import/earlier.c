@@ -157,7 +157,9 @@ static void earlier_check_networks(const struct earlier_job *earlier)
     struct import *import = earlier->import;
 
     for (uint32_t i = 0; i < commands.n; i++) {
-        if (nm_strings_has(&import->shown_commands, commands.v[i]))
+        /* Earlier builds have recorded the complete command. */
+        if (nm_strings_has(&import->shown_commands, commands.v[i]) ||
+            nm_strings_has(&import->node_commands, commands.v[i]))
             continue;
         for (uint32_t k = 0; k < import->node_commands.n; k++) {
             const char *command = import->node_commands.v[k];
