@@ -85,6 +85,22 @@ static void live_proxy_free(struct live_proxy *proxy)
     free(proxy);
 }
 
+static bool alloc_has_started_proxy(const struct nm_alloc *alloc,
+                                    const struct nm_task_group *group)
+{
+    if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
+        return false;
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (task->ingress_plugin &&
+            !(state && nm_state_is(state->state, NM_TASK_PENDING)))
+            return true;
+    }
+    return false;
+}
+
 static void live_proxies_add(struct ingress_drains *drains,
                              const struct store_alloc *record)
 {
@@ -105,7 +121,7 @@ static void live_proxies_add(struct ingress_drains *drains,
         .node_id = nm_strdup(nm_s(record->node_id)),
         .create_index = record->create_index,
         .lost_index = record->is_client_terminal ? record->modify_index : UINT64_MAX,
-        .is_pending = nm_state_is(alloc->client_status, NM_ALLOC_PENDING),
+        .is_pending = !alloc_has_started_proxy(alloc, group),
     };
     nm_map_put(drains->live, proxy->id, proxy);
 }
@@ -321,8 +337,13 @@ static void drain_begin(struct endpoint_call *call)
         return;
     }
     response->required_index = in->required_index;
-    call->state =
-        nm_arena_str(call->arena, alloc ? alloc->namespace : in->ended_namespace);
+    /* All unknown namespaces share the empty name, because the node chooses the text. */
+    if (alloc)
+        call->state = nm_arena_str(call->arena, alloc->namespace);
+    else if (store_namespace(endpoint_store(call), in->ended_namespace))
+        call->state = nm_arena_str(call->arena, in->ended_namespace);
+    else
+        call->state = nm_arena_str(call->arena, "");
     call->waiting = true;
     nm_list_del(&call->paused);
     nm_list_add(&drains->calls, &call->paused);
