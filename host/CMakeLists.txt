@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The modules, lowest first.  USES repeats tests/modules/modules.txt for the linker.
-nm_module(base LIBS PkgConfig::OPENSSL PkgConfig::PCRE2 PkgConfig::SECCOMP ${B2_LIBRARY} crypt unistring m Threads::Threads)
+nm_module(base LIBS PkgConfig::OPENSSL PkgConfig::PCRE2 PkgConfig::SECCOMP PkgConfig::MNL ${B2_LIBRARY} crypt unistring m Threads::Threads)
 if(NM_FIPS)
   set_source_files_properties(base/crypto/fips.c PROPERTIES COMPILE_DEFINITIONS NM_FIPS=1)
 endif()

@@ -3,8 +3,6 @@
 
 #include <netinet/in.h>
 
-#include "base/route.h"
-
 static const char loopback[] =
     "127.0.0.0/8,::1/128,"
     "0.0.0.0/8,::/128"; /* Linux connects these to the loopback interface */
@@ -95,21 +93,10 @@ int nm_destination_get_port(const struct sockaddr *address)
     return ntohs(address->sa_family == AF_INET ? four->sin_port : six->sin6_port);
 }
 
-static int destination_refuse(const struct nm_ip *ip, const char *kind,
-                              struct nm_error *reterr)
-{
-    char text[NM_IP_TEXT];
-
-    nm_ip_text(ip, text);
-    return nm_fail(reterr, -EPERM,
-                   "jobs cannot request %s, because it is %s. The operator can allow it: "
-                   "client { artifact { allowed_networks = [\"%s/%d\"] } }",
-                   text, kind, text, ip->width);
-}
-
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr)
 {
+    char text[NM_IP_TEXT];
     struct nm_ip ip;
 
     if (address->sa_family != AF_INET && address->sa_family != AF_INET6)
@@ -117,19 +104,10 @@ int nm_destination_check(const struct sockaddr *address, const char *allowed,
     ip = nm_destination_get_ip(address);
     if (networks_contain(allowed, &ip) || !ip_is_local(&ip))
         return 0;
-    return destination_refuse(&ip, "a loopback, link-local or metadata address", reterr);
-}
-
-int nm_destination_check_container(const struct nm_ip *ip, const char *allowed,
-                                   struct nm_error *reterr)
-{
-    struct nm_route route;
-
-    if (networks_contain(allowed, ip))
-        return 0;
-    if (nm_route_find(ip, &route, reterr) < 0)
-        return reterr->code;
-    if (!route.named_network)
-        return 0;
-    return destination_refuse(ip, "in a named network of containers", reterr);
+    nm_ip_text(&ip, text);
+    return nm_fail(reterr, -EPERM,
+                   "jobs cannot request %s, because it is a loopback, link-local or "
+                   "metadata address. The operator can allow it: client { artifact { "
+                   "allowed_networks = [\"%s/%d\"] } }",
+                   text, text, ip.width);
 }

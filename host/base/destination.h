@@ -25,9 +25,6 @@ bool nm_networks_next(const char **networks, struct nm_ip *ret);
  * by commas. */
 int nm_destination_check(const struct sockaddr *address, const char *allowed,
                          struct nm_error *reterr);
-/* Does the same for the address of a container in a named network (base/route.h). */
-int nm_destination_check_container(const struct nm_ip *ip, const char *allowed,
-                                   struct nm_error *reterr);
 /* These functions take an address of IPv4 or IPv6. An IPv6 address that leads to an IPv4
  * address is returned as the latter. */
 struct nm_ip nm_destination_get_ip(const struct sockaddr *address);

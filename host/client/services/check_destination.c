@@ -100,24 +100,34 @@ static bool alloc_receives_connection(const struct alloc_runner *alloc,
     return false;
 }
 
-/* Returns 1 if a task of the group has its address in this named network, 0 if none has,
- * or a negative code. */
-static int alloc_is_in_network(const struct alloc_runner *alloc, int named_network,
-                               struct nm_error *reterr)
+/* Returns 1 if the address is behind this link, 0 if it is not, or a negative code. */
+static int address_uses_link(const char *text, int link, struct nm_error *reterr)
 {
-    for (size_t i = 0; i < alloc->tasks_n; i++) {
-        const struct task_runner *task = alloc->tasks[i];
-        struct nm_route route;
-        struct nm_ip ip;
+    struct nm_route route;
+    struct nm_ip ip;
 
-        if (!task->has_network || nm_ip_parse(nm_s(task->network.ip), &ip) < 0)
-            continue;
-        if (nm_route_find(&ip, &route, reterr) < 0)
-            return reterr->code;
-        if (route.named_network == named_network)
-            return 1;
+    if (nm_ip_parse(nm_s(text), &ip) < 0)
+        return 0;
+    return nm_route_find(&ip, &route, reterr) < 0 ? reterr->code : route.link == link;
+}
+
+/* Does the same for the addresses of a group and its tasks. Another orchestrator has its
+ * own rules for the connections between its tasks, so these do not count. */
+static int alloc_uses_link(const struct alloc_runner *alloc, int link,
+                           struct nm_error *reterr)
+{
+    const struct nm_alloc_network_status *network = alloc->network;
+    int code = network ? address_uses_link(network->address, link, reterr) : 0;
+
+    if (code == 0 && network)
+        code = address_uses_link(network->address_ipv6, link, reterr);
+    for (size_t i = 0; code == 0 && i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (task->has_network && !task_runs_elsewhere(task))
+            code = address_uses_link(task->network.ip, link, reterr);
     }
-    return 0;
+    return code;
 }
 
 int alloc_check_destination(const struct alloc_runner *alloc,
@@ -133,13 +143,13 @@ int alloc_check_destination(const struct alloc_runner *alloc,
         return 0;
     if (!is_loopback && nm_route_find(&ip, &route, reterr) < 0)
         return reterr->code;
-    if (route.named_network) {
-        int is_member = alloc_is_in_network(alloc, route.named_network, reterr);
+    if (route.link) {
+        int is_member = alloc_uses_link(alloc, route.link, reterr);
 
         if (is_member)
             return NM_MIN(is_member, 0);
-        return nm_destination_check_container(
-            &ip, nm_s(alloc->client->o.plugins.allowed_networks), reterr);
+        return nm_route_check(&ip, nm_s(alloc->client->o.plugins.allowed_networks),
+                              reterr);
     }
     /* The public URL of a service can lead to a proxy on the same node. */
     if (!route.is_local || (!is_loopback && (port == 80 || port == 443)))

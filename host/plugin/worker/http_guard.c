@@ -4,6 +4,7 @@
 #include <netdb.h>
 
 #include "base/destination.h"
+#include "base/route.h"
 #include "base/text/url.h"
 
 #define HOST_CHARACTERS                                                                  \
@@ -88,7 +89,7 @@ static int http_guard_check_address(const struct http_guard *guard,
     if (code < 0 || !guard->denies_containers)
         return code;
     ip = nm_destination_get_ip(address);
-    return nm_destination_check_container(&ip, guard->allowed, reterr);
+    return nm_route_check(&ip, guard->allowed, reterr);
 }
 
 static curl_socket_t http_guard_open_socket(void *arg, curlsocktype purpose,

@@ -15,7 +15,7 @@
 
 struct http_guard {
     const char *allowed;     /* the exceptions; NULL: the request is not guarded */
-    bool denies_containers;  /* nm_destination_check_container() also applies */
+    bool denies_containers;  /* nm_route_check() also applies */
     bool has_proxy;          /* the environment names a proxy for this request */
     struct nm_error refusal; /* the last refusal; its code is 0 if there was none */
 };

@@ -21,12 +21,14 @@ from lib.engine import Engine
 from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, job_submit, metadata_service_start, shell
 from lib.installed import LOOPBACK_DOWNLOADS
 from lib.network import CLIENT_CONFIG, NODE_IP, ethernet_create
+from lib.podman import Podman
 
 pytestmark = pytest.mark.engines('current')
 TRAP_PORT = 8099
 METADATA = f'169.254.169.254:{TRAP_PORT}'
 SITE = f'{NODE_IP}:8080'
 SETTING = 'allowed_networks'
+CONTAINERS = "network of this node's containers"
 
 
 class Trap:
@@ -176,7 +178,7 @@ def test_checks_reach_no_service_of_the_node():
     engine.create_image('web:1')
     engine.run_client('network', 'create', 'named')
     engine.run_client('network', 'create', '--internal', 'internal')
-    engine.run_client('network', 'create', '--subnet', '10.91.0.0/24', 'foreign')
+    engine.run_client('network', 'create', '--subnet', '10.91.0.0/24', '-o', 'com.docker.network.bridge.name=custom', 'foreign')
     closed, opened = '10.91.0.8', '10.91.0.9'
     for address in closed, opened:
         engine.run_client('run', '-d', '--network', 'foreign', '--ip', address, 'web:1', 'sh', '-c', 'echo > /file; exec busybox httpd -f -h /')
@@ -242,7 +244,7 @@ def test_checks_reach_no_service_of_the_node():
     def is_expected(check):
         result = check['Service'].split('-')[0]
         if result == 'foreign':
-            return 'named network' in check['Output'] and SETTING in check['Output']
+            return CONTAINERS in check['Output'] and SETTING in check['Output']
         if result == 'denied':
             return "cannot request the node's port" in check['Output'] and 'metadata.namespaces' in check['Output']
         return result == str(check.get('StatusCode')) or f': {result} ' in check['Output']
@@ -303,6 +305,72 @@ def test_checks_reach_only_ports_that_cni_forwards():
     agent.kill()
     agent.start()
     results_wait()
+
+
+def machine_connect(name, number, commands):
+    """Starts a web server at 10.93.NUMBER.2 and fd93:NUMBER::2, behind the veth device `name`. `commands` can put it into a bridge."""
+    subprocess.run(['sh', '-ec', f'''
+        ip netns add {name}; ip link add {name} up type veth peer name eth0 netns {name}; ip -n {name} link set eth0 up
+        ip -n {name} address add 10.93.{number}.2/24 dev eth0; ip -n {name} address add fd93:{number}::2/64 dev eth0 nodad
+        link={name}
+        bridge() {{ link=br{number}; ip link add $link up type bridge; ip link set {name} master $link; }}
+        {commands}
+        ip address add 10.93.{number}.1/24 dev $link; ip address add fd93:{number}::1/64 dev $link nodad
+        ip netns exec {name} busybox httpd -h /srv'''], check=True)
+
+
+def test_checks_and_downloads_reach_no_foreign_container():
+    """The networks of CNI and Podman are closed, except to the checks of their members. Links to other machines stay open."""
+    if not pathlib.Path('/usr/lib/cni/ptp').exists():
+        raise Unavailable('/usr/lib/cni contains no CNI programs: install containernetworking-plugins')
+    folder = pathlib.Path('/etc/cni/nomad')
+    folder.mkdir(parents=True)
+    launcher_allow(cni_configs=folder)
+    for number, kind in enumerate(('bridge', 'ptp')):
+        ranges = [[{'subnet': f'10.90.{number}.0/24'}], [{'subnet': f'fd90:{number}::/64'}]]
+        (folder / f'{kind}.conflist').write_text(json.dumps({'cniVersion': '0.4.0', 'name': kind, 'plugins': [
+            {'type': kind, 'isGateway': True, 'ipam': {'type': 'host-local', 'dataDir': str(folder / 'leases'), 'ranges': ranges}}]}))
+    agent = agent_create(f'client {{\n cni_config_dir = "{folder}"\n cni_path = "/usr/lib/cni"\n}}\n')
+    podman = Podman().start()
+    podman.create_image('web:1')
+    podman.run_client('network', 'create', '--disable-dns', '--subnet', '10.92.0.0/24', 'team')
+    podman.run_client('run', '-d', '--network', 'team', 'web:1', 'sh', '-c', 'echo > /file; exec httpd -f -h /')
+    pathlib.Path('/srv/file').touch()
+    machine_connect('wire', 0, '')
+    machine_connect('uplink', 1, 'bridge; ip route add default dev $link metric 20; ip route add default dev eth0 metric 10')
+    machine_connect('lan', 2, 'bridge; ip tuntap add card mode tap; ip link set card master $link')  # It stands for a network card.
+    machine_connect('private', 3, 'bridge')
+    agent.start()
+
+    def checks(addresses, mode=''):
+        return ''.join(f'service {{\n name = "s{i}"\n provider = "nomad"\n port = "80"\n {address}\n'
+                       f'check {{\n type = "http"\n path = "/file"\n interval = "1s"\n timeout = "30s"\n {mode}\n}}\n}}\n'
+                       for i, address in enumerate(addresses))
+
+    def checks_wait(job, outputs):
+        path = f'/v1/client/allocation/{agent.wait_for_alloc(job)["ID"]}/checks'
+        for i, output in enumerate(outputs):
+            agent.until(lambda i=i, output=output: any(check['Service'] == f's{i}' and output in check['Output'] for check in agent.get(path).values()),
+                        f'"{output}" in the check {i} of {job}')
+
+    web, passes = shell('echo > /local/file; exec busybox httpd -f -h /local'), 'http ok'
+    for kind in 'bridge', 'ptp':
+        job_submit(agent, kind, web, kind='service', memory=32, group=f'network {{\n mode = "cni/{kind}"\n}}\n' +
+                   checks(['address_mode = "alloc"'], 'address_mode = "alloc"'))
+    job_submit(agent, 'podman', f'image = "localhost/web:1"\n network_mode = "bridge"\n{web}', driver='podman', kind='service', memory=32,
+               group=checks(['address = "10.88.0.2"']))
+    for job in 'bridge', 'ptp', 'podman':
+        checks_wait(job, [passes])
+
+    neighbors = ['10.90.0.2', 'fd90::2']
+    closed = ['10.90.1.2', 'fd90:1::2', '10.88.0.2', '10.92.0.2', '10.93.3.2', 'fd93:3::2']
+    opened = [address for number in range(3) for address in (f'10.93.{number}.2', f'fd93:{number}::2')]
+    addresses = neighbors + closed + opened
+    job_submit(agent, 'hostile', shell('exec sleep 600'), kind='service', memory=32,
+               group='network {\n mode = "cni/bridge"\n}\n' + checks(f'address = "{address}"' for address in addresses))
+    checks_wait('hostile', [CONTAINERS if address in closed else passes for address in addresses])
+    tasks_check(agent, 'fetch', [(download(f'http://[{address}]/file' if ':' in address else f'http://{address}/file'),
+                                  None if address in opened else CONTAINERS) for address in addresses])
 
 
 def test_depth_of_submodules_is_limited():
