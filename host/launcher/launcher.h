@@ -205,6 +205,10 @@ void launcher_unbind(struct launcher *launcher, const char *folder, launcher_cb 
  * launcher_remove() deletes it. */
 void launcher_mount_disk(struct launcher *launcher, const char *path, int64_t bytes,
                          launcher_cb *cb, void *arg);
+/* Reserves the whole size of this file system on the node's disk, or releases its free
+ * space. Fails with -ENOSPC if the node lacks the space. */
+void launcher_reserve_disk(struct launcher *launcher, const char *path, bool is_reserved,
+                           launcher_cb *cb, void *arg);
 /* Copies the contents of a folder that no task uses into another folder, with owners,
  * modes and times. */
 void launcher_copy(struct launcher *launcher, const char *from, const char *to,

@@ -268,6 +268,12 @@ void launcher_mount_disk(struct launcher *launcher, const char *path, int64_t by
     request_send_paths(launcher, OP_DISK, path, NULL, bytes, 0, cb, arg);
 }
 
+void launcher_reserve_disk(struct launcher *launcher, const char *path, bool is_reserved,
+                           launcher_cb *cb, void *arg)
+{
+    request_send_paths(launcher, OP_RESERVE, path, NULL, is_reserved, 0, cb, arg);
+}
+
 void launcher_copy(struct launcher *launcher, const char *from, const char *to,
                    launcher_cb *cb, void *arg)
 {

@@ -283,6 +283,8 @@ int op_unbind(struct launcher_state *launcher, const struct op_request *request,
               struct nm_error *reterr);
 int op_disk(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *reterr);
+int op_reserve(struct launcher_state *launcher, const struct op_request *request,
+               struct nm_error *reterr);
 int op_copy(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *reterr);
 int op_measure(struct launcher_state *launcher, const struct op_request *request,

@@ -253,8 +253,10 @@ static void alloc_enter_dead(struct alloc_runner *alloc)
     alloc_services_stop(alloc);
     alloc_network_remove(alloc);
     alloc_volumes_release(alloc);
-    if (!alloc->is_mounting)
+    if (!alloc->is_mounting) {
+        alloc_limit_release(alloc);
         alloc_dir_release_memory(alloc);
+    }
     alloc_runner_save(alloc);
     log_info(CLIENT_LOG, "allocation ended", "alloc_id", alloc->id, "status",
              alloc->status, NULL);
@@ -428,6 +430,7 @@ static const struct prerun_step {
     { alloc_dir_create, NULL },               /* folders (alloc_dir.c) */
     { alloc_migrate, alloc_mark_data_moved }, /* predecessor's data (alloc_migrate.c) */
     { alloc_acquire_resources, NULL },        /* ports, memory (alloc_wait.c) */
+    { alloc_limit_reserve, NULL },            /* space of the disk (alloc_limit.c) */
     { alloc_dir_admit_memory, NULL },         /* size of secrets/ (alloc_dir.c) */
     { alloc_identity_sign, NULL },            /* identities (alloc_identity.c) */
     { alloc_network_create, NULL },           /* network (alloc_network.c) */
@@ -827,6 +830,7 @@ static void alloc_on_mounts_restored(struct alloc_runner *alloc)
         task_runner_kill(alloc->tasks[i], event);
     }
     if (alloc->phase == ALLOC_DEAD) {
+        alloc_limit_release(alloc);
         alloc_dir_release_memory(alloc);
         alloc_wake_successors(alloc);
     }

@@ -55,6 +55,10 @@ static void alloc_limit_on_mounted(const struct launcher_answer *answer, void *a
         alloc_request_end(alloc, answer->code, answer->error);
         return;
     }
+    if (answer->code == -ENOSPC) {
+        alloc_request_end(alloc, answer->code, answer->error);
+        return;
+    }
     text = nm_asprintf("This node measures the ephemeral disk, but cannot limit it: %s",
                        answer->error);
     alloc_limit_report(alloc, "Disk Not Limited", text);
@@ -72,6 +76,90 @@ void alloc_limit_mount(struct alloc_runner *alloc,
     alloc_request_begin(alloc);
     launcher_mount_disk(alloc->client->launcher, alloc->id, alloc_limit_bytes(alloc),
                         alloc_limit_on_mounted, alloc);
+}
+
+/* ---- the space on the node's disk -------------------------------------------------- */
+
+struct disk_reservation {
+    struct alloc_runner *alloc;
+    size_t pending; /* unanswered requests that release the space of other allocations */
+};
+
+static void alloc_limit_on_reserved_again(const struct launcher_answer *answer, void *arg)
+{
+    alloc_request_end(arg, answer->code, answer->error);
+}
+
+static void reservation_on_released(const struct launcher_answer *answer, void *arg)
+{
+    struct disk_reservation *reservation = arg;
+    struct alloc_runner *alloc = reservation->alloc;
+
+    (void)answer;
+    if (--reservation->pending > 0)
+        return;
+    free(reservation);
+    if (alloc->detached || alloc->phase != ALLOC_PRERUN)
+        alloc_request_end(alloc, 0, NULL);
+    else
+        launcher_reserve_disk(alloc->client->launcher, alloc->id, true,
+                              alloc_limit_on_reserved_again, alloc);
+}
+
+/* An allocation that has just ended, such as the predecessor, can still hold its space.
+ * So the client releases all such space before it tries a second time. */
+static void alloc_limit_on_reserved(const struct launcher_answer *answer, void *arg)
+{
+    struct alloc_runner *alloc = arg;
+    struct disk_reservation *reservation;
+
+    if (answer->code != -ENOSPC || alloc->detached) {
+        alloc_request_end(alloc, answer->code, answer->error);
+        return;
+    }
+    reservation = nm_alloc(sizeof *reservation);
+    *reservation = (struct disk_reservation){ alloc, 1 };
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
+        const struct alloc_runner *other = iter.val;
+
+        if (other->phase != ALLOC_DEAD || !other->has_own_disk)
+            continue;
+        reservation->pending++;
+        launcher_reserve_disk(alloc->client->launcher, other->id, false,
+                              reservation_on_released, reservation);
+    }
+    reservation_on_released(answer, reservation);
+}
+
+void alloc_limit_reserve(struct alloc_runner *alloc,
+                         void (*done)(struct alloc_runner *alloc))
+{
+    if (!alloc->has_own_disk) {
+        done(alloc);
+        return;
+    }
+    alloc->pending_done = done;
+    alloc_request_begin(alloc);
+    launcher_reserve_disk(alloc->client->launcher, alloc->id, true,
+                          alloc_limit_on_reserved, alloc);
+}
+
+static void alloc_limit_on_released(const struct launcher_answer *answer, void *arg)
+{
+    /* The removal of the allocation can come first. */
+    if (answer->code < 0 && answer->code != -ENOENT)
+        log_warn(CLIENT_LOG, "cannot release the disk of an allocation", "reason",
+                 answer->error, NULL);
+    client_unref(arg);
+}
+
+void alloc_limit_release(struct alloc_runner *alloc)
+{
+    if (!alloc->has_own_disk)
+        return;
+    client_ref(alloc->client);
+    launcher_reserve_disk(alloc->client->launcher, alloc->id, false,
+                          alloc_limit_on_released, alloc->client);
 }
 
 /* ---- measurements ------------------------------------------------------------------ */

@@ -109,6 +109,11 @@ void alloc_identity_request_missing(struct alloc_runner *alloc);
  * requests it. Calls `done` once, also if the node cannot do it. */
 void alloc_limit_mount(struct alloc_runner *alloc,
                        void (*done)(struct alloc_runner *alloc));
+/* Reserves the size of this file system on the node's disk. Calls `done` once. */
+void alloc_limit_reserve(struct alloc_runner *alloc,
+                         void (*done)(struct alloc_runner *alloc));
+/* Releases the free space of this file system after the allocation has ended. */
+void alloc_limit_release(struct alloc_runner *alloc);
 void alloc_limit_watch(struct alloc_runner *alloc); /* Starts to measure the usage. */
 void alloc_limit_stop(struct alloc_runner *alloc);
 /* Returns the last measurement in arena `to`, or NULL if there is none. */

@@ -244,6 +244,17 @@ static int copy_folder(struct launcher_copy *copy, int source, const struct stat
     return code < 0 ? code : copy_attributes(copy, source, status, target);
 }
 
+/* Opens the folder if it is on the disk of an allocation, and otherwise returns -1. */
+static int copy_open_own_disk(const struct launcher_state *launcher, int folder)
+{
+    struct stat own, node;
+
+    if (fstat(folder, &own) < 0 || fstat(launcher->alloc_dir, &node) < 0 ||
+        own.st_dev == node.st_dev)
+        return -1;
+    return openat(folder, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
 int op_copy(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *reterr)
 {
@@ -252,6 +263,7 @@ int op_copy(struct launcher_state *launcher, const struct op_request *request,
         beneath_open(launcher->alloc_dir, from, O_PATH | O_DIRECTORY);
     _cleanup_close_ int target =
         beneath_open(launcher->alloc_dir, to, O_PATH | O_DIRECTORY);
+    _cleanup_close_ int disk = copy_open_own_disk(launcher, target);
     _cleanup_(nm_map_freep) struct nm_map *links = nm_map_new();
     struct launcher_copy copy = { .launcher = launcher,
                                   .arena = request->arena,
@@ -271,6 +283,9 @@ int op_copy(struct launcher_state *launcher, const struct op_request *request,
         return nm_fail(reterr, code, "cannot copy '%s' to '%s': %s", from, to,
                        nm_code_text(code));
     code = copy_folder(&copy, source, &status, target, 0);
+    /* The disk has no reserved space yet, so it can lose writes that it has accepted. */
+    if (code == 0 && disk >= 0 && syncfs(disk) < 0)
+        code = -errno;
     if (code < 0 && !reterr->code)
         nm_fail(reterr, code, "cannot copy '%s/%s' to '%s': %s", from,
                 nm_buf_cstr(&copy.path), to, nm_code_text(code));

@@ -7,11 +7,15 @@
  * is released with the last mount. The image lies in the folder at which it is mounted:
  * tasks cannot see it, and it is deleted with the folder.
  *
+ * The file system accepts a write before the image has a block for it, and loses the data
+ * if the node's disk is full. The image therefore has no holes while tasks run.
+ *
  * The kernel trusts the contents of a file system, so an agent with a policy must never
  * be able to write an image. Its images lie below `state_dir`. The file in the folder is
  * then empty, and only records that the allocation has a disk. */
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <linux/loop.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
@@ -40,6 +44,26 @@ static bool disk_is_mounted(int parent, int dir)
 
     return fstat(dir, &here) == 0 && fstat(parent, &above) == 0 &&
            here.st_dev != above.st_dev;
+}
+
+/* Returns -ENOSPC if the holes of the image do not fit into its file system. */
+static int disk_check_space(int image, struct nm_error *reterr)
+{
+    struct statvfs space;
+    struct stat status;
+    int64_t missing_bytes, free_bytes;
+
+    if (fstat(image, &status) < 0 || fstatvfs(image, &space) < 0)
+        return 0;
+    missing_bytes = status.st_size - status.st_blocks * S_BLKSIZE;
+    free_bytes = (int64_t)(space.f_bavail * space.f_frsize);
+    if (missing_bytes <= free_bytes)
+        return 0;
+    return nm_fail(reterr, -ENOSPC,
+                   "the enforced ephemeral disk needs %lld MB more, but the node has "
+                   "only %lld MB free. Reduce its size, or free space on the node",
+                   (long long)((missing_bytes - 1) >> 20) + 1,
+                   (long long)(free_bytes >> 20));
 }
 
 /* ---- mounting ---------------------------------------------------------------------- */
@@ -71,8 +95,9 @@ static int disk_create_image(const struct disk_image *image, int64_t bytes,
         code = nm_fail(reterr, -errno,
                        "cannot create the image file of the ephemeral disk: %s",
                        nm_code_text(-errno));
-    else
-        code = disk_format(file, arena, reterr);
+    else if ((code = disk_format(file, arena, reterr)) < 0 &&
+             disk_check_space(file, reterr) < 0)
+        code = -ENOSPC;
     if (code == 0 &&
         (renameat(image->folder, IMAGE_UNFINISHED, image->folder, image->name) < 0 ||
          fsync(image->folder) < 0))
@@ -107,6 +132,17 @@ static int disk_attach_loop(int image, char *ret_path, size_t size)
     return code;
 }
 
+/* After a write to a preallocated file, ext4 can zero the blocks nearby. A loop device
+ * does this by making a hole in its image. The setting ends with the mount. */
+static void disk_prevent_zeroing(const char *device)
+{
+    _cleanup_free_ char *path =
+        nm_asprintf("/sys/fs/ext4%s/extent_max_zeroout_kb", strrchr(device, '/'));
+    _cleanup_close_ int setting = open(path, O_WRONLY | O_CLOEXEC);
+
+    (void)!write(setting, "0", 1);
+}
+
 static int disk_mount_device(const char *device, int dir)
 {
     _cleanup_close_ int fs = fsopen("ext4", FSOPEN_CLOEXEC);
@@ -117,6 +153,7 @@ static int disk_mount_device(const char *device, int dir)
     tree = nm_mount_create(fs, 0);
     if (tree < 0)
         return tree;
+    disk_prevent_zeroing(device);
     (void)unlinkat(tree, "lost+found", AT_REMOVEDIR);
     return nm_mount_attach(tree, dir, NM_MOUNT_SAFE);
 }
@@ -167,7 +204,7 @@ static int disk_check_new_image(const struct launcher_state *launcher,
     /* The scheduler knows only the size of the file system of the allocations. */
     if (launcher->policy && fstatvfs(image->folder, &space) == 0 &&
         (uint64_t)bytes / space.f_frsize > space.f_blocks)
-        return nm_fail(reterr, -ENOSPC,
+        return nm_fail(reterr, -EFBIG,
                        "the ephemeral disk is larger than the file system of 'state_dir' "
                        "in " POLICY_PATH);
     return 0;
@@ -245,6 +282,64 @@ void disk_remove_unused_images(const struct launcher_state *launcher)
             !file_exists(launcher->alloc_dir, entry->d_name) && errno == ENOENT)
             (void)unlinkat(folder, entry->d_name, 0);
     closedir(images);
+}
+
+/* ---- reserving --------------------------------------------------------------------- */
+/* Returns a descriptor of the image of a mounted disk, or a negative code. */
+static int disk_open_image(const struct launcher_state *launcher, const char *name)
+{
+    _cleanup_free_ char *hidden = nm_asprintf("%s/" IMAGE, name);
+    _cleanup_close_ int folder = -1;
+
+    if (launcher->policy) {
+        folder = state_dir_open(launcher, IMAGES, false, NM_UNREAD);
+        return folder < 0 ? folder : beneath_open(folder, name, O_RDWR);
+    }
+    /* This copy of the mount lacks the disk, which covers the image. */
+    folder = open_tree(launcher->alloc_dir, "",
+                       AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    return folder < 0 ? -errno : beneath_open(folder, hidden, O_RDWR);
+}
+
+static int disk_reserve(int image, struct nm_error *reterr)
+{
+    /* Check first, because a failed fallocate() can leave the node's disk full. */
+    if (disk_check_space(image, reterr) < 0)
+        return -ENOSPC;
+    if (fallocate(image, 0, 0, lseek(image, 0, SEEK_END)) == 0 || errno == EOPNOTSUPP)
+        return 0;
+    return nm_fail(reterr, -errno,
+                   "cannot reserve the enforced ephemeral disk on the node: %s",
+                   nm_code_text(-errno));
+}
+
+/* Writes the pending data first, because it still needs its reserved blocks. */
+static int disk_release(int dir, struct nm_error *reterr)
+{
+    struct fstrim_range everything = { .len = UINT64_MAX };
+
+    if (syncfs(dir) == 0 && (ioctl(dir, FITRIM, &everything) == 0 || errno == EOPNOTSUPP))
+        return 0;
+    return nm_fail(reterr, -errno, "cannot release the space of the ephemeral disk: %s",
+                   nm_code_text(-errno));
+}
+
+int op_reserve(struct launcher_state *launcher, const struct op_request *request,
+               struct nm_error *reterr)
+{
+    const char *name = request->v[0];
+    _cleanup_close_ int dir = -1, image = -1;
+
+    if (launcher->policy && !nm_is_uuid(name))
+        return nm_fail(reterr, -EACCES, "'%s' is not the folder of an allocation", name);
+    dir = beneath_open(launcher->alloc_dir, name, O_RDONLY | O_DIRECTORY);
+    if (dir < 0 || !disk_is_mounted(launcher->alloc_dir, dir))
+        return nm_fail(reterr, -ENOENT, "'%s' has no mounted disk", name);
+    image = disk_open_image(launcher, name);
+    if (image < 0)
+        return nm_fail(reterr, image, "cannot open the image of the ephemeral disk: %s",
+                       nm_code_text(image));
+    return request->f.v[0] ? disk_reserve(image, reterr) : disk_release(dir, reterr);
 }
 
 /* ---- measuring --------------------------------------------------------------------- */

@@ -354,6 +354,7 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         [OP_METADATA] = { op_metadata, 0, NOW },
         [OP_HELD_PORTS] = { op_held_ports, 3, NOW },
         [OP_DISK] = { op_disk, 1, CHILD },
+        [OP_RESERVE] = { op_reserve, 1, CHILD },
         [OP_COPY] = { op_copy, 2, CHILD },
         [OP_MEASURE] = { op_measure, 1, CHILD },
         [OP_HOLD] = { op_hold, 0, CHILD },

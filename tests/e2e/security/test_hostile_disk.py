@@ -5,8 +5,11 @@ import shutil
 import subprocess
 import tempfile
 
+import pytest
+
 from lib import Agent, check_contains, check_equal
-from lib.hostile import agent_create, job_submit, shell
+from lib.hostile import agent_create, job_events, job_submit, shell
+from lib.installed import STATE_DIR
 
 SMALL_SEGMENTS = 'server {\n raft_logstore {\n wal {\n segment_size_mb = 2\n}\n}\n}\n'
 DISK_SIZE = 'client {\n disk_total_mb = 1000\n disk_free_mb = 1000\n}'
@@ -32,6 +35,40 @@ def test_job_that_fills_the_disk_can_be_stopped():
     agent.until(lambda: agent.put('/v1/system/gc', {}) or shutil.disk_usage(data).free > 50 << 20, 'free space')
     job_submit(agent, 'next', shell('true'))
     agent.wait_for_alloc('next', 'complete')
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['package', 'root'])
+def test_enforced_disk_keeps_writes_on_a_full_node(as_root):
+    """The node has space for one such disk. An update needs the space of its predecessor."""
+    agent = agent_create(as_root, DISK_SIZE)
+    small = agent.data / 'alloc' if as_root else STATE_DIR
+    small.mkdir(exist_ok=True)
+    subprocess.run(['mount', '-t', 'tmpfs', '-o', 'size=100m,mode=711', 'small', small], check=True)
+    agent.start()
+    blocks = {'group': 'ephemeral_disk {\n size = 60\n enforce = true\n sticky = true\n}', 'task': 'logs {\n max_files = 1\n}'}
+    job_submit(agent, 'db', shell('exec sleep 600'), kind='service', **blocks)
+    first = agent.wait_for_alloc('db')['ID']
+    job_submit(agent, 'second', shell('true'), **blocks)
+    check_contains(job_events(agent, 'second'), 'MB more, but the node has only')
+
+    def disk_fill():
+        subprocess.run(f'cat /dev/zero >> {small}/fill', shell=True, stderr=subprocess.DEVNULL)
+
+    # Databases preallocate their files, and then write single blocks.
+    file = agent.data / 'alloc' / first / 'alloc/data/file'
+    disk_fill()
+    subprocess.run(f'fallocate -l 24K {file} && echo x | dd of={file} bs=4K seek=2 conv=notrunc,fsync status=none', shell=True, check=True)
+    disk_fill()
+    subprocess.run(f'dd if=/dev/urandom of={file} bs=1M count=10 conv=notrunc,fsync status=none', shell=True, check=True)
+    content = file.read_bytes()
+    (small / 'fill').unlink()
+
+    job_submit(agent, 'db', shell('exec sleep 601'), kind='service', **blocks)
+    second = agent.until(lambda: [alloc['ID'] for alloc in agent.allocs('db') if alloc['ID'] != first and alloc['ClientStatus'] == 'running'],
+                         'the update')[0]
+    assert (agent.data / 'alloc' / second / 'alloc/data/file').read_bytes() == content
+    agent.cli('job', 'stop', '-detach', 'db')
+    agent.until(lambda: shutil.disk_usage(small).free > 50 << 20, 'the release of the space')
 
 
 def test_new_work_waits_for_a_full_disk():

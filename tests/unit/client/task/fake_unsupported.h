@@ -81,6 +81,14 @@ void launcher_mount_disk(struct launcher *launcher, const char *path, int64_t by
     fake_answer(launcher, -EPERM, cb, arg);
 }
 
+void launcher_reserve_disk(struct launcher *launcher, const char *path, bool is_reserved,
+                           launcher_cb *cb, void *arg)
+{
+    (void)path;
+    (void)is_reserved;
+    fake_answer(launcher, -EPERM, cb, arg);
+}
+
 void launcher_copy(struct launcher *launcher, const char *from, const char *to,
                    launcher_cb *cb, void *arg)
 {
