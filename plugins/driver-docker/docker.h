@@ -288,6 +288,9 @@ int volume_fail_unmounted(struct nomad_task *task, const char *path);
 #define KEEPER_LABEL "nomad.network_of" /* label of a keeper: the allocation ID */
 #define KEEPER_NAME 80
 bool keeper_is_needed(const struct nomad_task *task);
+/* Returns -EINVAL after nomad_fail() if the task needs a network of the node or of its
+ * group, and the engine's user namespace prevents that. */
+int network_check_remapping(struct nomad_task *task);
 int keeper_get(struct nomad_task *task);
 void keeper_use(struct nomad_task *task);
 void keeper_release(struct nomad_task *task, bool remove);

@@ -318,6 +318,33 @@ bool keeper_is_needed(const struct nomad_task *task)
            (!*config->network_mode || state->has_no_network_mode);
 }
 
+/* A container can use only the network namespaces that belong to its user namespace. */
+int network_check_remapping(struct nomad_task *task)
+{
+    const struct config *config = task->config;
+    bool needs_node = !strcmp(config->network_mode, "host") && !*config->userns_mode;
+    bool is_remapped = false;
+    struct http_answer info;
+    const json_t *option;
+    size_t i;
+
+    if (!needs_node && !keeper_is_needed(task))
+        return 0;
+    engine_request(task, task->instance, "GET", NULL, &info, "/info");
+    json_array_foreach (json_object_get(info.json, "SecurityOptions"), i, option)
+        is_remapped |=
+            json_is_string(option) && !strcmp(json_string_value(option), "name=userns");
+    answer_done(&info);
+    if (!is_remapped)
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "the %s \"%s\" does not work with the userns-remap of this node's "
+                      "Docker Engine; remove the mode and publish the ports with "
+                      "\"ports\", or run the engine without userns-remap",
+                      needs_node ? "network_mode" : "group's network mode",
+                      needs_node ? "host" : task->network->mode);
+}
+
 static struct network_holder *keeper_acquire(struct nomad_task *task)
 {
     struct plugin_state *state = plugin_of(task->instance);

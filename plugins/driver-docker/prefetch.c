@@ -899,6 +899,8 @@ static int task_prefetch(struct nomad_task *task)
     if (code == 0)
         code = container_check_name(task);
     if (code == 0)
+        code = network_check_remapping(task);
+    if (code == 0)
         code = sysctls_check(task, &known);
     if (code == 0 && known.network_mode == config->network_mode) /* not a substitute */
         code = addresses_check(task, config, request);

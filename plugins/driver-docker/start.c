@@ -591,6 +591,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
 
     r = task_check_engine(task);
     if (r == 0)
+        r = network_check_remapping(task);
+    if (r == 0)
         r = image_get(task, config, &start->image);
     if (r < 0)
         return r;

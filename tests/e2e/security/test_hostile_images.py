@@ -730,3 +730,23 @@ def test_container_gets_no_null_device_of_the_node(driver):
         assert (local / 'kill').read_text()
     check_equal([path.name for path in local.iterdir() if f'0 {os.stat("/dev/null").st_dev}\n' in path.read_text()], [])
     check_contains(node.engine.run_client('inspect', '-f', '{{json .Config.Healthcheck}}', f't-{alloc}'), 'NONE')
+
+
+def test_update_needs_a_network_that_remapped_docker_can_join():
+    """With userns-remap, a container cannot join a network of the node's user namespace. The old version continues."""
+    for name in 'subuid', 'subgid':
+        pathlib.Path('/etc', name).write_text('daemon:500000:65536\n')
+    engine = Engine()
+    (engine.dir / 'daemon.json').write_text('{"userns-remap": "daemon"}')
+    engine.start().create_image('web:1')
+    agent = Agent().start()
+    config = f'image = "web:1"\n{shell("exec sleep 600")}\n'
+    job_submit(agent, 'web', config + 'network_mode = "none"', driver='docker', kind='service')
+    agent.wait_for_alloc('web')
+    containers = engine.run_client('ps', '-q')
+    for mode, group, remedy in ('', 'network {\n mode = "bridge"\n}', 'network mode "bridge"'), ('network_mode = "host"', '', 'network_mode "host"'):
+        job_submit(agent, 'web', config + mode, driver='docker', kind='service', group=group)
+        agent.until(lambda remedy=remedy: any('userns-remap' in event['DisplayMessage'] and remedy in event['DisplayMessage']
+                                              for alloc in agent.allocs('web') for state in (alloc['TaskStates'] or {}).values()
+                                              for event in state['Events']), 'the refusal', timeout=30)
+        check_equal(engine.run_client('ps', '-q'), containers)
