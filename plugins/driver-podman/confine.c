@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/cloud/node_rights.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
 #include "podman.h"
@@ -17,6 +18,23 @@ bool images_are_confined(const struct nomad_task *task)
     const struct settings *settings = task->instance->config;
 
     return settings->hardened && task_find_privilege_gap(task) != PRIVILEGE_GRANTED;
+}
+
+bool task_is_trusted(const struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+
+    return !images_are_confined(task) ||
+           namespace_is_granted(&settings->old_runtime_namespaces, true, task->ns);
+}
+
+/* Returns the saved response to "/info", or NULL. The caller releases it. */
+static json_t *info_load(const struct nomad_task *task)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof path, "%s/" INFO_FILE, task->instance->data_dir);
+    return json_load_file(path, 0, NULL);
 }
 
 static const char *task_describe_gap(const struct nomad_task *task)
@@ -53,6 +71,27 @@ static int request_check_terminal(struct nomad_task *task, const json_t *request
                       "tty is not allowed: remove it, "
                       "or set %s of the agent's plugin \"podman\"",
                       task_describe_gap(task));
+}
+
+/* In a user namespace, the runtime mounts the device files of the node. With keep-id and
+ * an engine of root, root in the container still owns them. */
+static int request_check_userns(struct nomad_task *task, const json_t *request)
+{
+    const char *mode = json_text(json_object_get(request, "userns"), "nsmode");
+    json_auto_t *info = NULL;
+    const json_t *security;
+
+    if (strcmp(mode, "keep-id") != 0 || task_is_trusted(task))
+        return 0;
+    info = info_load(task);
+    security = json_object_get(json_object_get(info, "host"), "security");
+    if (json_is_true(json_object_get(security, "rootless")))
+        return 0;
+    return nomad_fail(task, -EPERM,
+                      "userns \"keep-id\" would expose the node's device files, because "
+                      "Podman runs as root: remove it and set user, or list \"%s\" in "
+                      "old_runtime_namespaces of the agent's plugin \"podman\"",
+                      task->ns);
 }
 
 static bool mount_has_target(const json_t *mount, const char *path)
@@ -214,7 +253,6 @@ static int request_restrict_calls(struct nomad_task *task, json_t *request)
 {
     const struct config *config = task->config;
     bool can_mount = kernel_protects_limits();
-    char info_path[PATH_MAX];
     json_t *info, *security;
     const char *source;
     int code = 0;
@@ -222,8 +260,7 @@ static int request_restrict_calls(struct nomad_task *task, json_t *request)
     if (*json_text(request, "seccomp_profile_path") ||
         capabilities_contain(&config->cap_add, "sys_admin"))
         return 0; /* The operator has allowed these options. */
-    snprintf(info_path, sizeof info_path, "%s/" INFO_FILE, task->instance->data_dir);
-    info = json_load_file(info_path, 0, NULL);
+    info = info_load(task);
     security = json_object_get(json_object_get(info, "host"), "security");
     source = json_text(security, "seccompProfilePath");
     /* A rootless engine has its own user IDs, and may be unable to read the copy. */
@@ -256,6 +293,8 @@ int request_check_confinement(struct nomad_task *task, json_t *request)
 {
     int code = request_check_terminal(task, request);
 
+    if (code == 0)
+        code = request_check_userns(task, request);
     return code < 0 ? code : request_check_mounts(task, request);
 }
 

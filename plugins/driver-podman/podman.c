@@ -577,6 +577,7 @@ static int namespace_wait_for_owner(struct nomad_task *task, json_t *shared,
 
 static int container_start_once(struct nomad_task *task, char *id, size_t size)
 {
+    const struct settings *settings = task->instance->config;
     const struct plugin_state *plugin = task->instance->state;
     const struct config *config = task->config;
     struct state *st = task->state;
@@ -612,6 +613,9 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
         r = engine_check_description(task, id);
     if (r == 0 && images_are_confined(task))
         r = container_check_annotations(task, id);
+    if (r == 0 && !task_is_trusted(task))
+        r = engine_check_dev_mount(task, id,
+                                   settings->volumes && settings->volumes->enabled);
     st->output.out_mark = task->host->driver->output_mark(task, NOMAD_STDOUT);
     st->output.err_mark = task->host->driver->output_mark(task, NOMAD_STDERR);
     if (r == 0)

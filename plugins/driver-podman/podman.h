@@ -115,6 +115,9 @@ int request_check_options(struct nomad_task *task, const json_t *request);
 int request_check_image(struct nomad_task *task, json_t *request);
 /* rights.c: returns whether allow_privileged applies to the task, or what is missing. */
 enum privilege_gap task_find_privilege_gap(const struct nomad_task *task);
+/* confine.c: returns true if the operator accepts that the task can reach files of the
+ * node. */
+bool task_is_trusted(const struct nomad_task *task);
 /* confine.c: returns true if a start must call the next two functions. They return 0, or
  * a negative code after nomad_fail(). */
 bool images_are_confined(const struct nomad_task *task);

@@ -469,6 +469,53 @@ int engine_check_description(struct nomad_task *task, const char *container)
                       DESCRIPTION_MAX >> 20);
 }
 
+/* Returns true if the operator gives the node's /dev to the task, as a host volume or for
+ * a storage plugin. */
+static bool task_has_node_devices(const struct nomad_task *task)
+{
+    for (uint32_t i = 0; i < task->mounts.n; i++) {
+        const struct nomad_mount *mount = task->mounts.v[i];
+
+        if (mount->host_path && !strcmp(mount->host_path, "/dev"))
+            return true;
+    }
+    return false;
+}
+
+int engine_check_dev_mount(struct nomad_task *task, const char *container,
+                           bool allows_node_paths)
+{
+    struct http_answer answer;
+    const json_t *mount;
+    size_t i;
+    int code;
+
+    if (allows_node_paths || task_has_node_devices(task))
+        return 0;
+    code = engine_request(task, task->instance, "GET", NULL, &answer,
+                          "/containers/%s/json", container);
+    if (code == 0 && answer.status >= 300)
+        code =
+            nomad_fail(task, -EIO, "Failed to inspect the container: %s", answer.message);
+    json_array_foreach (json_object_get(answer.json, "Mounts"), i, mount) {
+        char *target;
+
+        if (asprintf(&target, "/%s", json_text(mount, "Destination")) < 0)
+            abort();
+        engine_normalize_path(target);
+        if (code == 0 && !strcmp(target, "/dev") &&
+            strcmp(json_text(mount, "Type"), "tmpfs") != 0)
+            code = nomad_fail(task, -EPERM,
+                              "a mount or a VOLUME at /dev would expose the node's "
+                              "/dev/null: remove it, or list \"%s\" in "
+                              "old_runtime_namespaces of the agent's plugin",
+                              task->ns);
+        free(target);
+    }
+    answer_done(&answer);
+    return code;
+}
+
 bool engine_is_port(const char *text)
 {
     char *end;

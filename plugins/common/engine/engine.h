@@ -93,6 +93,12 @@ int engine_check_hostname(struct nomad_task *task, const char *name);
  * read its exit. Call it before each start, after the last change of the container:
  * -EFBIG then shows that a container has never run. */
 int engine_check_description(struct nomad_task *task, const char *container);
+/* Returns -EPERM after nomad_fail() if a folder replaces /dev of a created container. The
+ * runtime then leaves the node's /dev/null as the input, and root in the container owns
+ * this file. The check reads the container, because an image can also add a mount.
+ * `allows_node_paths` is volumes.enabled, with which each job can mount that file. */
+int engine_check_dev_mount(struct nomad_task *task, const char *container,
+                           bool allows_node_paths);
 /* Starts and removes a helper container that has ulimits and sysctls of the task. Fails
  * only if the kernel rejects a value. The maximum of a ulimit depends on the rights and
  * the limits of the engine's process, which the engine does not report. */

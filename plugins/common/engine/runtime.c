@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 
 #include "common/cloud/node_rights.h"
 #include "common/text/json.h"
@@ -144,32 +145,51 @@ void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
     go_inspect(json_text(json_object_get(info, "version"), "GoVersion"), defects);
 }
 
-/* Root owns the kernel's files in /proc, and needs no capability to change them. */
-void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects)
+/* Returns true if the engine reports a security feature, which has two names. */
+static bool engine_has_feature(const json_t *info, const char *of_docker,
+                               const char *of_podman)
 {
-    static const struct {
-        const char *of_docker, *of_podman;
-    } kinds[] = { { "name=apparmor", "apparmorEnabled" },
-                  { "name=selinux", "selinuxEnabled" },
-                  { "name=rootless", "rootless" },
-                  { "name=userns", "" } }; /* A job of Podman chooses its own userns. */
     const json_t *security = json_object_get(json_object_get(info, "host"), "security");
     const json_t *option;
-    size_t index;
+    size_t i;
 
-    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
-        const char *name = kinds[i].of_docker;
+    json_array_foreach (json_object_get(info, "SecurityOptions"), i, option)
+        if (json_is_string(option) &&
+            !strncmp(json_string_value(option), of_docker, strlen(of_docker)))
+            return true;
+    return json_is_true(json_object_get(security, of_podman));
+}
 
-        if (json_is_true(json_object_get(security, kinds[i].of_podman)))
-            return;
-        json_array_foreach (json_object_get(info, "SecurityOptions"), index, option)
-            if (json_is_string(option) &&
-                !strncmp(json_string_value(option), name, strlen(name)))
-                return;
-    }
+/* If a job replaces /dev/null in its container, crun leaves the node's file as the input.
+ * Links in the image can hide the target of such a mount. runc refuses to start. */
+static bool runtime_exposes_null(const json_t *info)
+{
+    const json_t *runtime = json_object_get(json_object_get(info, "host"), "ociRuntime");
+    struct statvfs mount;
+
+    return (strstr(json_text(runtime, "version"), "crun version") ||
+            !strcmp(json_text(info, "DefaultRuntime"), "crun")) &&
+           (statvfs("/dev/null", &mount) < 0 || !(mount.f_flag & ST_RDONLY));
+}
+
+/* Root owns /dev/null and the kernel's files in /proc, and needs no capability to change
+ * them. */
+void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects)
+{
+    /* A job of Podman chooses its own userns. */
+    if (engine_has_feature(info, "name=rootless", "rootless") ||
+        engine_has_feature(info, "name=userns", ""))
+        return;
     /* The text omits userns-remap, with which no container joins a group's network. */
-    defects_add(defects, "The engine does not confine root in containers; enable "
-                         "AppArmor or SELinux, or accept the risk with allow_unconfined");
+    if (!engine_has_feature(info, "name=apparmor", "apparmorEnabled") &&
+        !engine_has_feature(info, "name=selinux", "selinuxEnabled"))
+        defects_add(defects,
+                    "The engine does not confine root in containers; enable "
+                    "AppArmor or SELinux, or accept the risk with allow_unconfined");
+    if (runtime_exposes_null(info))
+        defects_add(defects, "crun lets containers change the node's /dev/null; run "
+                             "\"mount --bind -o ro /dev/null /dev/null\" at each boot, "
+                             "or use runc");
 }
 
 bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,

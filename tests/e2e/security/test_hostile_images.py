@@ -732,6 +732,22 @@ def test_container_gets_no_null_device_of_the_node(driver):
     check_contains(node.engine.run_client('inspect', '-f', '{{json .Config.Healthcheck}}', f't-{alloc}'), 'NONE')
 
 
+@pytest.mark.parametrize('driver', ENGINES)
+def test_container_keeps_its_own_device_files(driver):
+    """With a mount at /dev, the runtime leaves the node's /dev/null as the input. With keep-id, it mounts the node's device files."""
+    registry, node = Registry(), Node(driver)
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    null = {'dev/null': (tarfile.CHRTYPE, 1, 3)}
+    plain, volume = registry.add_image('plain', links=null), registry.add_image('volume', {'Volumes': {'/x/../dev/': {}}}, links=null)
+    cases = [(volume, ''), (plain, 'volumes = ["local:/dev"]'), *[(plain, 'userns = "keep-id"')] * (driver == 'podman')]
+    record = shell('busybox stat -L -c %d /proc/self/fd/0 > /local/input')
+    for image, config in cases:
+        events = node.run(image, f'{config}\n{record}', namespace='team')
+        check_equal([path.read_text() for path in node.agent.data.glob('alloc/*/t/local/input')], [])
+        check_contains(events, 'old_runtime_namespaces')
+    check_contains(node.run(volume, record), SUCCESS)
+
+
 def test_update_needs_a_network_that_remapped_docker_can_join():
     """With userns-remap, a container cannot join a network of the node's user namespace. The old version continues."""
     for name in 'subuid', 'subgid':

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """With an old runc or engine, a hardened driver starts containers only for the namespaces that the operator trusts."""
+import json
 import pathlib
 import re
 import shutil
@@ -147,3 +148,26 @@ def test_engine_must_confine_root(driver):
         check_equal(node.created(), [])
         node.restart('allow_unconfined = true')
     check_contains(job_events(node.agent, 'job', 'team-a'), SUCCESS)
+
+
+@pytest.mark.engines('current')
+def test_crun_needs_a_read_only_null_device(driver):
+    """runc plays the part of crun, which can leave this file of the node as the input of a container."""
+    program_wrap('runc', 'if [ "$1" = --version ]; then echo "crun version 1.27"; exit; fi')
+    engine = Engine() if driver == 'docker' else Podman()
+    if driver == 'docker':
+        (engine.dir / 'daemon.json').write_text(json.dumps({'default-runtime': 'crun', 'runtimes': {'crun': {'path': shutil.which('runc')}}}))
+    engine.start()
+    agent = Agent()
+    settings = agent.etc / 'sandbox.hcl'
+    settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
+    remedy = 'mount --bind -o ro /dev/null /dev/null'
+
+    def health_read():
+        return agent.get(f'/v1/node/{agent.get("/v1/nodes")[0]["ID"]}')['Drivers'][driver]
+
+    agent.start().until(lambda: remedy in health_read()['HealthDescription'], 'the remedy')
+    check_equal(health_read()['Attributes'][f'driver.{driver}.{SETTING}'], 'default')
+    subprocess.run(remedy.split(), check=True)
+    agent.stop()
+    agent.start().until(lambda: (health := health_read())['Healthy'] and remedy not in health['HealthDescription'], 'the end of the warning')
