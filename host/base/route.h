@@ -2,7 +2,8 @@
 /* Asks the kernel where the packets for an address go. Unlike a list of interfaces, the
  * route also covers local networks. Source: rtnetlink(7).
  *
- * Any thread can call these functions, which do not wait. They return -EAGAIN if the
+ * Any thread can call these functions. nm_route_check() can wait for the kernel's lock
+ * while another process changes interfaces. The functions return -EAGAIN if the
  * process lacks the resources for a request, and -errno for other failures. */
 #ifndef NM_ROUTE_H
 #define NM_ROUTE_H

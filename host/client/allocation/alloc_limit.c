@@ -55,10 +55,6 @@ static void alloc_limit_on_mounted(const struct launcher_answer *answer, void *a
         alloc_request_end(alloc, answer->code, answer->error);
         return;
     }
-    if (answer->code == -ENOSPC) {
-        alloc_request_end(alloc, answer->code, answer->error);
-        return;
-    }
     text = nm_asprintf("This node measures the ephemeral disk, but cannot limit it: %s",
                        answer->error);
     alloc_limit_report(alloc, "Disk Not Limited", text);
@@ -85,9 +81,20 @@ struct disk_reservation {
     size_t pending; /* unanswered requests that release the space of other allocations */
 };
 
-static void alloc_limit_on_reserved_again(const struct launcher_answer *answer, void *arg)
+/* The tasks also start without the space, because the scheduler has counted on the space
+ * of ended allocations, and the old version of the job has already stopped. */
+static void reservation_finish(const struct launcher_answer *answer, void *arg)
 {
-    alloc_request_end(arg, answer->code, answer->error);
+    struct alloc_runner *alloc = arg;
+
+    if (answer->code < 0 && !alloc->detached) {
+        _cleanup_free_ char *text = nm_asprintf(
+            "The ephemeral disk can lose writes if the node's disk becomes full: %s",
+            answer->error);
+
+        alloc_limit_report(alloc, "Disk Not Reserved", text);
+    }
+    alloc_request_end(alloc, 0, NULL);
 }
 
 static void reservation_on_released(const struct launcher_answer *answer, void *arg)
@@ -103,7 +110,7 @@ static void reservation_on_released(const struct launcher_answer *answer, void *
         alloc_request_end(alloc, 0, NULL);
     else
         launcher_reserve_disk(alloc->client->launcher, alloc->id, true,
-                              alloc_limit_on_reserved_again, alloc);
+                              reservation_finish, alloc);
 }
 
 /* An allocation that has just ended, such as the predecessor, can still hold its space.
@@ -114,7 +121,7 @@ static void alloc_limit_on_reserved(const struct launcher_answer *answer, void *
     struct disk_reservation *reservation;
 
     if (answer->code != -ENOSPC || alloc->detached) {
-        alloc_request_end(alloc, answer->code, answer->error);
+        reservation_finish(answer, alloc);
         return;
     }
     reservation = nm_alloc(sizeof *reservation);

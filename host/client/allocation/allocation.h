@@ -109,7 +109,8 @@ void alloc_identity_request_missing(struct alloc_runner *alloc);
  * requests it. Calls `done` once, also if the node cannot do it. */
 void alloc_limit_mount(struct alloc_runner *alloc,
                        void (*done)(struct alloc_runner *alloc));
-/* Reserves the size of this file system on the node's disk. Calls `done` once. */
+/* Reserves the size of this file system on the node's disk, or gives the tasks an event.
+ * Calls `done` once. */
 void alloc_limit_reserve(struct alloc_runner *alloc,
                          void (*done)(struct alloc_runner *alloc));
 /* Releases the free space of this file system after the allocation has ended. */

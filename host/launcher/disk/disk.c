@@ -8,7 +8,8 @@
  * tasks cannot see it, and it is deleted with the folder.
  *
  * The file system accepts a write before the image has a block for it, and loses the data
- * if the node's disk is full. The image therefore has no holes while tasks run.
+ * if the node's disk is full. The client therefore reserves the holes of the image
+ * while tasks run.
  *
  * The kernel trusts the contents of a file system, so an agent with a policy must never
  * be able to write an image. Its images lie below `state_dir`. The file in the folder is
@@ -26,6 +27,7 @@
 #include "base/mounts.h"
 #include "launcher/serve.h"
 
+#define UNRESERVED_DIVISOR 20 /* Reservations leave this part of a file system free. */
 #define IMAGE ".disk-image"
 #define IMAGE_UNFINISHED ".disk-image.new"
 #define IMAGES "disks" /* subject of state_dir_open() */
@@ -44,26 +46,6 @@ static bool disk_is_mounted(int parent, int dir)
 
     return fstat(dir, &here) == 0 && fstat(parent, &above) == 0 &&
            here.st_dev != above.st_dev;
-}
-
-/* Returns -ENOSPC if the holes of the image do not fit into its file system. */
-static int disk_check_space(int image, struct nm_error *reterr)
-{
-    struct statvfs space;
-    struct stat status;
-    int64_t missing_bytes, free_bytes;
-
-    if (fstat(image, &status) < 0 || fstatvfs(image, &space) < 0)
-        return 0;
-    missing_bytes = status.st_size - status.st_blocks * S_BLKSIZE;
-    free_bytes = (int64_t)(space.f_bavail * space.f_frsize);
-    if (missing_bytes <= free_bytes)
-        return 0;
-    return nm_fail(reterr, -ENOSPC,
-                   "the enforced ephemeral disk needs %lld MB more, but the node has "
-                   "only %lld MB free. Reduce its size, or free space on the node",
-                   (long long)((missing_bytes - 1) >> 20) + 1,
-                   (long long)(free_bytes >> 20));
 }
 
 /* ---- mounting ---------------------------------------------------------------------- */
@@ -95,9 +77,8 @@ static int disk_create_image(const struct disk_image *image, int64_t bytes,
         code = nm_fail(reterr, -errno,
                        "cannot create the image file of the ephemeral disk: %s",
                        nm_code_text(-errno));
-    else if ((code = disk_format(file, arena, reterr)) < 0 &&
-             disk_check_space(file, reterr) < 0)
-        code = -ENOSPC;
+    else
+        code = disk_format(file, arena, reterr);
     if (code == 0 &&
         (renameat(image->folder, IMAGE_UNFINISHED, image->folder, image->name) < 0 ||
          fsync(image->folder) < 0))
@@ -204,7 +185,7 @@ static int disk_check_new_image(const struct launcher_state *launcher,
     /* The scheduler knows only the size of the file system of the allocations. */
     if (launcher->policy && fstatvfs(image->folder, &space) == 0 &&
         (uint64_t)bytes / space.f_frsize > space.f_blocks)
-        return nm_fail(reterr, -EFBIG,
+        return nm_fail(reterr, -ENOSPC,
                        "the ephemeral disk is larger than the file system of 'state_dir' "
                        "in " POLICY_PATH);
     return 0;
@@ -299,6 +280,27 @@ static int disk_open_image(const struct launcher_state *launcher, const char *na
     folder = open_tree(launcher->alloc_dir, "",
                        AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
     return folder < 0 ? -errno : beneath_open(folder, hidden, O_RDWR);
+}
+
+/* Returns -ENOSPC if the holes of the image do not fit into its file system. */
+static int disk_check_space(int image, struct nm_error *reterr)
+{
+    struct statvfs space;
+    struct stat status;
+    int64_t missing_bytes, free_bytes;
+
+    if (fstat(image, &status) < 0 || fstatvfs(image, &space) < 0)
+        return 0;
+    missing_bytes = status.st_size - status.st_blocks * S_BLKSIZE;
+    free_bytes = (int64_t)space.f_bavail - (int64_t)(space.f_blocks / UNRESERVED_DIVISOR);
+    free_bytes = NM_MAX(free_bytes, 0) * (int64_t)space.f_frsize;
+    if (missing_bytes <= free_bytes)
+        return 0;
+    return nm_fail(reterr, -ENOSPC,
+                   "it needs %lld MB more, but the node can reserve only %lld MB. Reduce "
+                   "its size, or free space on the node",
+                   (long long)((missing_bytes - 1) >> 20) + 1,
+                   (long long)(free_bytes >> 20));
 }
 
 static int disk_reserve(int image, struct nm_error *reterr)

@@ -49,7 +49,8 @@ def test_enforced_disk_keeps_writes_on_a_full_node(as_root):
     job_submit(agent, 'db', shell('exec sleep 600'), kind='service', **blocks)
     first = agent.wait_for_alloc('db')['ID']
     job_submit(agent, 'second', shell('true'), **blocks)
-    check_contains(job_events(agent, 'second'), 'MB more, but the node has only')
+    agent.wait_for_alloc('second', 'complete')
+    check_contains(job_events(agent, 'second'), 'can lose writes', 'MB more, but the node can reserve only')
 
     def disk_fill():
         subprocess.run(f'cat /dev/zero >> {small}/fill', shell=True, stderr=subprocess.DEVNULL)
@@ -67,6 +68,7 @@ def test_enforced_disk_keeps_writes_on_a_full_node(as_root):
     second = agent.until(lambda: [alloc['ID'] for alloc in agent.allocs('db') if alloc['ID'] != first and alloc['ClientStatus'] == 'running'],
                          'the update')[0]
     assert (agent.data / 'alloc' / second / 'alloc/data/file').read_bytes() == content
+    assert 'Disk Not Reserved' not in str(agent.get(f'/v1/allocation/{second}')['TaskStates'])
     agent.cli('job', 'stop', '-detach', 'db')
     agent.until(lambda: shutil.disk_usage(small).free > 50 << 20, 'the release of the space')
 
