@@ -33,6 +33,7 @@ struct endpoints_methods {
     struct digest_cache *digests;   /* owned by replicate.c */
     struct nm_map *node_loads;      /* owned by node_load.c */
     int64_t node_load_period;       /* owned by node_load.c */
+    struct nm_map *node_epochs;     /* owned by node_epoch.c */
     struct nm_map *memory_queues;   /* owned by call_memory.c */
     struct node_losses *losses;     /* owned by rpc_external.c */
     struct clock_survey *clocks;    /* owned by clocks.c */

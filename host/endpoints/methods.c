@@ -3,6 +3,7 @@
  * sends the answer exactly once.
  *
  *   rpc call -> leader needed? forward it, or wait for one (5 s) -> authorized?
+ *            -> a late write of a node? refuse it (node_epoch.c)
  *            -> another call decides on the same object? wait (call_locks.c)
  *            -> other calls work on too many large objects? wait (call_memory.c)
  *            -> the method
@@ -17,6 +18,7 @@
 #include "endpoints/job/rollout.h"
 #include "endpoints/list_budget.h"
 #include "endpoints/node/service_journal.h"
+#include "endpoints/node_epoch.h"
 #include "endpoints/node_load.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
@@ -358,7 +360,8 @@ static void call_begin(void *arg)
         return;
     }
     if (call->caller.node &&
-        node_load_add_call(call, call->caller.node->id, &error) < 0) {
+        (node_load_add_call(call, call->caller.node->id, &error) < 0 ||
+         node_epoch_check(call, call->caller.node->id, &error) < 0)) {
         endpoint_fail(call, &error);
         return;
     }
@@ -612,6 +615,7 @@ static void methods_init(struct server *server)
 
     methods->server = server;
     methods->node_loads = nm_map_new();
+    methods->node_epochs = nm_map_new();
     methods->memory_queues = nm_map_new();
     server_set_endpoints(server, methods);
     nm_list_init(&methods->calls);
@@ -705,6 +709,7 @@ static void methods_free(struct server *server)
     service_journals_free(server);
     query_free(server);
     node_loads_free(methods);
+    node_epochs_free(methods);
     nm_map_free(methods->memory_queues);
     free(methods);
     server_set_endpoints(server, NULL);

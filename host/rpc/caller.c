@@ -13,8 +13,11 @@
  * [I1] cb is called from the loop, never inside rpc_call() and never after a
  *      cancellation.
  * [I2] A pending call either waits for a session (`call` and `local` are NULL) or was
- *      sent (one of them is set). */
+ *      sent (one of them is set).
+ * [I3] If a write of a node can still arrive after its call has ended, all later writes
+ *      have a new epoch (write_epoch.h). Only pending calls are sent again. */
 #include "rpc/wire.h"
+#include "rpc/write_epoch.h"
 
 #define DIAL_TIMEOUT (10 * NM_SECOND)
 /* The timeout in a client's first round, so that a server without power does not use up
@@ -33,6 +36,9 @@
 /* number of "no leader" errors after which the caller switches servers even though the
  * current server has active calls on the session */
 #define LEADERLESS_MAX 3
+/* Number of refused epochs after which a write fails. One refusal is normal after an
+ * election or a start of the agent. */
+#define EPOCH_REFUSALS_MAX 5
 
 struct rpc_caller {
     /* If calls stay inside the process, this server handles them. Otherwise it answers
@@ -66,10 +72,11 @@ struct rpc_caller {
     char tls_name[300];
     struct cert_holder holder; /* of the certificate in `tls` */
     bool freeing;
-    char last_error[512];   /* error of the last connection attempt */
-    char tls_error[200];    /* reason why TLS failed in the last session, or "" */
-    bool answered;          /* the last session has answered a call */
-    size_t no_leader_count; /* number of "no leader" errors in this session */
+    char last_error[512];     /* error of the last connection attempt */
+    char tls_error[200];      /* reason why TLS failed in the last session, or "" */
+    bool answered;            /* the last session has answered a call */
+    size_t no_leader_count;   /* number of "no leader" errors in this session */
+    struct rpc_epochs epochs; /* for the next write of the node; `own` is 0 at first */
 };
 
 struct caller_waiter {
@@ -81,7 +88,9 @@ struct caller_waiter {
     struct rpc_pending *forwarded; /* the call to the server that has the node */
     enum rpc_method_id id;
     const void *req;
-    char *origin; /* for the header of the request, or NULL */
+    char *origin;   /* for the header of the request, or NULL */
+    uint64_t epoch; /* with which the request was sent, or 0 */
+    unsigned epoch_refusals;
     struct nm_timer timer;
     rpc_local_cb *cb;
     void *arg;
@@ -191,6 +200,53 @@ static bool caller_needs_probe(const struct rpc_caller *caller, enum rpc_method_
     return id != RPC_service_get || env_mono(caller->env) - input_ns >= PROBE_IDLE_NS;
 }
 
+/* Writes the current epochs into the request, if it asks for them. */
+static void waiter_set_epochs(struct caller_waiter *waiter)
+{
+    struct rpc_caller *caller = waiter->caller;
+    struct nm_write_options *options = (void *)(uintptr_t)rpc_request_get_options(
+        rpc_method(waiter->id)->req, waiter->req, &nm_write_options_schema);
+
+    /* Servers forward the epochs unchanged, and a user chooses the token of a dispatch.
+     */
+    if (caller->is_server_link || !rpc_method(waiter->id)->whose.thing || !options ||
+        !nm_has_prefix(nm_s(options->idempotency_token), RPC_EPOCH_MARK))
+        return;
+    /* A random start separates the runs of the agent. */
+    if (!caller->epochs.own) {
+        caller->env->entropy(caller->env, &caller->epochs.own, sizeof caller->epochs.own);
+        caller->epochs.own = caller->epochs.own / 2 + 1;
+    }
+    waiter->epoch = caller->epochs.own;
+    options->idempotency_token =
+        rpc_epochs_format(caller->epochs, nm_arena_of(waiter->req));
+}
+
+/* Ends the epoch of a write whose result is unknown [I3]. */
+static void waiter_end_epoch(const struct caller_waiter *waiter)
+{
+    if (waiter->epoch && waiter->epoch == waiter->caller->epochs.own)
+        waiter->caller->epochs.own++;
+}
+
+/* Updates the epochs after the answer to a write. Returns true if the leader has refused
+ * the write because of its epoch, and the write must be sent again. */
+static bool waiter_update_epochs(struct caller_waiter *waiter,
+                                 const struct nm_error *error)
+{
+    struct rpc_epochs *epochs = &waiter->caller->epochs;
+
+    if (!error)
+        epochs->seen = waiter->epoch;
+    else if (rpc_epoch_parse_refusal(error, &epochs->seen))
+        return ++waiter->epoch_refusals < EPOCH_REFUSALS_MAX;
+    else if (error->http != 429 && rpc_error_reason(error) != RPC_WHY_NOT_FOUND)
+        waiter_end_epoch(waiter); /* These two frequent errors are always final. */
+    return false;
+}
+
+static void waiter_send(struct caller_waiter *waiter);
+
 static void waiter_finish(const struct nm_error *error, void *resp, void *arg)
 {
     struct caller_waiter *waiter = arg;
@@ -199,6 +255,12 @@ static void waiter_finish(const struct nm_error *error, void *resp, void *arg)
 
     if (caller && caller->session)
         caller->answered = true;
+    if (waiter->epoch && waiter_update_epochs(waiter, error)) {
+        waiter->call = NULL;
+        waiter->local = NULL;
+        waiter_send(waiter);
+        return;
+    }
     if (caller && error && error->code == -NM_ENOLEADER) {
         caller_on_no_leader(caller, waiter->id);
     } else if (caller && error && !caller->is_server_link && !caller->session &&
@@ -258,8 +320,7 @@ static void caller_send_waiting(struct rpc_caller *caller)
         if (waiter->call)
             continue;
         env_timer_cancel(caller->env, &waiter->timer);
-        waiter->call = wire_call(caller->session, caller->env, waiter->id, waiter->req,
-                                 waiter->origin, waiter_finish, waiter);
+        waiter_send(waiter);
     }
 }
 
@@ -585,6 +646,26 @@ struct rpc_caller *rpc_caller_new_region(struct rpc_server *server, const char *
     return caller;
 }
 
+/* Sends the call, or lets it wait for a session. */
+static void waiter_send(struct caller_waiter *waiter)
+{
+    struct rpc_caller *caller = waiter->caller;
+
+    if (caller->loop && (!caller->session || caller->check_call)) {
+        env_timer(caller->env, &waiter->timer, caller->servers_n ? WAIT_MAX : 0,
+                  waiter_on_timeout, waiter);
+        caller_dial(caller);
+        return;
+    }
+    waiter_set_epochs(waiter);
+    if (caller->loop)
+        waiter->call = wire_call(caller->session, caller->env, waiter->id, waiter->req,
+                                 waiter->origin, waiter_finish, waiter);
+    else
+        waiter->local = rpc_local_for(waiter->origin, caller->server, waiter->id,
+                                      waiter->req, waiter_finish, waiter);
+}
+
 struct rpc_pending *rpc_call(struct rpc_caller *caller, enum rpc_method_id id,
                              const void *req, rpc_local_cb *cb, void *arg)
 {
@@ -598,7 +679,7 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
     struct caller_waiter *waiter = waiter_new(caller, id, req, cb, arg);
 
     nm_assert_loop();
-    if (origin && caller->is_server_link)
+    if (origin && (caller->is_server_link || !caller->loop))
         waiter->origin = nm_strdup(origin);
     /* A node whose session has no stream left for a heartbeat would be marked as down. */
     if (id == RPC_node_update_status && caller->session && !caller->is_server_link &&
@@ -606,17 +687,7 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
         caller_leave_session(caller);
     if (caller_needs_probe(caller, id))
         caller_probe(caller);
-    if (!caller->loop) {
-        waiter->local =
-            rpc_local_for(origin, caller->server, id, req, waiter_finish, waiter);
-    } else if (caller->session && !caller->check_call) {
-        waiter->call = wire_call(caller->session, caller->env, id, req, waiter->origin,
-                                 waiter_finish, waiter);
-    } else {
-        env_timer(caller->env, &waiter->timer, caller->servers_n ? WAIT_MAX : 0,
-                  waiter_on_timeout, waiter);
-        caller_dial(caller);
-    }
+    waiter_send(waiter);
     return (struct rpc_pending *)waiter;
 }
 
@@ -647,6 +718,7 @@ void rpc_call_cancel(struct rpc_pending *pending)
         rpc_call_cancel(waiter->forwarded);
     else if (waiter->seek)
         node_locator_cancel(waiter->seek);
+    waiter_end_epoch(waiter);
     waiter_free(waiter);
 }
 

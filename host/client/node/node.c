@@ -22,6 +22,7 @@
 #include "client/state/record.h"
 #include "plugin/kinds/device.h"
 #include "rpc/rpc.h"
+#include "rpc/write_epoch.h"
 
 #define PLUGINS_TIMEOUT (10 * NM_SECOND) /* for plugins that do not answer */
 /* collects several changes for one registration */
@@ -75,6 +76,7 @@ void node_write(const struct client *client, struct nm_write_options *options)
 {
     options->region = client->o.region;
     options->auth_token = node_token(client);
+    options->idempotency_token = RPC_EPOCH_MARK;
 }
 
 /* ---- saved state ------------------------------------------------------------------- */
@@ -414,7 +416,7 @@ static void node_send_register(struct client *client)
     nm_arena_keep(nm_arena_of(rq), nm_arena_of(desc));
     rq->node = desc;
     rq->create_node_pool = true;
-    rq->opt.region = client->o.region;
+    node_write(client, &rq->opt);
     rq->opt.auth_token =
         nm_arena_str(nm_arena_of(rq), node->identity ? node->identity
                                       : node->known  ? node->secret
@@ -462,6 +464,8 @@ static void node_send_heartbeat(struct client *client)
     rq->status = nm_state_text(NM_NODE_READY);
     rq->force_identity_renewal = node->heartbeat->renew;
     node_write(client, &rq->opt);
+    /* All heartbeats report the same status, and a refusal would delay them. */
+    rq->opt.idempotency_token = NULL;
     rq->opt.auth_token = nm_arena_str(nm_arena_of(rq), rq->opt.auth_token);
     node->heartbeat->call = rpc_call(client->servers, RPC_node_update_status, rq,
                                      node_on_heartbeat_answer, client);

@@ -4,6 +4,7 @@
 #include "base/logging/log.h"
 #include "endpoints/internal.h"
 #include "endpoints/node/rpc_external.h"
+#include "endpoints/node_epoch.h"
 #include "endpoints/node_load.h"
 #include "jobspec/jobspec.h"
 
@@ -532,8 +533,9 @@ static void node_register(struct endpoint_call *call)
         node_check_identity(call, in->node, &st->sign, &error) < 0 ||
         node_check_client_change(endpoint_store(call), in->node, &error) < 0 ||
         machine_check_node_id(call->server, in->node, &error) < 0 ||
-        /* A registration without a token is not counted yet. */
-        node_load_add_call(call, in->node->id, &error) < 0) {
+        /* A registration without a token is not counted or checked yet. */
+        node_load_add_call(call, in->node->id, &error) < 0 ||
+        node_epoch_check(call, in->node->id, &error) < 0) {
         endpoint_fail(call, &error);
         return;
     }

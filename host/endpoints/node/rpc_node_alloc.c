@@ -11,6 +11,7 @@
 #include "endpoints/call_memory.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
+#include "endpoints/node_epoch.h"
 #include "endpoints/node_load.h"
 
 #define BATCH_WAIT (50 * NM_MILLISECOND)
@@ -612,7 +613,13 @@ static void node_update_alloc_continue(void *arg)
     struct endpoint_call *call = arg;
     struct update_call *update = call->state;
     uint32_t at = update->next_report, end = NM_MIN(update->reports.n, at + TAKE_MAX);
+    struct nm_error error = { 0 };
 
+    /* A newer call of the node can have overtaken the rest of this one. */
+    if (call->caller.node && node_epoch_check(call, call->caller.node->id, &error) < 0) {
+        update_call_end_wait(call, &error, 0);
+        return;
+    }
     for (; at < end; at++)
         update_call_add_report(call, update->reports.v[at]);
     if (at < update->reports.n) {
