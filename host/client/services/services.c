@@ -20,6 +20,9 @@
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
+/* Without a leader, the pause stays short, so that DNS is correct soon after an election.
+ */
+#define RETRY_UNANSWERED_MAX (4 * NM_SECOND)
 #define REMOVE_TRIES 5
 #define FAULT_FAILURE_COUNT 3 /* successive failures after which a refusal is a fault */
 #define REPEATED_BYTES_MAX 1024u
@@ -32,6 +35,7 @@ struct service_call {
     /* for a registration; NULL: the services were stopped meanwhile */
     struct client_services *services;
     struct rpc_pending *pending;
+    void *queued; /* the request while it waits for an earlier call, or NULL */
     struct nm_timer timer;
     unsigned tries;
     char *id; /* for a removal */
@@ -46,6 +50,7 @@ static void service_call_free(struct service_call *call)
     nm_list_del(&call->link);
     env_timer_cancel(client->env, &call->timer);
     alloc_runner_unref(call->alloc);
+    nm_unref(call->queued);
     free(call->id);
     free(call);
     client_unref(client);
@@ -60,6 +65,32 @@ static struct service_call *service_call_new(struct alloc_runner *alloc)
     client_ref(alloc->client);
     nm_list_add(&alloc->client->service_calls, &call->link);
     return call;
+}
+
+static rpc_local_cb service_on_removed, services_on_registered;
+
+/* Sends the queued calls of an allocation in their order. Concurrent calls can overtake
+ * each other, so only removals run together. */
+static void service_calls_send(const struct alloc_runner *alloc)
+{
+    bool is_busy = false, is_registering = false;
+
+    NM_LIST_EACH (i, &alloc->client->service_calls) {
+        struct service_call *call = NM_CONTAINER(i, struct service_call, link);
+
+        if (call->alloc != alloc || (!call->pending && !call->queued))
+            continue;
+        if (call->queued && (call->id ? is_registering : is_busy))
+            return;
+        if (call->queued)
+            call->pending = rpc_call(
+                alloc->client->servers,
+                call->id ? RPC_service_delete_by_id : RPC_service_upsert, call->queued,
+                call->id ? service_on_removed : services_on_registered, call);
+        nm_unref(nm_take(&call->queued));
+        is_busy = true;
+        is_registering |= !call->id;
+    }
 }
 
 void services_cancel_calls(struct client *client)
@@ -84,6 +115,7 @@ static void service_on_removed(const struct nm_error *error, void *resp, void *a
 
     (void)resp;
     call->pending = NULL;
+    service_calls_send(call->alloc);
     if (error && rpc_error_reason(error) != RPC_WHY_NOT_FOUND &&
         ++call->tries < REMOVE_TRIES) {
         env_timer(call->client->env, &call->timer,
@@ -104,9 +136,8 @@ static void service_send_removal(void *arg)
     node_write(call->client, &rq->opt);
     rq->opt.auth_token = nm_arena_str(nm_arena_of(rq), rq->opt.auth_token);
     rq->opt.namespace = nm_arena_str(nm_arena_of(rq), call->alloc->alloc->namespace);
-    call->pending = rpc_call(call->client->servers, RPC_service_delete_by_id, rq,
-                             service_on_removed, call);
-    nm_unref(rq);
+    call->queued = rq;
+    service_calls_send(call->alloc);
 }
 
 /* Ends the retries of an earlier removal, which would delete the new registration. */
@@ -166,8 +197,11 @@ static void services_on_registered(const struct nm_error *error, void *resp, voi
 
     (void)resp;
     call->pending = NULL;
+    service_calls_send(call->alloc);
     if (error && services) {
-        int64_t wait = nm_backoff_pause(services->failures++, RETRY_MIN, RETRY_MAX);
+        int64_t wait = nm_backoff_pause(
+            services->failures++, RETRY_MIN,
+            rpc_error_is_unanswered(error) ? RETRY_UNANSWERED_MAX : RETRY_MAX);
 
         log_warn(CLIENT_LOG, "cannot register services", "alloc_id", call->alloc->id,
                  "reason", error->what, NULL);
@@ -398,8 +432,8 @@ static void services_register(struct client_services *services)
         rq->opt.auth_token = nm_arena_str(arena, rq->opt.auth_token);
         call = service_call_new(services->alloc);
         call->services = services;
-        call->pending = rpc_call(services->alloc->client->servers, RPC_service_upsert, rq,
-                                 services_on_registered, call);
+        call->queued = nm_take(&rq);
+        service_calls_send(services->alloc);
     }
     nm_unref(rq);
 }
@@ -445,12 +479,11 @@ static void services_update_health(struct alloc_runner *alloc,
     }
     if (!changed)
         return;
-    /* Send no second call while one is in progress, because the two could be reordered.
-     * This function is called again when the running call completes. */
+    /* Queue no second call. This function is called again when the first completes. */
     NM_LIST_EACH (i, &alloc->client->service_calls) {
         const struct service_call *call = NM_CONTAINER(i, struct service_call, link);
 
-        if (call->services == services && call->pending)
+        if (call->services == services && (call->pending || call->queued))
             return;
     }
     env_timer_cancel(alloc->client->env, &services->retry);

@@ -73,6 +73,30 @@ static void service_is_registered_while_its_task_runs(void **state)
                      alloc_has_status(world, ALLOC_1, "complete"));
 }
 
+static void on_service_upsert_hold(struct rpc_call *call, void *arg)
+{
+    *(struct rpc_call **)arg = call;
+}
+
+static void removal_does_not_overtake_a_registration(void **state)
+{
+    struct world *world = *state;
+    struct rpc_call *held = NULL;
+
+    rpc_handle(world->srv, RPC_service_upsert, NULL, NULL);
+    rpc_handle(world->srv, RPC_service_upsert, on_service_upsert_hold, &held);
+    world_start_client(world);
+    world_put_alloc(world, alloc_new_with_service("", "", 24110));
+    UNTIL(world, held && alloc_has_status(world, ALLOC_1, "running"));
+    world_set_desired_status(world, ALLOC_1, "stop");
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
+    rpc_handle(world->srv, RPC_service_upsert, NULL, NULL);
+    rpc_handle(world->srv, RPC_service_upsert, on_service_upsert, world);
+    on_service_upsert(held, world);
+    UNTIL(world, nm_list_empty(&world->client->service_calls));
+    assert_int_equal(nm_map_count(world->services), 0);
+}
+
 static void state_is_repeated_after_an_upgrade_of_the_servers(void **state)
 {
     struct world *world = *state;
@@ -1433,6 +1457,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
+        WORLD_TEST(removal_does_not_overtake_a_registration),
         WORLD_TEST(state_is_repeated_after_an_upgrade_of_the_servers),
         WORLD_TEST(removal_is_repeated_after_a_restart),
         WORLD_TEST(alloc_is_unready_during_the_delay_of_its_stop),
