@@ -114,18 +114,50 @@ static bool task_writes_unknown_files(const struct job_setting *task)
     return task->task->ingress_plugin != NULL;
 }
 
+/* Replaces a variable at the start of a path, if the job file has its value. */
+static const char *path_expand_start(const struct job_review *review,
+                                     const struct job_setting *task, const char *path)
+{
+    const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
+    const nomad_map *metas[] = { &task->task->meta, &task->group->meta, &job->meta };
+    const char *end = strchr(path, '}'), *name, *value;
+    struct nm_arena *arena = review->cli->arena;
+
+    if (!nm_has_prefix(path, "${") || !end)
+        return path;
+    name = nm_arena_strn(arena, path + 2, (size_t)(end - path) - 2);
+    value = nm_map_value(&task->task->env, name);
+    for (size_t i = 0; !value && i < NM_COUNT(metas); i++)
+        if (nm_has_prefix(name, "NOMAD_META_"))
+            value = nm_map_value(metas[i], name + strlen("NOMAD_META_"));
+    return value ? nm_arena_printf(arena, "%s%s", value, end + 1) : path;
+}
+
+/* Returns true if a source is certainly in the allocation, and in none of its standard
+ * folders. values.tbl.h reports "~", $PWD, $HOME and the variables for folders. */
+static bool source_is_private_folder(const char *source)
+{
+    static const char standard[] =
+        "^(\\./|\\.\\./[^/]+/)?(local|secrets|tmp)(/|$)|^\\.\\./(alloc|\\.\\.)(/|$)";
+    static const char absolute[] = "^(\\.\\./)?([/~\\\\]|$)|^\\$(PWD|HOME)|^[^.].*:";
+    static const char variable[] = "^(\\.\\./)?\\$\\{";
+    /* The other variables can contain paths. */
+    static const char name[] = "^(\\.\\./)?\\$\\{(node\\.|attr\\.|NOMAD_)";
+    static const char no_name[] = "^(\\.\\./)?\\$\\{NOMAD_(META_|\\w+_DIR\\})";
+
+    if (review_pattern_matches(variable, source))
+        return review_pattern_matches(name, source) &&
+               !review_pattern_matches(no_name, source);
+    return !review_pattern_matches(standard, source) &&
+           !review_pattern_matches(absolute, source);
+}
+
 static void mount_check_source(struct job_review *review, const struct job_setting *task,
                                const struct job_setting *setting, const char *source)
 {
-    /* The standard folders of a task or allocation, and paths that can be absolute. */
-    static const char intended[] =
-        "^(\\./|\\.\\./[^/]+/)?(local|secrets|tmp)(/|$)|^\\.\\./(alloc|\\.\\.)(/|$)|"
-        "^(\\.\\./)?([/~$\\\\]|$)|^[^.].*:";
-    /* These variables are names, so a path that begins with one is relative. */
-    static const char named[] = "^\\$\\{NOMAD_((JOB|GROUP|TASK|ALLOC)_(NAME|ID|INDEX)|"
-                                "SHORT_ALLOC_ID|NAMESPACE|DC|REGION)\\}";
     static const char file[] =
         "^(\\./)?(local|secrets)/[^$]*\\.(conf|cfg|ini|json|toml|xml|ya?ml)$";
+    const char *expanded = path_expand_start(review, task, source);
 
     if (task_writes_path(review->cli->arena, task, source))
         return;
@@ -134,8 +166,8 @@ static void mount_check_source(struct job_review *review, const struct job_setti
                       "No template of the task writes \"%s\". Write the same path here "
                       "and in the destination of a template.",
                       source);
-    else if (!review_pattern_matches(intended, source) ||
-             review_pattern_matches(named, source))
+    else if (source_is_private_folder(expanded) &&
+             !task_writes_path(review->cli->arena, task, expanded))
         review_report(review, HCL_WARNING, setting,
                       "The source is a folder of the allocation, not a named volume or a "
                       "folder beside the job file. Its data is lost with the next "
