@@ -69,8 +69,9 @@ static const char *service_use_network(struct compose_service *service,
 {
     static const char *const portless_drivers[] = { "macvlan", "ipvlan", NULL };
     /* The options of Docker's own drivers. Other drivers can need credentials. */
-    static const char *const public_options[] = { "com.docker.network.*", "parent",
-                                                  "*vlan_mode", "ipvlan_flag", NULL };
+    static const char *const public_options[] = {
+        "com.docker.network.*", "parent", "*vlan_mode", "ipvlan_flag", "encrypted", NULL
+    };
     static const char *const all_keys[] = { "*", NULL }, *const no_keys[] = { NULL };
     _cleanup_(options_done) struct network_options options = { 0 };
     struct compose *compose = service->compose;

@@ -162,7 +162,7 @@ static void earlier_check_networks(const struct earlier_job *earlier)
             nm_strings_has(&import->node_commands, commands.v[i]))
             continue;
         for (uint32_t k = 0; k < import->node_commands.n; k++) {
-            const char *command = import->node_commands.v[k];
+            const char *command = import->shown_commands.v[k]; /* for the job file */
             const char *name = strrchr(command, ' ');
 
             if (nm_has_suffix(commands.v[i], name))

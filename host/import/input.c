@@ -241,6 +241,8 @@ bool input_path_has_project(struct import *import, const char *path)
     _cleanup_free_ char *outer = realpath(path, NULL),
                         *inner = realpath(import->folder, NULL);
 
+    if (nm_streq(outer, "/"))
+        return true;
     return nm_has_prefix(
         nm_arena_printf(import->arena, "%s/", inner ? inner : import->folder),
         nm_arena_printf(import->arena, "%s/", outer ? outer : path));

@@ -247,6 +247,9 @@ static int source_convert(struct import *import, const char *path, bool prints_j
         jobs_warn_unchecked(import, prints_jobs);
     if (!prints_jobs)
         return files_write(import, prefix, can_replace);
+    for (uint32_t i = 0; i < import->node_commands.n; i++)
+        if (!nm_streq(import->node_commands.v[i], import->shown_commands.v[i]))
+            fprintf(stderr, "The job needs: %s\n", import->node_commands.v[i]);
     IMPORT_EACH (struct import_file, file, import->files)
         if (file->is_job)
             fputs(file->text, stdout);

@@ -246,6 +246,16 @@ def test_steps_of_an_update_fit_an_existing_network():
                    'wait until their containers have ended, remove the network')
 
 
+def test_secrets_of_a_network_are_only_in_its_command():
+    checkout = Checkout('same-port', None)
+    text = 'services: {a: {image: a:1}}\nnetworks: {default: {%s driver: weave, driver_opts: {password: hunter}}}'
+    for restriction in '', 'internal: true,':
+        checkout.file.write_text(text % restriction)
+        check_contains(checkout.run('nomad job import -force -accept-risks=earlier-network compose.yaml'), '--opt=password=hunter')
+        assert 'hunter' not in checkout.run('cat *.nomad.hcl')
+    check_contains(checkout.run('nomad job import -stdout -accept-risks=earlier-network compose.yaml 2>&1 >/dev/null'), '--opt=password=hunter')
+
+
 def test_full_variable_drops_the_oldest_values():
     checkout = Checkout('same-port', None)
     for letter in 'abcd':
