@@ -109,6 +109,15 @@ int64_t control_started(const struct executor_control *control)
     return control->state.task_started;
 }
 
+int control_open_program(const struct executor_control *control)
+{
+    const struct exec_state *state = &control->state;
+    int fd = proc_open_descriptor(state->task_pid, state->task_started);
+
+    /* The process IDs mean nothing if the supervisor is in another PID namespace. */
+    return fd == -ESRCH && !proc_is_alive(state->pid, state->started) ? -ENOTSUP : fd;
+}
+
 /* ---- events ------------------------------------------------------------------------ */
 /* Creates the exit event after the supervisor is gone, from the result in the exit file.
  * If this file is missing, the program was interrupted: a task does not outlive its

@@ -72,6 +72,11 @@ int control_fd(
 int64_t control_pid(const struct executor_control *control); /* pid of the task */
 /* start time of the task in clock ticks */
 int64_t control_started(const struct executor_control *control);
+/* Returns a descriptor that becomes readable when the program has ended, even if its
+ * supervisor is frozen. The caller closes it. Returns -ESRCH if the program has already
+ * ended, and another negative code if this process cannot observe it. Any thread can call
+ * this function. */
+int control_open_program(const struct executor_control *control);
 /* Reads one event. Returns 1 if *ret is set, 0 if there is none, or -EPIPE if the
  * supervisor is gone and all its events were read. CONTROL_EXIT always comes before
  * -EPIPE. */

@@ -184,6 +184,20 @@ bool proc_is_alive(int64_t pid, int64_t started)
            st.state != 'Z';
 }
 
+int proc_open_descriptor(int64_t pid, int64_t started)
+{
+    int fd = (int)syscall(SYS_pidfd_open, (pid_t)pid, 0);
+    struct proc_stat stat;
+
+    if (fd < 0)
+        return -errno;
+    /* The option hidepid of /proc hides the start time, but the descriptor works. */
+    if (proc_read_stat(pid, &stat) < 0 || stat.started == started)
+        return fd;
+    close(fd);
+    return -ESRCH;
+}
+
 void proc_kill(int64_t pid, int64_t started, int signum)
 {
     _cleanup_close_ int fd = (int)syscall(SYS_pidfd_open, (pid_t)pid, 0);

@@ -32,6 +32,9 @@ int boot_id(char out[BOOT_ID_SIZE]);
 
 /* Returns true if a process with this pid and start time exists. */
 bool proc_is_alive(int64_t pid, int64_t started);
+/* Returns a pidfd of the process with this pid and start time, which the caller closes.
+ * Returns -ESRCH if the process does not exist, or another negative code. */
+int proc_open_descriptor(int64_t pid, int64_t started);
 /* Sends a signal to the process with this pid and start time. Never signals another
  * process that has reused the pid. */
 void proc_kill(int64_t pid, int64_t started, int signum);

@@ -283,9 +283,15 @@ struct plugin_process {
     int64_t pid, started;
     struct executor_control *control;
     struct net_watch *watch;
-    struct nm_list commands; /* struct command, until CONTROL_DONE */
-    bool starting;           /* the launcher has not answered yet */
-    bool never_ran;          /* only its directory exists */
+    /* reports the end of the program without its supervisor; NULL: program_fd is unset */
+    struct net_watch *program_watch;
+    int program_fd;
+    struct nm_timer overdue_timer; /* from the end of the program until CONTROL_EXIT */
+    struct nm_list commands;       /* struct command, until CONTROL_DONE */
+    bool starting;                 /* the launcher has not answered yet */
+    bool never_ran;                /* only its directory exists */
+    struct nm_timer stop_timer;    /* from a stop request until CONTROL_EXIT */
+    int64_t stop_deadline_ns;      /* monotonic; valid while stop_timer is armed */
     bool exited;
     bool lost; /* its supervisor died: the launcher cleans up */
     /* pointer to this struct that a pending removal of its files holds, or NULL */

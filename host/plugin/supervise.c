@@ -4,7 +4,8 @@
  *
  * For exec_start, the launcher starts a supervisor (nomad-executor). From then on the
  * agent is connected to the supervisor's socket (executor/control.h), so it sees an exit
- * even while the plugin's worker is being replaced. */
+ * even while the plugin's worker is being replaced. The agent also watches the program
+ * itself, because a supervisor can be frozen, even by its own task. */
 #include <signal.h>
 #include <unistd.h>
 
@@ -12,10 +13,15 @@
 #include "base/logging/log.h"
 #include "base/text/strings.h"
 #include "executor/executor.h"
+#include "nomad/task_events.h"
 #include "plugin/internal.h"
 #include "plugin/supervise.h"
 
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
+/* A supervisor can wait two seconds for the remaining processes and their output. */
+#define EXIT_OVERDUE_NS (5 * NM_SECOND)
+/* After the timeout of a stop, a supervisor answers within twelve seconds. */
+#define STOP_OVERDUE_NS (20 * NM_SECOND)
 
 /* ---- responses to the worker ------------------------------------------------------- */
 void supervise_fail(struct plugin *plugin, uint64_t id, int code, const char *what)
@@ -27,8 +33,19 @@ void supervise_fail(struct plugin *plugin, uint64_t id, int code, const char *wh
 }
 
 /* ---- events of a supervisor -------------------------------------------------------- */
+static void proc_stop_watching_program(struct plugin_process *pr)
+{
+    env_timer_cancel(pr->task->plugin->all->env, &pr->overdue_timer);
+    if (!pr->program_watch)
+        return;
+    net_watch_stop(nm_take(&pr->program_watch));
+    close(pr->program_fd);
+}
+
 static void proc_stop_watching(struct plugin_process *pr)
 {
+    proc_stop_watching_program(pr);
+    env_timer_cancel(pr->task->plugin->all->env, &pr->stop_timer);
     net_watch_stop(pr->watch);
     pr->watch = NULL;
 }
@@ -69,6 +86,8 @@ static void proc_handle_exit(struct plugin_process *pr, const struct control_exi
                             .error = nm_empty(exit->error) ? NULL : exit->error,
                             .interrupted = exit->interrupted };
 
+    proc_stop_watching_program(pr);
+    env_timer_cancel(pr->task->plugin->all->env, &pr->stop_timer);
     pr->exited = true;
     pr->lost = !nm_empty(exit->error);
     task_set_exit(pr->task, &e);
@@ -102,6 +121,39 @@ static void proc_on_readable(void *arg)
     proc_handle_events(arg);
 }
 
+/* Reports a fault, but no exit: only the supervisor has the result and the last output,
+ * and other processes of the task can still run. */
+static void proc_on_exit_overdue(void *arg)
+{
+    struct plugin_process *pr = arg;
+    struct driver_task *task = pr->task;
+
+    proc_handle_events(pr); /* The agent itself can have been frozen. */
+    if (!task->exited && !task->exit_delayed && task->ev.event)
+        task->ev.event(NOMAD_EVENT_EXIT_OVERDUE, task->ev.arg);
+}
+
+static void proc_on_program_ended(void *arg)
+{
+    struct plugin_process *pr = arg;
+
+    proc_stop_watching_program(pr);
+    env_timer(pr->task->plugin->all->env, &pr->overdue_timer, EXIT_OVERDUE_NS,
+              proc_on_exit_overdue, pr);
+}
+
+static void proc_watch(struct plugin_process *pr)
+{
+    struct net_loop *loop = pr->task->plugin->all->loop;
+
+    pr->watch = net_watch(loop, control_fd(pr->control), proc_on_readable, pr);
+    pr->program_fd = control_open_program(pr->control);
+    if (pr->program_fd >= 0)
+        pr->program_watch = net_watch(loop, pr->program_fd, proc_on_program_ended, pr);
+    else if (pr->program_fd == -ESRCH)
+        proc_on_program_ended(pr);
+}
+
 /* Connects to the supervisor through its directory. */
 static int proc_open(struct plugin_process *pr, struct nm_error *error)
 {
@@ -118,8 +170,7 @@ static int proc_open(struct plugin_process *pr, struct nm_error *error)
     pr->pid = control_pid(pr->control);
     pr->started = control_started(pr->control);
     if (control_fd(pr->control) >= 0)
-        pr->watch = net_watch(pr->task->plugin->all->loop, control_fd(pr->control),
-                              proc_on_readable, pr);
+        proc_watch(pr);
     else
         proc_handle_events(pr);
     return 0;
@@ -574,6 +625,41 @@ static void worker_request_on_stats(struct supervise_command *command,
     }
 }
 
+static void supervisor_on_killed(const struct launcher_answer *answer, void *arg)
+{
+    (void)arg;
+    if (answer->fd >= 0)
+        close(answer->fd);
+}
+
+/* Kills the supervisor and its task. The closed connection then reports the exit. */
+static void proc_on_stop_overdue(void *arg)
+{
+    struct plugin_process *pr = arg;
+    const struct plugins *plugins = pr->task->plugin->all;
+
+    proc_handle_events(pr);
+    if (pr->exited)
+        return;
+    log_warn("plugin", "a supervisor does not stop its task, and is killed", "supervisor",
+             pr->id, NULL);
+    env_timer(plugins->env, &pr->stop_timer, STOP_OVERDUE_NS, proc_on_stop_overdue, pr);
+    if (launcher_is_ready(plugins->launcher))
+        launcher_clean(plugins->launcher, pr->id, supervisor_on_killed, NULL);
+}
+
+/* A later stop can shorten the deadline, but not extend it. */
+static void proc_set_stop_deadline(struct plugin_process *pr, int64_t timeout_ns)
+{
+    struct nm_env *env = pr->task->plugin->all->env;
+    int64_t wait_ns = NM_MIN(NM_MAX(timeout_ns, 0), 366 * 24 * NM_HOUR) + STOP_OVERDUE_NS;
+
+    if (pr->stop_timer.armed && pr->stop_deadline_ns <= env_mono(env) + wait_ns)
+        return;
+    pr->stop_deadline_ns = env_mono(env) + wait_ns;
+    env_timer(env, &pr->stop_timer, wait_ns, proc_on_stop_overdue, pr);
+}
+
 static void request_send_command(struct plugin *plugin, const struct pw_header *header,
                                  struct plugin_process *pr, const struct pw_proc *proc)
 {
@@ -591,6 +677,8 @@ static void request_send_command(struct plugin *plugin, const struct pw_header *
         plugin_send_message(plugin, PW_REPLY, header->id, NULL, NULL);
         return;
     }
+    if (header->type == PW_X_STOP)
+        proc_set_stop_deadline(pr, proc->timeout.ns);
     seq = header->type == PW_X_STOP ? control_stop(pr->control, signum, proc->timeout.ns)
           : header->type == PW_X_SIGNAL ? control_signal(pr->control, signum)
                                         : control_stats(pr->control);
