@@ -113,7 +113,8 @@ M(alloc_stop, "Alloc.Stop", nm_alloc_stop_request, nm_alloc_stop_response, WRITE
   .names = NAMES(BY(ALLOC, "AllocID")))
 M(alloc_roll_out_templates, "Alloc.RollOutTemplates", nm_template_rollout_request, nm_generic_response, WRITE, NONE, NODE,
   .whose = ALLOC_IN("AllocID"))
-M(alloc_get_service_registrations, "Alloc.GetServiceRegistrations", nm_alloc_service_registrations_request, nm_alloc_service_registrations_response, BLOCKING, READ_JOB, USER)
+M(alloc_get_service_registrations, "Alloc.GetServiceRegistrations", nm_alloc_service_registrations_request, nm_alloc_service_registrations_response, BLOCKING, READ_JOB, ANY,
+  .whose = ALLOC_IN("AllocID"))
 M(alloc_sign_identities, "Alloc.SignIdentities", nm_alloc_identities_request, nm_alloc_identities_response, BLOCKING, NONE, NODE,
   .whose = ALLOC_IN("Identities.AllocID"))
 M(alloc_update_desired_transition, "Alloc.UpdateDesiredTransition", nm_alloc_update_desired_transition_request, nm_generic_response, WRITE, NONE, SERVER)

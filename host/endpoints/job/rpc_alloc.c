@@ -882,7 +882,8 @@ static int alloc_run_services(struct endpoint_call *call, struct nm_error *error
         return error->code;
     /* null instead of a list: the allocation does not exist */
     response->services = (nm_list){ 0 };
-    if (!alloc || !endpoint_ns_is_listed(call, alloc->namespace)) {
+    if (!alloc || (call->caller.node ? !nm_streq(alloc->node_id, call->caller.node->id)
+                                     : !endpoint_ns_is_listed(call, alloc->namespace))) {
         /* answer now instead of waiting for the allocation to be created */
         call->timed_out = true;
         return 0;
