@@ -22,6 +22,9 @@
 #define EXIT_OVERDUE_NS (5 * NM_SECOND)
 /* After the timeout of a stop, a supervisor answers within twelve seconds. */
 #define STOP_OVERDUE_NS (20 * NM_SECOND)
+/* A driver handles one call of a task at a time, so an unanswered request for statistics
+ * or a signal would block the stop. */
+#define ANSWER_TIMEOUT_NS (10 * NM_SECOND)
 
 /* ---- responses to the worker ------------------------------------------------------- */
 void supervise_fail(struct plugin *plugin, uint64_t id, int code, const char *what)
@@ -595,13 +598,28 @@ struct worker_request {
     struct plugin *plugin;
     struct plugin_link *link;
     uint64_t request;
+    struct plugin_process *process;
+    struct nm_timer timeout;
 };
+
+static void worker_request_on_timeout(void *arg)
+{
+    const struct worker_request *request = arg;
+    struct control_event event = { .kind = CONTROL_DONE,
+                                   .seq = request->c.seq,
+                                   .code = -ETIMEDOUT,
+                                   .error = "the supervisor does not respond, but can "
+                                            "still carry out the request" };
+
+    proc_finish_command(request->process, &event);
+}
 
 static void worker_request_on_done(struct supervise_command *command,
                                    const struct control_event *ev)
 {
     struct worker_request *request = NM_CONTAINER(command, struct worker_request, c);
 
+    env_timer_cancel(request->plugin->all->env, &request->timeout);
     if (request->plugin->link != request->link)
         return; /* the worker that sent the request has been replaced */
     if (ev->code < 0)
@@ -616,6 +634,7 @@ static void worker_request_on_stats(struct supervise_command *command,
     struct worker_request *request = NM_CONTAINER(command, struct worker_request, c);
     struct pw_stats stats;
 
+    env_timer_cancel(request->plugin->all->env, &request->timeout);
     if (ev->code < 0 || ev->kind != CONTROL_STATS) {
         worker_request_on_done(command, ev);
     } else if (request->plugin->link == request->link) {
@@ -691,7 +710,11 @@ static void request_send_command(struct plugin *plugin, const struct pw_header *
     *request = (struct worker_request){ .c = { .seq = (uint32_t)seq },
                                         .plugin = plugin,
                                         .link = plugin->link,
-                                        .request = header->id };
+                                        .request = header->id,
+                                        .process = pr };
+    if (header->type != PW_X_STOP)
+        env_timer(plugin->all->env, &request->timeout, ANSWER_TIMEOUT_NS,
+                  worker_request_on_timeout, request);
     request->c.done =
         header->type == PW_X_STATS ? worker_request_on_stats : worker_request_on_done;
     nm_list_add(&pr->commands, &request->c.item);

@@ -77,6 +77,7 @@ def test_frozen_supervisor_neither_hides_nor_prevents_the_end_of_its_task():
     for job in 'raw', 'isolated', 'unseen':
         health_wait(agent, job, 'down: Task "t" has ended', timeout=30)
         agent.until(lambda: not agent.get(f'/v1/service/{job}?passing=true'), f'no instance of {job} for DNS')
+    agent.cli('alloc', 'signal', '-s', 'CONT', agent.allocs('alive')[0]['ID'], code=1)  # A call that waited would block a stop.
     assert agent.get('/v1/service/alive?passing=true')
     os.kill(pids['raw'][1], signal.SIGCONT)
     health_wait(agent, 'raw', 'Exit Code: 137')
