@@ -423,12 +423,17 @@ void executor_on_answer(struct launcher_state *launcher, struct child_process *p
                      NULL, 0, -1);
 }
 
+/* Also recognizes a supervisor whose program an upgrade has replaced (proc(5)). */
 static bool process_is_executor(const struct launcher_state *launcher, int64_t pid)
 {
+    _cleanup_free_ char *path = realpath(launcher->executor, NULL);
+    _cleanup_free_ char *replaced = nm_asprintf("%s (deleted)", nm_s(path));
+    char link[40], target[PATH_MAX] = "";
     struct stat running, installed;
-    char link[40];
 
     snprintf(link, sizeof link, "/proc/%lld/exe", (long long)pid);
+    if (readlink(link, target, sizeof target - 1) > 0 && nm_streq(target, replaced))
+        return true;
     return stat(link, &running) == 0 && stat(launcher->executor, &installed) == 0 &&
            running.st_dev == installed.st_dev && running.st_ino == installed.st_ino;
 }

@@ -2,6 +2,7 @@
 """The catalog and the health follow the tasks, although an agent or a supervisor has missed a change."""
 import os
 import pathlib
+import shutil
 import signal
 
 from lib import Agent
@@ -69,6 +70,8 @@ def test_frozen_supervisor_neither_hides_nor_prevents_the_end_of_its_task():
         health_wait(agent, job, 'healthy: ')
         os.kill(pids[job][1], signal.SIGSTOP)
     agent.stop()
+    program = os.readlink(f'/proc/{pids["stopped"][1]}/exe')
+    os.replace(shutil.copy(program, program + '.new'), program)  # as an upgrade of the package does
     os.kill(pids['unseen'][0], signal.SIGKILL)
     agent.start()
     agent.cli('job', 'stop', '-detach', '-yes', 'stopped')
