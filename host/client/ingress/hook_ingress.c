@@ -217,6 +217,10 @@ static void ingress_file_on_loaded(void *arg)
     file->ingress->following = nm_take(&file->loading);
     marker_watch_follow(file->ingress->following);
     file->is_loaded = true;
+    if (file == &file->ingress->routes_file && file->ingress->task->lacks_routes) {
+        file->ingress->task->lacks_routes = false;
+        alloc_services_update_proxies(file->ingress->task->alloc);
+    }
     /* The first report can wait for this result. */
     if (!file->ingress->task->alloc->reported_ns)
         alloc_runner_changed(file->ingress->task->alloc);
@@ -661,6 +665,8 @@ void hook_ingress_start(struct task_runner *task)
         ingress_cancel_release(in);
         handover_free(nm_take(&in->handover));
     }
+    if (in && !task->started_ns)
+        task->lacks_routes = true;
     if (!in || in->has_routes)
         task_runner_hook_end(task, NULL);
     else

@@ -3,6 +3,7 @@
  * with routes or a port of a proxy. */
 #include "client/mesh/proxy_plugin.h"
 #include "client/services/services.h"
+#include "client/task/task.h"
 
 int64_t alloc_get_ingress_port(const struct alloc_runner *alloc, const char *label)
 {
@@ -26,11 +27,17 @@ struct plugin *alloc_find_ingress_plugin(const struct alloc_runner *alloc)
     return block ? proxy_plugin_find(alloc->client, block->type) : NULL;
 }
 
-static bool alloc_has_silent_proxy(const struct alloc_runner *alloc)
+/* Returns true if the group's proxy serves no routes, whatever its other tasks do. */
+static bool alloc_has_failed_proxy(const struct alloc_runner *alloc)
 {
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (alloc->tasks[i]->task->ingress_plugin && proxy_is_silent(alloc->tasks[i]))
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (task->task->ingress_plugin &&
+            (proxy_is_silent(task) || task->lacks_routes ||
+             (!task_runner_accepts_requests(task) && task->st != TASK_DELAY)))
             return true;
+    }
     return false;
 }
 
@@ -83,7 +90,7 @@ registration_get_ingress_health(const struct services_registration *registration
     if (!registration_get_role(registration))
         return NULL;
     if (!registration->service->ingress.n &&
-        alloc_has_silent_proxy(registration->services->alloc))
+        alloc_has_failed_proxy(registration->services->alloc))
         return "failing";
     if (!registration_has_running_task(registration)) {
         if (!registration_has_draining_task(registration))

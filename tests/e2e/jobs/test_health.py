@@ -239,6 +239,27 @@ def test_new_start_while_the_proxy_confirms_no_removal():
     assert 'not confirmed' not in json.dumps(agent.get(f'/v1/allocation/{old}')['TaskStates'])
 
 
+def test_routes_need_a_proxy_that_runs_and_has_loaded_them():
+    """The proxy has no check, and its group has a second main task. It reports loaded routes as soon as a file exists."""
+    program = ('import http.server, os\n'
+               'class Handler(http.server.BaseHTTPRequestHandler):\n'
+               ' def do_GET(self): self.send_error(418 if os.path.exists("/alloc/data/loads") else 404)\n'
+               'http.server.HTTPServer(("", int(os.environ["NOMAD_PORT_http"])), Handler).serve_forever()')
+    helper = 'task "logs" {\n driver = "exec"\n config {\n command = "/bin/sleep"\n args = ["901"]\n }\n }\n'
+    text = (DEAF_PROXY % '').replace('/bin/sleep', '/usr/bin/python3').replace('"900"', f'"-c", {json.dumps(program)}')
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', helper + 'task "t" {'))
+    proxy = agent.wait_for_alloc('proxy')['ID']
+    agent.wait_for_log(proxy, '404', '-stderr', '-task', 't')
+    agent.cli('job', 'run', '-detach', '-', stdin=JOB % dict(
+        name='shop', node=agent.name, service='ingress {\n hosts = ["shop.localhost"]\n tls = "none"\n }', script='exec sleep 900'))
+    health_wait(agent, 'shop', 'down', 'Route http://shop.localhost/ is not ready: no proxy')
+    (agent.data / 'alloc' / proxy / 'alloc/data/loads').touch()
+    health_wait(agent, 'shop', 'healthy')
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', '-task', 't', proxy)
+    health_wait(agent, 'shop', 'down', 'Route http://shop.localhost/ is not ready: no proxy')
+
+
 def test_task_that_crashed_without_its_agent_displaces_no_replacement():
     (server,), (first, second) = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "3s"\n}')
     text = JOB % dict(name='web', node='none', service='', script='echo $$; exec sleep 900')
