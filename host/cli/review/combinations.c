@@ -145,11 +145,12 @@ static bool source_is_private_folder(const char *source)
     static const char name[] = "^(\\.\\./)?\\$\\{(node\\.|attr\\.|NOMAD_)";
     static const char no_name[] = "^(\\.\\./)?\\$\\{NOMAD_(META_|\\w+_DIR\\})";
 
+    if (review_pattern_matches(standard, source))
+        return false;
     if (review_pattern_matches(variable, source))
         return review_pattern_matches(name, source) &&
                !review_pattern_matches(no_name, source);
-    return !review_pattern_matches(standard, source) &&
-           !review_pattern_matches(absolute, source);
+    return !review_pattern_matches(absolute, source);
 }
 
 static void mount_check_source(struct job_review *review, const struct job_setting *task,
