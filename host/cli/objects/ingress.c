@@ -12,8 +12,9 @@ static const struct {
 } remedies[] = {
     { "no proxy",
       "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl. If that "
-      "job exists, it is being updated or does not run: check 'nomad job status'. For a "
-      "TCP route, the proxy needs this port." },
+      "job exists, it is being updated, does not run or has loaded no routes: check "
+      "'nomad job status' and 'nomad alloc status'. For a TCP route, the proxy needs "
+      "this port." },
     { "proxy outdated", "A proxy has not loaded the newest routes. 'nomad alloc status' "
                         "of the proxy shows the reason." },
     { "disconnected", "All instances or all proxies of the route are on disconnected "

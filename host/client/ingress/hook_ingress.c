@@ -665,7 +665,7 @@ void hook_ingress_start(struct task_runner *task)
         ingress_cancel_release(in);
         handover_free(nm_take(&in->handover));
     }
-    if (in && !task->started_ns)
+    if (in && !in->has_routes)
         task->lacks_routes = true;
     if (!in || in->has_routes)
         task_runner_hook_end(task, NULL);
@@ -707,6 +707,9 @@ void hook_ingress_exited(struct task_runner *task)
 {
     struct ingress_hook *in = task->hook_data[HOOK_ingress];
 
+    /* During a requested restart, new connections wait for the next run. */
+    if (in && !task_runner_restarts_at_once(task))
+        task->lacks_routes = true;
     /* An outdated proxy stays so: its next run can fail to load the file, too. */
     if (in && in->routes_file.is_written)
         ingress_confirm_index(in);

@@ -99,7 +99,7 @@ struct task_runner {
     bool is_silent;           /* see proxy_set_silent() */
     bool has_silence_warning; /* this run of the agent has logged `is_silent` */
     bool has_outdated_routes; /* it is a proxy, and has not loaded its routes in time */
-    bool lacks_routes; /* this run of the agent has started it, and it has loaded none */
+    bool lacks_routes; /* it is a proxy, and has loaded none since its start or crash */
     /* The sorted hosts for which this proxy has no valid certificate, and the number of
      * changes of this list. ingress/acme_watch.c owns both. */
     nomad_strings uncertified_hosts;

@@ -256,7 +256,11 @@ def test_routes_need_a_proxy_that_runs_and_has_loaded_them():
     health_wait(agent, 'shop', 'down', 'Route http://shop.localhost/ is not ready: no proxy')
     (agent.data / 'alloc' / proxy / 'alloc/data/loads').touch()
     health_wait(agent, 'shop', 'healthy')
+    (agent.data / 'alloc' / proxy / 'alloc/data/loads').unlink()
     agent.cli('alloc', 'signal', '-s', 'SIGKILL', '-task', 't', proxy)
+    health_wait(agent, 'shop', 'down', 'Route http://shop.localhost/ is not ready: no proxy')
+    agent.cli('alloc', 'restart', '-task', 't', proxy)  # ends the delay after the crash
+    agent.until(lambda: 'has not loaded the routes' in json.dumps(agent.allocs('proxy')), 'the warning about the new process', timeout=90)
     health_wait(agent, 'shop', 'down', 'Route http://shop.localhost/ is not ready: no proxy')
 
 
