@@ -74,6 +74,8 @@ struct server {
     struct cluster_members *members;
     struct cluster_formation *form;
     struct server_origin *origin;
+    /* The lowest log version of the cluster when the gossip last knew all its servers. */
+    struct stored_number *cluster_version;
     struct server_progress *progress;
     struct nm_repeat strangers; /* limits log lines about unknown servers */
 
@@ -270,6 +272,16 @@ void progress_remind(struct server *server, uint64_t to, const char *address);
 /* Returns false if the message is neither a report nor a reminder. */
 bool progress_receive(struct server *server, uint64_t from, const uint8_t *message,
                       size_t size);
+
+/* stored_number.c: a number that outlives the process */
+/* Reads the file `name`, a static string; a missing file gives 0. Blocks. */
+struct stored_number *stored_number_new(const struct server *server, const char *name);
+uint64_t stored_number_get(const struct stored_number *number);
+void stored_number_set(struct stored_number *number, uint64_t value);
+void stored_number_free(struct stored_number *number);
+
+/* versions.c: stores the lowest log version of the cluster, if all servers are known. */
+void server_record_cluster_version(struct server *server);
 
 /* origin.c: prevents servers of different clusters from mixing their logs */
 void origin_new(struct server *server);

@@ -421,6 +421,7 @@ static void server_new_parts(struct server *server)
     server->members = members_new(server);
     server->form = form_new(server);
     origin_new(server);
+    server->cluster_version = stored_number_new(server, "cluster-version");
     server->progress = progress_new(server);
     server_on_fact(server, server_on_restored, NULL);
 }
@@ -563,6 +564,7 @@ void server_free(struct server *server)
     fiber_queue_free(server->fiber_queue);
     form_free(server->form);
     origin_free(server);
+    stored_number_free(server->cluster_version);
     progress_free(server->progress);
     members_free(server->members);
     evals_free(server->evals);

@@ -4,7 +4,11 @@
  * The leader writes only entries that all servers of its cluster can read. So the log can
  * contain any entry that the lowest version among them supports. The leader adds no
  * server with an even lower version: that server would stop at the first entry that it
- * cannot decode. */
+ * cannot decode.
+ *
+ * After a start, the gossip does not know the servers that are down. Each server
+ * therefore stores the lowest version that it has last seen in the complete cluster.
+ * Otherwise an outage would switch off each check that needs a recent version. */
 #include "server/internal.h"
 
 #include "base/logging/log.h"
@@ -31,19 +35,40 @@ bool server_all_speak(const struct server *server, int64_t version)
     return true;
 }
 
-bool server_cluster_speaks(const struct server *server, int64_t version)
+/* Returns the lowest version of the other servers in the cluster's configuration, or
+ * INT64_MAX if there are none. A server that the gossip does not know has `if_unknown`.
+ */
+static int64_t cluster_get_lowest_version(const struct server *server, int64_t if_unknown)
 {
     struct consensus_server servers[CONSENSUS_SERVERS_MAX];
     size_t n = consensus_get_servers(server->consensus, servers);
+    int64_t lowest = INT64_MAX;
 
     for (size_t i = 0; i < n; i++) {
         const struct cluster_member *member = member_by_id(server, servers[i].id);
 
-        if (servers[i].id != server->id &&
-            (!member || member_log_version(member) < version))
-            return false;
+        if (servers[i].id != server->id)
+            lowest = NM_MIN(lowest, member ? member_log_version(member) : if_unknown);
     }
-    return server_all_speak(server, version);
+    return lowest;
+}
+
+void server_record_cluster_version(struct server *server)
+{
+    int64_t stored = (int64_t)stored_number_get(server->cluster_version);
+    int64_t lowest = cluster_get_lowest_version(server, stored);
+
+    if (lowest != INT64_MAX)
+        stored_number_set(server->cluster_version,
+                          (uint64_t)NM_MAX(NM_MIN(lowest, SERVER_SPEAKS_OWN), 0));
+}
+
+bool server_cluster_speaks(const struct server *server, int64_t version)
+{
+    int64_t stored = (int64_t)stored_number_get(server->cluster_version);
+
+    return cluster_get_lowest_version(server, stored) >= version &&
+           server_all_speak(server, version);
 }
 
 bool member_is_outdated(const struct server *server, const struct cluster_member *member,

@@ -291,15 +291,9 @@ static bool machine_is_banned(const char *machine_id, struct server *server)
     return store_machine_ban(server_store(server), machine_id) != NULL;
 }
 
-/* After a restart, the version of a missing server is unknown. But a stored machine ID
- * shows that all servers could store it, and the leader adds no older one. */
 bool machine_can_ban(struct server *server)
 {
-    struct store_iter nodes =
-        store_scan(server_store(server), STORE_NODES_BY_MACHINE, 0, NULL, NULL, NULL);
-
-    return server_cluster_speaks(server, SERVER_SPEAKS_BANS) ||
-           (server_all_speak(server, SERVER_SPEAKS_BANS) && store_next(&nodes));
+    return server_cluster_speaks(server, SERVER_SPEAKS_BANS);
 }
 
 const struct nm_node *machine_filter_node(struct server *server,

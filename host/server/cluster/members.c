@@ -770,6 +770,7 @@ static void members_check(void *arg)
     members_name_known_hosts(server);
     members_report_founding(ms);
     progress_report(server);
+    server_record_cluster_version(server);
     if (!ms->outdated)
         ms->outdated = server_report_if_outdated(server);
     NM_LIST_EACH (i, &ms->all) {

@@ -20,63 +20,17 @@
 #define WARN_INTERVAL NM_MINUTE
 
 struct server_origin {
-    struct server
-        *server; /* NULL: the server has shut down while a write is still running */
-    struct nm_env *env;
-    char *dir;
-    uint64_t now, kept;
+    struct stored_number *hash; /* 0: unknown */
     int64_t logged_ns; /* monotonic time of the last log line about a foreign server */
-    struct nm_work work;
-    int r; /* result of the last write */
-    bool writing;
 };
-
-static void origin_destroy(struct server_origin *origin)
-{
-    free(origin->dir);
-    free(origin);
-}
-
-static void origin_write_file(void *arg)
-{
-    struct server_origin *origin = arg;
-
-    origin->r = fs_write_number(origin->env, origin->dir, "origin", origin->kept);
-}
-
-static void origin_on_file_written(void *arg)
-{
-    struct server_origin *origin = arg;
-
-    origin->writing = false;
-    if (!origin->server)
-        origin_destroy(origin);
-    else if (origin->r < 0)
-        log_warn("server", "cannot store the identity of this server's cluster on disk",
-                 "path", origin->dir, "reason", nm_code_text(origin->r), NULL);
-}
-
-static void origin_set(struct server_origin *server_origin, uint64_t origin)
-{
-    server_origin->now = origin;
-    if (server_origin->writing || server_origin->kept == origin)
-        return;
-    server_origin->kept = origin;
-    server_origin->writing = true;
-    server_origin->work = (struct nm_work){ .run = origin_write_file,
-                                            .done = origin_on_file_written,
-                                            .arg = server_origin };
-    server_origin->env->work(server_origin->env, &server_origin->work);
-}
 
 static uint64_t origin_get(struct server *server)
 {
-    struct server_origin *origin = server->origin;
-    uint64_t first = origin->now ? 0 : consensus_cluster_hash(server->consensus);
+    struct stored_number *hash = server->origin->hash;
 
-    if (first)
-        origin_set(origin, first);
-    return origin->now;
+    if (!stored_number_get(hash))
+        stored_number_set(hash, consensus_cluster_hash(server->consensus));
+    return stored_number_get(hash);
 }
 
 /* A server without peers must record the origin, too, before the first snapshot removes
@@ -88,12 +42,12 @@ void origin_note(struct server *server)
 
 bool origin_is_known(const struct server *server)
 {
-    return server->origin->now != 0;
+    return stored_number_get(server->origin->hash) != 0;
 }
 
 const char *origin_format(const struct server *server, struct nm_arena *arena)
 {
-    uint64_t origin = origin_is_known(server) ? server->origin->now
+    uint64_t origin = origin_is_known(server) ? stored_number_get(server->origin->hash)
                                               : consensus_cluster_hash(server->consensus);
 
     return nm_arena_printf(arena, "%016llx", (unsigned long long)origin);
@@ -107,7 +61,7 @@ bool member_has_other_origin(const struct server *server,
     if (!nm_map_value(&member->pub.tags, "bootstrap"))
         return false;
     return !origin || !origin_is_known(server) ||
-           strtoull(origin, NULL, 16) != server->origin->now;
+           strtoull(origin, NULL, 16) != stored_number_get(server->origin->hash);
 }
 
 bool origin_lacks_log(const struct server *server)
@@ -169,7 +123,7 @@ bool origin_strip_from_message(struct server *server, uint64_t from, const void 
         return false;
     }
     if (!ours && theirs && consensus_is_empty(server->consensus))
-        origin_set(server->origin, theirs);
+        stored_number_set(server->origin->hash, theirs);
     *bytes = p + HEAD;
     *n -= HEAD;
     return true;
@@ -177,21 +131,13 @@ bool origin_strip_from_message(struct server *server, uint64_t from, const void 
 
 void origin_new(struct server *server)
 {
-    struct server_origin *origin = server->origin = nm_alloc(sizeof *origin);
-
-    origin->server = server;
-    origin->env = server->env;
-    origin->dir = nm_strdup(server->o.data_dir);
-    origin->now = origin->kept = fs_read_number(server->env, origin->dir, "origin");
+    server->origin = nm_alloc(sizeof *server->origin);
+    server->origin->hash = stored_number_new(server, "origin");
 }
 
 void origin_free(struct server *server)
 {
-    struct server_origin *origin = server->origin;
-
-    if (!origin)
-        return;
-    origin->server = NULL;
-    if (!origin->writing)
-        origin_destroy(origin);
+    if (server->origin)
+        stored_number_free(server->origin->hash);
+    free(server->origin);
 }
