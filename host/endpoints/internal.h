@@ -379,6 +379,11 @@ int endpoint_acl_token_complete(struct endpoint_call *call, struct nm_acl_token 
  * deleted roles. */
 struct nm_acl_token *endpoint_acl_token_view(struct endpoint_call *call,
                                              const struct nm_acl_token *token);
+/* Returns the present rights of the token's policies and roles, even if the token has
+ * ended. */
+const struct acl *endpoint_get_token_acl(struct server *server,
+                                         const struct nm_acl_token *token,
+                                         struct nm_arena *arena);
 int endpoint_denied(struct nm_error *error);
 /* Returns the identity of the node to which a token belongs; its `node` is NULL if there
  * is none. Works without access control, too. */

@@ -283,17 +283,19 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 /* Version 22 also applies keeps_machine_ids and keeps_secret_id for nodes, and
  * checks_index for CSI volumes. */
 #define SERVER_SPEAKS_KEPT_IDS 22
+/* Version 23 also stores the author of a job. */
+#define SERVER_SPEAKS_AUTHORS 23
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not
  * know. A new effect of an existing entry also needs a version, and a member of the entry
  * that requests it. */
-#define SERVER_SPEAKS_OWN SERVER_SPEAKS_KEPT_IDS
+#define SERVER_SPEAKS_OWN SERVER_SPEAKS_AUTHORS
 /* Returns true if all servers of this region have at least this protocol version
  * (SERVER_SPEAKS), so that the log can contain entries that need it. */
 bool server_all_speak(const struct server *server, int64_t version);
 /* Like server_all_speak(), but stricter. After a start, the cluster can have servers that
  * the gossip has not reported yet: server_all_speak() ignores them, and this function
- * does not. */
+ * assumes the lowest version that the cluster had before. */
 bool server_cluster_speaks(const struct server *server, int64_t version);
 /* The gossip tag that identifies the cluster of a server with the tag `bootstrap`. */
 #define SERVER_ORIGIN "origin"

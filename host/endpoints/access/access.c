@@ -504,6 +504,18 @@ int endpoint_resolve_token(struct server *server, const char *token,
     return 0;
 }
 
+const struct acl *endpoint_get_token_acl(struct server *server,
+                                         const struct nm_acl_token *token,
+                                         struct nm_arena *arena)
+{
+    nomad_strings names = { 0 };
+
+    if (nm_streq(token->type, "management"))
+        return acl_management;
+    token_add_policies(server, token, arena, &names);
+    return access_get_acl(server, &names, arena);
+}
+
 struct endpoint_who endpoint_predict_workload(struct server *server,
                                               const struct nm_job *job, const char *group,
                                               const char *task, struct nm_arena *arena)

@@ -11,6 +11,7 @@
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "jobspec/admission/governance.h"
+#include "endpoints/access/author.h"
 #include "endpoints/access/policy.h"
 
 struct admit_call {
@@ -22,7 +23,7 @@ struct admit_call {
     const char *namespace;
     const char *operation; /* name of the write for policy plugins */
     const char *scope;     /* scope of the stored policies */
-    const struct nm_acl_token *token;
+    const struct nm_acl_token *token; /* from policy_view_token() */
     bool override;
     nm_list policies;       /* struct nm_sentinel_policy */
     nomad_strings failures; /* one text for each of `policies`; "": it has passed */
@@ -204,20 +205,15 @@ static const char *admit_make_input(const struct admit_call *admit, const void *
     const char *name = admit->request.job ? "job" : "volume", *text;
     const struct nomad_schema *schema;
     const void *existing = admit_find_existing(admit, &schema);
-    struct nm_acl_token *token = NULL;
     struct nm_buf input = { 0 };
 
-    if (admit->token) {
-        token = endpoint_acl_token_view(admit->call, admit->token);
-        token->secret_id = "";
-    }
     nm_buf_printf(&input, "{\"%s_exists\":%s", name, existing ? "true" : "false");
     input_add_object(&input, name, schema, object);
     input_add_object(&input, nm_arena_printf(admit->arena, "existing_%s", name), schema,
                      existing);
     if (admit->request.host_volume)
         input_add_node(admit, &input);
-    input_add_object(&input, "nomad_acl_token", &nm_acl_token_schema, token);
+    input_add_object(&input, "nomad_acl_token", &nm_acl_token_schema, admit->token);
     input_add_object(&input, "namespace", &nm_namespace_schema,
                      store_namespace(admit_get_store(admit), admit->namespace));
     nm_buf_puts(&input, "}");
@@ -453,19 +449,16 @@ static void admit_set_object(struct admit_call *admit)
 }
 
 /* Sets the token that the policies see. Without a user's call, this is the token that
- * has submitted the job, if it still exists. */
+ * has submitted the job. */
 static void admit_set_caller(struct admit_call *admit)
 {
     if (!admit->request.from_region && !admit->request.from_controller) {
-        admit->token = admit->call->caller.token;
+        admit->token = policy_view_token(admit->call, admit->call->caller.token);
         admit->override = policy_is_overridden(admit->call, admit->namespace);
         return;
     }
     admit->override = admit->request.override;
-    admit->token =
-        store_acl_token(admit_get_store(admit), nm_s(admit->request.job->nomad_token_id));
-    if (admit->token)
-        nm_arena_keep(admit->arena, nm_arena_of(admit->token));
+    admit->token = job_find_author(admit->call, admit->request.job);
 }
 
 static bool admit_needs_policy(const struct admit_call *admit,
@@ -491,8 +484,9 @@ static void admit_find_policies(struct admit_call *admit)
     }
 }
 
-/* The autoscaler must not gain rights by the end of the author's token. A rule for the
- * policies or roles of that token would no longer apply. */
+/* A job from Nomad or from an older server has no copy of its author's token. The
+ * autoscaler must not gain rights by the end of that token: a rule for its policies or
+ * roles would no longer apply. */
 static int admit_check_author(const struct admit_call *admit, struct nm_error *reterr)
 {
     const struct admit_request *request = &admit->request;
@@ -507,8 +501,7 @@ static int admit_check_author(const struct admit_call *admit, struct nm_error *r
             strstr(nm_s(policy->policy), "nomad_acl_token"))
             return nm_fail_http(reterr, 403,
                                 "the policy \"%s\" examines the token that has submitted "
-                                "the job, which no "
-                                "longer exists: submit the job with a token that lasts",
+                                "the job, which no longer exists: submit the job again",
                                 policy->name);
     }
     return 0;

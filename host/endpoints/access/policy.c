@@ -26,6 +26,18 @@ static void policy_on_verdict(const struct policy_verdict *verdict, void *arg)
     asked.done(verdict, asked.arg);
 }
 
+struct nm_acl_token *policy_view_token(struct endpoint_call *call,
+                                       const struct nm_acl_token *token)
+{
+    struct nm_acl_token *view;
+
+    if (!token)
+        return NULL;
+    view = NM_COPY(call->arena, nm_acl_token, endpoint_acl_token_view(call, token));
+    view->secret_id = "";
+    return view;
+}
+
 void policy_ask(struct endpoint_call *call, struct policy_question *question,
                 const struct nm_acl_token *token, policy_verdict_cb *done, void *arg)
 {
@@ -45,14 +57,9 @@ void policy_ask(struct endpoint_call *call, struct policy_question *question,
         question->token_type = token->type;
         question->policies = token->policies;
     }
-    for (uint32_t i = 0; token && i < token->roles.n; i++) {
-        const struct nm_acl_role *role = store_acl_role(
-            server_store(server), NM_AT(nm_acl_token_role_link, token->roles, i)->id);
-
-        if (role)
-            nm_strings_push(call->arena, &question->roles,
-                            nm_arena_str(call->arena, role->name));
-    }
+    for (uint32_t i = 0; token && i < token->roles.n; i++)
+        nm_strings_push(call->arena, &question->roles,
+                        NM_AT(nm_acl_token_role_link, token->roles, i)->name);
     assert(!*asked);
     *asked = nm_alloc(sizeof **asked);
     **asked = (struct policy_asked){ asked, done, arg };

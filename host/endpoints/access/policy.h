@@ -10,8 +10,13 @@
 #define SENTINEL_SCOPE_HOST_VOLUME "submit-host-volume"
 #define SENTINEL_SCOPE_CSI_VOLUME "submit-csi-volume"
 
-/* Adds the region and the token (NULL: none) to the question, and sends it. Calls `done`
- * once, possibly before it returns. Until then, call->policy is set for policy_cancel().
+/* Returns a copy of the token as policies see it: with the present names of its roles,
+ * and without its secret. Returns NULL for NULL. */
+struct nm_acl_token *policy_view_token(struct endpoint_call *call,
+                                       const struct nm_acl_token *token);
+/* Adds the region and the view of a token (NULL: none) to the question, and sends it.
+ * Calls `done` once, possibly before it returns. Until then, call->policy is set for
+ * policy_cancel().
  */
 void policy_ask(struct endpoint_call *call, struct policy_question *question,
                 const struct nm_acl_token *token, policy_verdict_cb *done, void *arg);

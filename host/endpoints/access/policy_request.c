@@ -248,7 +248,8 @@ static void effects_ask_next(struct policy_effects *effects)
     options->namespace = effect->namespace;
     options->region = server_region(call->server);
     question.object = policy_encode_object(call->arena, schema, effect->request);
-    policy_ask(call, &question, call->caller.token, effects_on_verdict, effects);
+    policy_ask(call, &question, policy_view_token(call, call->caller.token),
+               effects_on_verdict, effects);
 }
 
 static void effects_on_verdict(const struct policy_verdict *verdict, void *arg)

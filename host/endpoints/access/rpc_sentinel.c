@@ -176,7 +176,8 @@ static void sentinel_upsert(struct endpoint_call *call)
     if (sentinel_check_request(call, &error) < 0)
         endpoint_fail(call, &error);
     else if (endpoint_methods(call->server)->policy.decide)
-        policy_ask(call, &question, call->caller.token, sentinel_on_texts_checked, call);
+        policy_ask(call, &question, policy_view_token(call, call->caller.token),
+                   sentinel_on_texts_checked, call);
     else
         sentinel_propose(call);
 }

@@ -11,6 +11,7 @@
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
+#include "endpoints/access/author.h"
 #include "endpoints/access/policy.h"
 #include "endpoints/job/job.h"
 #include "hcl/hcl.h"
@@ -169,6 +170,7 @@ static void job_reset_server_members(struct nm_job *job, const struct nm_job *st
     job->submit_time = 0;
     job->adjustments = 0;
     job->version_tag = NULL;
+    job->author = NULL;
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         group_reset_server_members(job->task_groups.v[i]);
     if (!stored)
@@ -703,21 +705,6 @@ static void job_on_rollback_admitted(void *arg, const struct nm_error *error,
         job_refuse_stable_version(call, error->what);
 }
 
-/* Returns the rights of the token that has submitted the job in another region, or NULL
- * if this region has no such token. */
-static const struct acl *job_find_submitter_acl(struct endpoint_call *call,
-                                                const struct nm_job *job)
-{
-    const struct nm_acl_token *token =
-        store_acl_token(endpoint_store(call), nm_s(job->nomad_token_id));
-    struct endpoint_who submitter;
-
-    if (!token || endpoint_resolve_token(call->server, token->secret_id, call->arena,
-                                         &submitter, NM_UNREAD) < 0)
-        return NULL;
-    return submitter.acl;
-}
-
 const struct nm_job *job_find_rollback_origin(struct endpoint_call *call,
                                               const struct nm_job *version)
 {
@@ -736,14 +723,14 @@ static struct admit_request admission_make_stable_request(struct endpoint_call *
     struct admit_request request = admission->request;
     struct nm_job *copy = NM_SHALLOW(call->arena, nm_job, stable);
 
-    copy->nomad_token_id = admission->result.job->nomad_token_id;
+    job_copy_author(copy, admission->result.job);
     request.job = copy;
     request.origin = job_find_rollback_origin(call, stable);
     request.dry_run = true;
     request.accepts_patch = false;
     request.warnings = NULL;
     if (request.from_region)
-        request.acl = job_find_submitter_acl(call, copy);
+        request.acl = job_find_author_acl(call, copy);
     return request;
 }
 

@@ -11,6 +11,7 @@
  * failed over, the token must be global instead. Later requests are sent by servers with
  * their own identity. Each region admits its own job. */
 #include "base/memory/hash.h"
+#include "endpoints/access/author.h"
 #include "endpoints/call_memory.h"
 #include "endpoints/job/rollout.h"
 
@@ -158,7 +159,7 @@ static struct nm_rollout *rollout_new(struct endpoint_call *call,
                                            .idempotency_token = "" };
     kept->enforce_index = false; /* the index is valid only in this region */
     kept->job = NM_SHALLOW(call->arena, nm_job, in->job);
-    kept->job->nomad_token_id = job_get_submitter(call);
+    job_set_author(call, kept->job, NULL);
     nm_msgpack_encode(&nm_job_register_request_schema, kept, &bytes);
     rollout->namespace = endpoint_ns(call);
     rollout->job_id = in->job->id;

@@ -14,6 +14,7 @@
  * its pass for the plugins without end. The two reviews are independent, so that a plugin
  * without an answer does not delay the stored policies. */
 #include "base/logging/log.h"
+#include "endpoints/access/author.h"
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 
@@ -130,7 +131,7 @@ static void review_examine(struct stability_review *review)
 {
     struct nm_job *copy = NM_SHALLOW(review->call->arena, nm_job, review->stable);
 
-    copy->nomad_token_id = review->job->nomad_token_id;
+    job_copy_author(copy, review->job);
     review->is_undecided = false;
     admit_object(review->call,
                  &(struct admit_request){ .job = copy,

@@ -40,8 +40,6 @@ void rpc_rollout_init(struct server *server);
 void job_register_in_region(struct endpoint_call *call,
                             const struct nm_job_register_request *in,
                             const struct nm_rollout *rollout);
-/* Returns the accessor ID of the caller's token, or "". */
-const char *job_get_submitter(struct endpoint_call *call);
 /* The result of job_preview_registration(), which stores nothing. That function calls
  * `done`, possibly before it returns, or fails the call if the job would be refused. */
 struct job_trial {

@@ -10,6 +10,7 @@
  * Periodic and parameterized jobs have no evaluations; only the jobs created from them
  * do. */
 #include "base/memory/hash.h"
+#include "endpoints/access/author.h"
 #include "endpoints/job/rollout.h"
 #include "jobspec/jobspec.h"
 
@@ -38,8 +39,9 @@ static void registration_wait_for_regions(void *arg)
 {
     struct endpoint_call *call = arg;
     struct job_registration *registration = call->state;
-    const char *missing = rollout_missing(call->server, registration->rollout->namespace,
-                                          registration->rollout->job_id, call->arena);
+    const char *missing =
+        rollout_describe_missing(call->server, registration->rollout->namespace,
+                                 registration->rollout->job_id, call->arena);
 
     if (*missing && env_mono(server_env(call->server)) < registration->until) {
         endpoint_wait_until_ready(call, registration->until,
@@ -47,11 +49,9 @@ static void registration_wait_for_regions(void *arg)
         return;
     }
     if (*missing)
-        registration->resp->warnings = nm_arena_printf(
-            call->arena,
-            "%s%sUnreachable regions receive the job when they respond again: %s",
-            registration->resp->warnings, *registration->resp->warnings ? "\n" : "",
-            missing);
+        registration->resp->warnings =
+            nm_arena_printf(call->arena, "%s%s%s", registration->resp->warnings,
+                            *registration->resp->warnings ? "\n" : "", missing);
     endpoint_reply(call);
 }
 
@@ -242,12 +242,6 @@ static void registration_evaluate_unchanged(struct endpoint_call *call,
         endpoint_reply(call);
 }
 
-const char *job_get_submitter(struct endpoint_call *call)
-{
-    return nm_arena_str(call->arena,
-                        call->caller.token ? call->caller.token->accessor_id : "");
-}
-
 int job_prepare_update(struct endpoint_call *call,
                        const struct nm_job_register_request *in, struct nm_job *job,
                        struct nm_error *error)
@@ -275,10 +269,8 @@ int job_prepare_update(struct endpoint_call *call,
     job_set_scaling_policy_ids(call, job, old);
     job_keep_template_versions(job, old);
     job->submit_time = endpoint_now(call);
-    if (call->rpc->method->id == RPC_rollout_register)
-        job->nomad_token_id = in->job->nomad_token_id;
-    else
-        job->nomad_token_id = job_get_submitter(call);
+    job_set_author(call, job,
+                   call->rpc->method->id == RPC_rollout_register ? in->job : NULL);
     return 0;
 }
 

@@ -262,7 +262,8 @@ static void size_check_type(struct validate_size *size, const struct nomad_schem
             size->huge_number = field->api;
 }
 
-/* Adds an object, which can be NULL, with everything in it. Omits the groups of a job. */
+/* Adds an object, which can be NULL, with everything in it. Omits the groups and the
+ * author of a job. */
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
                             const void *object)
 {
@@ -281,7 +282,7 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
         const struct nomad_field *field = nm_row(schema, i);
 
         size_check_type(size, schema, i, NM_CAT_OFFSET(object, field));
-        if (field->sub != &nm_task_group_schema)
+        if (field->sub != &nm_task_group_schema && field->sub != &nm_acl_token_schema)
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
     if (schema == &nm_network_resource_schema) /* each allocation stores a copy */

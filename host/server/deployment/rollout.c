@@ -50,7 +50,8 @@ struct rollout_peer {
     bool has_purged; /* [O5] */
     bool has_left;   /* a stop or a change of only that region has canceled its part */
     char status[STATUS_MAX];
-    char logged[200]; /* last logged error, so that it is logged only once */
+    bool has_refused; /* the region answers, but its last registration has failed */
+    char error[400];  /* the last error, which is logged only once */
 };
 
 struct rollout_run {
@@ -144,10 +145,10 @@ static void peer_schedule_query(struct rollout_peer *peer, int64_t in)
 static void peer_retry_later(struct rollout_peer *peer, const struct nm_error *error,
                              const char *what)
 {
-    if (strncmp(peer->logged, error->what, sizeof peer->logged - 1))
+    if (strncmp(peer->error, error->what, sizeof peer->error - 1))
         log_warn("regions", what, "region", peer->name, "job", peer->rollout->job_id,
                  "reason", error->what, NULL);
-    snprintf(peer->logged, sizeof peer->logged, "%s", error->what);
+    snprintf(peer->error, sizeof peer->error, "%s", error->what);
     peer->pause = nm_backoff_double(peer->pause, PAUSE_MIN, PAUSE_MAX);
     peer_schedule_query(peer, peer->pause);
 }
@@ -158,14 +159,14 @@ static void peer_on_registered(const struct nm_error *error, void *resp, void *a
 
     (void)resp;
     peer->call = NULL;
-    if (error) {
+    peer->index = 0; /* The cause of a refusal can end without a change of the job. */
+    peer->has_refused = error != NULL;
+    if (error)
         peer_retry_later(peer, error,
                          "another region did not accept a job; the registration is "
                          "retried");
-        return;
-    }
-    peer->index = 0;
-    peer_schedule_query(peer, 0);
+    else
+        peer_schedule_query(peer, 0);
 }
 
 static void peer_register_job(struct rollout_peer *peer)
@@ -254,14 +255,17 @@ static void peer_on_status(const struct nm_error *error, void *resp, void *arg)
     struct rollout_run *rollout = peer->rollout;
 
     peer->call = NULL;
+    peer->has_refused &= !error && !response->accepted;
     if (error) {
         peer_retry_later(peer, error,
                          "another region does not report the status of its "
                          "deployment");
         return;
     }
-    peer->pause = 0;
-    *peer->logged = '\0';
+    if (!peer->has_refused) {
+        peer->pause = 0;
+        *peer->error = '\0';
+    }
     peer->index = response->meta.index;
     peer->had_job |= response->accepted;
     peer->has_purged = response->accepted && !response->known;
@@ -546,16 +550,31 @@ static void rollout_on_fact(struct server *server, uint64_t index,
         rollout_schedule_check(rollout, 0);
 }
 
-const char *rollout_missing(const struct server *server, const char *ns, const char *id,
-                            struct nm_arena *arena)
+const char *rollout_describe_missing(const struct server *server, const char *ns,
+                                     const char *id, struct nm_arena *arena)
 {
     const struct rollout_run *rollout = rollout_find(server->rollouts, ns, id);
-    _cleanup_(nm_buf_done) struct nm_buf names = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf silent = { 0 };
 
-    for (uint32_t i = 0; rollout && i < rollout->n; i++)
-        if (!rollout->v[i].accepted && !peer_is_replaced(&rollout->v[i]))
-            nm_buf_printf(&names, "%s%s", names.n ? ", " : "", rollout->v[i].name);
-    return nm_arena_str(arena, nm_buf_cstr(&names));
+    for (uint32_t i = 0; rollout && i < rollout->n; i++) {
+        const struct rollout_peer *peer = &rollout->v[i];
+
+        if (peer->accepted || peer_is_replaced(peer))
+            continue;
+        if (peer->has_refused)
+            nm_buf_printf(&text,
+                          "%sRegion \"%s\" has not accepted the job, and is asked again "
+                          "until it does: %s",
+                          text.n ? "\n" : "", peer->name, peer->error);
+        else
+            nm_buf_printf(&silent, "%s%s", silent.n ? ", " : "", peer->name);
+    }
+    if (silent.n)
+        nm_buf_printf(&text,
+                      "%sUnreachable regions receive the job when they respond again: %s",
+                      text.n ? "\n" : "", nm_buf_cstr(&silent));
+    return nm_arena_str(arena, nm_buf_cstr(&text));
 }
 
 static const struct rollout_peer *rollout_find_peer(const struct server *server,

@@ -12,10 +12,10 @@ struct server;
  * to deploy. */
 const char *rollout_get_local_status(const struct store *store, const char *ns,
                                      const char *job_id, uint64_t version);
-/* Returns the names of the regions that have not confirmed yet that they have the job, in
- * the arena; "" if there are none. */
-const char *rollout_missing(const struct server *server, const char *ns, const char *id,
-                            struct nm_arena *arena);
+/* Returns a warning about the regions that have not confirmed yet that they have the job,
+ * in the arena; "" if there are none. */
+const char *rollout_describe_missing(const struct server *server, const char *ns,
+                                     const char *id, struct nm_arena *arena);
 /* Returns true if this region has had the rollout with this ID, and has deleted it. */
 bool rollout_was_deleted(const struct store *store, const char *ns, const char *id);
 /* Returns true if `region` has reported that it has purged the newest version. */

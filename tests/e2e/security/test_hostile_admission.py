@@ -176,8 +176,26 @@ def test_autoscaler_gains_no_rights_by_the_end_of_a_token():
         policy_apply(agent, 'main = rule { "dev" not in (nomad_acl_token.policies else []) or job.task_groups[0].count <= 2 }')
         dev.run('grows', group=SCALING, count=1)
         agent.cli('acl', 'token', 'delete', dev.get('/v1/job/grows')['NomadTokenID'])
-        agent.until(lambda: 'no longer exists' in str(dev.get('/v1/job/grows/scale')), 'a refusal of the autoscaler')
+        agent.kill()
+        agent.start()
+        known = len(dev.get('/v1/job/grows/scale')['TaskGroups']['g']['Events'] or [])
+        agent.until(lambda: 'rules : Result: false' in str((dev.get('/v1/job/grows/scale')['TaskGroups']['g']['Events'] or [])[::-1][known:]),
+                    'a new refusal of the autoscaler')
         assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
+        assert 'Author' not in dev.get('/v1/job/grows')
+        policy_apply(agent, 'main = rule { "dev" in nomad_acl_token.policies }')
+        agent.until(lambda: dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 5, 'scaling with the policies of the ended token')
+
+
+def test_review_of_a_stable_version_knows_the_ended_token():
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        dev.run('app', job='priority = 60')
+        agent.put('/v1/job/app/stable?namespace=dev', {'JobID': 'app', 'JobVersion': 0, 'Stable': True})
+        dev.run('app', job='datacenters = ["nowhere"]', count=1, group=AUTO_REVERT)
+        agent.cli('acl', 'token', 'delete', dev.get('/v1/job/app')['NomadTokenID'])
+        policy_apply(agent, 'main = rule { "dev" not in (nomad_acl_token.policies else []) or job.priority <= 50 }')
+        agent.until(lambda: not dev.get('/v1/job/app/versions')['Versions'][1]['Stable'], 'the end of the stability')
 
 
 @pytest.mark.parametrize('later', ['compliant', 'overridden', 'stopped'])
@@ -219,6 +237,33 @@ def test_failover_gets_no_refused_count():
     stopped = {'ID': 'stopped', 'Stop': True, 'Multiregion': {'Regions': [{'Name': 'west'}, {'Name': 'east'}]},
                'TaskGroups': [{'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep'}}]}]}
     check_contains(west.cli('operator', 'api', '-X', 'PUT', '/v1/jobs', stdin=json.dumps({'Job': stopped}), code=None), 'stop -global')
+
+
+def test_late_region_judges_with_the_ended_token():
+    (west,), (east,) = (servers for servers, _ in regions_start(['west', 'east'], clients=0))
+    dev = Team(west)
+    token = west.put('/v1/acl/token', {'Type': 'client', 'Policies': ['dev'], 'Global': True})
+    east.until(lambda: token['AccessorID'] in str(east.get('/v1/acl/tokens')) and east.get('/v1/acl/policies') and
+               len(east.get('/v1/namespaces')) == 2, 'the rights in east')
+    regions = 'multiregion {\n failover { after = "2s" }\n region "west" { count = 1 }\n region "east" { count = 1 }\n }'
+    dev.run('both', job=regions, token=token['SecretID'])
+    policy_apply(west, 'main = rule { job.region is "west" or "dev" not in (nomad_acl_token.policies else []) }')
+    east.until(lambda: east.get('/v1/sentinel/policies'), 'the policy in east')
+    east.kill()
+    west.until(lambda: 'It gets this version' in dev.run('both', job=regions, token=token['SecretID'], seconds=7001, code=None),
+               'the update during the outage', 90)
+    west.kill()
+    east.start()
+    west.start()
+    west.cli('acl', 'token', 'delete', token['AccessorID'])
+    east.until(lambda: token['AccessorID'] not in str(east.get('/v1/acl/tokens')), 'the deletion in east')
+    west.kill()  # The next leader logs the refusal again.
+    known = west.log.read_text().count('rules : Result: false')
+    west.start()
+    west.until(lambda: west.log.read_text().count('rules : Result: false') > known, 'a refusal after the deletion')
+    assert east.get('/v1/job/both?namespace=dev')['Version'] == 0
+    west.cli('sentinel', 'delete', 'rules')
+    east.until(lambda: east.get('/v1/job/both?namespace=dev')['Version'] > 0, 'the update in east')
 
 
 def test_each_region_judges_its_job():

@@ -113,7 +113,9 @@ static void object_check_members(const struct nomad_schema *schema, void *object
         const struct nomad_field *field = nm_row(schema, i);
         void *member = (char *)object + field->offset;
 
-        if (field->kind == NM_K_BOOL || field->sub == &nm_task_group_schema)
+        /* The servers replace the author by a copy of a stored token. */
+        if (field->kind == NM_K_BOOL || field->sub == &nm_task_group_schema ||
+            field->sub == &nm_acl_token_schema)
             continue;
         if (field->kind == NM_K_STRING)
             value_check_refused(field, member, &long_text, sizeof long_text);

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Declares the author of a job: the token that has submitted its version.
+ *
+ * The servers also change jobs without a request: they scale them, review their stable
+ * versions, and send them to a region after an outage. These changes are judged with the
+ * author's token, which can have ended by then. So each version stores a copy of it. */
+#ifndef ENDPOINTS_AUTHOR_H
+#define ENDPOINTS_AUTHOR_H
+
+#include "endpoints/internal.h"
+
+/* Sets the author of a new version: that of `sent`, a job from another region, or the
+ * caller if `sent` is NULL. */
+void job_set_author(struct endpoint_call *call, struct nm_job *job,
+                    const struct nm_job *sent);
+/* Makes `to` refer to the author of `from`. */
+void job_copy_author(struct nm_job *to, const struct nm_job *from);
+/* Returns the author as policies see it: the present token, or else the copy. Returns
+ * NULL if there is neither. */
+const struct nm_acl_token *job_find_author(struct endpoint_call *call,
+                                           const struct nm_job *job);
+/* Returns the rights of job_find_author(), or NULL if it finds no token. */
+const struct acl *job_find_author_acl(struct endpoint_call *call,
+                                      const struct nm_job *job);
+
+#endif
