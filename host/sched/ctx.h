@@ -219,8 +219,17 @@ const char *stale_check_plan(struct sched_context *context, const struct nm_plan
 struct nm_alloc *plan_stop_alloc(struct sched_context *context,
                                  const struct nm_alloc *alloc, const char *reason,
                                  const char *client_status, const char *followup_eval);
+/* Returns the predecessor that the node keeps running until `alloc` can start, or NULL.
+ */
+const struct nm_alloc *alloc_find_kept_on_node(const struct sched_context *context,
+                                               const struct nm_alloc *alloc);
+/* Returns true if the silent node of a stopped allocation keeps it for a successor that
+ * the block `disconnect` protects. */
+bool alloc_is_kept_while_silent(const struct sched_context *context,
+                                const struct nm_alloc *alloc);
 /* Marks an allocation as lost if the servers have stopped it, and its node went down
- * before the client confirmed the stop. Under a quota, a disconnected node suffices. */
+ * before the client confirmed the stop. Under a quota, a disconnected node suffices. A
+ * kept allocation can become unknown instead. */
 void plan_mark_stopped_as_lost(struct sched_context *context,
                                const struct nm_alloc *alloc);
 /* Removes the stop of an allocation from the plan. Returns false if there was none. */

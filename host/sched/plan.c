@@ -66,6 +66,19 @@ static bool alloc_stops_as_lost(const struct sched_context *context,
             store_namespace_has_quota(context->st, alloc->namespace));
 }
 
+/* Marks the predecessor as lost that was unknown because of the lost allocation. */
+static void plan_lose_kept_work(struct sched_context *context,
+                                const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *kept = alloc_find_kept_on_node(context, alloc);
+
+    if (!kept || !alloc_is_kept_while_silent(context, kept))
+        return;
+    plan_cancel_stop(context, kept);
+    plan_stop_alloc(context, kept, nm_s(kept->desired_description),
+                    nm_state_text(NM_ALLOC_LOST), "");
+}
+
 struct nm_alloc *plan_stop_alloc(struct sched_context *context,
                                  const struct nm_alloc *alloc, const char *reason,
                                  const char *client_status, const char *followup_eval)
@@ -95,6 +108,8 @@ struct nm_alloc *plan_stop_alloc(struct sched_context *context,
         view_stop_alloc(context->v, alloc->id);
     if (was_live)
         selector_count_alloc(context, alloc, -1);
+    if (nm_state_is(client_status, NM_ALLOC_LOST))
+        plan_lose_kept_work(context, alloc);
     return stop;
 }
 
@@ -105,6 +120,12 @@ void plan_mark_stopped_as_lost(struct sched_context *context,
 
     if (!sched_alloc_server_terminal(alloc) || !alloc_stops_as_lost(context, alloc))
         return;
+    if (alloc_is_kept_while_silent(context, alloc)) {
+        if (!nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN))
+            plan_stop_alloc(context, alloc, nm_s(alloc->desired_description),
+                            nm_state_text(NM_ALLOC_UNKNOWN), "");
+        return;
+    }
     /* Keep the original stop reason: it decides whether a replacement refers to this
      * allocation. */
     is_evicted = nm_state_is(alloc->desired_status, NM_DESIRED_EVICT);

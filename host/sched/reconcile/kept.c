@@ -4,13 +4,55 @@
  *
  * The stopped successor has awaits_successor for as long as the scheduler wants to
  * replace it, even if no node fits. The FSM passes this flag on to the predecessors. Once
- * the replacement exists, the FSM derives the flag from that replacement. */
+ * the replacement exists, the FSM derives the flag from that replacement.
+ *
+ * On one node, the client keeps the old allocation for as long as the successor is
+ * wanted. If that node is silent, the block `disconnect` therefore treats the successor
+ * as running. */
 #include "base/memory/hash.h"
 #include "sched/reconcile/reconcile.h"
+#include "sched/reschedule.h"
 
 bool alloc_awaits_placement(const struct nm_alloc *alloc)
 {
     return alloc->awaits_successor && nm_empty(alloc->next_allocation);
+}
+
+const struct nm_alloc *alloc_find_kept_on_node(const struct sched_context *context,
+                                               const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous = alloc;
+
+    if (sched_alloc_terminal(alloc) || jobspec_alloc_has_started(alloc) ||
+        sched_node_client(store_node(context->st, alloc->node_id)) != SCHED_CLIENT_OWN)
+        return NULL;
+    do {
+        previous = store_alloc(context->st, nm_s(previous->previous_allocation));
+        if (!previous || !nm_streq(previous->node_id, alloc->node_id))
+            return NULL;
+    } while (!jobspec_alloc_has_started(previous));
+    return sched_alloc_client_terminal(previous) ? NULL : previous;
+}
+
+bool alloc_is_kept_while_silent(const struct sched_context *context,
+                                const struct nm_alloc *alloc)
+{
+    const struct nm_node *node = store_node(context->st, alloc->node_id);
+    const struct nm_alloc *next = alloc, *kept;
+    const struct nm_task_group *group;
+
+    do
+        next = store_alloc(context->st, nm_s(next->next_allocation));
+    while (next && sched_alloc_server_terminal(next));
+    kept = next ? alloc_find_kept_on_node(context, next) : NULL;
+    if (!node || !kept || !nm_streq(kept->id, alloc->id))
+        return false;
+    group = sched_alloc_group(next);
+    if (nm_state_is(node->status, NM_NODE_DISCONNECTED) &&
+        task_group_lost_after_ns(group) > 0)
+        return true;
+    return !task_group_replaces_lost(group) && !task_group_lost_after_ns(group) &&
+           !nm_has_prefix(context->eval->type, "sys");
 }
 
 /* Returns true if the replacement of the allocation waits for stop_on_client_after. */

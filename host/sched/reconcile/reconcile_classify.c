@@ -12,17 +12,26 @@ static bool alloc_has_client_status(const struct nm_alloc *alloc, enum nm_state 
     return nm_state_is(alloc->client_status, status);
 }
 
+/* Returns true if the node last ran the allocation, or its predecessor in its place. */
+static bool alloc_had_work(const struct sched_context *context,
+                           const struct nm_alloc *alloc)
+{
+    return alloc_has_client_status(alloc, NM_ALLOC_RUNNING) ||
+           (alloc_has_client_status(alloc, NM_ALLOC_PENDING) &&
+            alloc_find_kept_on_node(context, alloc));
+}
+
 /* Returns the class of an allocation whose node is disconnected, or 0 if the
  * disconnection does not determine the class. */
-static unsigned alloc_class_if_disconnected(const struct nm_alloc *alloc, bool supports)
+static unsigned alloc_class_if_disconnected(const struct sched_context *context,
+                                            const struct nm_alloc *alloc, bool supports)
 {
     if (!supports) {
         if (task_group_replaces_lost(sched_alloc_group(alloc)))
             return RA_LOST;
-        return alloc_has_client_status(alloc, NM_ALLOC_RUNNING) ? RA_DISCONNECTING
-                                                                : RA_UNTAINTED;
+        return alloc_had_work(context, alloc) ? RA_DISCONNECTING : RA_UNTAINTED;
     }
-    if (alloc_has_client_status(alloc, NM_ALLOC_RUNNING))
+    if (alloc_had_work(context, alloc))
         return RA_DISCONNECTING;
     if (!alloc_has_client_status(alloc, NM_ALLOC_PENDING))
         return 0;
@@ -31,13 +40,14 @@ static unsigned alloc_class_if_disconnected(const struct nm_alloc *alloc, bool s
 }
 
 /* Returns the class of an allocation whose node is down or was deleted. */
-static unsigned alloc_class_if_node_down(const struct nm_alloc *alloc,
+static unsigned alloc_class_if_node_down(const struct sched_context *context,
+                                         const struct nm_alloc *alloc,
                                          const struct nm_node *node)
 {
     if (node && !task_group_replaces_lost(sched_alloc_group(alloc))) {
         if (alloc_has_client_status(alloc, NM_ALLOC_UNKNOWN))
             return RA_UNTAINTED;
-        if (alloc_has_client_status(alloc, NM_ALLOC_RUNNING))
+        if (alloc_had_work(context, alloc))
             return RA_DISCONNECTING;
     }
     return RA_LOST;
@@ -108,7 +118,7 @@ static unsigned alloc_class(const struct reconciler *reconciler,
     if (sched_alloc_terminal(alloc) && !reconnect)
         return RA_UNTAINTED;
     if (node && nm_state_is(node->status, NM_NODE_DISCONNECTED)) {
-        unsigned m = alloc_class_if_disconnected(alloc, supports);
+        unsigned m = alloc_class_if_disconnected(reconciler->context, alloc, supports);
 
         assert(!(m & ~(unsigned)RA_CLASSES));
         if (m)
@@ -128,7 +138,7 @@ static unsigned alloc_class(const struct reconciler *reconciler,
         nm_state_is(alloc->desired_status, NM_DESIRED_RUN))
         return RA_UNTAINTED;
     if (!node || nm_state_is(node->status, NM_NODE_DOWN))
-        return alloc_class_if_node_down(alloc, node);
+        return alloc_class_if_node_down(reconciler->context, alloc, node);
     return RA_UNTAINTED;
 }
 

@@ -1397,6 +1397,49 @@ def test_kept_instance_returns_to_its_version():
     check_old_version_returns('paused')
 
 
+def test_kept_instance_survives_a_disconnection():
+    (server,), clients = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "3s"\n}')
+    silent = clients[0]
+    here = f'constraint {{\nattribute = "${{node.unique.name}}"\nvalue = "{silent.name}"\n}}\n'
+    rules = {'waits': 'lost_after = "1h"\nreplace = false', 'forever': 'replace = false', 'replaces': 'lost_after = "1h"',
+             'expires': 'lost_after = "3s"'}
+    old, processes = {}, {}
+    for name, rule in rules.items():
+        group = QUICK_UPDATE + here + f'disconnect {{\n{rule}\n}}\n'
+        job_submit(server, name, 'echo $$; exec sleep 600', group=group)
+        wait_for_deployment(server, name, 0, 'successful')
+        old[name] = server.wait_for_alloc(name)['ID']
+        processes[name] = pathlib.Path('/proc', server.until(lambda: server.cli('alloc', 'logs', old[name]).strip(), 'the process'))
+        job_submit(server, name, 'exec sleep 600', group=group, task='artifact {\nsource = "http://127.0.0.1:1/missing"\n}')
+        wait_for_event(server, server.wait_for_alloc(name, 'pending')['ID'], 'Prefetch Failed')
+
+    def wait_for_states(name, *states):
+        def check():
+            check_equal([a['ClientStatus'] for a in sorted(server.allocs(name), key=lambda a: a['CreateIndex'])], list(states))
+            return True
+        server.until(check, f'{states} of {name}')
+
+    kept = 'waits', 'forever', 'replaces'
+    for _ in range(2):
+        silent.kill()
+        for name in kept:
+            wait_for_states(name, 'unknown', 'unknown')
+        silent.start()
+        for name in kept:
+            wait_for_states(name, 'running', 'pending')
+            server.until(lambda: server.get(f'/v1/jobs/health?job={name}')[0]['State'] == 'degraded', f'the health of {name}')
+            assert processes[name].exists()
+    silent.kill()
+    server.until(lambda: server.get(f'/v1/allocation/{old["expires"]}')['ClientStatus'] in ('lost', 'complete'), 'the end of the wait')
+    silent.start()
+    for name in kept:
+        job_submit(server, name, 'exec sleep 601', group=QUICK_UPDATE + here)
+    for name in kept:
+        wait_for_deployment(server, name, 2, 'successful')
+        server.until(lambda: not processes[name].exists(), f'the end of {name}')
+        check_equal(len(server.allocs(name, 'running')), 1)
+
+
 def test_engine_searches_path_if_no_template_can_set_it():
     engine = Engine().start()
     engine.create_image('web:1')
