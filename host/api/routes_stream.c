@@ -57,7 +57,7 @@ static void stream_on_end(const struct nm_error *error, void *arg)
     if (stream->flowing) {
         http_end(stream->request);
     } else if (error && stream->always_ok) {
-        http_reply_text(stream->request, 200, error->what);
+        http_reply_failure_as_ok(stream->request, nm_error_http(error), error->what);
     } else if (error) {
         http_reply_error(stream->request, error);
     } else {
@@ -133,7 +133,10 @@ static bool request_fail(struct http_request *request, int status, const char *f
     char text[1024];
 
     snprintf(text, sizeof text, fmt, value);
-    http_reply_text(request, status, text);
+    if (status == 200)
+        http_reply_failure_as_ok(request, 400, text);
+    else
+        http_reply_text(request, status, text);
     return false;
 }
 

@@ -176,6 +176,9 @@ void http_reply_gzip(struct http_request *request, const char *type, const void 
                      size_t size, size_t plain_n);
 /* Sends an error message as text/plain. */
 void http_reply_text(struct http_request *request, int status, const char *text);
+/* Replies with status 200 and the text of a failure, as some routes of Nomad do. The
+ * callback `answered` receives `status`. */
+void http_reply_failure_as_ok(struct http_request *request, int status, const char *text);
 void http_reply_error(struct http_request *request, const struct nm_error *error);
 /* Redirects to a path with status 307. The query is kept. */
 void http_redirect(struct http_request *request, const char *to);

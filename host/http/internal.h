@@ -91,6 +91,7 @@ struct http_request {
      * asks otherwise */
     bool is_http10;
     void *note; /* http_set_note() */
+    int failure_status; /* http_reply_failure_as_ok(), or 0 */
     /* what waits for http_continue() (hold.c) */
     enum { HELD_NOTHING, HELD_REQUEST, HELD_RESPONSE } held;
     struct nm_buf kept; /* buffered bytes of a held response */

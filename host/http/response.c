@@ -260,9 +260,10 @@ void answer_pretty(const void *data, size_t size, struct nm_buf *out)
 void answer_send(struct http_request *request, int status, const char *type,
                  const void *data, size_t size, const char *how)
 {
+    int outcome = request->failure_status ? request->failure_status : status;
     struct nm_buf out = { 0 };
 
-    response_report(request, status, status >= 400 && size ? data : NULL, size);
+    response_report(request, outcome, outcome >= 400 && size ? data : NULL, size);
     if (!request->conn) {
         response_end(request);
         return;
@@ -346,6 +347,12 @@ void http_reply_gzip(struct http_request *request, const char *type, const void 
 void http_reply_text(struct http_request *request, int status, const char *text)
 {
     http_reply(request, status, "text/plain; charset=utf-8", text, strlen(text));
+}
+
+void http_reply_failure_as_ok(struct http_request *request, int status, const char *text)
+{
+    request->failure_status = status;
+    http_reply_text(request, 200, text);
 }
 
 void http_reply_error(struct http_request *request, const struct nm_error *error)

@@ -15,8 +15,12 @@
  * [A3] The events of strangers (event.h) are short, and share a budget of bytes. Beyond
  *      it, their requests are served and only counted, unless they obtain a token.
  * [A4] Before an event is cut or omitted, the servers confirm that the caller has no
- *      right: this server may lack a new token, and anonymous callers can have rights. */
+ *      right: this server may lack a new token, and anonymous callers can have rights.
+ * [A5] Other callers have larger budgets of their own (budget.h). Beyond it, their
+ * requests are refused and counted, so that none of their actions is missing in the log.
+ */
 #include "agent/audit/audit.h"
+#include "agent/audit/budget.h"
 #include "agent/audit/event.h"
 #include "agent/audit/sink.h"
 #include "agent/controllers/controllers.h"
@@ -25,11 +29,15 @@
 #define REFUSAL                                                                          \
     "The agent refuses this request because it cannot be recorded in the audit log. "    \
     "The reason is in the log of the agent."
-/* [A3] Bytes of strangers' events: at once, and for each second (22 MB a day). */
-#define STRANGERS_BURST_BYTES (1 << 20)
-#define STRANGERS_BYTES_PER_SECOND 256
-#define STRANGERS_WARNING_NS NM_HOUR /* least time between two warnings */
+#define OVER_BUDGET                                                                      \
+    "The agent refuses this request because the caller has used up its share of the "    \
+    "audit log. Send fewer requests, or ask the operator to omit them with a filter in " \
+    "the block audit."
+#define WARNING_INTERVAL_NS NM_HOUR
 #define ROTATE_NS (24 * NM_HOUR)
+
+static const struct audit_rate strangers_rate = { 1 << 20, 256 };    /* [A3] */
+static const struct audit_rate caller_rate = { 64 << 20, 64 << 10 }; /* [A5] */
 
 struct audit {
     struct nm_env *env;
@@ -42,12 +50,11 @@ struct audit {
         struct audit_sink *sink;
         bool enforced;
     } sinks[AUDIT_SINKS_MAX];
-    struct {
-        int64_t credit_bytes; /* negative after the event that has used up the budget */
-        int64_t credited_ns;  /* monotonic time up to which credit was added */
-        int64_t warn_ns;      /* monotonic time from which the next warning is logged */
-        uint64_t omitted;     /* requests without events, since the last event */
-    } strangers;              /* [A3] */
+    struct audit_budget strangers; /* [A3] */
+    struct nm_map *callers;        /* [A5] */
+    uint64_t omitted;              /* requests without events, since the last event */
+    /* monotonic times from which the next warnings are logged */
+    int64_t warn_strangers_ns, warn_caller_ns;
     void (*closed)(void *arg);
     void *arg;
 };
@@ -62,6 +69,7 @@ struct audit_record {
     struct audit_event event;
     const char *path; /* what filters match: the HTTP path, or the name of the method */
     const char *token;
+    const char *budget_name;     /* [A5]; NULL: no limit, or a stranger */
     bool token_is_valid;         /* the token can be redacted */
     bool ignores_nodes;          /* calls of nodes for themselves are not recorded */
     bool creates_token;          /* [A3] */
@@ -110,28 +118,51 @@ static bool audit_omits_request(const struct audit *audit, const char *operation
                       audit_omits(audit, "OperationComplete", operation, path));
 }
 
-/* ---- the budget of strangers [A3] -------------------------------------------------- */
-static bool strangers_have_credit(struct audit *audit)
+/* ---- budgets [A3] [A5] ------------------------------------------------------------- */
+/* Returns the budget to which the events of a request count, or NULL. */
+static struct audit_budget *record_find_budget(const struct audit_record *rec)
 {
-    int64_t seconds = (env_mono(audit->env) - audit->strangers.credited_ns) / NM_SECOND;
+    struct audit *audit = rec->ag->audit;
 
-    audit->strangers.credited_ns += seconds * NM_SECOND;
-    audit->strangers.credit_bytes =
-        NM_MIN(audit->strangers.credit_bytes + seconds * STRANGERS_BYTES_PER_SECOND,
-               (int64_t)STRANGERS_BURST_BYTES);
-    return audit->strangers.credit_bytes > 0;
+    if (audit && rec->event.is_of_stranger)
+        return &audit->strangers;
+    if (!audit || !rec->budget_name)
+        return NULL;
+    return audit_budgets_get(audit->callers, rec->budget_name, &caller_rate,
+                             env_mono(audit->env));
 }
 
-static void strangers_count_omitted(struct audit *audit, const char *address)
+static bool record_exceeds_budget(const struct audit_record *rec)
 {
-    audit->strangers.omitted++;
-    if (env_mono(audit->env) < audit->strangers.warn_ns)
+    struct audit_budget *budget = record_find_budget(rec);
+
+    return budget && !audit_budget_has_credit(budget,
+                                              rec->event.is_of_stranger ? &strangers_rate
+                                                                        : &caller_rate,
+                                              env_mono(rec->ag->env));
+}
+
+static void record_count_omitted(const struct audit_record *rec)
+{
+    struct audit *audit = rec->ag->audit;
+    int64_t *warn_ns =
+        rec->event.is_of_stranger ? &audit->warn_strangers_ns : &audit->warn_caller_ns;
+
+    audit->omitted++;
+    if (env_mono(audit->env) < *warn_ns)
         return;
-    audit->strangers.warn_ns = env_mono(audit->env) + STRANGERS_WARNING_NS;
-    log_warn("audit",
-             "too many requests without a valid token: the audit log only counts some of "
-             "them; omit health checks with a filter",
-             "address", address, NULL);
+    *warn_ns = env_mono(audit->env) + WARNING_INTERVAL_NS;
+    if (rec->event.is_of_stranger)
+        log_warn(
+            "audit",
+            "too many requests without a valid token: the audit log only counts some of "
+            "them; omit health checks with a filter",
+            "address", rec->event.remote_address, NULL);
+    else
+        log_warn("audit",
+                 "a caller has used up its share of the audit log, and its requests are "
+                 "refused",
+                 "caller", rec->budget_name, "address", rec->event.remote_address, NULL);
 }
 
 static bool method_creates_token(int id)
@@ -158,16 +189,18 @@ static bool record_write(struct audit_record *rec, const char *stage, bool can_w
 {
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
     struct audit *audit = rec->ag->audit;
+    struct audit_budget *budget;
 
     if (!audit || audit_omits(audit, stage, rec->event.operation, rec->path))
         return false;
     rec->event.stage = stage;
     rec->event.created_ns = env_now(rec->ag->env);
-    rec->event.omitted = audit->strangers.omitted;
-    audit->strangers.omitted = 0;
+    rec->event.omitted = audit->omitted;
+    audit->omitted = 0;
     audit_event_write(&rec->event, &out);
-    if (rec->event.is_of_stranger)
-        audit->strangers.credit_bytes -= (int64_t)out.n;
+    budget = record_find_budget(rec);
+    if (budget)
+        budget->used_bytes += (int64_t)out.n;
     if (can_wait)
         rec->failed = false;
     for (uint32_t i = 0; i < audit->n; i++) {
@@ -181,12 +214,6 @@ static bool record_write(struct audit_record *rec, const char *stage, bool can_w
                          waits ? record_on_written : NULL, rec);
     }
     return can_wait && rec->left > 0;
-}
-
-static bool record_exceeds_budget(const struct audit_record *rec)
-{
-    return rec->event.is_of_stranger && rec->ag->audit &&
-           !strangers_have_credit(rec->ag->audit);
 }
 
 /* Writes or omits OperationReceived. Returns true if the request must wait. */
@@ -208,7 +235,7 @@ static bool record_write_complete(struct audit_record *rec, int status, const ch
         record_write(rec, "OperationReceived", false);
         is_recorded = true;
     } else if (rec->state == RECORD_OMITTED && rec->ag->audit) {
-        strangers_count_omitted(rec->ag->audit, rec->event.remote_address);
+        record_count_omitted(rec);
     }
     rec->state = RECORD_CLOSED;
     if (!is_recorded)
@@ -296,10 +323,19 @@ static void record_on_user(const struct nm_error *error, void *resp, void *arg)
     rec->event.auth = audit_auth_text(identity, error, rec->arena);
     /* Without access control, the servers accept every text as a token. */
     if (identity && (!identity->acl_token ||
-                     !nm_streq(identity->acl_token->accessor_id, "acls-disabled")))
+                     !nm_streq(identity->acl_token->accessor_id, "acls-disabled"))) {
         record_accept_token(rec);
+        rec->budget_name = audit_budget_get_name(identity, rec->arena);
+    }
     if (identity && rec->ignores_nodes && identity_is_of_node(identity))
         rec->state = RECORD_CLOSED;
+    if (rec->state != RECORD_CLOSED && rec->budget_name && record_exceeds_budget(rec)) {
+        if (rec->request)
+            http_on_close(rec->request, NULL, NULL);
+        record_count_omitted(rec);
+        rec->go(OVER_BUDGET, rec->arg);
+        return;
+    }
     if (rec->state == RECORD_CLOSED || !record_check_stranger(rec))
         rec->go(NULL, rec->arg);
 }
@@ -313,6 +349,7 @@ static bool record_start(struct audit_record *rec, const char *token, record_go 
 
     rec->token = token;
     rec->token_is_valid = false;
+    rec->budget_name = NULL;
     rec->event.is_of_stranger = rec->ag->cfg->acl->enabled;
     rec->go = go;
     rec->arg = arg;
@@ -675,6 +712,7 @@ static void audit_free(void *arg)
     struct audit *audit = arg;
 
     audit->closed(audit->arg);
+    audit_budgets_free(audit->callers);
     nm_arena_unref(audit->arena);
     free(audit);
 }
@@ -718,8 +756,7 @@ int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit 
     audit->arena = nm_arena_new();
     from = NM_COPY(audit->arena, nm_agent_audit, from);
     audit->cfg = from;
-    audit->strangers.credit_bytes = STRANGERS_BURST_BYTES;
-    audit->strangers.credited_ns = env_mono(ag->env);
+    audit->callers = nm_map_new();
     if (!from->sink.n) {
         usual = NM_NEW(audit->arena, nm_agent_audit_sink);
         usual->name = "audit";

@@ -280,6 +280,32 @@ def test_strangers():
     check_equal((request_send(agent, padded + '2')[0], endpoints_list()[-1]), (200, padded + '2'))
 
 
+def test_team_cannot_fill_the_log():
+    agent = Agent(config=DEFAULT_AUDIT).start(node=False)
+    path = agent.data / 'audit/audit.log'
+    first, second, other = (agent.put('/v1/acl/token', {'Type': 'client', 'Policies': [name]})['SecretID'] for name in ('a', 'a', 'b'))
+    began, connection, refused = time.monotonic(), agent.connection(), {first: 0, second: 0}
+    connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for token in [first, second] * 300:
+        connection.request('GET', f'/v1/acl/tokens?a={"<" * 30_000}', headers={'X-Nomad-Token': token})
+        refused[token] += b'used up its share' in connection.getresponse().read()
+    fail_unless(all(refused.values()), f'refusals: {refused.values()}')
+    fail_unless(path.stat().st_size < (65 << 20) + (64 << 10) * (time.monotonic() - began), 'the log is too long')
+    check_equal(request_send(agent, '/v1/acl/token/self', other)[0], 200)
+    check_equal(sum(e.get('omitted_requests', 0) for e in events_read(path)), sum(refused.values()))
+
+
+def test_refused_file_is_no_success():
+    agent = Agent(config=DEFAULT_AUDIT).start()
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [
+        {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}]}]}})
+    alloc = agent.wait_for_alloc('j')['ID']
+    for route, token, status in ('cat/%s?path=x', '', 403), ('readat/%s?path=x&offset=0', '', 403), ('readat/%s?path=x', agent.token, 400):
+        answer = request_send(agent, '/v1/client/fs/' + route % alloc, token)
+        check_equal(answer[0], 200)  # as in Nomad
+        check_equal(events_read(agent.data / 'audit/audit.log')[-1]['response'], {'status_code': status, 'error': answer[1]})
+
+
 def test_delivery_guarantee():
     """A request that cannot be recorded is rejected, unless the sink has the guarantee "best-effort"."""
     full = '''
