@@ -14,9 +14,11 @@
  *        server of each other region checks its region in the same way. It receives only
  *        the digest of the key, and reports no keys. */
 #include "agent/routes/routes.h"
+#include "gossip/gossip.h"
 
 #include <fcntl.h>
 
+#define KEYRING_FULL "a server can have at most 16 gossip keys: remove an old one first"
 #define KEYRING_FILE "serf.keyring"
 #define KEYRING_BYTES_MAX 65536
 
@@ -68,6 +70,9 @@ static int keys_save(struct agent *ag, struct nm_error *error)
     return r;
 }
 
+_Static_assert(GOSSIP_KEYS_MAX == 16 && RPC_LINK_KEYS == GOSSIP_KEYS_MAX,
+               "see KEYRING_FULL");
+
 int gossip_keys_load(struct agent *ag, struct nm_error *error)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -87,6 +92,13 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
     for (size_t i = 0; value && value->type == NM_LIST && i < value->n; i++)
         if (value->v[i]->type == NM_STRING && text_is_gossip_key(value->v[i]->s))
             nm_strings_push(arena, &strings, value->v[i]->s);
+    if (strings.n > GOSSIP_KEYS_MAX) {
+        log_warn("server",
+                 "the file has more gossip keys than the server can use; the last ones "
+                 "are ignored",
+                 "file", path, "limit", LOG_INT(GOSSIP_KEYS_MAX), NULL);
+        strings.n = GOSSIP_KEYS_MAX;
+    }
     if (!strings.n && *own && !text_is_gossip_key(own))
         return nm_fail(error, -EINVAL,
                        "server.encrypt: a key must have 16, 24 or 32 bytes in base64 "
@@ -117,6 +129,8 @@ static const char *keys_check_change(const nomad_strings *strings, const char *o
         return "a key must have 16, 24 or 32 bytes in base64";
     if (!strcmp(op, "use") && at == strings->n)
         return "the gossip key is not installed: install it first";
+    if (!strcmp(op, "install") && at == strings->n && at >= GOSSIP_KEYS_MAX)
+        return KEYRING_FULL;
     if (!strcmp(op, "remove") && at == 0)
         return "the key is in use as the primary gossip key: use another one first";
     return NULL;
@@ -361,6 +375,11 @@ static void round_end(struct gossip_keys_round *round)
     if (round->read_only) {
         server_regions(round->ag->server, round->arena, &round->regions);
         round_ask_next_region(round);
+        return;
+    }
+    if (round->failed > round->silent && !strcmp(round->op, "install") &&
+        text_is_gossip_key(round->key) && round->keys.n >= GOSSIP_KEYS_MAX) {
+        http_reply_text(round->request, 500, KEYRING_FULL);
         return;
     }
     if (round->failed) {

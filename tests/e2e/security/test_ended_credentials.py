@@ -449,12 +449,14 @@ def test_numbers_of_a_node_do_not_prevent_its_ban():
 
 
 def test_ban_while_a_server_is_missing():
-    """After a restart, the others do not know the version of that server."""
+    """After a restart, the gossip does not know the version of that server."""
     servers, _ = cluster_start(servers=3, clients=0, jobs=False)
     leader = next(server for server in servers if server.get('/v1/status/leader').endswith(f':{server.rpc}'))
     secret = secret_create(leader)
     first, second = (machine_join(leader, secret) for _ in range(2))
     first_id = first.register(leader)
+    for server in servers:
+        server.until((server.data / 'server/cluster-version').exists, 'the stored version of the cluster')
     for server in servers:
         server.kill()
     for server in servers[:2]:
@@ -669,6 +671,10 @@ def test_regions():
     east.cli(*keyring, 'use', new)
     for server in west, east:
         server.cli(*keyring, 'remove', old)
+    for _ in range(15):
+        east.cli(*keyring, 'install', east.cli(*keyring, 'generate').strip())
+    check_contains(east.cli(*keyring, 'install', old, code=1), 'at most 16 gossip keys')
+    east.cli(*keyring, 'install', new)
     east.kill()
     east.start(node=False)
     west.until(lambda: west.get('/v1/namespaces?region=east'), 'a new connection between the regions')
