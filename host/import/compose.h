@@ -21,6 +21,8 @@ struct compose {
 
 struct compose_service {
     const char *port_address; /* default of its networks for published ports, or NULL */
+    bool has_unknown_port_address; /* the engine chooses a default that the import cannot
+                                      know */
     struct import *import;
     struct compose *compose;
     struct input *node;

@@ -16,6 +16,7 @@ static const struct compose_setting {
     const char *field, *option;
     enum {
         SETTING_TEXT,
+        SETTING_FOLDER,
         SETTING_MODE,
         SETTING_FLAG,
         SETTING_NUMBER,
@@ -52,7 +53,7 @@ static const struct compose_setting {
     { "tty", "tty", SETTING_FLAG, NULL },
     { "userns_mode", "userns_mode", SETTING_MODE, "allowed_modes" },
     { "uts", "uts_mode", SETTING_MODE, "allowed_modes" },
-    { "working_dir", "work_dir", SETTING_TEXT, NULL },
+    { "working_dir", "work_dir", SETTING_FOLDER, NULL },
 };
 
 /* Lists in which an item replaces an earlier one with the same key. */
@@ -187,6 +188,9 @@ static void setting_convert(const struct compose_setting *setting, struct input 
         if (setting->kind == SETTING_MODE && strchr(input_peek(node, ""), ':'))
             return; /* names another container */
         output_text(config, setting->option, input_text(node, ""));
+        break;
+    case SETTING_FOLDER:
+        output_text(config, setting->option, input_folder(node, ""));
         break;
     case SETTING_FLAG:
         if (!input_flag(node, "", false))

@@ -86,7 +86,7 @@ static const char *service_use_network(struct compose_service *service,
         input_get(network, "ipam"); /* accepts the empty map of Compose's JSON */
         input_report(network, DIFFERENCE_NETWORK_EXTERNAL);
         compose->import->needs_one_node = true;
-        service->can_publish = true;
+        service->can_publish = service->has_unknown_port_address = true;
         return name;
     }
     if (nm_streq(name, compose_read_name(compose, NULL, key, &is_external))) {
@@ -115,8 +115,13 @@ static const char *service_use_network(struct compose_service *service,
                           all_keys);
     }
     binding = input_member(input_get(network, "driver_opts"), BINDING_OPTION);
-    if (binding && !input_accept(binding, "", "0.0.0.0"))
-        service->port_address = input_text(binding, "");
+    if (binding && !input_accept(binding, "", "0.0.0.0")) {
+        const char *address = input_text(binding, "");
+
+        service->has_unknown_port_address |=
+            service->port_address && !nm_streq(service->port_address, address);
+        service->port_address = address;
+    }
     if (options.complete.n)
         input_report(network, DIFFERENCE_NETWORK_OPTIONS);
     project_add_network(compose->import, name, nm_buf_cstr(&options.complete),
@@ -335,8 +340,12 @@ static void service_convert_port(struct compose_service *service, struct input *
     }
     if (outside_count > count && service->task->group->count <= 1)
         input_report(item, DIFFERENCE_PORT_RANGE);
-    if (service->port_address && (!*address || nm_streq(address, "0.0.0.0")))
-        address = service->port_address;
+    if (!*address || nm_streq(address, "0.0.0.0")) {
+        if (service->has_unknown_port_address)
+            input_report(item, DIFFERENCE_NETWORK_ADDRESS);
+        else if (service->port_address)
+            address = service->port_address;
+    }
     for (int64_t i = 0; i < count; i++)
         task_publish(service->task, item, address, first_outside ? first_outside + i : 0,
                      first_inside + i, protocol);
@@ -354,8 +363,10 @@ void compose_convert_network(struct compose_service *service)
         output_text(service->task->config, "network_mode", input_text(mode, ""));
         service->task->group->has_host_network = input_accept(mode, "", "host");
         service->can_publish = !input_accept(mode, "", "none");
-        if (!input_text_matches(input_peek(mode, ""), built_in))
+        if (!input_text_matches(input_peek(mode, ""), built_in)) {
             input_report(mode, DIFFERENCE_NETWORK_EXTERNAL);
+            service->has_unknown_port_address = true;
+        }
         input_report(input_get(node, "links"), DIFFERENCE_LINKS);
         service->import->needs_one_node = true;
     }

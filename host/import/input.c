@@ -89,6 +89,16 @@ const char *input_text(struct input *node, const char *path)
     return "";
 }
 
+const char *input_folder(struct input *node, const char *path)
+{
+    const char *folder = input_text(node, path);
+
+    if (*folder && *folder != '/')
+        input_reject(input_get(node, path),
+                     "Write an absolute path, which begins with /.");
+    return folder;
+}
+
 bool input_accept(struct input *node, const char *path, const char *expected)
 {
     if (!nm_streq(input_peek(node, path), expected))

@@ -66,6 +66,8 @@ const char *input_peek(struct input *node, const char *path);
 const char *input_value(struct input *node, const char *path);
 /* Reads a name, a path or another public scalar, or returns "". A secret is an error. */
 const char *input_text(struct input *node, const char *path);
+/* Reads like input_text(), and rejects a relative path. */
+const char *input_folder(struct input *node, const char *path);
 /* Reads a scalar only if it is equal to `expected`, and returns whether it is. */
 bool input_accept(struct input *node, const char *path, const char *expected);
 /* These functions report an invalid value, and then treat it as missing. Only

@@ -216,7 +216,7 @@ static struct import_task *pod_add_container(struct kubernetes_pod *pod,
     INPUT_EACH (word, input_get(node, "args"))
         output_value(output_list(config, "args"), NULL,
                      kubernetes_expand(word, &variables));
-    output_text(config, "work_dir", input_text(node, "workingDir"));
+    output_text(config, "work_dir", input_folder(node, "workingDir"));
     if (input_flag(node, "stdin", false))
         output_flag(config, "interactive", true);
     if (input_flag(node, "tty", false))

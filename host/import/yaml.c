@@ -60,6 +60,9 @@ static const char *number_normalize(struct nm_arena *arena, const char *text)
         if (*at != '_' && !(at == text + 1 && nm_has_prefix(text, "0o")))
             *end++ = *at;
     *end = '\0';
+    if (strstr(text, "._") ||
+        (*digits == '-' && !digits[1 + strspn(digits + 1, "0")] && digits[1]))
+        return text;
     errno = 0;
     integer = strtoll(digits, &end, 0);
     if (!*end)

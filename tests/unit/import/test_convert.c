@@ -821,6 +821,25 @@ static const struct {
                             "{com.docker.network.bridge.host_binding_ipv4: 127.0.0.1}}}",
       IMPORT_SETUP,
       { "host_network = \"loopback\"", "keeps its options" } },
+    { SERVICE(
+          "ports: ['1:1'], networks: [a, b]") "networks: {a: {driver_opts: "
+                                              "{com.docker.network.bridge.host_binding_"
+                                              "ipv4: 127.0.0.1}}, b: {driver_opts: "
+                                              "{com.docker.network.bridge.host_binding_"
+                                              "ipv4: 10.0.0.1}}}",
+      IMPORT_ACCESS,
+      { "[network-address]" } },
+    { SERVICE("ports: ['1:1']") "networks: {default: {external: true}}",
+      IMPORT_ACCESS,
+      { "[network-address]" } },
+    { SERVICE("ports: ['1:1'], network_mode: outer"),
+      IMPORT_ACCESS,
+      { "[network-address]" } },
+    { SERVICE("ports: ['127.0.0.1:1:1'], network_mode: outer"),
+      IMPORT_SETUP,
+      { "must exist" } },
+    { SERVICE("working_dir: app"), IMPORT_INVALID, { "Write an absolute path" } },
+    { SERVICE("environment: {A: -0}"), IMPORT_CHANGED, { "keep their form" } },
     { SERVICE("command: [x, -p, 80, -P, hunter3, -u, 'a:hunter4', 'sqlcmd -P hunter5'], "
               "environment: {A: 'Uid=a;Pwd=hunter6', VPN_PSK: hunter7, APIKEY2: hunter8, "
               "B: hunter9f86d081884c7d659a}"),
