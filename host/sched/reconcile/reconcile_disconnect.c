@@ -264,6 +264,10 @@ static bool alloc_keeps_replacement(const struct sched_context *context,
         return true;
     if (nm_streq(how, "keep_original"))
         return false;
+    /* Both wait to start the same version, and only the original keeps older work. */
+    if (!jobspec_alloc_has_started(rep) && rep->job && orig->job &&
+        rep->job->version == orig->job->version && alloc_find_kept_on_node(context, orig))
+        return false;
     if (nm_streq(how, "keep_replacement"))
         return true;
     if (!alloc_runs_now(context, rep))
@@ -307,8 +311,8 @@ static bool alloc_must_stop(const struct reconcile_group *group,
         return false;
     if (group->reconciler->batch && group_has_dropped(group, item))
         return true;
-    return (transition && (transition->migrate || transition->reschedule ||
-                           transition->force_reschedule)) ||
+    /* The mark `reschedule` only allows a replacement after a failure. */
+    return (transition && (transition->migrate || transition->force_reschedule)) ||
            !alloc->job || alloc->job->create_index < job->create_index;
 }
 

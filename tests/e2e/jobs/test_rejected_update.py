@@ -1402,7 +1402,7 @@ def test_kept_instance_survives_a_disconnection():
     silent = clients[0]
     here = f'constraint {{\nattribute = "${{node.unique.name}}"\nvalue = "{silent.name}"\n}}\n'
     rules = {'waits': 'lost_after = "1h"\nreplace = false', 'forever': 'replace = false', 'replaces': 'lost_after = "1h"',
-             'expires': 'lost_after = "3s"'}
+             'expires': 'lost_after = "3s"', 'failed': 'lost_after = "1h"\nreplace = false'}
     old, processes = {}, {}
     for name, rule in rules.items():
         group = QUICK_UPDATE + here + f'disconnect {{\n{rule}\n}}\n'
@@ -1410,8 +1410,11 @@ def test_kept_instance_survives_a_disconnection():
         wait_for_deployment(server, name, 0, 'successful')
         old[name] = server.wait_for_alloc(name)['ID']
         processes[name] = pathlib.Path('/proc', server.until(lambda: server.cli('alloc', 'logs', old[name]).strip(), 'the process'))
+        if name == 'failed':
+            group = group.replace(QUICK_UPDATE, 'update {\nmin_healthy_time = "100ms"\nhealthy_deadline = "2s"\nprogress_deadline = "6s"\n}\n')
         job_submit(server, name, 'exec sleep 600', group=group, task='artifact {\nsource = "http://127.0.0.1:1/missing"\n}')
         wait_for_event(server, server.wait_for_alloc(name, 'pending')['ID'], 'Prefetch Failed')
+    wait_for_deployment(server, 'failed', 1, 'failed')
 
     def wait_for_states(name, *states):
         def check():
@@ -1419,7 +1422,7 @@ def test_kept_instance_survives_a_disconnection():
             return True
         server.until(check, f'{states} of {name}')
 
-    kept = 'waits', 'forever', 'replaces'
+    kept = 'waits', 'forever', 'replaces', 'failed'
     for _ in range(2):
         silent.kill()
         for name in kept:
