@@ -18,7 +18,10 @@
  *      right: this server may lack a new token, and anonymous callers can have rights.
  * [A5] Other callers have larger budgets of their own (budget.h). Beyond it, their
  * requests are refused and counted, so that none of their actions is missing in the log.
- */
+
+ * [A6] One member of a team can use up its budget. Each token and allocation therefore
+ has
+ *      a small reserve for short events. */
 #include "agent/audit/audit.h"
 #include "agent/audit/budget.h"
 #include "agent/audit/event.h"
@@ -38,6 +41,7 @@
 
 static const struct audit_rate strangers_rate = { 1 << 20, 256 };    /* [A3] */
 static const struct audit_rate caller_rate = { 64 << 20, 64 << 10 }; /* [A5] */
+static const struct audit_rate reserve_rate = { 64 << 10, 256 };     /* [A6] */
 
 struct audit {
     struct nm_env *env;
@@ -52,6 +56,7 @@ struct audit {
     } sinks[AUDIT_SINKS_MAX];
     struct audit_budget strangers; /* [A3] */
     struct nm_map *callers;        /* [A5] */
+    struct nm_map *reserves;       /* [A6] */
     uint64_t omitted;              /* requests without events, since the last event */
     /* monotonic times from which the next warnings are logged */
     int64_t warn_strangers_ns, warn_caller_ns;
@@ -70,6 +75,7 @@ struct audit_record {
     const char *path; /* what filters match: the HTTP path, or the name of the method */
     const char *token;
     const char *budget_name;     /* [A5]; NULL: no limit, or a stranger */
+    bool uses_reserve;           /* [A6] */
     bool token_is_valid;         /* the token can be redacted */
     bool ignores_nodes;          /* calls of nodes for themselves are not recorded */
     bool creates_token;          /* [A3] */
@@ -119,6 +125,13 @@ static bool audit_omits_request(const struct audit *audit, const char *operation
 }
 
 /* ---- budgets [A3] [A5] ------------------------------------------------------------- */
+static const struct audit_rate *record_get_rate(const struct audit_record *rec)
+{
+    if (rec->event.is_of_stranger)
+        return &strangers_rate;
+    return rec->uses_reserve ? &reserve_rate : &caller_rate;
+}
+
 /* Returns the budget to which the events of a request count, or NULL. */
 static struct audit_budget *record_find_budget(const struct audit_record *rec)
 {
@@ -128,7 +141,8 @@ static struct audit_budget *record_find_budget(const struct audit_record *rec)
         return &audit->strangers;
     if (!audit || !rec->budget_name)
         return NULL;
-    return audit_budgets_get(audit->callers, rec->budget_name, &caller_rate,
+    return audit_budgets_get(rec->uses_reserve ? audit->reserves : audit->callers,
+                             rec->budget_name, record_get_rate(rec),
                              env_mono(audit->env));
 }
 
@@ -136,10 +150,25 @@ static bool record_exceeds_budget(const struct audit_record *rec)
 {
     struct audit_budget *budget = record_find_budget(rec);
 
-    return budget && !audit_budget_has_credit(budget,
-                                              rec->event.is_of_stranger ? &strangers_rate
-                                                                        : &caller_rate,
-                                              env_mono(rec->ag->env));
+    return budget &&
+           !audit_budget_has_credit(budget, record_get_rate(rec), env_mono(rec->ag->env));
+}
+
+/* Chooses the budget of a caller with a valid token. Returns false if none has credit. */
+static bool record_choose_budget(struct audit_record *rec,
+                                 const struct nm_authenticated_identity *identity)
+{
+    const char *shared = rec->budget_name = audit_budget_get_name(identity, rec->arena);
+
+    if (!record_exceeds_budget(rec))
+        return true;
+    rec->uses_reserve = true;
+    rec->budget_name = nm_arena_str(rec->arena, audit_budget_get_member(identity));
+    if (strlen(rec->event.endpoint) <= AUDIT_STRANGER_ENDPOINT_MAX &&
+        !record_exceeds_budget(rec))
+        return true;
+    rec->budget_name = shared; /* for the warning */
+    return false;
 }
 
 static void record_count_omitted(const struct audit_record *rec)
@@ -323,13 +352,12 @@ static void record_on_user(const struct nm_error *error, void *resp, void *arg)
     rec->event.auth = audit_auth_text(identity, error, rec->arena);
     /* Without access control, the servers accept every text as a token. */
     if (identity && (!identity->acl_token ||
-                     !nm_streq(identity->acl_token->accessor_id, "acls-disabled"))) {
+                     !nm_streq(identity->acl_token->accessor_id, "acls-disabled")))
         record_accept_token(rec);
-        rec->budget_name = audit_budget_get_name(identity, rec->arena);
-    }
     if (identity && rec->ignores_nodes && identity_is_of_node(identity))
         rec->state = RECORD_CLOSED;
-    if (rec->state != RECORD_CLOSED && rec->budget_name && record_exceeds_budget(rec)) {
+    if (rec->state != RECORD_CLOSED && rec->token_is_valid &&
+        !record_choose_budget(rec, identity)) {
         if (rec->request)
             http_on_close(rec->request, NULL, NULL);
         record_count_omitted(rec);
@@ -350,6 +378,7 @@ static bool record_start(struct audit_record *rec, const char *token, record_go 
     rec->token = token;
     rec->token_is_valid = false;
     rec->budget_name = NULL;
+    rec->uses_reserve = false;
     rec->event.is_of_stranger = rec->ag->cfg->acl->enabled;
     rec->go = go;
     rec->arg = arg;
@@ -713,6 +742,7 @@ static void audit_free(void *arg)
 
     audit->closed(audit->arg);
     audit_budgets_free(audit->callers);
+    audit_budgets_free(audit->reserves);
     nm_arena_unref(audit->arena);
     free(audit);
 }
@@ -757,6 +787,7 @@ int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit 
     from = NM_COPY(audit->arena, nm_agent_audit, from);
     audit->cfg = from;
     audit->callers = nm_map_new();
+    audit->reserves = nm_map_new();
     if (!from->sink.n) {
         usual = NM_NEW(audit->arena, nm_agent_audit_sink);
         usual->name = "audit";

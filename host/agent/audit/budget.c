@@ -33,6 +33,18 @@ static const char *token_get_budget_name(const struct nm_acl_token *token,
     return nm_arena_str(arena, name.n ? nm_buf_cstr(&name) : token->accessor_id);
 }
 
+const char *audit_budget_get_member(const struct nm_authenticated_identity *identity)
+{
+    const struct nm_identity_claims *claims = identity->claims;
+
+    if (identity->acl_token)
+        return identity->acl_token->accessor_id;
+    if (!claims)
+        return nm_s(identity->client_id);
+    return nm_empty(claims->allocation_id) ? nm_s(claims->node_id)
+                                           : claims->allocation_id;
+}
+
 const char *audit_budget_get_name(const struct nm_authenticated_identity *identity,
                                   struct nm_arena *arena)
 {
@@ -44,8 +56,7 @@ const char *audit_budget_get_name(const struct nm_authenticated_identity *identi
                                                    : token_get_budget_name(token, arena);
     if (claims && !nm_empty(claims->allocation_id))
         return nm_arena_printf(arena, "namespace %s", claims->namespace);
-    return nm_arena_printf(arena, "node %s",
-                           nm_s(claims ? claims->node_id : identity->client_id));
+    return nm_arena_printf(arena, "node %s", audit_budget_get_member(identity));
 }
 
 static void budgets_remove_full(struct nm_map *budgets, const struct audit_rate *rate,

@@ -22,6 +22,8 @@ bool audit_budget_has_credit(struct audit_budget *budget, const struct audit_rat
  * limit. Callers share a budget if they can create each other's tokens. */
 const char *audit_budget_get_name(const struct nm_authenticated_identity *identity,
                                   struct nm_arena *arena);
+/* Returns the ID of the token, the allocation or the node of a caller. */
+const char *audit_budget_get_member(const struct nm_authenticated_identity *identity);
 /* Returns the budget with this name in `budgets`, and adds it if necessary. Can remove
  * the full budgets, so the result is valid until the next call. */
 struct audit_budget *audit_budgets_get(struct nm_map *budgets, const char *name,

@@ -291,7 +291,8 @@ def test_team_cannot_fill_the_log():
         refused[token] += b'used up its share' in connection.getresponse().read()
     fail_unless(all(refused.values()), f'refusals: {refused.values()}')
     fail_unless(path.stat().st_size < (65 << 20) + (64 << 10) * (time.monotonic() - began), 'the log is too long')
-    check_equal(request_send(agent, '/v1/acl/token/self', other)[0], 200)
+    for token in other, first:  # The first token still has its reserve.
+        check_equal(request_send(agent, '/v1/acl/token/self', token)[0], 200)
     check_equal(sum(e.get('omitted_requests', 0) for e in events_read(path)), sum(refused.values()))
 
 
