@@ -511,6 +511,18 @@ static void mounts_open(const struct executor_root *root, int *trees)
     }
 }
 
+/* Runs first, because later steps look up the targets with the rights of root. */
+static void mounts_check_targets(const struct executor_child *child)
+{
+    for (uint32_t i = 0; i < child->spec->mounts.n; i++) {
+        const struct nomad_mount *mount = child->spec->mounts.v[i];
+
+        if (!nm_path_is_below_root(mount->task_path))
+            child_fail(child, EINVAL, "'%s' is not a valid path in the task's root",
+                       mount->task_path);
+    }
+}
+
 static void mounts_place(const struct executor_root *root, const int *trees)
 {
     const nomad_blocks *b = &root->child->spec->mounts;
@@ -519,9 +531,6 @@ static void mounts_place(const struct executor_root *root, const int *trees)
         const struct nomad_mount *mount = b->v[i];
         struct stat st;
 
-        if (!nm_path_is_below_root(mount->task_path))
-            child_fail(root->child, EINVAL, "'%s' is not a valid path in the task's root",
-                       mount->task_path);
         if (fstat(trees[i], &st) < 0)
             child_fail(root->child, errno, "cannot mount '%s'", mount->host_path);
         /* A cover in a bidirectional mount would also hide the files from the agent. */
@@ -847,6 +856,7 @@ void root_enter(const struct executor_child *child)
     struct executor_root root = { .child = child, .fd = -1 };
     int *trees = nm_alloc((spec->mounts.n + 1) * sizeof *trees);
 
+    mounts_check_targets(child);
     mounts_open(&root, trees);
     if (nm_mount_set_propagation("/", MS_SLAVE) < 0)
         child_fail(child, errno, "cannot make the mounts private: %s", strerror(errno));
