@@ -69,13 +69,17 @@ static bool option_allows_namespace(const struct client *client, const char *opt
                                  namespace);
 }
 
-bool alloc_can_read_node_files(const struct alloc_runner *alloc)
+bool client_allows_node_files(const struct client *client, const char *namespace)
 {
-    const struct client *client = alloc->client;
     const char *allowed = client_option(client, "node_files.namespaces", NULL, "default");
 
-    return client->o.template_any_file &&
-           list_allows_namespace(client, allowed, alloc->alloc->namespace);
+    return list_allows_namespace(client, allowed, namespace);
+}
+
+bool alloc_can_read_node_files(const struct alloc_runner *alloc)
+{
+    return alloc->client->o.template_any_file &&
+           client_allows_node_files(alloc->client, alloc->alloc->namespace);
 }
 
 bool client_allows_metadata(const struct client *client, const char *namespace)

@@ -113,6 +113,8 @@ bool client_allows_propagation(const struct client *client, const char *namespac
 bool client_allows_outer_volumes(const struct client *client, const char *namespace);
 /* Returns true if tasks of the namespace can write template sources for each other. */
 bool client_allows_shared_templates(const struct client *client, const char *namespace);
+/* Returns true if the namespace can choose paths of the node to which it gets access. */
+bool client_allows_node_files(const struct client *client, const char *namespace);
 /* Returns true if disable_file_sandbox applies to the templates of the allocation. */
 bool alloc_can_read_node_files(const struct alloc_runner *alloc);
 /* Returns true if jobs of the namespace can use the agent's credential for a catalog. */

@@ -567,10 +567,35 @@ static void host_volume_on_probed(bool has_answered, void *arg)
     work_end(work);
 }
 
+/* Returns true if the namespace has not chosen the path. The servers name a plugin only
+ * for a volume that they had before. */
+static bool host_volume_is_known(struct client *client,
+                                 const struct nm_client_host_volume_request *request)
+{
+    const struct client_volume *volume;
+
+    host_volumes_load(client);
+    volume = nm_map_get(client->volumes, nm_s(request->id));
+    if (!volume)
+        return !nm_empty(request->plugin_id);
+    return nm_streq(volume->v.path, request->host_path) &&
+           (nm_empty(volume->namespace) ||
+            nm_streq(volume->namespace, request->namespace));
+}
+
 void serve_host_volume_register(struct rpc_call *call, void *arg)
 {
     const struct nm_client_host_volume_request *rq = call->req;
 
+    if (!client_allows_node_files(arg, nm_s(rq->namespace)) &&
+        !host_volume_is_known(arg, rq)) {
+        call_refuse(call, 403,
+                    "the namespace \"%s\" cannot register a folder of this node, which "
+                    "could belong to others: use 'nomad volume create', or add the "
+                    "namespace to the client's option \"node_files.namespaces\"",
+                    nm_s(rq->namespace));
+        return;
+    }
     path_probe_start(arg, rq->host_path, host_volume_on_probed, work_new(arg, call, ""));
 }
 

@@ -18,6 +18,12 @@
 #include "base/logging/log.h"
 #include "base/text/strings.h"
 
+/* A node lists its volumes in each registration, whose size is limited. */
+#define VOLUME_NAME_BYTES_MAX 255
+#define NODE_VOLUMES_MAX 4096
+#define NODE_VOLUMES_SHARED 1024 /* Above this, a namespace gets only its assured part.  \
+                                  */
+#define NODE_VOLUMES_ASSURED 32
 #define PLACEMENT_SLICE 3000 /* work between two pauses; see sched_node_meets() */
 
 /* A request to a node.
@@ -199,6 +205,8 @@ static int host_volume_validate(struct endpoint_call *call,
                         nm_arena_printf(arena, "invalid ID \"%s\"", volume->id));
     if (nm_empty(volume->name))
         nm_strings_push(arena, &wrong, "missing name");
+    else if (strlen(volume->name) > VOLUME_NAME_BYTES_MAX)
+        nm_strings_push(arena, &wrong, "the name of a volume can have at most 255 bytes");
     else if (strstr(volume->name, "${")) /* a client must not read it as another name */
         nm_strings_push(arena, &wrong, "the name of a volume cannot contain \"${\"");
     if (volume->requested_capacity_max_bytes < volume->requested_capacity_min_bytes)
@@ -286,24 +294,52 @@ static bool node_has_host_volume(const struct store *store, const struct nm_node
     return found;
 }
 
+/* Returns the volume that an unfinished call writes to the node, or NULL. */
+static const struct nm_host_volume *call_get_pending_volume(const struct nm_list *item,
+                                                            const char *node_id)
+{
+    const struct endpoint_call *call = NM_CONTAINER(item, struct endpoint_call, node);
+    const struct nm_host_volume *pending = call->state;
+
+    if (call->row->id != RPC_host_volume_create &&
+        call->row->id != RPC_host_volume_register)
+        return NULL;
+    return pending && nm_streq(pending->node_id, node_id) ? pending : NULL;
+}
+
 /* Returns whether an unfinished call writes another volume of this name to the node. */
 static bool host_volume_name_is_pending(const struct endpoint_call *call,
                                         const struct nm_host_volume *volume,
                                         const char *node_id)
 {
     NM_LIST_EACH (item, &endpoint_methods(call->server)->calls) {
-        const struct endpoint_call *other =
-            NM_CONTAINER(item, struct endpoint_call, node);
-        const struct nm_host_volume *pending = other->state;
+        const struct nm_host_volume *pending = call_get_pending_volume(item, node_id);
 
-        if (other->row->id != RPC_host_volume_create &&
-            other->row->id != RPC_host_volume_register)
-            continue;
-        if (pending && nm_streq(pending->node_id, node_id) &&
-            nm_streq(pending->name, volume->name) && !nm_streq(pending->id, volume->id))
+        if (pending && nm_streq(pending->name, volume->name) &&
+            !nm_streq(pending->id, volume->id))
             return true;
     }
     return false;
+}
+
+/* Returns whether the node can take another volume of the namespace. */
+static bool node_has_volume_space(const struct endpoint_call *call,
+                                  const struct nm_node *node, const char *namespace)
+{
+    struct store_iter it = store_scan(endpoint_store(call), STORE_HOST_VOLUMES_BY_NODE, 1,
+                                      node->id, NULL, NULL);
+    const struct nm_host_volume *volume;
+    size_t total = 0, own = 0;
+
+    for (; (volume = store_next(&it)) != NULL; total++)
+        own += nm_streq(volume->namespace, namespace);
+    total = NM_MAX(total, node->host_volumes.n);
+    NM_LIST_EACH (item, &endpoint_methods(call->server)->calls) {
+        volume = call_get_pending_volume(item, node->id);
+        total += volume != NULL;
+        own += volume && nm_streq(volume->namespace, namespace);
+    }
+    return total < (own < NODE_VOLUMES_ASSURED ? NODE_VOLUMES_MAX : NODE_VOLUMES_SHARED);
 }
 
 /* Continues with the constraints until the slice ends. Returns false if one is not met.
@@ -738,6 +774,14 @@ static void host_volume_admit(struct endpoint_call *call, struct nm_host_volume 
                            volume->name);
         return;
     }
+    if (node && !host_volume_find(endpoint_store(call), volume->namespace, volume->id) &&
+        !node_has_volume_space(call, node, volume->namespace)) {
+        endpoint_fail_http(
+            call, 400,
+            "the node %s has too many host volumes: delete some, or choose another node",
+            node->id);
+        return;
+    }
     /* The node decides the pool, whatever the request says. */
     volume->node_pool =
         nm_arena_str(call->arena, endpoint_volume_pool(call->server, volume));
@@ -802,6 +846,11 @@ static void host_volume_register(struct endpoint_call *call)
     /* the capacity is not measured, so the caller's value is used */
     if (in->volume->capacity_bytes)
         volume->capacity_bytes = in->volume->capacity_bytes;
+    if (old && !nm_empty(old->plugin_id)) { /* Only its plugin changes the storage. */
+        volume->plugin_id = nm_arena_str(call->arena, old->plugin_id);
+        if (store_volume_bytes(volume) < store_volume_bytes(old))
+            volume->capacity_bytes = store_volume_bytes(old);
+    }
     if (nm_empty(volume->node_id))
         endpoint_fail_http(call, 500, "cannot register volume: node ID is required");
     else if (nm_empty(volume->host_path))
