@@ -308,7 +308,7 @@ static bool policy_is_soft(const struct nm_sentinel_policy *policy)
 static bool origin_can_excuse(const struct admit_call *admit,
                               const struct nm_sentinel_policy *policy)
 {
-    return policy_is_soft(policy) || admit->request.is_review;
+    return policy_is_soft(policy) || admit->request.origin_excuses_all;
 }
 
 /* Applies the enforcement level of each failed policy. `of_origin` has the failures of
@@ -357,8 +357,14 @@ static void admit_on_origin_verdict(const struct policy_verdict *verdict, void *
     struct policy_verdict rest = { 0 };
     struct nm_error error = { 0 };
 
-    if (admit->request.is_review && verdict->is_incomplete)
+    if (admit->request.origin_excuses_all && verdict->is_incomplete) {
+        if (!admit->request.is_review) {
+            nm_fail_http(&error, 500, "a policy has not answered: try again");
+            admit_fail(admit, &error);
+            return;
+        }
         *admit->request.ret_is_undecided = true;
+    }
     for (uint32_t i = 0; i < verdict->refusals.n; i++)
         nm_places_put(&excused, verdict->refusals.v[i], i);
     /* A rule that refuses both versions can quote their images, or the time. */
@@ -401,7 +407,8 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
 
     if (admit->request.ret_is_undecided)
         *admit->request.ret_is_undecided = verdict->is_incomplete;
-    if (admit->request.is_review && !verdict->may_override && !verdict->is_incomplete) {
+    if (admit->request.origin_excuses_all && !verdict->may_override &&
+        !verdict->is_incomplete) {
         for (uint32_t i = 0; i < verdict->refusals.n; i++)
             nm_strings_push(admit->arena, &admit->refusals,
                             nm_arena_str(admit->arena, verdict->refusals.v[i]));

@@ -33,6 +33,9 @@ struct admit_request {
      * is derived. A soft-mandatory policy that also refuses this job is only a warning,
      * because a user with the right may have overridden it. Can be NULL. */
     const struct nm_job *origin;
+    /* A hard-mandatory policy that also refuses `origin` is only a warning, too. The
+     * refusal of plugins counts only if they give fewer reasons for `origin`. */
+    bool origin_excuses_all;
     /* The job that policies see as the existing one. NULL: the stored job. */
     const struct nm_job *replaced;
     bool accepts_patch; /* policy plugins can change the job; otherwise they only judge */
@@ -42,13 +45,11 @@ struct admit_request {
     /* A controller scales the job. The policies see the token that the job names. */
     bool from_controller;
     /* The leader examines a stable version under new rules (job_stability.c), in a call
-     * without an RPC. Only hard-mandatory stored policies are asked. One that also
-     * refuses `origin` is ignored: otherwise a freeze of all changes, or an expired
-     * token, would prevent rollbacks. Requires `ret_is_undecided`. */
+     * without an RPC. Only hard-mandatory stored policies are asked. Requires
+     * `ret_is_undecided`, and `origin_excuses_all`: otherwise a freeze of all changes
+     * would prevent rollbacks. */
     bool is_review;
-    /* The review also asks the policy plugins. Their refusal counts only if they give
-     * fewer reasons for `origin`. */
-    bool reviews_plugins;
+    bool reviews_plugins; /* the review also asks the policy plugins */
     /* A review asks only the stored policies that have changed after this index. */
     uint64_t reviewed_index;
     /* Checks these rights for volumes instead of the caller's, even with `from_region`.

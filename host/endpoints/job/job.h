@@ -52,7 +52,7 @@ struct job_admission {
     bool is_stored_version;
     bool is_scaling;              /* the request cannot remove auto_revert */
     bool is_regional_copy;        /* see job_is_regional_copy() */
-    /* Also admits the raised counts of other regions, which a failover can start here. */
+    /* Also admits the counts of other regions, which a failover can start here. */
     bool examines_takeover;
     struct admit_request request; /* only the flags are set by the caller */
     bool is_patched;              /* policy plugins have changed the job */

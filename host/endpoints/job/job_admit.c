@@ -779,19 +779,6 @@ void job_admit_rollback(struct endpoint_call *call)
     admit_object(call, &request, job_on_stable_examined, call);
 }
 
-static void job_on_takeover_admitted(void *arg, const struct nm_error *error,
-                                     struct nm_job *patched)
-{
-    assert(!patched);
-    if (error)
-        endpoint_fail_http(
-            arg, 403,
-            "a failover would run the count of another region, which is refused: %s",
-            error->what);
-    else
-        job_admit_rollback(arg);
-}
-
 /* Returns the count that a failover takes from the stored job for a region and a group.
  */
 static int64_t job_get_stored_region_count(struct endpoint_call *call,
@@ -810,22 +797,15 @@ static int64_t job_get_stored_region_count(struct endpoint_call *call,
     return 0;
 }
 
-/* Examines the job with the highest count to which the update raises any region, because
- * a failover can start this count here. */
-static void job_admit_takeover(struct endpoint_call *call)
+/* Returns a copy of the job in which each group has the highest count of any region, or
+ * NULL if no count is above its own. With `raised_only`, only counts above the stored
+ * ones are used. */
+static struct nm_job *job_copy_for_takeover(struct endpoint_call *call,
+                                            const struct nm_job *job, bool raised_only)
 {
-    const struct job_admission *admission = call->job_admission;
-    const struct nm_job *job = admission->result.job;
-    struct admit_request request = admission->request;
+    struct nm_job *copy = NM_COPY(call->arena, nm_job, job);
     bool is_larger = false;
-    struct nm_job *copy;
 
-    if (!admission->examines_takeover || !jobspec_is_multiregion(job) ||
-        !job->multiregion->failover) {
-        job_admit_rollback(call);
-        return;
-    }
-    request.job = copy = NM_COPY(call->arena, nm_job, job);
     for (uint32_t i = 0; i < copy->task_groups.n; i++) {
         struct nm_task_group *group = copy->task_groups.v[i];
 
@@ -835,18 +815,90 @@ static void job_admit_takeover(struct endpoint_call *call)
             int64_t count = jobspec_region_count(job, k, i);
 
             if (count <= group->count ||
-                count <= job_get_stored_region_count(call, job, region, group->name))
+                (raised_only &&
+                 count <= job_get_stored_region_count(call, job, region, group->name)))
                 continue;
             group->count = count;
             is_larger = true;
         }
     }
+    return is_larger ? copy : NULL;
+}
+
+static bool job_has_failover(const struct nm_job *job)
+{
+    return jobspec_is_multiregion(job) && job->multiregion->failover;
+}
+
+static void takeover_fail(struct endpoint_call *call, const struct nm_error *error)
+{
+    endpoint_fail_http(
+        call, 403,
+        "a failover would run the count of another region, which is refused: %s",
+        error->what);
+}
+
+static void takeover_on_kept_counts_admitted(void *arg, const struct nm_error *error,
+                                             struct nm_job *patched)
+{
+    assert(!patched);
+    if (error)
+        takeover_fail(arg, error);
+    else
+        job_admit_rollback(arg);
+}
+
+static struct admit_request takeover_make_request(struct endpoint_call *call,
+                                                  bool raised_only)
+{
+    struct admit_request request = call->job_admission->request;
+
+    request.job =
+        job_copy_for_takeover(call, call->job_admission->result.job, raised_only);
     request.accepts_patch = false;
     request.warnings = NULL;
-    if (is_larger)
-        admit_object(call, &request, job_on_takeover_admitted, call);
-    else
+    return request;
+}
+
+/* Examines the new tasks with the counts that other regions have admitted before. A limit
+ * of only this region refuses the stored job with these counts, too, and must not prevent
+ * each update during an outage. */
+static void takeover_on_raised_counts_admitted(void *arg, const struct nm_error *error,
+                                               struct nm_job *patched)
+{
+    struct endpoint_call *call = arg;
+    struct admit_request request = takeover_make_request(call, false);
+    const struct nm_job *job = call->job_admission->result.job;
+    const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
+
+    assert(!patched);
+    if (error) {
+        takeover_fail(call, error);
+    } else if (!request.job) {
         job_admit_rollback(call);
+    } else {
+        request.origin =
+            old && job_has_failover(old) ? job_copy_for_takeover(call, old, false) : NULL;
+        request.origin_excuses_all = request.origin != NULL;
+        admit_object(call, &request, takeover_on_kept_counts_admitted, call);
+    }
+}
+
+/* Examines the job with the counts of other regions, which a failover can start here. */
+static void job_admit_takeover(struct endpoint_call *call)
+{
+    struct admit_request request;
+
+    if (!call->job_admission->examines_takeover ||
+        !job_has_failover(call->job_admission->result.job)) {
+        job_admit_rollback(call);
+        return;
+    }
+    request = takeover_make_request(call, true);
+    if (request.job)
+        admit_object(call, &request, takeover_on_raised_counts_admitted, call);
+    else
+        takeover_on_raised_counts_admitted(call, NULL, NULL);
 }
 
 static void job_on_validated(struct endpoint_call *call);

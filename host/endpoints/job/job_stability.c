@@ -138,6 +138,7 @@ static void review_examine(struct stability_review *review)
                                           .origin = review->job,
                                           .replaced = review->replaced,
                                           .is_review = true,
+                                          .origin_excuses_all = true,
                                           .reviews_plugins = review->is_for_plugins,
                                           .reviewed_index = review->reviewed_index,
                                           .dry_run = true,

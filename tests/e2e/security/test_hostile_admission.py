@@ -223,10 +223,10 @@ def test_failover_gets_no_refused_count():
     west.put('/v1/namespace/dev', {'Name': 'dev'})
     east.until(lambda: east.get('/v1/sentinel/policies') and len(east.get('/v1/namespaces')) == 2, 'the policy and the namespace in east')
 
-    def run(east_count, code):
+    def run(east_count, code, memory=32):
         regions = f'multiregion {{\n failover {{}}\n region "west" {{ count = 1 }}\n region "east" {{ count = {east_count} }}\n }}'
         text = JOB % {'name': 'both', 'job': regions, 'group': '', 'task': '', 'count': 0, 'seconds': 1}
-        return west.cli('job', 'run', '-detach', '-preserve-counts', '-', stdin=text, code=code)
+        return west.cli('job', 'run', '-detach', '-preserve-counts', '-', stdin=text.replace('= 32', f'= {memory}'), code=code)
 
     run(1, code=0)
     east.until(lambda: east.get('/v1/job/both?namespace=dev'), 'the job in east')
@@ -234,6 +234,9 @@ def test_failover_gets_no_refused_count():
     run(2, code=0)
     policy_apply(west, 'main = rule { job.region is "east" or job.task_groups[0].count <= 1 }')
     run(2, code=0)  # East has admitted this count before.
+    policy_apply(west, 'main = rule { job.task_groups[0].count * job.task_groups[0].tasks[0].resources.memory_mb <= 100 }')
+    check_contains(run(2, code=1, memory=100), 'a failover would run', 'rules : Result: false')
+    run(2, code=0, memory=50)
     stopped = {'ID': 'stopped', 'Stop': True, 'Multiregion': {'Regions': [{'Name': 'west'}, {'Name': 'east'}]},
                'TaskGroups': [{'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep'}}]}]}
     check_contains(west.cli('operator', 'api', '-X', 'PUT', '/v1/jobs', stdin=json.dumps({'Job': stopped}), code=None), 'stop -global')
@@ -393,6 +396,44 @@ def test_policy_that_demands_a_change_allows_auto_revert():
         check_contains(dev.run('app', job='meta { ticket = "1" }', group=AUTO_REVERT, code=1), 'rules : Result: false')
         dev.run('app', job='meta { ticket = "2" }', group=AUTO_REVERT)
         assert dev.get('/v1/job/app/versions')['Versions'][-1]['Stable']
+
+
+def test_team_registers_no_folder_of_the_node():
+    agent = Agent().start()
+    dev, node = Team(agent), agent.get('/v1/nodes')[0]['ID']
+    foreign = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'db', 'PluginID': 'mkdir'}})['Volume']['HostPath']
+    for path, plugin in itertools.product((foreign, str(agent.etc), '/missing'), ('', 'mkdir')):
+        volume = {'Name': 'mine', 'NodeID': node, 'HostPath': path, 'PluginID': plugin}
+        check_contains(dev.put('/v1/volume/host/register?namespace=dev', Volume=volume), 'node_files.namespaces')
+    assert agent.get('/v1/volumes?type=host&namespace=dev') == []
+
+
+def test_registration_does_not_shrink_a_volume():
+    agent = Agent().start()
+    dev = Team(agent)
+    volume = {'Name': 'db', 'PluginID': 'mkdir', 'RequestedCapacityMaxBytes': 90 << 20}
+    volume = json.loads(dev.put('/v1/volume/host/create?namespace=dev', Volume=volume))['Volume']
+    for change in {'CapacityBytes': 1, 'PluginID': ''}, {'RequestedCapacityMaxBytes': 0}:
+        stored = json.loads(dev.put('/v1/volume/host/register?namespace=dev', Volume=volume | change))['Volume']
+        assert (stored['PluginID'], stored['CapacityBytes']) == ('mkdir', 90 << 20)
+
+
+def test_volumes_do_not_block_the_registration_of_a_node():
+    agent = Agent().start()
+    Team(agent)
+    node = agent.get('/v1/nodes')[0]['ID']
+
+    def create(name, namespace='dev'):
+        return agent.put(f'/v1/volume/host/create?namespace={namespace}', {'Volume': {'Name': name, 'PluginID': 'mkdir', 'NodeID': node}})
+
+    with pytest.raises(Failure, match='at most 255 bytes'):
+        create('a' * 256)
+    with pytest.raises(Failure, match='too many host volumes'):
+        for number in range(1025):
+            create(f'{number:0255}')
+    volume = create('other', 'default')['Volume']['ID']
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume}')['State'] == 'ready', 'the volume of another namespace')
+    assert len(agent.get('/v1/volumes?type=host&namespace=dev')) == 1024
 
 
 def test_volumes_are_judged_where_they_are_stored():
