@@ -120,6 +120,14 @@ static struct restart_request *restarts_new(struct rpc_call *call,
     return request;
 }
 
+/* Also returns true while the allocation runs in place of a successor that cannot start.
+ */
+static bool alloc_should_run(const struct alloc_runner *alloc)
+{
+    return nm_state_is(alloc->alloc->desired_status, NM_DESIRED_RUN) ||
+           (!alloc->ending && alloc_awaits_prefetch(alloc));
+}
+
 void serve_alloc_restart(struct rpc_call *call, void *arg)
 {
     const struct nm_alloc_restart_request *rq = call->req;
@@ -146,9 +154,8 @@ void serve_alloc_restart(struct rpc_call *call, void *arg)
     }
     /* If the allocation is terminal and the request names a task, task_runner_restart()
      * returns the error instead. */
-    if (alloc_runner_is_terminal(alloc)
-            ? nm_empty(rq->task_name)
-            : !nm_state_is(alloc->alloc->desired_status, NM_DESIRED_RUN)) {
+    if (alloc_runner_is_terminal(alloc) ? nm_empty(rq->task_name)
+                                        : !alloc_should_run(alloc)) {
         call_refuse(call, 500, "restart of an alloc that should not run");
         return;
     }

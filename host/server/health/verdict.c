@@ -1576,6 +1576,28 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
         verdict_merge(&group->kept, verdict);
 }
 
+/* Adds the failure or the loss of the older version that ran in place of an allocation
+ * which cannot start. This end explains the outage. */
+static void group_add_ended_predecessor(struct health_tally *tally,
+                                        struct group_tally *group,
+                                        const struct nm_alloc *alloc,
+                                        struct health_verdict verdict)
+{
+    const struct nm_alloc *previous = alloc;
+
+    if (verdict.state < DEGRADED || jobspec_alloc_has_started(alloc))
+        return;
+    while (previous && !jobspec_alloc_has_started(previous))
+        previous = store_alloc(tally->store, nm_s(previous->previous_allocation));
+    if (!previous || !previous->job || previous->job->version >= alloc->job->version ||
+        !(sched_alloc_has_failed(previous) ||
+          nm_state_is(previous->client_status, NM_ALLOC_LOST)))
+        return;
+    verdict.reason = alloc_describe_end(tally, previous);
+    if (verdict.reason)
+        verdict_merge(&group->kept, verdict);
+}
+
 /* Returns true if the replacement of a lost allocation waits for stop_on_client_after. */
 static bool alloc_delays_replacement(const struct health_tally *tally,
                                      const struct nm_alloc *alloc)
@@ -2093,6 +2115,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             verdict = alloc_judge_fault(
                 tally, alloc, alloc_has_service_fault(alloc) ? verdict.reason : NULL);
         group_add_instances(tally, group, alloc, verdict);
+        group_add_ended_predecessor(tally, group, alloc, verdict);
         group->has_outdated |= alloc->job->version != tally->job->version;
         tally->has_outdated |= group->has_outdated;
         group->has_duplicate |= is_duplicate;
@@ -2515,9 +2538,11 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                        group->group->name);
     if (!tally->has_pending_eval && (rollout = group_find_rollout(tally, group)))
         return VERDICT(tally, PROGRESSING, "%s", nm_s(rollout->status_description));
-    if (has_outage || (!tally->has_pending_eval && job_had_fault(tally)))
-        return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
-    return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
+    if (!has_outage && (tally->has_pending_eval || !job_had_fault(tally)))
+        return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
+    if ((cause = job_describe_failed_update(tally)) != NULL)
+        return VERDICT(tally, DOWN, SHORT_FORMAT ". %s", group->group->name, cause);
+    return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
 }
 
 /* Judges the checks with on_update = "ignore". Such a check can fail by design, as on a

@@ -1387,6 +1387,8 @@ def test_kept_instance_returns_to_its_version():
         wait_for_event(server, server.wait_for_alloc(name, 'pending')['ID'], 'Prefetch Failed')
         command = ['pause'] if name == 'paused' else ['fail', '-detach']
         server.cli('deployment', *command, server.get(f'/v1/job/{name}/deployment')['ID'])
+    server.cli('alloc', 'restart', old['paused']['ID'])
+    server.wait_for_log(old['paused']['ID'], 'stable\nstable')
     server.cli('alloc', 'signal', '-s', 'SIGKILL', old['crashed']['ID'])
     check_old_version_returns('crashed')
     server.cli('node', 'drain', '-enable', '-force', '-yes', '-detach', old['drained']['NodeID'])
