@@ -262,6 +262,10 @@ static bool alloc_keeps_replacement(const struct sched_context *context,
         (rep->job->version > orig->job->version ||
          rep->job->create_index > orig->job->create_index))
         return true;
+    /* No deployment would replace the original again. */
+    if (alloc_get_health(orig) == ALLOC_UNHEALTHY &&
+        alloc_get_health(rep) != ALLOC_UNHEALTHY && alloc_runs_now(context, rep))
+        return true;
     if (nm_streq(how, "keep_original"))
         return false;
     /* Both wait to start the same version, and only the original keeps older work. */
