@@ -567,8 +567,7 @@ static void host_volume_on_probed(bool has_answered, void *arg)
     work_end(work);
 }
 
-/* Returns true if the namespace has not chosen the path. The servers name a plugin only
- * for a volume that they had before. */
+/* Returns true if the namespace has not chosen the path with this request. */
 static bool host_volume_is_known(struct client *client,
                                  const struct nm_client_host_volume_request *request)
 {
@@ -576,8 +575,8 @@ static bool host_volume_is_known(struct client *client,
 
     host_volumes_load(client);
     volume = nm_map_get(client->volumes, nm_s(request->id));
-    if (!volume)
-        return !nm_empty(request->plugin_id);
+    if (request->is_returned || !volume)
+        return request->is_returned;
     return nm_streq(volume->v.path, request->host_path) &&
            (nm_empty(volume->namespace) ||
             nm_streq(volume->namespace, request->namespace));

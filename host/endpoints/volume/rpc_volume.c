@@ -275,6 +275,7 @@ struct volume_placement {
     uint32_t next_node, next_constraint;
     uint64_t work;                 /* since the last pause */
     unsigned had, governed, unfit; /* numbers of rejected nodes */
+    unsigned full;                 /* number of nodes with too many volumes */
     unsigned closed;               /* number of nodes that do not accept the namespace */
 };
 
@@ -386,14 +387,19 @@ static bool placement_check_node(struct volume_placement *search,
     return false;
 }
 
-/* Returns false if another call has chosen the node for a volume of the same name. This
- * check reads all calls, so it comes last and ends the slice. */
+/* Returns false if another call has chosen the node for a volume of the same name, or if
+ * the node is full. These checks read all calls, so they come last and end the slice. */
 static bool placement_check_other_calls(struct volume_placement *search,
                                         const char *node_id)
 {
-    if (!host_volume_name_is_pending(search->call, search->volume, node_id))
+    const struct nm_node *node = store_node(endpoint_store(search->call), node_id);
+
+    if (host_volume_name_is_pending(search->call, search->volume, node_id))
+        search->had++;
+    else if (!node_has_volume_space(search->call, node, search->volume->namespace))
+        search->full++;
+    else
         return true;
-    search->had++;
     search->work += PLACEMENT_SLICE;
     return false;
 }
@@ -428,10 +434,11 @@ static void placement_continue(void *arg)
         call, 500,
         "could not place volume \"%s\"%s: no node meets constraints: %u nodes "
         "had existing volume, %u nodes filtered by node pool governance, %u "
-        "nodes were infeasible%s",
+        "nodes were infeasible%s%s",
         search->volume->name, nm_s(search->hint), search->had, search->governed,
-        search->unfit + search->closed,
-        search->closed ? " (constraint: " JOBSPEC_NAMESPACE_REFUSED ")" : "");
+        search->unfit + search->closed + search->full,
+        search->closed ? " (constraint: " JOBSPEC_NAMESPACE_REFUSED ")" : "",
+        search->full ? " (too many host volumes)" : "");
 }
 
 /* Returns the default node pool of the volume's namespace, or "" for any pool. */
@@ -567,13 +574,17 @@ void endpoint_return_host_volumes(struct endpoint_call *call, const struct nm_no
     struct store_iter volumes = store_scan(
         endpoint_store(call), STORE_HOST_VOLUMES_BY_NODE, 1, node->id, NULL, NULL);
 
-    for (const struct nm_host_volume *volume; (volume = store_next(&volumes)) != NULL;)
-        if (nm_state_is(volume->state, NM_VOLUME_UNAVAILABLE) &&
-            sched_node_client(node) == SCHED_CLIENT_OWN)
-            node_request_send(
-                call->server, RPC_client_host_volume_register,
-                host_volume_make_node_request(call->arena, endpoint_keep(call, volume)),
-                host_volume_on_returned, NULL);
+    for (const struct nm_host_volume *volume; (volume = store_next(&volumes)) != NULL;) {
+        struct nm_client_host_volume_request *request;
+
+        if (!nm_state_is(volume->state, NM_VOLUME_UNAVAILABLE) ||
+            sched_node_client(node) != SCHED_CLIENT_OWN)
+            continue;
+        request = host_volume_make_node_request(call->arena, endpoint_keep(call, volume));
+        request->is_returned = true;
+        node_request_send(call->server, RPC_client_host_volume_register, request,
+                          host_volume_on_returned, NULL);
+    }
 }
 
 static void host_volume_on_created(struct endpoint_call *call, uint64_t index,

@@ -1901,6 +1901,8 @@ F(nm_client_host_volume_request, INT, capacity_min, "RequestedCapacityMinBytes",
 F(nm_client_host_volume_request, INT, capacity_max, "RequestedCapacityMaxBytes", NULL, 0, "")
 F(nm_client_host_volume_request, BOOL, read_only, "ReadOnly", NULL, 0, "")
 F(nm_client_host_volume_request, MAP, parameters, "Parameters", NULL, 0, "")
+F(nm_client_host_volume_request, BOOL, is_returned, "IsReturned", NULL, ADDED,
+  "The servers have this volume for the node; no user has sent the request.")
 E(nm_client_host_volume_request, opt, nm_query_options)
 END(nm_client_host_volume_request)
 

@@ -2,7 +2,9 @@
 """A user of one namespace tries to store jobs and volumes that policies, rights or quotas forbid."""
 import itertools
 import json
+import os
 import pathlib
+import uuid
 from contextlib import closing, suppress
 
 import pytest
@@ -408,6 +410,32 @@ def test_team_registers_no_folder_of_the_node():
     assert agent.get('/v1/volumes?type=host&namespace=dev') == []
 
 
+def test_registered_volume_returns_after_a_migration():
+    """Nomad's client leaves its IDs, and no list of volumes that ours can read."""
+    agent = Agent(config='client {\n options { "node_files.namespaces" = "dev" }\n}').start()
+    Team(agent)
+    node, folder = str(uuid.uuid4()), agent.data / 'client'
+
+    def restart_without_state(identity):
+        agent.kill()
+        (folder / 'journal').unlink()
+        for name in 'client-id', 'secret-id':
+            (folder / name).write_text(node if name == 'client-id' else identity)
+            os.chown(folder / name, folder.stat().st_uid, folder.stat().st_gid)
+        agent.start(node=False)
+
+    secret = str(uuid.uuid4())
+    restart_without_state(secret)
+    request = {'Volume': {'Name': 'old', 'NodeID': node, 'HostPath': '/usr/share/doc'}}
+    volume = agent.until(lambda: agent.put('/v1/volume/host/register?namespace=dev', request), 'the registration')['Volume']['ID']
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume}?namespace=dev')['State'] == 'ready', 'the volume')
+    agent.config.write_text('')
+    restart_without_state(secret)
+    agent.until(lambda: agent.log.read_text().count('a host volume was added') == 2, 'the return of the volume')
+    with pytest.raises(Failure, match='node_files.namespaces'):
+        agent.put('/v1/volume/host/register?namespace=dev', {'Volume': request['Volume'] | {'Name': 'new'}})
+
+
 def test_registration_does_not_shrink_a_volume():
     agent = Agent().start()
     dev = Team(agent)
@@ -431,6 +459,8 @@ def test_volumes_do_not_block_the_registration_of_a_node():
     with pytest.raises(Failure, match='too many host volumes'):
         for number in range(1025):
             create(f'{number:0255}')
+    with pytest.raises(Failure, match='could not place.*too many host volumes'):
+        agent.put('/v1/volume/host/create?namespace=dev', {'Volume': {'Name': 'anywhere', 'PluginID': 'mkdir'}})
     volume = create('other', 'default')['Volume']['ID']
     agent.until(lambda: agent.get(f'/v1/volume/host/{volume}')['State'] == 'ready', 'the volume of another namespace')
     assert len(agent.get('/v1/volumes?type=host&namespace=dev')) == 1024
