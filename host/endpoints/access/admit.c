@@ -407,8 +407,8 @@ static void admit_on_verdict(const struct policy_verdict *verdict, void *arg)
 
     if (admit->request.ret_is_undecided)
         *admit->request.ret_is_undecided = verdict->is_incomplete;
-    if (admit->request.origin_excuses_all && !verdict->may_override &&
-        !verdict->is_incomplete) {
+    if (admit->request.origin_excuses_all &&
+        !(verdict->may_override && admit->override) && !verdict->is_incomplete) {
         for (uint32_t i = 0; i < verdict->refusals.n; i++)
             nm_strings_push(admit->arena, &admit->refusals,
                             nm_arena_str(admit->arena, verdict->refusals.v[i]));
