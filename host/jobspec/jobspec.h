@@ -251,6 +251,10 @@ size_t jobspec_task_events_choose_dropped(const nm_list *events);
 /* Returns the position of the newest event (struct nm_task_event) that explains a task's
  * failure, or -1. NM_EVENT_UNHEALTHY counts only if there is no other reason. */
 int jobspec_task_events_find_reason(const nm_list *events);
+/* A task in a crash loop counts as working when it has run for this time. */
+#define JOBSPEC_RESTART_WORKING_NS (10 * NM_SECOND)
+/* Returns true if a task has restarted repeatedly, and its last failed run was short. */
+bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts);
 /* Returns the start of an untrusted text as one line of valid UTF-8, without control
  * characters. Removes the markup of a web page. */
 char *jobspec_reason_line(struct nm_arena *arena, const char *text, size_t bytes_max);

@@ -124,6 +124,24 @@ int jobspec_task_events_find_reason(const nm_list *events)
     return unhealthy;
 }
 
+bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts)
+{
+    int end = restarts > 1 ? jobspec_task_events_find_reason(events) : -1;
+    const struct nm_task_event *failure = end < 0 ? NULL : events->v[end];
+    int64_t run_ns;
+
+    if (!failure || nm_streq(failure->type, NM_EVENT_UNHEALTHY))
+        return false;
+    for (int i = end - 1; i >= 0; i--) {
+        const struct nm_task_event *event = events->v[i];
+
+        if (event && nm_streq(event->type, "Started"))
+            return __builtin_sub_overflow(failure->time, event->time, &run_ns) ||
+                   run_ns < JOBSPEC_RESTART_WORKING_NS;
+    }
+    return true;
+}
+
 int jobspec_task_events_find_overdue_exit(const nm_list *events)
 {
     for (int i = (int)events->n - 1; i >= 0; i--) {

@@ -39,6 +39,7 @@ struct sched {
     /* the last evaluation's working memory, cleared for reuse; NULL while an evaluation
      * uses it */
     struct nm_arena *scratch;
+    struct sched_presence presence;
 };
 
 /* The nodes that a job can use: ready, in its node pool and its datacenters. */

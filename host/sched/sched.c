@@ -61,6 +61,11 @@ bool sched_is_busy(const struct sched *sched)
     return sched->busy;
 }
 
+void sched_set_presence(struct sched *sched, struct sched_presence presence)
+{
+    sched->presence = presence;
+}
+
 void sched_swap(struct sched *sched, struct sched *other)
 {
     struct cluster_view was = sched->view;

@@ -37,6 +37,13 @@ struct sched;
  * old view, which is freed in batches. No evaluation may be running. */
 struct sched *sched_new(const struct store *store);
 void sched_free(struct sched *sched); /* `sched` can be NULL. */
+/* Reports nodes that are `ready`, but have no connection. Their allocations meet no
+ * dependency. */
+struct sched_presence {
+    bool (*is_absent)(const void *arg, const char *node_id);
+    const void *arg;
+};
+void sched_set_presence(struct sched *sched, struct sched_presence presence);
 void sched_swap(struct sched *sched, struct sched *other);
 /* Returns true while an evaluation is paused. */
 bool sched_is_busy(const struct sched *sched);

@@ -51,6 +51,7 @@ void alloc_runner_free(struct alloc_runner *alloc)
     alloc_order_free(alloc);
     env_timer_cancel(env, &alloc->delay);
     env_timer_cancel(env, &alloc->max_run);
+    env_timer_cancel(env, &alloc->steady_timer);
     env_timer_cancel(env, &alloc->eviction_timer);
     for (size_t i = 0; i < alloc->tasks_n; i++)
         task_runner_free(alloc->tasks[i]);

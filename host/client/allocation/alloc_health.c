@@ -14,6 +14,7 @@
 #include "client/hooks/hooks.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
+#include "jobspec/jobspec.h"
 #include "model/service_fault.h"
 
 #define RECOVERY_TIME (30 * NM_SECOND)
@@ -280,6 +281,33 @@ static bool alloc_health_ignores_checks(const struct alloc_runner *alloc)
     return update && nm_streq(update->health_check, "task_states");
 }
 
+static void alloc_health_on_steady(void *alloc)
+{
+    alloc_health_update(alloc);
+}
+
+/* Returns true if a task in a crash loop has only just started again, and arms the timer
+ * for the end of this time. */
+static bool alloc_awaits_steady_run(struct alloc_runner *alloc)
+{
+    struct nm_env *env = alloc->client->env;
+    int64_t wait_ns = 0;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct task_runner *task = alloc->tasks[i];
+        const nm_list events = { (uint32_t)task->events_n, (void **)task->events };
+        int64_t age_ns = env_now(env) - task->started_ns;
+
+        /* A negative age follows a change of the clock. */
+        if (task->st == TASK_RUNNING && age_ns >= 0 &&
+            jobspec_task_is_in_crash_loop(&events, task->restarts))
+            wait_ns = NM_MAX(wait_ns, JOBSPEC_RESTART_WORKING_NS - age_ns);
+    }
+    if (wait_ns)
+        env_timer(env, &alloc->steady_timer, wait_ns, alloc_health_on_steady, alloc);
+    return wait_ns > 0;
+}
+
 static void alloc_health_update_readiness(struct alloc_runner *alloc)
 {
     int64_t since;
@@ -291,6 +319,7 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
     bool is_unready =
         has_started &&
         (alloc->phase == ALLOC_STOPPING || alloc_health_of_tasks(alloc, &since) != WELL ||
+         alloc_awaits_steady_run(alloc) ||
          (!alloc_health_ignores_checks(alloc) &&
           !(alloc_checks_pass(alloc, &since) && alloc_probes_pass(alloc, false))));
 

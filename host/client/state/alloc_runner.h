@@ -91,6 +91,7 @@ struct alloc_runner {
     bool data_moved;             /* a successor has taken the data of its disk */
     struct nm_timer delay;       /* shutdown_delay of the group */
     struct nm_timer max_run;
+    struct nm_timer steady_timer;   /* ends `is_unready` after a crash loop */
     struct nm_timer recovery_timer; /* for the services of unrecovered tasks */
     int64_t run_ns;         /* wall clock, when its tasks could start; 0: not yet */
     int64_t delay_until_ns; /* wall clock, end of shutdown_delay; 0: none */

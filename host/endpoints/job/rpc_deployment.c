@@ -3,6 +3,7 @@
  * (docs/internals/servers.md, "Deployments"). Automatic changes are in
  * server/deployment/deploy.c. */
 #include "base/memory/hash.h"
+#include "base/text/strings.h"
 #include "endpoints/internal.h"
 
 /* ---- reads ------------------------------------------------------------------------- */
@@ -234,6 +235,33 @@ static void deployment_pause(struct endpoint_call *call)
     endpoint_propose(call, FSM_deployment_status, req, deployment_on_updated);
 }
 
+/* Returns a canary that has become healthy and no longer works, if its group then has too
+ * few. The state machine refuses canaries that were never healthy. */
+static const struct nm_alloc *
+group_find_broken_canary(struct endpoint_call *call,
+                         const struct nm_deployment_state *state)
+{
+    const struct nm_alloc *broken = NULL;
+    int64_t working = 0;
+
+    for (uint32_t i = 0; !state->promoted && i < state->placed_canaries.n; i++) {
+        const struct nm_alloc *alloc =
+            store_alloc(endpoint_store(call), state->placed_canaries.v[i]);
+        const struct nm_task_group *group;
+
+        if (!alloc || sched_alloc_terminal(alloc) || !alloc->deployment_status ||
+            !alloc->deployment_status->healthy)
+            continue;
+        group = sched_group(alloc->job, alloc->task_group);
+        if (server_alloc_works(call->server, alloc) ||
+            (group && group->update && nm_streq(group->update->health_check, "manual")))
+            working++;
+        else
+            broken = alloc;
+    }
+    return working < state->desired_canaries ? broken : NULL;
+}
+
 static void deployment_promote(struct endpoint_call *call)
 {
     const struct nm_deployment_promote_request *in = call->req;
@@ -243,6 +271,21 @@ static void deployment_promote(struct endpoint_call *call)
 
     if (!deployment)
         return;
+    for (uint32_t i = 0; i < deployment->task_groups.n; i++) {
+        const struct nm_alloc *broken = NULL;
+
+        if (in->all || nm_strings_has(&in->groups, deployment->task_groups.k[i]))
+            broken = group_find_broken_canary(call, deployment->task_groups.v[i]);
+        if (broken) {
+            endpoint_fail_http(
+                call, 409,
+                "the canary %.8s of group \"%s\" was healthy, but does not work now, or "
+                "its node is not connected. 'nomad job status' shows the reason; promote "
+                "when the canary works again",
+                broken->id, broken->task_group);
+            return;
+        }
+    }
     req = NM_NEW(call->arena, nm_apply_deployment_promote_request);
     req->deployment_id = in->deployment_id;
     req->all = in->all;

@@ -249,6 +249,14 @@ static void results_copy(struct sched_context *context, nomad_map *to,
         nm_map_set(context->arena, to, from->k[i], from->v[i]);
 }
 
+static bool alloc_is_on_absent_node(const struct sched_context *context,
+                                    const struct nm_alloc *alloc)
+{
+    const struct sched_presence *presence = &context->sched->presence;
+
+    return presence->is_absent && presence->is_absent(presence->arg, alloc->node_id);
+}
+
 static void progress_count_alloc(struct sched_context *context,
                                  struct job_progress *progress,
                                  const struct nm_alloc *alloc)
@@ -303,6 +311,7 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->running += running;
         group_progress->failing += is_failing;
         group_progress->healthy += running && !is_failing &&
+                                   !alloc_is_on_absent_node(context, alloc) &&
                                    (progress->batch || sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */

@@ -336,7 +336,7 @@ static bool deployment_can_auto_promote(struct server *server,
             const struct nm_alloc *alloc =
                 store_alloc(server->store, state->placed_canaries.v[k]);
 
-            healthy += alloc && sched_alloc_is_healthy_now(alloc);
+            healthy += alloc && server_alloc_works(server, alloc);
         }
         if (healthy < state->desired_canaries)
             return false;
@@ -679,12 +679,24 @@ static void deploy_on_change(int table, const void *old, const void *new_, uint6
         census_on_change(&watched->census, NULL, new_);
 }
 
+/* The return of a canary's node changes only the health of its job. */
+static void deploy_on_health(struct deployment_watcher *watcher, struct server *server,
+                             const struct nm_job_health *health)
+{
+    const struct nm_deployment *deployment =
+        store_latest_deployment(server->store, health->namespace, health->job_id);
+    struct watched_deployment *watched =
+        deployment ? nm_map_get(watcher->watched, deployment->id) : NULL;
+
+    if (watched && deployment_can_auto_promote(server, deployment))
+        watched_schedule_check(watched);
+}
+
 static void deploy_on_fact(struct server *server, uint64_t index,
                            const struct fsm_fact *fact, void *arg)
 {
     struct deployment_watcher *watcher = arg;
 
-    (void)server;
     (void)index;
     if (!watcher->enabled)
         return;
@@ -696,6 +708,9 @@ static void deploy_on_fact(struct server *server, uint64_t index,
     case FACT_ALLOC:
     case FACT_ALLOC_CLIENT:
         deploy_on_alloc(watcher, fact->obj);
+        break;
+    case FACT_JOB_HEALTH:
+        deploy_on_health(watcher, server, fact->obj);
         break;
     default:
         break;

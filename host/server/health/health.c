@@ -861,6 +861,21 @@ void server_suspect_node(struct server *server, const char *node_id)
         absences_suspect_node(server->health_watcher->absences, node_id);
 }
 
+static bool health_node_is_absent(const void *arg, const char *node_id)
+{
+    const struct server *server = arg;
+
+    return server_is_leader(server) &&
+           absences_get_presence(server->health_watcher->absences, node_id) !=
+               NODE_PRESENT;
+}
+
+bool server_alloc_works(const struct server *server, const struct nm_alloc *alloc)
+{
+    return sched_alloc_is_healthy_now(alloc) &&
+           !health_node_is_absent(server, alloc->node_id);
+}
+
 static void health_visit_node(void *absences, const void *node)
 {
     absences_visit_node(absences, node, true);
@@ -973,6 +988,8 @@ void health_watcher_init(struct server *server)
 
     watcher->server = server;
     watcher->absences = absences_new(server, health_touch_node);
+    sched_set_presence(server->sched,
+                       (struct sched_presence){ health_node_is_absent, server });
     watcher->jobs = nm_map_new();
     watcher->results = nm_map_new();
     watcher->routes.by_job = nm_map_new();

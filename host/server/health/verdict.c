@@ -39,8 +39,6 @@
 #define RESTART_GRACE_NS (10 * NM_SECOND)
 /* The healthy_deadline of a group without the block `migrate`. */
 #define START_DEADLINE_NS (5 * NM_MINUTE)
-/* A task in a crash loop counts as working when it has run for this time. */
-#define RESTART_WORKING_NS (10 * NM_SECOND)
 /* A failure is forgotten when the task has run for this time. */
 #define RESTART_STABLE_NS NM_MINUTE
 /* A node reports its tasks and its services separately, at most this far apart. */
@@ -382,25 +380,6 @@ static bool task_run_has_failed(const struct nm_task_state *task)
     return position >= 0 && position == jobspec_task_events_find_reason(&task->events);
 }
 
-/* Returns true if the task has restarted repeatedly, and its failed run was short. */
-static bool task_is_in_crash_loop(const struct nm_task_state *task)
-{
-    int end = jobspec_task_events_find_reason(&task->events);
-    int64_t run_ns;
-
-    if (task->restarts <= 1)
-        return false;
-    for (int i = end - 1; i >= 0; i--) {
-        const struct nm_task_event *event = task->events.v[i];
-        const struct nm_task_event *failure = task->events.v[end];
-
-        if (event && nm_streq(event->type, "Started"))
-            return __builtin_sub_overflow(failure->time, event->time, &run_ns) ||
-                   run_ns < RESTART_WORKING_NS;
-    }
-    return true;
-}
-
 /* Returns the state of a task that has ended, but has no result yet. */
 static enum health_state task_judge_overdue_exit(const struct health_tally *tally,
                                                  const struct nm_alloc *alloc,
@@ -444,8 +423,8 @@ static struct health_verdict task_judge(struct health_tally *tally,
     failure = task_describe_failure(tally, name, task);
     if (!failure)
         return (struct health_verdict){ HEALTHY, NULL };
-    if (is_running && !(task_is_in_crash_loop(task) &&
-                        task_is_younger(tally, alloc, task, RESTART_WORKING_NS)))
+    if (is_running && !(jobspec_task_is_in_crash_loop(&task->events, task->restarts) &&
+                        task_is_younger(tally, alloc, task, JOBSPEC_RESTART_WORKING_NS)))
         return (struct health_verdict){ DEGRADED, failure };
     return (struct health_verdict){ DOWN, failure };
 }

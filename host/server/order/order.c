@@ -641,6 +641,7 @@ static void watcher_on_fact(struct server *server, uint64_t index,
     const struct nm_alloc *alloc = fact->obj;
     const struct nm_deployment *deployment = fact->obj;
     const struct nm_alloc_tombstone *tombstone = fact->obj;
+    const struct nm_job_health *health = fact->obj;
 
     (void)index;
     if (!watcher->enabled)
@@ -666,6 +667,8 @@ static void watcher_on_fact(struct server *server, uint64_t index,
         watcher_touch_job(watcher, alloc->namespace, alloc->job_id);
     else if (fact->kind == FACT_DEPLOYMENT)
         watcher_touch_job(watcher, deployment->namespace, deployment->job_id);
+    else if (fact->kind == FACT_JOB_HEALTH) /* A node can have left or returned. */
+        watcher_touch_job(watcher, health->namespace, health->job_id);
     else if (fact->kind == FACT_NODE && !watcher->nodes.armed &&
              sched_node_ready(fact->obj) &&
              !(fact->old && sched_node_ready(fact->old) &&

@@ -898,3 +898,42 @@ def test_page_removes_the_deployment_of_a_purged_job():
                   'the second read, which follows the start of the event stream')
     agent.cli('job', 'stop', '-purge', '-detach', '-yes', 'web')
     browser.until('!document.body.innerText.includes("Running deployments")', 'a page without the deployment', timeout=30)
+
+
+@pytest.mark.parametrize('fault', ['crash loop', 'absent node'])
+def test_broken_work_is_not_promoted_and_meets_no_dependency(fault):
+    (server,), (client, other) = cluster_start(1, 2, server_config='server {\n heartbeat_grace = "1h"\n}')
+    broken = pathlib.Path('/srv/broken')
+    script = f'while ! test -e {broken}; do sleep 0.1; done; sleep 3; exit 3'
+
+    def run(name, node, script, more=''):
+        text = JOB % dict(name=name, node=node.name, service='', script=script)
+        server.cli('job', 'run', '-detach', '-', stdin=text.replace('min_healthy_time = "1s"\n  }', f'min_healthy_time = "1s"\n{more or "}"}'))
+
+    def has_just_restarted(name, version):
+        alloc, = (alloc for alloc in server.allocs(name) if alloc['JobVersion'] == version)
+        return alloc['TaskStates']['t']['Restarts'] >= 2 and alloc['TaskStates']['t']['State'] == 'running'
+
+    run('db', client, script)
+    run('web', other, 'exec sleep 900')
+    for name in 'db', 'web':
+        health_wait(server, name, 'healthy')
+    run('web', client, script, 'canary = 1\n}')
+    server.until(lambda: [a for a in server.allocs('web') if a['JobVersion'] == 1 and (a['DeploymentStatus'] or {}).get('Healthy')], 'the canary')
+    if fault == 'crash loop':
+        broken.touch()
+        server.until(lambda: has_just_restarted('web', 1) and has_just_restarted('db', 0), 'the crash loops', 60)
+    else:
+        client.kill()
+        for name in 'db', 'web':
+            health_wait(server, name, 'degraded', f'Node "{client.name}" is not connected')
+    check_contains(server.cli('job', 'promote', '-detach', 'web', code=1), 'does not work now')
+    run('app', other, 'exec sleep 900', '}\ndepends_on {\njob = "db"\n}')
+    server.until(lambda: '0 of 1 healthy' in server.cli('job', 'status', 'app'), 'the wait')
+    check_equal(server.allocs('app'), [])
+    if fault == 'crash loop':
+        broken.unlink()
+    else:
+        client.start()
+    server.wait_for_alloc('app')
+    server.until(lambda: server.cli('job', 'promote', '-detach', 'web') or True, 'the promotion')
