@@ -3,13 +3,14 @@
  * routes.tbl.h names. A worker thread encodes long answers; the objects of the response
  * are immutable, and stay referenced until the thread is done. */
 #include "api/route.h"
+#include "base/memory/buf_limit.h"
 #include "model/model.h"
 
 static void json_write_list(struct nm_buf *out, const struct nomad_schema *schema,
                             const nm_list *l)
 {
     nm_buf_putc(out, '[');
-    for (uint32_t i = 0; i < l->n; i++) {
+    for (uint32_t i = 0; i < l->n && nm_buf_has_space(out); i++) {
         if (i)
             nm_buf_putc(out, ',');
         nm_json_encode(schema, l->v[i], NM_JSON_HTTP, out);
@@ -25,7 +26,7 @@ static void json_write_dict(struct nm_buf *out, const struct nomad_schema *schem
         return;
     }
     nm_buf_putc(out, '{');
-    for (uint32_t i = 0; i < d->n; i++) {
+    for (uint32_t i = 0; i < d->n && nm_buf_has_space(out); i++) {
         if (i)
             nm_buf_putc(out, ',');
         nm_json_string(out, d->k[i], strlen(d->k[i]));
@@ -186,7 +187,10 @@ void route_answer(struct route_call *call, const void *resp)
     uint32_t rows = 0;
     const void *shared = answer_get_shared(call, resp, &rows);
     bool brief = object_count_rows(call->method->resp, resp, 1) < WORKER_ROWS_MIN;
-    struct nm_buf out = { 0 };
+    struct nm_buf_limit limit = { .total_bytes_max =
+                                      http_get_answer_limit(call->request) };
+    struct nm_buf out = { .limit = &limit };
+    struct nm_error error = { 0 };
 
     if (!brief || shared) {
         struct answer_text *text = nm_alloc(sizeof *text);
@@ -202,9 +206,14 @@ void route_answer(struct route_call *call, const void *resp)
         snprintf(key, sizeof key, "%p %p %u", (const void *)call->row, shared, rows);
         http_reply_shared(call->request, key, "application/json", brief, answer_on_write,
                           answer_on_done, text);
-    } else if (answer_write(call->row, call->method, resp, &out)) {
-        route_reply_json(call->request, &out);
-    } else {
+    } else if (!answer_write(call->row, call->method, resp, &out)) {
         http_reply_text(call->request, 404, call->row->missing);
+    } else if (limit.is_exceeded) {
+        nm_buf_done(&out);
+        nm_buf_limit_fail(&limit, &error);
+        http_reply_error(call->request, &error);
+    } else {
+        route_reply_json(call->request, &out);
     }
+    nm_buf_limit_release(&limit);
 }

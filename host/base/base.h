@@ -143,6 +143,7 @@ void nm_arena_clear(struct nm_arena *arena, size_t keep);
 struct nm_buf {
     uint8_t *p;
     size_t n, cap;
+    struct nm_buf_limit *limit; /* base/memory/buf_limit.h; usually NULL */
 };
 void nm_buf_done(struct nm_buf *buffer);
 void nm_buf_reserve(struct nm_buf *buffer, size_t more);

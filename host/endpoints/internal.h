@@ -261,6 +261,7 @@ struct endpoint_page {
      * the form of NextToken. */
     struct store_iter it;
     const struct nomad_schema *schema; /* schema of the rows, for the filter */
+    bool ignores_filter;               /* as this method of Nomad does */
     bool forward;                      /* ignore ?reverse */
     /* the index lists the newest first: reverse it unless ?reverse is set */
     bool newest_first;

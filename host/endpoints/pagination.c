@@ -138,15 +138,16 @@ int endpoint_page_continue(struct endpoint_page *page, struct nm_error *error)
 int endpoint_page_run(struct endpoint_page *page, struct nm_error *error)
 {
     const struct nm_query_options *options = page->call->options;
+    bool has_filter = !nm_empty(options->filter) && !page->ignores_filter;
     struct nm_error inner = { 0 };
     int r;
 
     /* Some lists accept every caller. A caller without any right cannot make the server
      * compile a filter. */
-    if (!nm_empty(options->filter) && page->call->caller.anonymous &&
+    if (has_filter && page->call->caller.anonymous &&
         !acl_meets_need(page->call->caller.acl, acl_need_find("ANYTHING"), NULL))
         return endpoint_denied(error);
-    if (!nm_empty(options->filter) &&
+    if (has_filter &&
         nm_filter_parse(options->filter, page->call->arena, &page->filter, &inner) < 0)
         return page_fail_filter(page, KEY_ERROR, &inner, error);
     if (options->reverse != page->newest_first && !page->forward)

@@ -15,6 +15,9 @@
  *      while the key is in the map. */
 #include "http/internal.h"
 
+#include "base/memory/buf_limit.h"
+#include "net/net.h"
+
 /* Maximum number of texts that are generated at the same time. The limit exists because
  * worker threads also write the files of the log. */
 #define WRITERS_MAX 2
@@ -37,6 +40,8 @@ struct async_reply_text {
     void (*over)(void *arg);
     void *arg;
     struct nm_buf out;
+    struct nm_buf_limit limit;
+    struct nm_error error; /* set if `out` has exceeded the limit */
     bool pretty, ready;
     const char *encoding; /* requested encoding, then the encoding of `out`; NULL: none */
 };
@@ -46,7 +51,14 @@ static void text_write(void *arg)
     struct async_reply_text *text = arg;
     struct nm_buf other = { 0 };
 
+    text->out.limit = &text->limit;
     text->write(&text->out, text->arg);
+    if (text->limit.is_exceeded) {
+        nm_buf_limit_fail(&text->limit, &text->error);
+        nm_buf_done(&text->out);
+        nm_buf_limit_release(&text->limit);
+        return;
+    }
     if (text->pretty) {
         answer_pretty(text->out.p, text->out.n, &other);
         nm_buf_done(&text->out);
@@ -71,6 +83,7 @@ static void text_free(struct async_reply_text *text)
         nm_map_del(text->server->texts, text->key);
     text->over(text->arg); /* [M1] */
     nm_buf_done(&text->out);
+    nm_buf_limit_release(&text->limit);
     free(text->key);
     free(text);
 }
@@ -83,6 +96,10 @@ static void text_forget(void *arg)
 static void request_answer(struct http_request *request,
                            const struct async_reply_text *text)
 {
+    if (text->error.code) {
+        http_reply_error(request, &text->error);
+        return;
+    }
     request->complete = true;
     answer_send(request, 200, text->type, text->out.p, text->out.n, text->encoding);
 }
@@ -136,6 +153,11 @@ static void text_written(void *arg)
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
+size_t http_get_answer_limit(const struct http_request *request)
+{
+    return net_get_answer_limit(request->server->loop);
+}
+
 static struct async_reply_text *text_new(struct http_request *request, char *key,
                                          const char *type,
                                          void (*put)(struct nm_buf *out, void *arg),
@@ -144,6 +166,7 @@ static struct async_reply_text *text_new(struct http_request *request, char *key
     struct async_reply_text *text = nm_alloc(sizeof *text);
 
     text->server = request->server;
+    text->limit.total_bytes_max = http_get_answer_limit(request);
     text->key = key;
     text->type = type;
     text->write = put;

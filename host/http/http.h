@@ -179,6 +179,9 @@ void http_reply_text(struct http_request *request, int status, const char *text)
 /* Replies with status 200 and the text of a failure, as some routes of Nomad do. The
  * callback `answered` receives `status`. */
 void http_reply_failure_as_ok(struct http_request *request, int status, const char *text);
+/* Returns nm_buf_limit.total_bytes_max for the answer. http_reply_async() and
+ * http_reply_shared() apply it themselves. */
+size_t http_get_answer_limit(const struct http_request *request);
 void http_reply_error(struct http_request *request, const struct nm_error *error);
 /* Redirects to a path with status 307. The query is kept. */
 void http_redirect(struct http_request *request, const char *to);

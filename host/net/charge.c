@@ -75,6 +75,11 @@ void net_scale_budgets(struct net_loop *loop, uint64_t memory_bytes)
     budget->buffer_limit = NM_MIN(budget->limit, NET_CHARGE_DEFAULT_BYTES);
 }
 
+size_t net_get_answer_limit(struct net_loop *loop)
+{
+    return NM_MAX(charge_budget_get(loop)->limit, BUDGET_MIN_BYTES);
+}
+
 size_t net_get_buffer_limit(struct net_loop *loop)
 {
     return charge_budget_get(loop)->buffer_limit;

@@ -34,6 +34,9 @@ bool net_charge_admits(const struct net_loop *loop, const char *peer);
 void net_charge_set_limit(struct net_loop *loop, size_t bytes);
 /* Derives the budget and the buffer limit from the memory that the process can use. */
 void net_scale_budgets(struct net_loop *loop, uint64_t memory_bytes);
+/* Returns the limit in bytes for all long answers that are being encoded
+ * (base/memory/buf_limit.h). */
+size_t net_get_answer_limit(struct net_loop *loop);
 /* Returns the limit in bytes for all unread answers, and for all undecoded requests. */
 size_t net_get_buffer_limit(struct net_loop *loop);
 

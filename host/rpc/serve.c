@@ -17,6 +17,7 @@
  *      charged to its origin, too, with the output that waits for that server. */
 #include <inttypes.h>
 
+#include "base/memory/buf_limit.h"
 #include "base/memory/hash.h"
 #include "base/request_limits.h"
 #include "net/net.h"
@@ -228,21 +229,41 @@ static void serve_end(struct rpc_connection *connection)
 /* ---- calls ------------------------------------------------------------------------- */
 static void serve_process_input(struct rpc_connection *connection);
 
+/* Only lists that users can read are limited, so that they cannot block the cluster's own
+ * work. */
+static struct nm_buf_limit serve_make_limit(const struct rpc_connection *connection)
+{
+    const struct rpc_method *method = connection->method;
+    bool is_limited =
+        method && (method->audience == RPC_USER || method->audience == RPC_ANY);
+    size_t bytes = net_get_answer_limit(connection->session->loop);
+
+    return (struct nm_buf_limit){ .total_bytes_max = is_limited ? bytes : SIZE_MAX };
+}
+
 static void serve_send_answer(struct rpc_connection *connection,
                               const struct nm_error *error, const void *resp)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = error ? nm_arena_new() : NULL;
     struct wire_header header = { connection->seq, connection->name,
                                   error ? wire_error_text(arena, error) : "", NULL };
-    struct nm_buf out = { 0 };
+    struct nm_buf_limit limit = serve_make_limit(connection);
+    struct nm_buf out = { .limit = &limit };
+    struct nm_error refusal = { 0 };
 
     wire_header_write(&out, &header, true);
     if (error)
         nm_msgpack_put_map(&out, 0);
     else
         wire_answer_write(&out, connection->method, resp);
-    serve_write_answer(connection, &out);
+    if (limit.is_exceeded)
+        nm_buf_limit_fail(&limit, &refusal);
+    else
+        serve_write_answer(connection, &out);
     nm_buf_done(&out);
+    nm_buf_limit_release(&limit);
+    if (limit.is_exceeded)
+        serve_send_answer(connection, &refusal, NULL);
 }
 
 /* ---- long answers ------------------------------------------------------------------ */
@@ -281,6 +302,7 @@ struct long_answer {
     const struct rpc_method *method;
     const void *resp; /* holds a reference, so the addresses in `key` stay unique */
     struct nm_buf out;
+    struct nm_buf_limit limit;
 };
 
 static bool method_is_paced(const struct rpc_method *method)
@@ -367,7 +389,10 @@ static void long_answer_encode(void *arg)
 {
     struct long_answer *answer = arg;
 
+    answer->out.limit = &answer->limit;
     wire_answer_write(&answer->out, answer->method, answer->resp);
+    if (answer->limit.is_exceeded)
+        nm_buf_done(&answer->out);
 }
 
 static void long_answer_send_to(const struct long_answer *answer,
@@ -379,7 +404,10 @@ static void long_answer_send_to(const struct long_answer *answer,
 
     nm_list_del(&connection->reader);
     connection->busy = false;
-    if (!connection->ended && serve_check_answer(connection, &error) < 0) {
+    if (answer->limit.is_exceeded)
+        nm_buf_limit_fail(&answer->limit, &error);
+    if (!connection->ended &&
+        (error.code || serve_check_answer(connection, &error) < 0)) {
         serve_send_answer(connection, &error, NULL);
     } else if (!connection->ended) {
         wire_header_write(&head, &header, true);
@@ -472,6 +500,7 @@ static void long_answer_free(struct long_answer *answer)
     if (answer->key)
         nm_map_del(answer->server->long_answers, answer->key);
     nm_buf_done(&answer->out);
+    nm_buf_limit_release(&answer->limit);
     nm_unref(answer->resp);
     free(answer->key);
     free(answer);
@@ -604,6 +633,7 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
     answer->work = (struct nm_work){ .run = long_answer_encode,
                                      .done = long_answer_send,
                                      .arg = answer };
+    answer->limit = serve_make_limit(connection);
     server->encoding++;
     answer->queue = queue;
     nm_list_add(answers, &answer->item);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends the autoscaler's requests to the HTTP API. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "autoscaler.h"
@@ -32,7 +33,7 @@ static int api_send(struct nomad_instance *instance, const struct nomad_session 
 }
 
 int api_get(struct nomad_instance *instance, const struct nomad_session *session,
-            char *url_take, json_t **ret, long long *ret_index)
+            char *url_take, json_t **ret, struct api_position *ret_position)
 {
     struct nomad_http_response response = { .size = sizeof response };
     int code = api_send(instance, session, url_take, NULL, &response);
@@ -43,8 +44,12 @@ int api_get(struct nomad_instance *instance, const struct nomad_session *session
         return code;
     *ret = json_loadb(response.body, response.body_n, JSON_DECODE_ANY | JSON_ALLOW_NUL,
                       &error);
-    if (ret_index)
-        *ret_index = strtoll(text_map_get(&response.headers, "x-nomad-index"), NULL, 10);
+    if (ret_position) {
+        ret_position->index =
+            strtoll(text_map_get(&response.headers, "x-nomad-index"), NULL, 10);
+        snprintf(ret_position->next_token, sizeof ret_position->next_token, "%s",
+                 text_map_get(&response.headers, "x-nomad-nexttoken"));
+    }
     instance->host->http_free(&response);
     return *ret ? 0 : nomad_fail(instance, -EINVAL, "invalid JSON: %s", error.text);
 }

@@ -17,6 +17,7 @@
 #include "common/text/text.h"
 
 #define QUEUE_THREADS_MAX 16
+#define LIST_PAGE_SIZE 1000
 #define LIST_PAUSE_NS SECOND /* combines many changes of policies into one request */
 
 struct queued_policy {
@@ -202,6 +203,46 @@ static int autoscaler_add_machines(struct autoscaler_session *autoscaler)
     return code;
 }
 
+static bool definition_scales_group(const json_t *definition)
+{
+    const json_t *target = json_object_get(definition, "Target");
+
+    return json_object_get(target, "Namespace") && !*json_text(target, "Task") &&
+           json_is_true(json_object_get(definition, "Enabled"));
+}
+
+/* Waits for a change after *index, and returns the enabled policies of groups. Reads
+ * pages, because one namespace can make the whole list too long for an answer. */
+static int autoscaler_list_groups(struct autoscaler_session *autoscaler, long long *index,
+                                  json_t **ret)
+{
+    struct api_position position = { 0 };
+    long long first_index = 0;
+    json_t *list = json_array(), *page;
+
+    do {
+        char *url = text_url_format(
+            "/v1/scaling/"
+            "policies?namespace=*&type=horizontal&per_page=%d&next_token=%s&index=%lld",
+            LIST_PAGE_SIZE, position.next_token, *position.next_token ? 0 : *index);
+        int code =
+            api_get(autoscaler->instance, autoscaler->session, url, &page, &position);
+
+        if (code < 0) {
+            json_decref(list);
+            return code;
+        }
+        first_index = first_index ? first_index : position.index;
+        for (size_t i = 0; i < json_array_size(page); i++)
+            if (definition_scales_group(json_array_get(page, i)))
+                json_array_append(list, json_array_get(page, i));
+        json_decref(page);
+    } while (*position.next_token);
+    *index = first_index;
+    *ret = list;
+    return 0;
+}
+
 static int autoscaler_update_groups(struct autoscaler_session *autoscaler,
                                     json_t *list_take)
 {
@@ -216,9 +257,6 @@ static int autoscaler_update_groups(struct autoscaler_session *autoscaler,
         const char *id = json_text(definition, "ID");
         json_t *known = json_object_get(autoscaler->listed, id);
 
-        if (!namespace || *json_text(target, "Task") ||
-            !json_is_true(json_object_get(definition, "Enabled")))
-            continue;
         if (json_equal(known, definition))
             definition = known;
         else
@@ -266,11 +304,9 @@ static int autoscaler_run(struct nomad_instance *instance,
     long long index = 0;
 
     while (code == 0) {
-        char *url = text_url_format(
-            "/v1/scaling/policies?namespace=*&type=horizontal&index=%lld", index);
         json_t *list;
 
-        if (api_get(instance, session, url, &list, &index) == 0) {
+        if (autoscaler_list_groups(&autoscaler, &index, &list) == 0) {
             code = autoscaler_update_groups(&autoscaler, list);
             failure_count = 0;
         } else if (++failure_count == 3) { /* two can occur at the end of a leadership */

@@ -70,10 +70,15 @@ int64_t votes_choose(int64_t count, const struct scale_vote *votes, uint32_t vot
 int strategy_decide(struct nomad_instance *in, struct nomad_decide *decide);
 
 /* ---- api.c ------------------------------------------------------------------------- */
+struct api_position {
+    long long index;
+    char next_token[128]; /* "" on the last page */
+};
+
 /* Both functions free `url_take`, and return -ENOENT for the status 404. The caller
- * frees *ret. `ret_index` can be NULL. */
+ * frees *ret. `ret_position` can be NULL. */
 int api_get(struct nomad_instance *instance, const struct nomad_session *session,
-            char *url_take, json_t **ret, long long *ret_index);
+            char *url_take, json_t **ret, struct api_position *ret_position);
 int api_put(const struct policy_state *policy, char *url_take, json_t *body_take);
 
 #endif

@@ -528,9 +528,10 @@ static void system_reconcile_summaries(struct endpoint_call *call)
 
 /* ---- scaling policies -------------------------------------------------------------- */
 
-static bool scaling_policy_is_listed(struct endpoint_call *call,
-                                     const struct nm_scaling_policy *policy)
+static bool scaling_policy_is_listed(struct endpoint_page *page, const void *row)
 {
+    const struct nm_scaling_policy *policy = row;
+    struct endpoint_call *call = page->call;
     const struct nm_scaling_policy_list_request *in = call->req;
 
     if (!endpoint_ns_is_listed(call, nm_map_value(&policy->target, "Namespace")) ||
@@ -541,31 +542,38 @@ static bool scaling_policy_is_listed(struct endpoint_call *call,
     return nm_empty(in->type) || nm_has_prefix(policy->type, in->type);
 }
 
+static void scaling_policy_add_to_list(struct endpoint_page *page, const void *row)
+{
+    struct nm_scaling_policy_list_response *response = page->call->resp;
+    const struct nm_scaling_policy *policy = endpoint_keep(page->call, row);
+    struct nm_scaling_policy_list_stub *stub =
+        NM_NEW(page->call->arena, nm_scaling_policy_list_stub);
+
+    stub->id = policy->id;
+    stub->enabled = policy->enabled;
+    stub->type = policy->type;
+    stub->target = policy->target;
+    stub->create_index = policy->create_index;
+    stub->modify_index = policy->modify_index;
+    nm_list_push(page->call->arena, &response->policies, stub);
+}
+
 static int scaling_policy_run_list(struct endpoint_call *call, struct nm_error *error)
 {
     struct nm_scaling_policy_list_response *response = call->resp;
-    struct store_iter it = store_scaling_policies(endpoint_store(call), NULL);
-    const struct nm_scaling_policy *policy;
+    struct endpoint_page page = {
+        .call = call,
+        .it = store_scaling_policies(endpoint_store(call), NULL),
+        .schema = &nm_scaling_policy_schema,
+        .ignores_filter = true,
+        .forward = true,
+        .keep = scaling_policy_is_listed,
+        .add = scaling_policy_add_to_list,
+    };
 
-    (void)error;
     response->policies = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
-    while ((policy = store_next(&it)) != NULL) {
-        struct nm_scaling_policy_list_stub *st;
-
-        if (!scaling_policy_is_listed(call, policy))
-            continue;
-        endpoint_keep(call, policy);
-        st = NM_NEW(call->arena, nm_scaling_policy_list_stub);
-        st->id = policy->id;
-        st->enabled = policy->enabled;
-        st->type = policy->type;
-        st->target = policy->target;
-        st->create_index = policy->create_index;
-        st->modify_index = policy->modify_index;
-        nm_list_push(call->arena, &response->policies, st);
-    }
     endpoint_set_index_from_one(call, STORE_SCALING_POLICIES);
-    return 0;
+    return endpoint_page_run(&page, error);
 }
 
 static void scaling_policy_watch_list(struct endpoint_call *call,

@@ -284,7 +284,7 @@ void disconnect_strategy_validate(const struct nm_disconnect_strategy *strategy,
 
 /* ---- scaling, periodic ------------------------------------------------------------- */
 #define SCALING "Scaling policy invalid: "
-/* An autoscaler reads the targets of all namespaces in one response of limited size, and
+/* An autoscaler reads the targets of all namespaces in pages of limited size, and
  * puts the job's ID into URLs. */
 #define SCALING_NAME_BYTES_MAX 512
 /* One autoscaler parses the policies of all namespaces, and sends their queries to the

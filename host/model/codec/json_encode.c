@@ -5,6 +5,7 @@
  * order (or sorted, SORT_HTTP), values, no members that are only for RPC. NM_JSON_CLIENT
  * is the format of Nomad's client library for a parsed job: sorted members, null for
  * members that were not given. */
+#include "base/memory/buf_limit.h"
 #include "base/text/decimal.h"
 #include "model/walk.h"
 
@@ -122,7 +123,7 @@ static void json_put_list(const struct nomad_schema *schema, const nm_list *l,
         return;
     }
     nm_buf_putc(out, '[');
-    for (uint32_t i = 0; i < l->n; i++) {
+    for (uint32_t i = 0; i < l->n && nm_buf_has_space(out); i++) {
         if (i)
             nm_buf_putc(out, ',');
         json_put_object(schema, l->v[i], format, out);
@@ -140,7 +141,7 @@ static void json_put_map(const struct nomad_field *field, const void *data,
         return;
     }
     nm_buf_putc(out, '{');
-    for (uint32_t i = 0; i < map->n; i++) {
+    for (uint32_t i = 0; i < map->n && nm_buf_has_space(out); i++) {
         if (i)
             nm_buf_putc(out, ',');
         json_put_string(out, map->k[i]);

@@ -5,6 +5,7 @@
  * integer form for the signedness of the field, always float64, times as 15 raw bytes,
  * nil for nil and an empty container for an empty one. Six types omit members that are
  * zero (OMIT_ZERO). compact.h describes the shorter format for the log. */
+#include "base/memory/buf_limit.h"
 #include "model/codec/compact.h"
 #include "model/codec/uuid.h"
 #include "model/layout.h"
@@ -304,7 +305,7 @@ static void msgpack_encode_list(struct msgpack_writer *writer,
         return;
     }
     nm_msgpack_put_array(writer->out, l->n);
-    for (uint32_t i = 0; i < l->n; i++)
+    for (uint32_t i = 0; i < l->n && nm_buf_has_space(writer->out); i++)
         msgpack_encode_object_or_nil(writer, schema, l->v[i]);
 }
 
@@ -318,7 +319,7 @@ static void msgpack_encode_map(struct msgpack_writer *writer,
         return;
     }
     nm_msgpack_put_map(writer->out, map->n);
-    for (uint32_t i = 0; i < map->n; i++) {
+    for (uint32_t i = 0; i < map->n && nm_buf_has_space(writer->out); i++) {
         msgpack_encode_string(writer, map->k[i]);
         switch (field->kind) {
         case NOMAD_MAP:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The large answers for the watches of a template are not all in transit at once."""
+"""Large answers, such as those for the watches of a template, do not exhaust the memory of an agent."""
 import contextlib
 import http.server
 import json
@@ -10,7 +10,9 @@ import subprocess
 import threading
 import time
 
-from lib import Agent, cluster_start
+import pytest
+
+from lib import Agent, Failure, cluster_start
 from lib.catalog import CONFIG, Catalog
 from lib.hostile import job_events, job_submit, shell
 from lib.vault import Vault
@@ -143,3 +145,46 @@ def test_silent_store_delays_no_other():
     job_submit(agent, 'other', shell('cat local/a; sleep 3600'),
                task='template {\n destination = "local/a"\n data = "{{ with secret `file:word` }}{{ .Data.value }}{{ end }}"\n}')
     agent.wait_for_log(agent.wait_for_alloc('other')['ID'], 'mark')
+
+
+def server_start_small(config=''):
+    """Starts a server that finds 1 GiB of memory, and so has 128 MiB for long answers."""
+    fake = pathlib.Path('/run/meminfo')
+    fake.write_text(re.sub(r'MemTotal: *\d+', f'MemTotal: {1 << 20}', pathlib.Path('/proc/meminfo').read_text()))
+    subprocess.run(['mount', '--bind', fake, '/proc/meminfo'], check=True)
+    return cluster_start(1, 1, server_config=config)
+
+
+def idle_job_put(server, name, *groups, **members):
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}, 'Resources': {'CPU': 20, 'MemoryMB': 32}}
+    groups = [{'Name': 'g', 'Count': 0, 'Update': {'MaxParallel': 0}, 'Tasks': [task]} | group for group in groups or [{}]]
+    server.put('/v1/jobs', {'Job': {'ID': name, 'Name': 'n', 'TaskGroups': groups} | members})
+
+
+def test_long_list_is_refused_within_the_memory():
+    """JSON needs six bytes for each of these characters. A short list is encoded on the loop, and a long one by a thread."""
+    (server,), (client,) = server_start_small()
+    for first, last in (0, 150), (150, 300):
+        for number in range(first, last):
+            idle_job_put(server, f'j{number}', Meta={f'k{key}': '\x01' * 50_000 for key in range(10)})
+        before = peak_megabytes(server)
+        for agent in server, client:
+            with pytest.raises(Failure, match='400.*128 MiB.*per_page'):
+                agent.get('/v1/jobs?meta=true')
+        assert peak_megabytes(server) - before < 350
+    assert len(client.get('/v1/jobs?meta=true&per_page=10')) == 10
+    assert len(server.get('/v1/jobs')) == 300
+
+
+def test_autoscaler_reads_pages():
+    (server,), _ = server_start_small('plugin "autoscaler" {}')
+    for number in range(24):
+        idle_job_put(server, f'{number}' + '\x01' * 500, *({'Name': f'{group}' + '\x01' * 500, 'Scaling': {'Max': 0, 'Enabled': False}}
+                                                           for group in range(1000)))
+    with pytest.raises(Failure, match='per_page'):
+        server.get('/v1/scaling/policies')
+    check = {'source': 'nomad-apm', 'query': 'avg_cpu', 'strategy': [{'fixed-value': [{'value': 3}]}]}
+    policy = {'evaluation_interval': '1s', 'cooldown': '0s', 'check': [{'many': [check]}]}
+    idle_job_put(server, 'victim', {'Scaling': {'Min': 1, 'Max': 3, 'Enabled': True, 'Policy': policy}, 'Count': 1,
+                                    'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}]})
+    server.until(lambda: server.get('/v1/job/victim')['TaskGroups'][0]['Count'] == 3, 'the scaling of another job', 90)
