@@ -546,7 +546,7 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
                                     json_text(request, "WorkingDir"), &program);
     bool is_missing = program.paths && container_has_plain_root(task);
 
-    if (is_missing && (code = process_check_noexec(task, &program, targets)) < 0)
+    if (is_missing && (code = process_check_task_files(task, &program, targets)) < 0)
         is_missing = false;
     for (size_t i = 0; is_missing && i < json_array_size(program.paths); i++)
         is_missing =

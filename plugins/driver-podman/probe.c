@@ -101,7 +101,7 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
     bool is_missing = program.paths && !container_can_get_programs(request, image);
 
     if (is_missing)
-        code = process_check_noexec(task, &program, targets);
+        code = process_check_task_files(task, &program, targets);
     /* The first probe also searches the user. */
     for (size_t i = 0; code == 0 && (needs_account ||
                                      (is_missing && i < json_array_size(program.paths)));

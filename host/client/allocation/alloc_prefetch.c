@@ -40,6 +40,7 @@
 #include <unistd.h>
 
 #include "base/backoff.h"
+#include "base/memory/hash.h"
 #include "base/resolve.h"
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact.h"
@@ -71,6 +72,7 @@
  * because each pair costs a lookup. */
 #define COLLISION_PAIRS_MAX 1024
 #define COLLISION_DEPTH_MAX 32 /* Each folder of a path costs a lookup, too. */
+#define PROVIDED_PATHS_BYTES_MAX (16u << 10)
 #define SCRIPT_LINE_MAX 127    /* bytes; every kernel reads the whole of a shorter line */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
@@ -641,50 +643,87 @@ static const char *template_get_script_line(const struct nm_template *template,
     return nm_arena_strn(arena, text + 2, (size_t)(end - text) - 2);
 }
 
-/* Returns the files that templates write to a mount with noexec, as "/secrets/NAME". */
+static bool template_is_executable(const struct nm_template *template)
+{
+    char *end;
+    unsigned long mode = strtoul(nm_s(template->perms), &end, 8);
+
+    return *end || mode & 0111;
+}
+
+/* Returns the files of templates that the task cannot execute, as "/secrets/NAME" or
+ * "/local/NAME". */
 static nomad_strings task_list_noexec_files(struct task_runner *task,
                                             struct nm_arena *arena)
 {
+    _cleanup_(nm_places_done) struct nm_places executable = { 0 };
     const char *folder =
         nm_arena_printf(arena, "%s/%s/", task->alloc->id, task->task->name);
     const nm_list *templates = &task->task->templates;
     const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
-    nomad_strings files = { 0 };
+    bool has_noexec_secrets =
+        templates->n && alloc_dir_has_noexec_secrets(task->alloc->client);
+    nomad_strings candidates = { 0 }, files = { 0 };
 
     for (uint32_t i = 0; i < templates->n; i++) {
-        const char *path = hook_path(task, env, arena,
-                                     nm_s(NM_AT(nm_template, *templates, i)->dest_path),
-                                     true, NM_UNREAD);
+        const struct nm_template *template = templates->v[i];
+        const char *path =
+            hook_path(task, env, arena, nm_s(template->dest_path), true, NM_UNREAD);
 
-        if (path && nm_has_prefix(path, folder) &&
-            nm_has_prefix(path + strlen(folder), "secrets/"))
-            nm_strings_push(arena, &files, path + strlen(folder) - 1);
+        if (!path || !nm_has_prefix(path, folder))
+            continue;
+        path += strlen(folder) - 1;
+        if (!template_is_executable(template) ||
+            (has_noexec_secrets && nm_has_prefix(path, "/secrets/")))
+            nm_strings_push(arena, &candidates, path);
+        else
+            nm_places_put(&executable, path, i);
     }
-    if (files.n && !alloc_dir_has_noexec_secrets(task->alloc->client))
-        files.n = 0;
+    for (uint32_t i = 0; i < candidates.n; i++)
+        if ((nm_has_prefix(candidates.v[i], "/secrets/") ||
+             nm_has_prefix(candidates.v[i], "/local/")) &&
+            nm_places_get(&executable, candidates.v[i]) == NM_NOWHERE)
+            nm_strings_push(arena, &files, candidates.v[i]);
     return files;
 }
 
-/* Names these files to the driver of a container, which knows the image's entrypoint. */
-static const char *const *task_add_noexec_env(struct task_runner *task,
-                                              const char *const *env,
+/* Returns the variable that lists all that can appear in the task's folder, or NULL. */
+static const char *task_format_provided_paths(struct task_runner *task,
                                               struct nm_arena *arena)
 {
-    nomad_strings files = task_list_noexec_files(task, arena);
-    size_t count = 0;
-    const char **all;
+    const nomad_strings *paths = task_list_provided_paths(task, true, arena);
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
 
-    if (!files.n)
-        return env;
-    while (env && env[count])
-        count++;
-    all = NM_GET_N(arena, files.n + count + 1, const char *);
+    nm_buf_puts(&text, "NOMAD_PROVIDED_PATHS=");
+    for (uint32_t i = 0; paths && i < paths->n; i++) {
+        if (strchr(paths->v[i], ':') || text.n > PROVIDED_PATHS_BYTES_MAX)
+            return NULL;
+        nm_buf_printf(&text, "/%s:", paths->v[i] + (*paths->v[i] == '/'));
+    }
+    return paths ? nm_arena_str(arena, nm_buf_cstr(&text)) : NULL;
+}
+
+/* Describes the task's files to the driver of a container, which knows the image's
+ * entrypoint. */
+static const char *const *task_add_file_env(struct task_runner *task,
+                                            const char *const *env,
+                                            struct nm_arena *arena)
+{
+    const char *provided =
+        task_is_local_container(task) ? task_format_provided_paths(task, arena) : NULL;
+    nomad_strings files = task_list_noexec_files(task, arena), all = { 0 };
+
+    if (provided)
+        nm_strings_push(arena, &all, provided);
     for (uint32_t i = 0; i < files.n; i++)
-        all[i] = nm_arena_printf(arena, "NOMAD_NOEXEC_FILE=%s", files.v[i]);
-    for (size_t i = 0; i < count; i++)
-        all[files.n + i] = env[i];
-    all[files.n + count] = NULL;
-    return all;
+        nm_strings_push(arena, &all,
+                        nm_arena_printf(arena, "NOMAD_NOEXEC_FILE=%s", files.v[i]));
+    if (!all.n)
+        return env;
+    for (size_t i = 0; env && env[i]; i++)
+        nm_strings_push(arena, &all, env[i]);
+    nm_strings_push(arena, &all, NULL);
+    return all.v;
 }
 
 /* Passes the scripts that templates write to the search of the program. Each destination
@@ -1652,7 +1691,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (plugin_driver_isolation(task->plugin) != NOMAD_FS_IMAGE)
         options.provided_paths = task_list_provided_paths(task, true, arena);
     else
-        options.env = task_add_noexec_env(task, options.env, arena);
+        options.env = task_add_file_env(task, options.env, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (options.provided_paths)
         task_predict_scripts(task, download->handle, arena);

@@ -148,31 +148,58 @@ int process_find_program(struct nomad_task *task, const json_t *image,
     return 0;
 }
 
-int process_check_noexec(struct nomad_task *task, const struct process_program *program,
-                         json_t *targets)
+/* Returns true if `path` is at or below an item of `list`, whose items end with ":". */
+static bool list_provides_path(const char *list, const char *path)
 {
-    static const char prefix[] = "NOMAD_NOEXEC_FILE=";
+    for (size_t length; (length = strcspn(list, ":")), list[length]; list += length + 1) {
+        size_t prefix = length;
+
+        while (prefix && list[prefix - 1] == '/')
+            prefix--;
+        if (!strncmp(path, list, prefix) && (!path[prefix] || path[prefix] == '/'))
+            return true;
+    }
+    return false;
+}
+
+int process_check_task_files(struct nomad_task *task,
+                             const struct process_program *program, json_t *targets)
+{
+    static const char noexec[] = "NOMAD_NOEXEC_FILE=",
+                      provided[] = "NOMAD_PROVIDED_PATHS=";
+    const char *target, *folder;
     char path[PATH_MAX];
-    const char *target;
     json_t *unused;
 
-    if (json_array_size(program->paths) != 1)
+    if (json_array_size(program->paths) != 1 || !task->env)
         return 0;
-    json_object_foreach (targets, target, unused)
-        if (!strncmp(target, "/secrets/", strlen("/secrets/")) || strstr(target, "${"))
-            return 0;
     snprintf(path, sizeof path, "%s",
              json_string_value(json_array_get(program->paths, 0)));
     engine_normalize_path(path);
-    for (const char *const *variable = task->env; variable && *variable; variable++)
-        if (!strncmp(*variable, prefix, strlen(prefix)) &&
-            !strcmp(*variable + strlen(prefix), path))
+    folder = strncmp(path, "/local/", strlen("/local/")) ? "/secrets/" : "/local/";
+    if (strncmp(path, folder, strlen(folder)))
+        return 0;
+    json_object_foreach (targets, target, unused)
+        if (!strncmp(target, folder, strlen(folder)) || strstr(target, "${"))
+            return 0;
+    for (const char *const *variable = task->env; *variable; variable++)
+        if (!strncmp(*variable, noexec, strlen(noexec)) &&
+            !strcmp(*variable + strlen(noexec), path))
             return nomad_fail(
                 task, -ENOENT,
-                "the task cannot execute \"%s\", because secrets/ is mounted with "
-                "noexec; write the file to local/, or pass it in args to its "
+                "the task cannot execute \"%s\", because %s, or pass it in args to its "
                 "interpreter, such as command = \"/bin/sh\"",
-                program->name);
+                program->name,
+                folder[1] == 'l'
+                    ? "its template has no execute bit; add perms = \"755\""
+                    : "secrets/ is mounted with noexec; write the file to local/");
+    if (folder[1] == 'l' && *task->env &&
+        !strncmp(*task->env, provided, strlen(provided)) &&
+        !list_provides_path(*task->env + strlen(provided), path))
+        return nomad_fail(task, -ENOENT,
+                          "no template or artifact provides the program %s; correct "
+                          "command, entrypoint or the destination",
+                          program->name);
     return 0;
 }
 
