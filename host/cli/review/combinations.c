@@ -470,11 +470,18 @@ static void port_check_use(struct job_review *review, const struct job_setting *
 
 static void address_mode_check(struct job_review *review, const struct job_setting *mode)
 {
-    if (nm_has_prefix(mode->text, "alloc") && group_uses_host_network(mode->group))
+    if (!mode->task && nm_has_prefix(mode->text, "alloc") &&
+        group_uses_host_network(mode->group))
         review_report(review, HCL_WARNING, mode,
                       "In the network of the node, an allocation has no address of its "
                       "own. Write mode = \"bridge\" in the network block, or remove "
                       "address_mode.");
+    else if (nm_streq(mode->text, "driver") && mode->task &&
+             nm_streq(mode->parent->name, "service") &&
+             review_pattern_matches("^(exec|raw_exec|java)$", mode->task->driver))
+        review_report(review, HCL_ERROR, mode,
+                      "This driver gives a task no address of its own, so the service "
+                      "cannot be registered. Remove address_mode.");
 }
 
 /* The engine rejects an entry without an address. The network of a group ignores it. */
@@ -1096,8 +1103,8 @@ void review_check_combinations(struct job_review *review,
         restart_check_limit(review, setting);
     } else if (nm_streq(setting->path, "group.task.config.ports") && setting->text) {
         port_check_translation(review, setting);
-    } else if (setting->text && nm_has_prefix(setting->path, "group.service.") &&
-               setting->field && nm_streq(setting->name, "address_mode")) {
+    } else if (setting->text && strstr(setting->path, ".service.") && setting->field &&
+               nm_streq(setting->name, "address_mode")) {
         address_mode_check(review, setting);
     } else if (setting->text &&
                nm_streq(setting->parent->path, "group.task.config.port_protocols")) {

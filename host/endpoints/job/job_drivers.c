@@ -284,9 +284,8 @@ static const char *group_check_drivers(const struct update_check *check,
     return NULL;
 }
 
-/* Returns true if the pool has nodes, and none has the attribute. */
-static bool pool_lacks_attribute(const struct store *store, const char *pool,
-                                 const char *name)
+bool job_pool_lacks_attribute(const struct store *store, const char *pool,
+                              const char *name)
 {
     struct store_iter nodes = pool_list_nodes(store, pool);
     const struct nm_node *node;
@@ -320,8 +319,8 @@ static const char *constraints_check_providers(const struct update_check *check,
         name[strlen(name) - 1] = '\0';
         if (!jobspec_attribute_describes_provider(name))
             continue;
-        if (pool_lacks_attribute(endpoint_store(check->call), check->job->node_pool,
-                                 name))
+        if (job_pool_lacks_attribute(endpoint_store(check->call), check->job->node_pool,
+                                     name))
             return nm_arena_printf(
                 check->arena,
                 "no node of the pool \"%s\" has the provider of a "
@@ -594,10 +593,20 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call))
 {
     const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
+    bool is_update = old && !old->stop && !job->stop;
+    const char *fault = is_update && job_count_running(endpoint_store(call), old)
+                            ? job_find_broken_service(call, old, job)
+                            : NULL;
     struct update_check *check;
 
-    if (!old || old->stop || job->stop ||
-        !update_stops_unchecked(endpoint_store(call), old, job)) {
+    if (fault) {
+        endpoint_fail_http(call, 400,
+                           "the update could remove working instances, because %s. To "
+                           "send the update anyway, write update { prefetch = false }",
+                           fault);
+        return;
+    }
+    if (!is_update || !update_stops_unchecked(endpoint_store(call), old, job)) {
         done(call);
         return;
     }

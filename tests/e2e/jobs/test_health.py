@@ -466,7 +466,7 @@ def test_service_without_an_address_is_a_fault():
     """Updates in place add and remove the service. No deployment notices that it is missing."""
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
-    text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0')
+    text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0\n prefetch = false')  # Otherwise the servers refuse the update.
     service = 'service {\n name = "api"\n provider = "nomad"\n port = "http"\n address_mode = "alloc"\n}\n task "t" {'
     for _ in range(2):
         agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', service))

@@ -983,7 +983,13 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     old = submit(entrypoint=['/bin/sh'], command='/secrets/run')
     agent.wait_for_log(old, 'up')
     check_contains(wait_for_event(agent, submit(command='/secrets/run'), 'Prefetch Failed'), 'noexec')
+    plain = {'Templates': [scripts[1] | {'Perms': '644'}]}
+    check_contains(wait_for_event(agent, submit(plain, command='/local/run'), 'Prefetch Failed'), 'perms = "755"')
+    for path in '/local/start', 'local/run2':
+        check_contains(wait_for_event(agent, submit(command=path), 'Prefetch Failed'), 'no template or artifact provides')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit(command='/local/run'), 'up')
+    agent.wait_for_log(submit(plain, command='/local/run', entrypoint=['/bin/sh']), 'up')
     agent.wait_for_log(submit(command='/secrets/run', volumes=['local/run:/secrets/run']), 'up')
     if driver == 'docker':  # The prefetch does not follow "..".
         check_contains(wait_for_event(agent, submit(command='/bin/../secrets/run'), 'Driver Failure'), 'write the program to local/')
@@ -1577,3 +1583,25 @@ def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
     agent.wait_for_log(submit('#!/bin/missing', 'own', [own]), 'up')
     agent.wait_for_log(submit('#!/usr/bin/env own', others=[own, path]), 'up')
     agent.wait_for_log(submit('#!/usr/bin/env own', others=[own], Env={'PATH': '${NOMAD_TASK_DIR}'}), 'up')
+
+
+def test_service_that_cannot_be_registered_replaces_no_instance():
+    (server,), _ = cluster_start(1, 1)
+
+    def submit(**service):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'Resources': {'CPU': 10, 'MemoryMB': 16}}
+        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Meta': {'my-name': 'web'},
+                 'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http'} | service]}
+        server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
+
+    submit()
+    alloc = server.wait_for_alloc('web')['ID']
+    for service, reason in (({'AddressMode': 'alloc'}, 'no address of its own'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
+                            ({'Address': '${attr.unique.network.ip_address}'}, 'ip_address')):
+        with pytest.raises(Failure, match='could remove working instances.*' + reason):
+            submit(**service)
+    submit(Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}', Tags=['new'])
+    server.until(lambda: [item['Tags'] for item in server.get('/v1/service/web')] == [['new']], 'the changed instance')
+    # The agent of a client answers these through its connection to the server.
+    for command in ('alloc', 'status'), ('alloc', 'checks'), ('alloc', 'fs'), ('alloc', 'signal', '-s', 'SIGCONT'), ('alloc', 'restart'):
+        server.cli(*command, alloc)

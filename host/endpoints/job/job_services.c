@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds a changed service that no node can register.
+ *
+ * A change of a service updates all allocations in place, without a canary or a check by
+ * their nodes. They would remove the working instances, and register no new ones. */
+#include "base/text/strings.h"
+#include "endpoints/job/job.h"
+#include "jobspec/jobspec.h"
+
+struct service_search {
+    const struct store *store;
+    struct nm_arena *arena;
+    const struct nm_job *job;
+    const struct nm_task_group *group;
+    const struct nm_task *task; /* NULL for the services of the group */
+    unsigned pool_scans;
+};
+
+#define POOL_SCANS_MAX 8
+#define REFERENCES_MAX 8
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
+
+static bool meta_has_variable(const nomad_map *meta, const char *name)
+{
+    /* The environment also has each key in capitals, and replaces other characters. */
+    for (uint32_t i = 0; i < meta->n; i++)
+        if (strlen(meta->k[i]) == strlen(name) &&
+            (nm_strcaseeq(meta->k[i], name) ||
+             meta->k[i][strspn(meta->k[i], NAME_CHARACTERS)]))
+            return true;
+    return false;
+}
+
+static bool task_can_define(const struct nm_task *task, const char *variable)
+{
+    for (uint32_t i = 0; i < task->templates.n; i++)
+        if (NM_AT(nm_template, task->templates, i)->envvars)
+            return true;
+    return nm_map_value(&task->env, variable) ||
+           meta_has_variable(&task->meta, variable + strlen("NOMAD_META_"));
+}
+
+static bool variable_is_undefined(struct service_search *search, const char *name)
+{
+    if (nm_has_prefix(name, "attr."))
+        return search->pool_scans++ < POOL_SCANS_MAX &&
+               job_pool_lacks_attribute(search->store, search->job->node_pool,
+                                        name + strlen("attr."));
+    if (!nm_has_prefix(name, "NOMAD_META_") || search->job->parameterized_job ||
+        meta_has_variable(&search->job->meta, name + strlen("NOMAD_META_")) ||
+        meta_has_variable(&search->group->meta, name + strlen("NOMAD_META_")))
+        return false;
+    return !search->task || !task_can_define(search->task, name);
+}
+
+/* Returns the reason why the service cannot be registered, or NULL. */
+static const char *service_find_fault(struct service_search *search,
+                                      const struct nm_service *service)
+{
+    const struct nm_network_resource *network =
+        search->group->networks.n ? search->group->networks.v[0] : NULL;
+    const char *texts[] = { nm_s(service->name), nm_s(service->address) };
+
+    if (nm_has_prefix(nm_s(service->address_mode), "alloc") &&
+        (!network || nm_empty(network->mode) || nm_streq(network->mode, "host")))
+        return "in the network of the node, an allocation has no address of its own; "
+               "remove address_mode";
+    for (size_t i = 0; i < NM_COUNT(texts); i++) {
+        const char *at = texts[i];
+
+        /* One text cannot make the search long. */
+        for (int count = 0; count < REFERENCES_MAX && (at = strstr(at, "${")); count++) {
+            const char *name =
+                nm_arena_strn(search->arena, at + 2, strcspn(at + 2, "}$"));
+
+            at += 2 + strlen(name);
+            if (*at == '}' && variable_is_undefined(search, name))
+                return nm_arena_printf(
+                    search->arena,
+                    "no node defines the variable ${%.128s}; correct its name", name);
+        }
+    }
+    return NULL;
+}
+
+static bool services_have_same_address(const nm_list *services,
+                                       const struct nm_service *service)
+{
+    for (uint32_t i = 0; services && i < services->n; i++) {
+        const struct nm_service *other = services->v[i];
+
+        if (nm_streq(nm_s(other->name), nm_s(service->name)) &&
+            nm_streq(nm_s(other->address), nm_s(service->address)) &&
+            nm_streq(nm_s(other->address_mode), nm_s(service->address_mode)))
+            return true;
+    }
+    return false;
+}
+
+/* Skips the services that `old` has, too, so that their faults block no other update. */
+static const char *services_find_fault(struct service_search *search,
+                                       const nm_list *services, const nm_list *old)
+{
+    for (uint32_t i = 0; old->n && i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+        const char *fault = services_have_same_address(old, service)
+                                ? NULL
+                                : service_find_fault(search, service);
+
+        if (fault)
+            return nm_arena_printf(
+                search->arena,
+                "the service \"%.64s\" of group \"%.64s\" cannot be registered: %s",
+                nm_s(service->name), search->group->name, fault);
+    }
+    return NULL;
+}
+
+const char *job_find_broken_service(struct endpoint_call *call, const struct nm_job *old,
+                                    const struct nm_job *job)
+{
+    struct service_search search = {
+        endpoint_store(call), call->arena, job, NULL, NULL, 0
+    };
+    const char *fault = NULL;
+
+    for (uint32_t i = 0; !fault && i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = search.group = job->task_groups.v[i];
+        const struct nm_task_group *was = sched_group(old, group->name);
+
+        if (!was || !group->count ||
+            (group->update && !jobspec_group_prefetches(job, group)))
+            continue;
+        search.task = NULL;
+        fault = services_find_fault(&search, &group->services, &was->services);
+        for (uint32_t k = 0; !fault && k < group->tasks.n && k < was->tasks.n; k++) {
+            search.task = group->tasks.v[k];
+            fault = services_find_fault(&search, &search.task->services,
+                                        &NM_AT(nm_task, was->tasks, k)->services);
+        }
+    }
+    return fault;
+}
