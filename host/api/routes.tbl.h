@@ -75,7 +75,7 @@ R(GET, "/v1/node/pool/:Name/nodes", node_pool_list_nodes, NODEARG, "resources:b=
 R(GET, "/v1/node/pool/:Name/jobs", node_pool_list_jobs, 0, "meta:b=Fields.Meta", NULL, "Jobs", NULL, refuse_prefix, NULL)
 
 /* allocations, evaluations, deployments */
-R(GET, "/v1/allocations", alloc_list, 0, "resources:b=Fields.Resources task_states:b=Fields.TaskStates", NULL, "Allocations", NULL, prepare_allocs, finish_allocs)
+R(GET, "/v1/allocations", alloc_list, 0, "resources:b=Fields.Resources task_states:b=Fields.TaskStates health:b=Health", NULL, "Allocations", NULL, prepare_allocs, finish_allocs)
 R(GET, "/v1/allocation/:AllocID", alloc_get_alloc, 0, "", NULL, "Alloc", "alloc not found", NULL, finish_alloc)
 R(PUT, "/v1/allocation/:AllocID/stop", alloc_stop, 0, "no_shutdown_delay:b=NoShutdownDelay reschedule:b=Reschedule retry:b=Retry", NULL, NULL, NULL, NULL, NULL)
 R(GET, "/v1/allocation/:AllocID/services", alloc_get_service_registrations, 0, "", NULL, "Services", "allocation not found", NULL, NULL)

@@ -72,7 +72,7 @@ PARAMETERS = {
     'global': ('BOOL', 'stop the job in all its regions'),
     'group': ('STRING', 'name of the task group'),
     'history': ('BOOL', 'include the usage of the last hour'),
-    'health': ('BOOL', 'include the health of each job'),
+    'health': ('BOOL', 'include the health of each job or allocation'),
     'id': ('STRING', 'Raft ID of the server'),
     'idempotency_token': ('STRING', 'text that prevents a repeated request from creating a second job'),
     'include_children': ('BOOL', 'include dispatched jobs and launches of periodic jobs'),

@@ -87,10 +87,13 @@ static void alloc_add_to_list(struct endpoint_page *page, const void *row)
 {
     const struct nm_alloc_list_request *in = page->call->req;
     struct nm_alloc_list_response *response = page->call->resp;
+    const struct nm_alloc *alloc = row;
+    struct nm_alloc_list_stub *stub =
+        endpoint_alloc_stub(page->call, alloc, in->fields && in->fields->resources,
+                            !in->fields || in->fields->task_states);
 
-    nm_list_push(page->call->arena, &response->allocations,
-                 endpoint_alloc_stub(page->call, row, in->fields && in->fields->resources,
-                                     !in->fields || in->fields->task_states));
+    stub->unready = in->health && alloc->unready;
+    nm_list_push(page->call->arena, &response->allocations, stub);
 }
 
 static int alloc_run_list(struct endpoint_call *call, struct nm_error *error)

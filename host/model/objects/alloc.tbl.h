@@ -252,5 +252,6 @@ F(nm_alloc_list_stub, UINT, create_index, "CreateIndex", NULL, 0, "")
 F(nm_alloc_list_stub, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_alloc_list_stub, INT, create_time, "CreateTime", NULL, 0, "")
 F(nm_alloc_list_stub, INT, modify_time, "ModifyTime", NULL, 0, "")
+F(nm_alloc_list_stub, BOOL, unready, "Unready", NULL, ADDED, "only with ?health=true: a task is down or a check does not pass now, or the allocation is stopping")
 END(nm_alloc_list_stub)
 

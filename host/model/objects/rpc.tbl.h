@@ -851,6 +851,7 @@ END(nm_emit_node_events_response)
 
 OBJECT(nm_alloc_list_request, "AllocListRequest", 0)
 S(nm_alloc_list_request, BLOCK, fields, "Fields", NULL, nm_alloc_stub_fields, 0, "")
+F(nm_alloc_list_request, BOOL, health, "Health", NULL, ADDED, "adds Unready to each allocation")
 E(nm_alloc_list_request, opt, nm_query_options)
 END(nm_alloc_list_request)
 
@@ -1901,8 +1902,7 @@ F(nm_client_host_volume_request, INT, capacity_min, "RequestedCapacityMinBytes",
 F(nm_client_host_volume_request, INT, capacity_max, "RequestedCapacityMaxBytes", NULL, 0, "")
 F(nm_client_host_volume_request, BOOL, read_only, "ReadOnly", NULL, 0, "")
 F(nm_client_host_volume_request, MAP, parameters, "Parameters", NULL, 0, "")
-F(nm_client_host_volume_request, BOOL, is_returned, "IsReturned", NULL, ADDED,
-  "The servers have this volume for the node; no user has sent the request.")
+F(nm_client_host_volume_request, BOOL, is_returned, "IsReturned", NULL, ADDED, "The servers have this volume for the node; no user has sent the request.")
 E(nm_client_host_volume_request, opt, nm_query_options)
 END(nm_client_host_volume_request)
 

@@ -141,11 +141,17 @@ export function jobState(job) {
   return ['good', State, Reason];
 }
 
+// `Unready` is the present state, from /v1/allocations?health=true. `Healthy` is a
+// deployment's decision of the past.
 export function allocState(a) {
   const word = a.ClientStatus;
-  if (word === 'running' && a.DesiredStatus !== 'run') return ['wait', 'stopping'];
+  if (word === 'running' && a.DesiredStatus !== 'run')
+      return [ 'wait', !a.Unready && a.NextAllocation ? 'being replaced' : 'stopping' ];
   if (['running', 'pending'].includes(word) && a.DesiredStatus === 'run' && failingRestarts(a)) return ['bad', 'failing'];
-  if (word === 'running' && a.DeploymentStatus?.Healthy === false) return ['bad', 'unhealthy'];
+  if (word === 'running' && a.DeploymentStatus?.Healthy === false)
+      return a.Unready ? [ 'bad', 'unhealthy' ] : [ 'wait', 'was unhealthy' ];
+  if (word === 'running' && a.Unready)
+      return [ a.DeploymentStatus?.Healthy ? 'bad' : 'wait', 'not ready' ];
   return [tone(word), word];
 }
 

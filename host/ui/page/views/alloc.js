@@ -97,12 +97,16 @@ export function allocView(route, state) {
     if (await openDialog({ title: 'Stop this allocation?', text: describeStop(alloc), verb: 'Stop', tone: 'bad' }))
       perform('The allocation stops', () => call('PUT', `/v1/allocation/${id}/stop`));
   };
+  const listed =
+      read(`/v1/allocations?namespace=${encodeURIComponent(alloc.Namespace)}&prefix=${
+               alloc.ID}&health=true&task_states=false`,
+           [ 'Allocation' ]);
   const live = alloc.ClientStatus === 'running' && alloc.DesiredStatus === 'run';
   const restart = () => perform('The allocation restarts', () => call('PUT', `/v1/client/allocation/${id}/restart`, {}));
   return {
     title: alloc.Name,
     body: [
-      h('header', { class: 'head' }, h('h1', {}, alloc.Name), statusMark(format.allocState(alloc)),
+      h('header', { class: 'head' }, h('h1', {}, alloc.Name), statusMark(format.allocState({ ...alloc, Unready: listed.data?.[0]?.Unready })),
         live ? h('div', { class: 'tools' }, allowedButton('ALLOC_LIFECYCLE', alloc.Namespace, 'Restart', restart), allowedButton('ALLOC_LIFECYCLE', alloc.Namespace, 'Stop', stop)) : null),
       facts([['Job', link(paths.job(alloc.JobID, alloc.Namespace), alloc.JobID)], ['Node', link(paths.node(alloc.NodeID), alloc.NodeName)], ['Version', alloc.Job?.Version],
         ['Created', time(alloc.CreateTime)], ['ID', h('code', {}, alloc.ID)],

@@ -10,8 +10,9 @@ const ROW_HEIGHT_MIN_PX = 32;
 const TOPICS = ['Allocation'];
 
 // A filter for the allocations that can need attention; needsAttention() decides.
-const ATTENTION_FILTER = 'DesiredStatus == "run" and NextAllocation == "" and ClientStatus != "complete" and '
-  + '(ClientStatus != "running" or DeploymentStatus is not nil and DeploymentStatus.Healthy is not nil and DeploymentStatus.Healthy == false)';
+const ATTENTION_FILTER =
+    'DesiredStatus == "run" and NextAllocation == "" and ClientStatus != "complete" and ' +
+    '(ClientStatus != "running" or Unready == true or DeploymentStatus is not nil and DeploymentStatus.Healthy is not nil and DeploymentStatus.Healthy == false)';
 
 const needsAttention = (alloc) => alloc.DesiredStatus === 'run' && !alloc.NextAllocation && format.needsAttention(format.allocState(alloc));
 
@@ -20,7 +21,9 @@ const needsAttention = (alloc) => alloc.DesiredStatus === 'run' && !alloc.NextAl
 export function allocTable(state, ns, filter, without = {}) {
   const readList = (name, filters) => {
     const expression = filters.filter(Boolean).map((part) => `(${part})`).join(' and ');
-    const query = `namespace=${encodeURIComponent(ns)}&reverse=true&per_page=${(state.pages || 1) * PAGE_SIZE}${without.job ? '&resources=true' : ''}`;
+    const query =
+        `namespace=${encodeURIComponent(ns)}&health=true&reverse=true&per_page=${
+            (state.pages || 1) * PAGE_SIZE}${without.job ? '&resources=true' : ''}`;
     return read(`/v1/allocations?${query}${expression ? `&filter=${encodeURIComponent(expression)}` : ''}`, TOPICS, `${name} ${without.job || without.node ? `${ns} ${filter}` : ''}`);
   };
   const res = readList('allocs', [filter]);

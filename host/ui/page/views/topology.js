@@ -16,7 +16,10 @@ const NODES_PER_PAGE = 30; // They fill a large screen. Only the allocations of 
 
 const readAllocs = (nodes, page) => {
   const filter = `${ACTIVE_FILTER} and NodeID matches "^(${nodes.map((n) => format.shortId(n.ID)).join('|')})"`;
-  return read(`/v1/allocations?namespace=*&resources=true&task_states=false&filter=${encodeURIComponent(filter)}`, ['Allocation'], `topology ${page}`);
+  return read(
+      `/v1/allocations?namespace=*&resources=true&task_states=false&health=true&filter=${
+          encodeURIComponent(filter)}`,
+      [ 'Allocation' ], `topology ${page}`);
 };
 
 const reservedAmount = (x, one) => Object.values(x.AllocatedResources?.Tasks || {}).reduce((sum, t) => sum + one(t), 0);
