@@ -222,6 +222,8 @@ void failover_free(struct server *server);
 /* order.c */
 void order_watcher_init(struct server *server);
 void order_watcher_free(struct server *server);
+/* Checks the start order of a job and of its dependents again. */
+void order_watcher_touch_job(struct server *server, const char *ns, const char *id);
 void health_watcher_init(struct server *server);
 void health_watcher_free(struct server *server);
 /* Returns true if an unfinished job depends on job `job`. */

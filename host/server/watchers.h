@@ -73,6 +73,8 @@ int keyring_decrypt(struct keyring *keyring, const char *id, const nm_bytes *in,
 /* ---- deploy.c, periodic.c, gc.c, drain.c ------------------------------------------- */
 void deploy_init(struct server *server);
 void deploy_free(struct server *server);
+/* Checks a deployment again, if the leader watches it. */
+void deploy_touch(struct server *server, const char *id);
 
 void periodic_init(struct server *server);
 void periodic_free(struct server *server);

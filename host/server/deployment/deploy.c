@@ -679,16 +679,12 @@ static void deploy_on_change(int table, const void *old, const void *new_, uint6
         census_on_change(&watched->census, NULL, new_);
 }
 
-/* The return of a canary's node changes only the health of its job. */
-static void deploy_on_health(struct deployment_watcher *watcher, struct server *server,
-                             const struct nm_job_health *health)
+void deploy_touch(struct server *server, const char *id)
 {
-    const struct nm_deployment *deployment =
-        store_latest_deployment(server->store, health->namespace, health->job_id);
     struct watched_deployment *watched =
-        deployment ? nm_map_get(watcher->watched, deployment->id) : NULL;
+        server->deploy->enabled ? nm_map_get(server->deploy->watched, id) : NULL;
 
-    if (watched && deployment_can_auto_promote(server, deployment))
+    if (watched)
         watched_schedule_check(watched);
 }
 
@@ -697,6 +693,7 @@ static void deploy_on_fact(struct server *server, uint64_t index,
 {
     struct deployment_watcher *watcher = arg;
 
+    (void)server;
     (void)index;
     if (!watcher->enabled)
         return;
@@ -708,9 +705,6 @@ static void deploy_on_fact(struct server *server, uint64_t index,
     case FACT_ALLOC:
     case FACT_ALLOC_CLIENT:
         deploy_on_alloc(watcher, fact->obj);
-        break;
-    case FACT_JOB_HEALTH:
-        deploy_on_health(watcher, server, fact->obj);
         break;
     default:
         break;

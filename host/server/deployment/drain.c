@@ -31,6 +31,7 @@
 #include "server/watchers.h"
 
 #include "base/memory/hash.h"
+#include "jobspec/jobspec.h"
 
 /* shortest delay before a pass, so that one pass handles several changes of the state */
 #define PASS_DELAY_NS (100 * NM_MILLISECOND)
@@ -172,13 +173,26 @@ static bool alloc_has_health(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
+static bool alloc_has_crash_loop(const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && !nm_state_is(task->state, NM_TASK_DEAD) &&
+            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
+            return true;
+    }
+    return false;
+}
+
 static bool alloc_serves_group(const struct nm_alloc *alloc,
                                const struct nm_task_group *group)
 {
     /* `unready` includes the checks, which such a group ignores. */
     if (group->migrate && nm_streq(group->migrate->health_check, "task_states"))
         return survey_is_healthy(alloc) &&
-               nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
+               nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+               !(alloc->unready && alloc_has_crash_loop(alloc));
     return sched_alloc_is_healthy_now(alloc);
 }
 

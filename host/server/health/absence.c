@@ -282,6 +282,18 @@ enum node_presence absences_get_presence(const struct absences *absences,
     return suspect ? suspect->presence : NODE_PRESENT;
 }
 
+bool absences_confirm_node(const struct absences *absences, const char *node_id,
+                           bool was_visited)
+{
+    const struct absence_suspect *suspect = nm_map_get(absences->suspects, node_id);
+
+    if (absences_get_presence(absences, node_id) != NODE_PRESENT)
+        return false;
+    if (!was_visited)
+        return !node_is_missed_here(absences->server, node_id);
+    return !suspect || suspect->state != SUSPECT_UNVERIFIED;
+}
+
 bool absences_has_unverified(const struct absences *absences)
 {
     return absences->counts[SUSPECT_UNVERIFIED] > 0;

@@ -26,6 +26,10 @@ void absences_visit_node(struct absences *absences, const struct nm_node *node,
                          bool is_new_leader);
 enum node_presence absences_get_presence(const struct absences *absences,
                                          const char *node_id);
+/* Returns true if the node is present, and a new leader has also found it. `was_visited`
+ * says that this leader has visited all nodes. */
+bool absences_confirm_node(const struct absences *absences, const char *node_id,
+                           bool was_visited);
 /* Returns true while a new leader has nodes that it has neither found nor missed. These
  * nodes count as present meanwhile. */
 bool absences_has_unverified(const struct absences *absences);

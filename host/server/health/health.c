@@ -29,6 +29,7 @@
 /* Endpoints cost less than routes, because the routes of a service share them. */
 #define ENDPOINTS_PER_OBJECT 8
 #define UPGRADE_POLL_NS (5 * NM_SECOND) /* no event reports that all servers are new */
+#define AWAITED_POLL_NS (250 * NM_MILLISECOND)
 #define UNVERIFIED_POLL_NS NM_SECOND    /* [H3] */
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
 #define CLOCK_LAG_MIN_NS (5 * NM_SECOND) /* less can be the delay of a report */
@@ -65,6 +66,8 @@ struct health_watcher {
     bool has_verified_nodes; /* in this term [H3] */
     struct server_walk walk, node_walk;
     struct absences *absences;
+    struct nm_map *awaited_nodes; /* IDs of absent nodes that have delayed a decision */
+    struct nm_timer awaited_timer;
     struct passing_index *passing; /* NULL until a job needs it in this term */
     struct nm_map *jobs;           /* struct health_job by key */
     struct nm_list due;
@@ -861,13 +864,63 @@ void server_suspect_node(struct server *server, const char *node_id)
         absences_suspect_node(server->health_watcher->absences, node_id);
 }
 
+static bool health_confirms_node(const struct health_watcher *watcher,
+                                 const char *node_id)
+{
+    return absences_confirm_node(watcher->absences, node_id,
+                                 watcher->is_enabled && !watcher->node_walk.running);
+}
+
+/* Wakes the decisions that have waited for a node. The return of a node writes no log
+ * entry. */
+static void health_poll_awaited_nodes(void *arg)
+{
+    struct health_watcher *watcher = arg;
+    struct server *server = watcher->server;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(watcher->awaited_nodes, &iter);) {
+        char *node_id = iter.val;
+        struct store_iter allocs = store_allocs_by_node(server->store, node_id);
+        const struct store_alloc *row;
+
+        if (server_is_leader(server) && !health_confirms_node(watcher, node_id) &&
+            absences_get_presence(watcher->absences, node_id) != NODE_LOST)
+            continue;
+        while ((row = store_next_alloc(&allocs)) != NULL) {
+            if (row->is_terminal)
+                continue;
+            order_watcher_touch_job(server, row->namespace, row->job_id);
+            deploy_touch(server, nm_s(row->deployment_id));
+        }
+        nm_map_del(watcher->awaited_nodes, node_id);
+        free(node_id);
+    }
+    if (nm_map_count(watcher->awaited_nodes))
+        env_timer(server->env, &watcher->awaited_timer, AWAITED_POLL_NS,
+                  health_poll_awaited_nodes, watcher);
+}
+
+/* A node that a new leader has not found yet counts as absent, too. */
 static bool health_node_is_absent(const void *arg, const char *node_id)
 {
     const struct server *server = arg;
+    struct health_watcher *watcher = server->health_watcher;
 
-    return server_is_leader(server) &&
-           absences_get_presence(server->health_watcher->absences, node_id) !=
-               NODE_PRESENT;
+    if (!server_is_leader(server) || health_confirms_node(watcher, node_id))
+        return false;
+    /* The end of a loss changes the node and its allocations, which wakes all watchers.
+     */
+    if (absences_get_presence(watcher->absences, node_id) == NODE_LOST)
+        return true;
+    if (!nm_map_get(watcher->awaited_nodes, node_id)) {
+        char *copy = nm_strdup(node_id);
+
+        nm_map_put(watcher->awaited_nodes, copy, copy);
+    }
+    if (!watcher->awaited_timer.armed)
+        env_timer(server->env, &watcher->awaited_timer, AWAITED_POLL_NS,
+                  health_poll_awaited_nodes, watcher);
+    return true;
 }
 
 bool server_alloc_works(const struct server *server, const struct nm_alloc *alloc)
@@ -987,6 +1040,7 @@ void health_watcher_init(struct server *server)
     struct health_watcher *watcher = nm_alloc(sizeof *watcher);
 
     watcher->server = server;
+    watcher->awaited_nodes = nm_map_new();
     watcher->absences = absences_new(server, health_touch_node);
     sched_set_presence(server->sched,
                        (struct sched_presence){ health_node_is_absent, server });
@@ -1008,6 +1062,10 @@ void health_watcher_free(struct server *server)
 
     health_revoke(server, watcher);
     absences_free(watcher->absences);
+    env_timer_cancel(server->env, &watcher->awaited_timer);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(watcher->awaited_nodes, &iter);)
+        free(iter.val);
+    nm_map_free(watcher->awaited_nodes);
     nm_map_free(watcher->jobs);
     nm_map_free(watcher->results);
     nm_map_free(watcher->routes.by_job);

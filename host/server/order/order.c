@@ -633,6 +633,12 @@ static void watcher_on_alloc(struct order_watcher *watcher, const struct nm_allo
             watcher_add_job(watcher, alloc->namespace, alloc->job->parent_id));
 }
 
+void order_watcher_touch_job(struct server *server, const char *ns, const char *id)
+{
+    if (server->order_watcher->enabled && nm_map_count(server->order_watcher->jobs))
+        watcher_touch_job(server->order_watcher, ns, id);
+}
+
 static void watcher_on_fact(struct server *server, uint64_t index,
                             const struct fsm_fact *fact, void *arg)
 {
@@ -667,7 +673,7 @@ static void watcher_on_fact(struct server *server, uint64_t index,
         watcher_touch_job(watcher, alloc->namespace, alloc->job_id);
     else if (fact->kind == FACT_DEPLOYMENT)
         watcher_touch_job(watcher, deployment->namespace, deployment->job_id);
-    else if (fact->kind == FACT_JOB_HEALTH) /* A node can have left or returned. */
+    else if (fact->kind == FACT_JOB_HEALTH) /* A node can have left. */
         watcher_touch_job(watcher, health->namespace, health->job_id);
     else if (fact->kind == FACT_NODE && !watcher->nodes.armed &&
              sched_node_ready(fact->obj) &&

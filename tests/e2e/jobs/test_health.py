@@ -930,6 +930,11 @@ def test_broken_work_is_not_promoted_and_meets_no_dependency(fault):
     check_contains(server.cli('job', 'promote', '-detach', 'web', code=1), 'does not work now')
     run('app', other, 'exec sleep 900', '}\ndepends_on {\njob = "db"\n}')
     server.until(lambda: '0 of 1 healthy' in server.cli('job', 'status', 'app'), 'the wait')
+    if fault == 'absent node':  # A new leader has not missed the node yet.
+        server.kill()
+        server.start(node=False)
+        check_contains(server.until(lambda: server.cli('job', 'promote', '-detach', 'web', code=1).partition('does not work')[1], 'a refusal'), 'work')
+        server.until(lambda: 'is not connected' in server.cli('job', 'status', 'db', NOMAD_CLI_SHOW_HINTS=''), 'the search of the new leader')
     check_equal(server.allocs('app'), [])
     if fault == 'crash loop':
         broken.unlink()
