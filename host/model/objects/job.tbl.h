@@ -727,8 +727,7 @@ F(nm_job, MAP, meta, "Meta", "meta", REPLACE, "metadata; in the environment as N
 F(nm_job, STRING, consul_namespace, "ConsulNamespace", NULL, SERVER, "")
 F(nm_job, STRING, vault_namespace, "VaultNamespace", NULL, SERVER, "")
 F(nm_job, STRING, nomad_token_id, "NomadTokenID", NULL, SERVER, "")
-S(nm_job, BLOCK, author, "Author", NULL, nm_acl_token, ADDED | RPC_ONLY | SERVER | UNSEEN,
-  "the token NomadTokenID at the submission, without its secret")
+S(nm_job, BLOCK, author, "Author", NULL, nm_acl_token, ADDED | RPC_ONLY | SECRET | SERVER | UNSEEN, "the token NomadTokenID at the submission, without its secret")
 F(nm_job, STRING, status, "Status", NULL, SERVER, "")
 F(nm_job, STRING, status_description, "StatusDescription", NULL, SERVER, "")
 F(nm_job, BOOL, stable, "Stable", NULL, SERVER, "")
