@@ -199,6 +199,22 @@ static void namespace_convert_block(struct cli *cli, json_t *ns, const char *blo
     json_object_set_new(ns, block, cli_json_rename_members(members, names, count));
 }
 
+/* The servers take two empty lists for no rule, because some clients always send both. In
+ * HCL, the user has written `allowed = []`. */
+static void namespace_remove_empty_denied(json_t *ns)
+{
+    static const char *const blocks[] = { "NodePoolConfiguration", "VaultConfiguration",
+                                          "ConsulConfiguration" };
+
+    for (size_t i = 0; i < NM_COUNT(blocks); i++) {
+        json_t *block = json_object_get(ns, blocks[i]);
+
+        if (json_is_array(json_object_get(block, "Allowed")) &&
+            !json_array_size(json_object_get(block, "Denied")))
+            json_object_del(block, "Denied");
+    }
+}
+
 /* Reads a namespace from a file, which has the names of HCL or those of the API. */
 static json_t *namespace_from_file(struct cli *cli, const char *path)
 {
@@ -244,6 +260,8 @@ static json_t *namespace_from_file(struct cli *cli, const char *path)
                             NM_COUNT(lists));
     namespace_convert_block(cli, ns, "IngressConfiguration", "ingress", ingress,
                             NM_COUNT(ingress));
+    if (!cli_flag(cli, "json"))
+        namespace_remove_empty_denied(ns);
     /* An empty block removes the stored one. */
     if (!json_member(ns, "IngressConfiguration"))
         json_object_set_new(ns, "IngressConfiguration", json_object());

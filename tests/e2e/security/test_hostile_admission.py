@@ -400,6 +400,15 @@ def test_policy_that_demands_a_change_allows_auto_revert():
         assert dev.get('/v1/job/app/versions')['Versions'][-1]['Stable']
 
 
+def test_empty_list_of_denied_pools_opens_none():
+    with closing(Agent().start()) as agent:
+        dev = Team(agent)
+        agent.put('/v1/node/pool/other', {'Name': 'other'})
+        agent.cli('namespace', 'apply', '-', stdin='name = "dev"\nnode_pool_config {\n allowed = []\n denied = []\n}\n')
+        check_contains(dev.run('web', job='node_pool = "other"', code=1), 'node pool')
+        dev.run('web')
+
+
 def test_team_registers_no_folder_of_the_node():
     agent = Agent().start()
     dev, node = Team(agent), agent.get('/v1/nodes')[0]['ID']

@@ -196,7 +196,7 @@ def test_team_fills_only_the_disks_of_its_pool():
     server = Agent(all_namespaces=False).start()
     clients, tokens = {}, {}
     for team in 'red', 'blue':
-        server.cli('namespace', 'apply', '-', stdin=f'name = "{team}"\nnode_pool_config {{\n default = "{team}"\n allowed = []\n}}\n')
+        server.cli('namespace', 'apply', '-', stdin=f'name = "{team}"\nnode_pool_config {{\n default = "{team}"\n allowed = ["{team}"]\n}}\n')
         server.put(f'/v1/acl/policy/{team}', {'Name': team, 'Rules': f'namespace "{team}" {{\n policy = "write"\n}}'})
         tokens[team] = server.put('/v1/acl/token', {'Type': 'client', 'Policies': [team]})['SecretID']
         clients[team] = Agent(name=team, join=server, node_pool=team, config=DISK_SIZE, all_namespaces=False)
