@@ -5,6 +5,8 @@
  * that runs to completion is a batch job, and the other services form stages:
  *
  *   stage 0: db (job shop) -> 1: migrate (job shop-migrate) -> 2: web (job shop-2) */
+#include <sys/stat.h>
+
 #include <ctype.h>
 #include <unistd.h>
 
@@ -42,9 +44,12 @@ static void compose_load_variables(struct compose *compose)
     struct import *import = compose->import;
     const nomad_map *environment = &import->environment;
     nomad_map variables = { 0 };
+    struct stat status;
 
     compose->variables = *environment;
-    compose_read_env_file(compose, compose->file, ".env", NULL, &variables);
+    /* A folder with this name is usually a virtual environment of Python. */
+    if (stat(input_resolve_path(import, ".env"), &status) < 0 || !S_ISDIR(status.st_mode))
+        compose_read_env_file(compose, compose->file, ".env", NULL, &variables);
     for (uint32_t i = 0; i < environment->n; i++)
         nm_map_set(import->arena, &variables, environment->k[i], environment->v[i]);
     compose->variables = variables;
