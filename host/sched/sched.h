@@ -44,6 +44,9 @@ struct sched_presence {
     const void *arg;
 };
 void sched_set_presence(struct sched *sched, struct sched_presence presence);
+/* Returns true if the allocation has become healthy, still is by its last report, and its
+ * node is not absent. */
+bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc);
 void sched_swap(struct sched *sched, struct sched *other);
 /* Returns true while an evaluation is paused. */
 bool sched_is_busy(const struct sched *sched);

@@ -381,9 +381,6 @@ struct rpc_server *server_rpc(const struct server *server);
 /* Reports that another server searches for the connection of a node. The leader then
  * checks whether the node has any, for the health of its jobs. */
 void server_suspect_node(struct server *server, const char *node_id);
-/* Returns true if the allocation has become healthy, still is by its last report, and its
- * node is connected. Only the leader knows the last fact. */
-bool server_alloc_works(const struct server *server, const struct nm_alloc *alloc);
 /* Returns true if the route could work, but all its proxies are on lost nodes. */
 bool server_route_has_lost_proxies(const struct server *server,
                                    const struct nm_ingress_route *route);

@@ -253,7 +253,7 @@ group_find_broken_canary(struct endpoint_call *call,
             !alloc->deployment_status->healthy)
             continue;
         group = sched_group(alloc->job, alloc->task_group);
-        if (server_alloc_works(call->server, alloc) ||
+        if (sched_alloc_works(server_sched(call->server), alloc) ||
             (group && group->update && nm_streq(group->update->health_check, "manual")))
             working++;
         else
@@ -280,7 +280,8 @@ static void deployment_promote(struct endpoint_call *call)
             endpoint_fail_http(
                 call, 409,
                 "the canary %.8s of group \"%s\" was healthy, but does not work now, or "
-                "its node is not connected. 'nomad job status' shows the reason; promote "
+                "the leader has no contact to its node. 'nomad job status' shows the "
+                "reason; promote "
                 "when the canary works again",
                 broken->id, broken->task_group);
             return;

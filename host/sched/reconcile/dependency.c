@@ -249,12 +249,17 @@ static void results_copy(struct sched_context *context, nomad_map *to,
         nm_map_set(context->arena, to, from->k[i], from->v[i]);
 }
 
-static bool alloc_is_on_absent_node(const struct sched_context *context,
+static bool alloc_is_on_absent_node(const struct sched *sched,
                                     const struct nm_alloc *alloc)
 {
-    const struct sched_presence *presence = &context->sched->presence;
+    const struct sched_presence *presence = &sched->presence;
 
     return presence->is_absent && presence->is_absent(presence->arg, alloc->node_id);
+}
+
+bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc)
+{
+    return sched_alloc_is_healthy_now(alloc) && !alloc_is_on_absent_node(sched, alloc);
 }
 
 static void progress_count_alloc(struct sched_context *context,
@@ -311,7 +316,7 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->running += running;
         group_progress->failing += is_failing;
         group_progress->healthy += running && !is_failing &&
-                                   !alloc_is_on_absent_node(context, alloc) &&
+                                   !alloc_is_on_absent_node(context->sched, alloc) &&
                                    (progress->batch || sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */

@@ -336,7 +336,7 @@ static bool deployment_can_auto_promote(struct server *server,
             const struct nm_alloc *alloc =
                 store_alloc(server->store, state->placed_canaries.v[k]);
 
-            healthy += alloc && server_alloc_works(server, alloc);
+            healthy += alloc && sched_alloc_works(server->sched, alloc);
         }
         if (healthy < state->desired_canaries)
             return false;

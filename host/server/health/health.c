@@ -900,6 +900,18 @@ static void health_poll_awaited_nodes(void *arg)
                   health_poll_awaited_nodes, watcher);
 }
 
+static void health_await_node(struct health_watcher *watcher, const char *node_id)
+{
+    if (!nm_map_get(watcher->awaited_nodes, node_id)) {
+        char *copy = nm_strdup(node_id);
+
+        nm_map_put(watcher->awaited_nodes, copy, copy);
+    }
+    if (!watcher->awaited_timer.armed)
+        env_timer(watcher->server->env, &watcher->awaited_timer, AWAITED_POLL_NS,
+                  health_poll_awaited_nodes, watcher);
+}
+
 /* A node that a new leader has not found yet counts as absent, too. */
 static bool health_node_is_absent(const void *arg, const char *node_id)
 {
@@ -908,25 +920,10 @@ static bool health_node_is_absent(const void *arg, const char *node_id)
 
     if (!server_is_leader(server) || health_confirms_node(watcher, node_id))
         return false;
-    /* The end of a loss changes the node and its allocations, which wakes all watchers.
-     */
-    if (absences_get_presence(watcher->absences, node_id) == NODE_LOST)
-        return true;
-    if (!nm_map_get(watcher->awaited_nodes, node_id)) {
-        char *copy = nm_strdup(node_id);
-
-        nm_map_put(watcher->awaited_nodes, copy, copy);
-    }
-    if (!watcher->awaited_timer.armed)
-        env_timer(server->env, &watcher->awaited_timer, AWAITED_POLL_NS,
-                  health_poll_awaited_nodes, watcher);
+    /* A loss can last for days, and its end is a change of the node. */
+    if (absences_get_presence(watcher->absences, node_id) != NODE_LOST)
+        health_await_node(watcher, node_id);
     return true;
-}
-
-bool server_alloc_works(const struct server *server, const struct nm_alloc *alloc)
-{
-    return sched_alloc_is_healthy_now(alloc) &&
-           !health_node_is_absent(server, alloc->node_id);
 }
 
 static void health_visit_node(void *absences, const void *node)
@@ -974,7 +971,7 @@ static void health_on_fact(struct server *server, uint64_t index,
     struct health_watcher *watcher = arg;
     const struct nm_job *job = fact->obj;
     const struct nm_alloc *alloc = fact->obj;
-    const struct nm_node *node = fact->obj;
+    const struct nm_node *node = fact->obj, *old_node = fact->old;
     const struct nm_eval *eval = fact->obj;
     const struct nm_deployment *deployment = fact->obj;
     const struct nm_job_health *health = fact->obj;
@@ -994,6 +991,8 @@ static void health_on_fact(struct server *server, uint64_t index,
     case FACT_NODE:
         absences_visit_node(watcher->absences, node, false);
         health_touch_node(server, node->id); /* Ordinary heartbeats store no node. */
+        if (old_node && !nm_streq(old_node->status, node->status))
+            health_await_node(watcher, node->id);
         break;
     case FACT_NODE_DELETED:
         health_touch_node(server, node->id);

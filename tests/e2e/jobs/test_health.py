@@ -942,3 +942,31 @@ def test_broken_work_is_not_promoted_and_meets_no_dependency(fault):
         client.start()
     server.wait_for_alloc('app')
     server.until(lambda: server.cli('job', 'promote', '-detach', 'web') or True, 'the promotion')
+
+
+def test_promotion_continues_after_a_brief_loss():
+    """The paused scheduler lets the node return before it has marked the canary as lost."""
+    (server,), (client, other) = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "2s"\n}')
+    config = server.get('/v1/operator/scheduler/configuration')['SchedulerConfig']
+
+    def submit(version):
+        groups = [{'Name': node.name, 'Constraints': [{'LTarget': '${node.unique.name}', 'Operand': '=', 'RTarget': node.name}],
+                   'Update': {'Canary': 1, 'AutoPromote': True, 'MinHealthyTime': seconds * version * 10**9 + 10**8},
+                   'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': [f'90{version}']}}]}
+                  for node, seconds in ((client, 0), (other, 15))]
+        server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': groups}})
+
+    def wait_for_healthy(node, version):
+        server.until(lambda: [a for a in server.allocs('web') if (a['TaskGroup'], a['JobVersion']) == (node.name, version) and
+                              (a['DeploymentStatus'] or {}).get('Healthy')], f'the allocation on {node.name}')
+
+    submit(0)
+    health_wait(server, 'web', 'healthy')
+    submit(1)
+    wait_for_healthy(client, 1)
+    server.put('/v1/operator/scheduler/configuration', config | {'PauseEvalBroker': True})
+    client.kill()
+    server.until(lambda: 'down' in [node['Status'] for node in server.get('/v1/nodes')], 'the loss')
+    wait_for_healthy(other, 1)
+    client.start()
+    server.until(lambda: all(group['Promoted'] for group in server.get('/v1/job/web/deployment')['TaskGroups'].values()), 'the promotion')
