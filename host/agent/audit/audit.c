@@ -16,12 +16,10 @@
  *      it, their requests are served and only counted, unless they obtain a token.
  * [A4] Before an event is cut or omitted, the servers confirm that the caller has no
  *      right: this server may lack a new token, and anonymous callers can have rights.
- * [A5] Other callers have larger budgets of their own (budget.h). Beyond it, their
- * requests are refused and counted, so that none of their actions is missing in the log.
-
- * [A6] One member of a team can use up its budget. Each token and allocation therefore
- has
- *      a small reserve for short events. */
+ * [A5] Other callers have larger budgets (budget.h). Beyond these, their requests are
+ *      refused and counted, so that none of their actions is missing in the log.
+ * [A6] One member can use up the budget of its team. So each token and allocation has a
+ *      small reserve for short events. */
 #include "agent/audit/audit.h"
 #include "agent/audit/budget.h"
 #include "agent/audit/event.h"

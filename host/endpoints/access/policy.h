@@ -16,8 +16,7 @@ struct nm_acl_token *policy_view_token(struct endpoint_call *call,
                                        const struct nm_acl_token *token);
 /* Adds the region and the view of a token (NULL: none) to the question, and sends it.
  * Calls `done` once, possibly before it returns. Until then, call->policy is set for
- * policy_cancel().
- */
+ * policy_cancel(). */
 void policy_ask(struct endpoint_call *call, struct policy_question *question,
                 const struct nm_acl_token *token, policy_verdict_cb *done, void *arg);
 /* Appends the object as policies see it, or "null". This is the JSON of the API, but each
