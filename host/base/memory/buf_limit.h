@@ -16,6 +16,7 @@ struct nm_buf_limit {
     bool is_exceeded; /* the buffer is incomplete */
 };
 
+/* Adds the growth of a limited buffer to the total. Only nm_buf_has_space() calls it. */
 bool nm_buf_count_growth(struct nm_buf *buffer);
 
 /* Returns false if an encoder must omit its remaining items. Short buffers always have

@@ -14,8 +14,13 @@ struct service_search {
     const struct nm_task_group *group;
     const struct nm_task *task; /* NULL for the services of the group */
     unsigned pool_scans;
+    uint64_t comparisons;
 };
 
+/* The search runs on the loop, and the caller chooses the job. It ends at these limits,
+ * and then accepts the job. */
+#define COMPARISONS_MAX 100000
+#define VARIABLE_BYTES_MAX 128
 #define POOL_SCANS_MAX 8
 #define REFERENCES_MAX 8
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
@@ -24,7 +29,7 @@ static bool meta_has_variable(const nomad_map *meta, const char *name)
 {
     /* The environment also has each key in capitals, and replaces other characters. */
     for (uint32_t i = 0; i < meta->n; i++)
-        if (strlen(meta->k[i]) == strlen(name) &&
+        if (strnlen(meta->k[i], VARIABLE_BYTES_MAX) == strlen(name) &&
             (nm_strcaseeq(meta->k[i], name) ||
              meta->k[i][strspn(meta->k[i], NAME_CHARACTERS)]))
             return true;
@@ -42,6 +47,13 @@ static bool task_can_define(const struct nm_task *task, const char *variable)
 
 static bool variable_is_undefined(struct service_search *search, const char *name)
 {
+    const struct nm_task *task = search->task;
+
+    search->comparisons += search->job->meta.n + search->group->meta.n;
+    if (task)
+        search->comparisons += task->meta.n + task->env.n + task->templates.n;
+    if (search->comparisons > COMPARISONS_MAX || strlen(name) >= VARIABLE_BYTES_MAX)
+        return false;
     if (nm_has_prefix(name, "attr."))
         return search->pool_scans++ < POOL_SCANS_MAX &&
                job_pool_lacks_attribute(search->store, search->job->node_pool,
@@ -50,7 +62,7 @@ static bool variable_is_undefined(struct service_search *search, const char *nam
         meta_has_variable(&search->job->meta, name + strlen("NOMAD_META_")) ||
         meta_has_variable(&search->group->meta, name + strlen("NOMAD_META_")))
         return false;
-    return !search->task || !task_can_define(search->task, name);
+    return !task || !task_can_define(task, name);
 }
 
 /* Returns the reason why the service cannot be registered, or NULL. */
@@ -103,10 +115,13 @@ static const char *services_find_fault(struct service_search *search,
 {
     for (uint32_t i = 0; old->n && i < services->n; i++) {
         const struct nm_service *service = services->v[i];
-        const char *fault = services_have_same_address(old, service)
-                                ? NULL
-                                : service_find_fault(search, service);
+        const char *fault = NULL;
 
+        search->comparisons += old->n;
+        if (search->comparisons > COMPARISONS_MAX)
+            break;
+        if (!services_have_same_address(old, service))
+            fault = service_find_fault(search, service);
         if (fault)
             return nm_arena_printf(
                 search->arena,
@@ -119,15 +134,18 @@ static const char *services_find_fault(struct service_search *search,
 const char *job_find_broken_service(struct endpoint_call *call, const struct nm_job *old,
                                     const struct nm_job *job)
 {
-    struct service_search search = {
-        endpoint_store(call), call->arena, job, NULL, NULL, 0
-    };
+    struct service_search search = { .store = endpoint_store(call),
+                                     .arena = call->arena,
+                                     .job = job };
     const char *fault = NULL;
 
     for (uint32_t i = 0; !fault && i < job->task_groups.n; i++) {
         const struct nm_task_group *group = search.group = job->task_groups.v[i];
         const struct nm_task_group *was = sched_group(old, group->name);
 
+        search.comparisons += old->task_groups.n;
+        if (search.comparisons > COMPARISONS_MAX)
+            break;
         if (!was || !group->count ||
             (group->update && !jobspec_group_prefetches(job, group)))
             continue;

@@ -21,8 +21,7 @@
 /* A node lists its volumes in each registration, whose size is limited. */
 #define VOLUME_NAME_BYTES_MAX 255
 #define NODE_VOLUMES_MAX 4096
-#define NODE_VOLUMES_SHARED 1024 /* Above this, a namespace gets only its assured part.  \
-                                  */
+#define NODE_VOLUMES_SHARED 1024 /* Above this, only the assured part is granted. */
 #define NODE_VOLUMES_ASSURED 32
 #define PLACEMENT_SLICE 3000 /* work between two pauses; see sched_node_meets() */
 
