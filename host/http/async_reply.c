@@ -60,6 +60,7 @@ static void text_write(void *arg)
         return;
     }
     if (text->pretty) {
+        other.limit = &text->limit;
         answer_pretty(text->out.p, text->out.n, &other);
         nm_buf_done(&text->out);
         text->out = other;

@@ -242,6 +242,11 @@ bool answer_compress(struct nm_buf *out, const char *how, const void *data, size
     return true;
 }
 
+/* An answer that would grow by more than this stays without indentation. */
+#define PRETTY_FREE_BYTES (64u << 10)
+#define PRETTY_GROWTH_FACTOR_MAX 8
+#define PRETTY_GROWTH_BYTES_MAX ((size_t)64 << 20)
+
 bool answer_wants_pretty(const struct http_request *request)
 {
     const char *value = http_query(request, "pretty");
@@ -251,7 +256,13 @@ bool answer_wants_pretty(const struct http_request *request)
 
 void answer_pretty(const void *data, size_t size, struct nm_buf *out)
 {
-    nm_json_pretty(data, size, out);
+    /* A job chooses the depth of its values, and thus the length of the indentation. */
+    size_t growth = NM_MIN(size * PRETTY_GROWTH_FACTOR_MAX, PRETTY_GROWTH_BYTES_MAX);
+
+    if (!nm_json_pretty(data, size, size + growth + PRETTY_FREE_BYTES, out)) {
+        out->n = 0;
+        nm_buf_put(out, data, size);
+    }
     if (!out->n || out->p[out->n - 1] != '\n')
         nm_buf_putc(out, '\n');
 }

@@ -167,8 +167,10 @@ void nm_json_encode(const struct nomad_schema *schema, const void *obj,
                     enum nm_json_format format, struct nm_buf *out);
 void nm_json_string(struct nm_buf *out, const char *text,
                     size_t length); /* with quotes and Go's escapes */
-/* Formats JSON text with an indentation of 4 spaces (?pretty). */
-void nm_json_pretty(const char *text, size_t length, struct nm_buf *out);
+/* Formats JSON text with an indentation of 4 spaces (?pretty). Stops and returns false if
+ * `out` exceeds `length_max` or its limit. */
+bool nm_json_pretty(const char *text, size_t length, size_t length_max,
+                    struct nm_buf *out);
 
 /* Nomad's msgpack format. Like Nomad, the decoder finds members by key, ignores unknown
  * keys, sets missing members to zero, and accepts str8 and bin. */

@@ -370,13 +370,17 @@ void nm_json_encode(const struct nomad_schema *schema, const void *obj,
     nm_buf_putc(out, '}');
 }
 
-void nm_json_pretty(const char *text, size_t length, struct nm_buf *out)
+bool nm_json_pretty(const char *text, size_t length, size_t length_max,
+                    struct nm_buf *out)
 {
     int depth = 0;
     bool quoted = false;
 
     for (size_t i = 0; i < length; i++) {
         char c = text[i];
+
+        if (out->n > length_max || !nm_buf_has_space(out))
+            return false;
         if (quoted) {
             nm_buf_putc(out, c);
             if (c == '\\' && i + 1 < length)
@@ -404,4 +408,5 @@ void nm_json_pretty(const char *text, size_t length, struct nm_buf *out)
         else if (c == ':')
             nm_buf_putc(out, ' ');
     }
+    return true;
 }

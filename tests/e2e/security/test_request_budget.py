@@ -418,6 +418,17 @@ def test_differences_do_not_multiply_a_version():
     check_equal(len(agent.get('/v1/job/long/versions?diffs=true')['Diffs']), 36)
 
 
+def test_indentation_does_not_multiply_a_job():
+    agent = Agent().start(node=False)
+    value = [1] * 4000
+    for _ in range(20):
+        value = [value]
+    long_job_put(agent, {'command': 'c', 'args': value})
+    plain, pretty = (agent.open(f'/v1/job/long{query}').read() for query in ('', '?pretty'))
+    check_equal(pretty.strip(), plain.strip())
+    check_contains(agent.open('/v1/jobs?pretty').read().decode(), '\n        "ID": "long"')
+
+
 def test_long_namespace_is_not_matched_for_each_id():
     agent = Agent().start(node=False)
     agent.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "team-*" { policy = "write" }'})
