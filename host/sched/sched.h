@@ -38,12 +38,13 @@ struct sched;
 struct sched *sched_new(const struct store *store);
 void sched_free(struct sched *sched); /* `sched` can be NULL. */
 /* Reports nodes that are `ready`, but have no connection. Their allocations meet no
- * dependency. */
+ * dependency, and allow no move of other allocations. */
 struct sched_presence {
     bool (*is_absent)(const void *arg, const char *node_id);
     const void *arg;
 };
 void sched_set_presence(struct sched *sched, struct sched_presence presence);
+bool sched_node_is_absent(const struct sched *sched, const char *node_id);
 /* Returns true if the allocation has become healthy, still is by its last report, and its
  * node is not absent. */
 bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc);

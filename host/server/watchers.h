@@ -112,6 +112,8 @@ void tombstones_mark_restore(struct server *server, struct store *backup, uint64
 
 void drain_init(struct server *server);
 void drain_free(struct server *server);
+/* Counts the allocations of a node again, because its presence has changed. */
+void drain_touch_node(struct server *server, const char *node_id);
 
 /* ---- node.c: consequences of a change of a node ------------------------------------ */
 /* Creates evaluations for the jobs that a change of the node can affect: each job with an

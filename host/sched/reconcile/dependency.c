@@ -249,17 +249,17 @@ static void results_copy(struct sched_context *context, nomad_map *to,
         nm_map_set(context->arena, to, from->k[i], from->v[i]);
 }
 
-static bool alloc_is_on_absent_node(const struct sched *sched,
-                                    const struct nm_alloc *alloc)
+bool sched_node_is_absent(const struct sched *sched, const char *node_id)
 {
     const struct sched_presence *presence = &sched->presence;
 
-    return presence->is_absent && presence->is_absent(presence->arg, alloc->node_id);
+    return presence->is_absent && presence->is_absent(presence->arg, node_id);
 }
 
 bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc)
 {
-    return sched_alloc_is_healthy_now(alloc) && !alloc_is_on_absent_node(sched, alloc);
+    return sched_alloc_is_healthy_now(alloc) &&
+           !sched_node_is_absent(sched, alloc->node_id);
 }
 
 static void progress_count_alloc(struct sched_context *context,
@@ -315,9 +315,10 @@ static void progress_count_alloc(struct sched_context *context,
             return;
         group_progress->running += running;
         group_progress->failing += is_failing;
-        group_progress->healthy += running && !is_failing &&
-                                   !alloc_is_on_absent_node(context->sched, alloc) &&
-                                   (progress->batch || sched_alloc_is_healthy_now(alloc));
+        group_progress->healthy +=
+            running && !is_failing &&
+            !sched_node_is_absent(context->sched, alloc->node_id) &&
+            (progress->batch || sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */
         if (!sysbatch && nm_map_put(progress->succeeded, alloc->name, group_progress))

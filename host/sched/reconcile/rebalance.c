@@ -131,7 +131,7 @@ static void balance_count_alloc(struct rebalance_state *state,
         return;
     load = balance_get_node(state, alloc->node_id);
     load->count++;
-    if (!sched_alloc_is_healthy_now(alloc))
+    if (!sched_alloc_works(state->context->sched, alloc))
         return;
     state->healthy++;
     nm_list_push(state->context->arena, &load->movable, (void *)(uintptr_t)alloc);

@@ -23,7 +23,8 @@
  * tens of thousands of allocations. A change of the state during a pass starts another
  * pass.
  *
- * [D4] The census of a job never has a settled allocation that runs on a draining node.
+ * [D4] The census of a job never has a settled allocation that runs on a draining or
+ * absent node.
  */
 #include "server/internal.h"
 #include "server/census.h"
@@ -173,18 +174,6 @@ static bool alloc_has_health(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
-static bool alloc_has_crash_loop(const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-
-        if (task && !nm_state_is(task->state, NM_TASK_DEAD) &&
-            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
-            return true;
-    }
-    return false;
-}
-
 static bool alloc_serves_group(const struct nm_alloc *alloc,
                                const struct nm_task_group *group)
 {
@@ -192,7 +181,7 @@ static bool alloc_serves_group(const struct nm_alloc *alloc,
     if (group->migrate && nm_streq(group->migrate->health_check, "task_states"))
         return survey_is_healthy(alloc) &&
                nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-               !(alloc->unready && alloc_has_crash_loop(alloc));
+               !jobspec_alloc_is_in_crash_loop(alloc);
     return sched_alloc_is_healthy_now(alloc);
 }
 
@@ -234,16 +223,18 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
 {
     uint32_t at = alloc_find_tally(pass, alloc);
     struct drain_tally *tally;
-    bool serves;
+    bool serves,
+        is_absent = at != NM_NOWHERE &&
+                    sched_node_is_absent(pass->drainer->server->sched, alloc->node_id);
 
-    if (alloc_is_only_counted(alloc, pass))
+    if (!is_absent && alloc_is_only_counted(alloc, pass))
         census_settle(pass->census, alloc);
     if (at == NM_NOWHERE)
         return;
     tally = &pass->tally[at];
     serves = alloc_serves_group(alloc, pass->j->task_groups.v[at]);
     tally->settled += alloc_has_health(alloc);
-    tally->healthy += serves;
+    tally->healthy += serves && !is_absent;
     if (nm_map_get(pass->drainer->nodes, alloc->node_id))
         nm_strings_push(pass->arena,
                         alloc_has_health(alloc) && !serves ? &tally->broken
@@ -622,6 +613,14 @@ static void node_open_allocs(struct drainer *drainer, const char *node_id)
     while (nm_map_count(drainer->censuses) && (row = store_next_alloc(&rows)) != NULL)
         if (!row->is_terminal)
             drain_on_change(STORE_ALLOCS, row, row, 0, drainer->server);
+}
+
+void drain_touch_node(struct server *server, const char *node_id)
+{
+    if (!nm_map_count(server->drainer->nodes) && !nm_map_count(server->drainer->censuses))
+        return;
+    node_open_allocs(server->drainer, node_id);
+    drain_schedule_pass(server->drainer);
 }
 
 static void drain_on_node(struct drainer *drainer, const struct nm_node *node)

@@ -848,6 +848,7 @@ static void health_touch_node(struct server *server, const char *node_id)
 
     if (!watcher->is_enabled)
         return;
+    drain_touch_node(server, node_id);
     while ((row = store_next_alloc(&allocs)) != NULL)
         if (alloc_health_depends_on_node(server->store, row))
             health_touch_alloc(watcher, row);
@@ -892,6 +893,7 @@ static void health_poll_awaited_nodes(void *arg)
             order_watcher_touch_job(server, row->namespace, row->job_id);
             deploy_touch(server, nm_s(row->deployment_id));
         }
+        drain_touch_node(server, node_id);
         nm_map_del(watcher->awaited_nodes, node_id);
         free(node_id);
     }

@@ -449,6 +449,50 @@ def test_dns_omits_an_absent_node():
     wait_for_instances(first)
 
 
+def test_dns_prefers_instances_without_a_crash_loop():
+    agent = Agent().start()
+    for name, script in ('steady', 'exec sleep 900'), ('looping', 'sleep 4; exit 3'):
+        text = JOB % dict(name='web', node=agent.name, service='', script=script)
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('job "web"', f'job "{name}"'))
+
+    def is_answered_while_running(jobs):
+        before = agent.allocs('looping')[0]['TaskStates']['t']
+        registered, passing = ({instance['JobID'] for instance in agent.get(f'/v1/service/web{query}')} for query in ('', '?passing=true'))
+        return (before == agent.allocs('looping')[0]['TaskStates']['t'] and before['State'] == 'running' and before['Restarts'] > 1 and
+                'looping' in registered and passing == jobs)
+
+    agent.wait_for_alloc('looping')
+    agent.until(lambda: is_answered_while_running({'steady'}), 'an answer without the crash loop', 60)
+    agent.cli('job', 'stop', 'steady')
+    agent.until(lambda: is_answered_while_running({'looping'}), 'an answer with the only instance', 60)
+
+
+def test_drain_keeps_the_last_instance_while_another_node_is_absent():
+    (server,), (drained, absent, spare) = cluster_start(1, 3, server_config='server {\n heartbeat_grace = "1h"\n}')
+    ids = {node['Name']: node['ID'] for node in server.get('/v1/nodes')}
+
+    def run(name, count, more):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['900']}}
+        group = {'Name': 'g', 'Count': count, 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}, 'Migrate': {'MinHealthyTime': 10**8}}
+        server.put('/v1/jobs', {'Job': {'ID': name, 'TaskGroups': [group], 'Constraints': [more]}})
+        health_wait(server, name, 'healthy')
+
+    def list_nodes(name):
+        return {alloc['NodeName'] for alloc in server.allocs(name) if alloc['DesiredStatus'] == 'run' and alloc['ClientStatus'] == 'running'}
+
+    server.cli('node', 'eligibility', '-disable', ids[spare.name])
+    run('web', 2, {'Operand': 'distinct_hosts'})
+    run('marker', 1, {'LTarget': '${node.unique.name}', 'Operand': '!=', 'RTarget': absent.name})
+    server.cli('node', 'eligibility', '-enable', ids[spare.name])
+    absent.kill()
+    health_wait(server, 'web', 'degraded', f'Node "{absent.name}" is not connected')
+    server.cli('node', 'drain', '-enable', '-no-deadline', '-yes', '-detach', ids[drained.name])
+    server.until(lambda: list_nodes('marker') == {spare.name}, 'the move of the other job')
+    check_equal(list_nodes('web'), {drained.name, absent.name})
+    absent.start()
+    server.until(lambda: list_nodes('web') == {spare.name, absent.name}, 'the move', 60)
+
+
 def test_job_is_down_while_a_check_stops_its_hung_task():
     agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
     os.mkdir('/srv/site')
