@@ -64,6 +64,23 @@ static void paths_add_changing(nomad_strings *paths, const char *path, int links
     paths_add_changing(paths, next, links + 1);
 }
 
+/* A read-only mount still allows locks. A task that holds one of these files would stop
+ * a container engine for all namespaces. */
+static void paths_add_lock_files(nomad_strings *paths)
+{
+    static const char *const files[][2] = { { "/etc/cni/net.d", "/cni.lock" },
+                                            { "/etc/containers/networks",
+                                              "/netavark.lock" } };
+    char folder[PATH_MAX];
+
+    for (size_t i = 0; i < NM_COUNT(files); i++) {
+        if (!realpath(files[i][0], folder))
+            continue;
+        paths_add(paths, folder, files[i][1]);
+        paths_add(paths, folder, "/.");
+    }
+}
+
 nomad_strings hide_resolve_paths(const struct exec_spec *spec)
 {
     const nomad_strings *given = &spec->private_paths;
@@ -76,6 +93,7 @@ nomad_strings hide_resolve_paths(const struct exec_spec *spec)
         if (realpath(given->v[i], real))
             paths_add(&paths, real, "");
     }
+    paths_add_lock_files(&paths);
     return paths;
 }
 

@@ -138,6 +138,23 @@ def acl_deny_nobody(path):
     os.setxattr(path, 'system.posix_acl_access', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *entry) for entry in entries))
 
 
+def test_lock_files_of_engines_are_hidden():
+    """One file exists before the task, and the other one is created while it runs."""
+    early, late = pathlib.Path('/etc/cni/net.d/cni.lock'), pathlib.Path('/etc/containers/networks/netavark.lock')
+    for path in early, late:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.unlink(missing_ok=True)
+    early.touch()
+    early.with_name('other.txt').touch()
+    agent = agent_create(False).start()
+    job_submit(agent, 'idle', shell('exec sleep 900'), kind='service')
+    alloc = agent.wait_for_alloc('idle')
+    late.touch()
+    names = agent.cli('alloc', 'exec', '-i=false', alloc['ID'], '/bin/ls', str(early.parent), str(late.parent))
+    check_contains(names, 'other.txt')
+    fail_unless('.lock' not in names, names)
+
+
 def test_task_replaces_files_beside_hidden_ones():
     """A task that is not hardened can change its /etc, also if a missing credential or a key makes this folder a copy."""
     pathlib.Path('/etc/top.key').write_text(MARK)
