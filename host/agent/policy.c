@@ -6,7 +6,10 @@
  * All configured plugins are asked in parallel. One refusal is enough to refuse the
  * request; the plugins' changes to the request are applied in the order of the plugins'
  * names. If a plugin does not answer, the request is refused, unless its setting
- * default_action is "allow". */
+ * default_action is "allow".
+ *
+ * The author of a job chooses its size. A request that is too large for a policy is
+ * therefore always refused, and is not repeated. */
 #include <ctype.h>
 
 #include "agent/modules.h"
@@ -65,6 +68,13 @@ static void policy_on_answer(const struct nm_error *error,
             policy_query->v.may_override &&
             (!answer->refusals.n ||
              policy_setting_is(query->plugin, "allow_override", "true"));
+    } else if (error->code == -EMSGSIZE) {
+        policy_query->v.may_override = false;
+        policy_query->v.has_plugin_error = true;
+        nm_strings_push(policy_query->arena, &policy_query->v.refusals,
+                        nm_arena_printf(policy_query->arena,
+                                        "the policy '%s' cannot be evaluated: %s",
+                                        plugin_name(query->plugin), error->what));
     } else if (policy_setting_is(query->plugin, "default_action", "allow")) {
         log_warn("server", "a policy plugin does not respond: requests are accepted",
                  "policy", plugin_name(query->plugin), "reason", error->what, NULL);
@@ -76,7 +86,7 @@ static void policy_on_answer(const struct nm_error *error,
         log_error("server", "a policy plugin does not respond: requests are rejected",
                   "policy", plugin_name(query->plugin), "reason", error->what, NULL);
         policy_query->v.may_override = false;
-        policy_query->v.is_incomplete = true;
+        policy_query->v.is_incomplete = policy_query->v.has_plugin_error = true;
         nm_strings_push(policy_query->arena, &policy_query->v.refusals,
                         nm_arena_printf(policy_query->arena,
                                         "the policy '%s' does not respond: %s",
@@ -152,7 +162,9 @@ static void stored_on_answer(const struct nm_error *error,
     const struct nm_sentinel_policy *policy = query->stored.v[query->v.failures.n];
     struct nm_buf why = { 0 };
 
-    if (error && !nm_streq(policy->enforcement_level, "advisory"))
+    query->v.failure_is_error[query->v.failures.n] = error != NULL;
+    if (error && error->code != -EMSGSIZE &&
+        !nm_streq(policy->enforcement_level, "advisory"))
         query->v.is_incomplete = true;
     for (uint32_t i = 0; answer && i < answer->refusals.n; i++)
         nm_buf_printf(&why, "%s%s", i ? "\n" : "", answer->refusals.v[i]);
@@ -197,6 +209,7 @@ static void stored_ask_first(struct policy_query *query,
     for (uint32_t i = 0; i < question->stored.n; i++)
         nm_list_push(query->arena, &query->stored,
                      NM_COPY(query->arena, nm_sentinel_policy, question->stored.v[i]));
+    query->v.failure_is_error = NM_GET_N(query->arena, query->stored.n, bool);
     query->rq = (struct nomad_policy_request){
         .size = sizeof query->rq,
         .operation = nm_arena_str(query->arena, question->operation),

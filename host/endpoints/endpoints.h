@@ -53,8 +53,14 @@ struct policy_verdict { /* valid only in the callback */
     nomad_strings refusals, warnings, patches;
     /* for each stored policy the reason why it has failed; "": it has passed */
     nomad_strings failures;
-    bool may_override;  /* a caller with the right to override can ignore the refusals */
-    bool is_incomplete; /* a policy that can refuse the request has given no answer */
+    /* For each stored policy, true if its failure is an error instead of a decision. NULL
+     * if there is no such policy. */
+    bool *failure_is_error;
+    bool has_plugin_error; /* one of `refusals` is an error instead of a decision */
+    bool may_override; /* a caller with the right to override can ignore the refusals */
+    /* A policy that can refuse the request has given no answer, but may give one later.
+     */
+    bool is_incomplete;
 };
 typedef void policy_verdict_cb(const struct policy_verdict *verdict, void *arg);
 struct endpoints_policy {

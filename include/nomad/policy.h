@@ -4,7 +4,8 @@
  *
  * The plugin only returns a verdict. If it fails, exceeds its deadline of 5 s or returns
  * an invalid verdict, the operator's setting default_action in the plugin block decides:
- * "deny" (the default) or "allow". */
+ * "deny" (the default) or "allow". Return -EMSGSIZE if the plugin can never judge this
+ * object, for example because of its size: the servers then always refuse it. */
 #ifndef NOMAD_POLICY_H
 #define NOMAD_POLICY_H
 

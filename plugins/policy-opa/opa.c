@@ -261,7 +261,7 @@ static int opa_decide(struct nomad_instance *in, const struct nomad_policy_reque
         return 0;
     body = request_to_json(rq);
     if (!body)
-        return nomad_fail(in, -EBADMSG, "the request cannot be written as JSON");
+        return nomad_fail(in, -EMSGSIZE, "the request cannot be written as JSON");
     for (uint32_t i = 0; r == 0 && i < settings->paths.n; i++) {
         json_t *value = NULL;
 

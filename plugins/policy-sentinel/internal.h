@@ -213,6 +213,7 @@ struct sentinel_run {
     const char *stack; /* stack address at the start of the run, for the stack limit */
     jmp_buf on_error;
     char error[512];
+    enum sentinel_result error_result;
     /* the result of a `return`, while the function ends */
     struct sentinel_value returned;
     struct sentinel_rule *rules, **rules_end; /* evaluated rules */

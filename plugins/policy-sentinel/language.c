@@ -113,6 +113,7 @@ static char *report_write(struct sentinel_run *run, struct sentinel_value result
 static void run_init(struct sentinel_run *run, const struct sentinel_policy *policy)
 {
     *run = (struct sentinel_run){ .policy = policy,
+                                  .error_result = SENTINEL_ERROR,
                                   .memory_left = policy->limits.memory,
                                   .steps_left = policy->limits.steps,
                                   .stack = __builtin_frame_address(0) };
@@ -177,7 +178,7 @@ enum sentinel_result sentinel_evaluate(const struct sentinel_policy *policy,
     if (setjmp(run.on_error) == 0) {
         result = run_evaluate(&run, globals, ret_report);
     } else {
-        result = SENTINEL_ERROR;
+        result = run.error_result;
         *ret_report = report_write_error(&run);
     }
     json_decref(run.json);

@@ -32,7 +32,13 @@ struct sentinel_policy {
 /* Returns the limits for policies that the servers evaluate. */
 struct sentinel_limits sentinel_default_limits(void);
 
-enum sentinel_result { SENTINEL_PASSED, SENTINEL_FAILED, SENTINEL_ERROR };
+enum sentinel_result {
+    SENTINEL_PASSED,
+    SENTINEL_FAILED,
+    SENTINEL_ERROR,
+    SENTINEL_TOO_LARGE, /* an evaluation has reached its limit of steps or memory */
+    SENTINEL_TOO_SLOW,  /* an evaluation has reached its time limit */
+};
 
 /* Parses a policy. Returns SENTINEL_PASSED, or SENTINEL_ERROR with the position and the
  * reason in *ret_report, which the caller frees. */

@@ -52,9 +52,11 @@ void *run_alloc(struct sentinel_run *run, size_t n)
 {
     void *p = run_try_alloc(run, n);
 
-    if (!p)
+    if (!p) {
+        run->error_result = SENTINEL_TOO_LARGE;
         run_fail(run, NULL, "the policy needs more than %zu MiB of memory",
                  run->policy->limits.memory >> 20);
+    }
     return p;
 }
 
@@ -91,12 +93,16 @@ void run_step(struct sentinel_run *run, const struct sentinel_node *at, size_t n
 
     if (depth > run->policy->limits.stack)
         run_fail(run, at, "the policy is nested too deeply");
-    if (n >= run->steps_left)
+    if (n >= run->steps_left) {
+        run->error_result = SENTINEL_TOO_LARGE;
         run_fail(run, at, "the policy takes too long: it needs more than %llu steps",
                  (unsigned long long)run->policy->limits.steps);
+    }
     if (n > run->steps_left % STEPS_PER_TIME_CHECK && run->policy->limits.until_ns &&
-        sentinel_now_ns() > run->policy->limits.until_ns)
+        sentinel_now_ns() > run->policy->limits.until_ns) {
+        run->error_result = SENTINEL_TOO_SLOW;
         run_fail(run, at, "the policy takes too long: the server is busy; try again");
+    }
     run->steps_left -= n;
 }
 

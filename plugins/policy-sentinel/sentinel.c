@@ -35,7 +35,9 @@ static int sentinel_decide(struct nomad_instance *in,
     enum sentinel_result result;
     json_error_t e;
     json_t *input;
+    const char *reason;
     char *report;
+    int code = 0;
 
     if (!rq->policy_name) /* the plugin has no rules of its own */
         return 0;
@@ -46,17 +48,20 @@ static int sentinel_decide(struct nomad_instance *in,
     } else {
         input = json_loads(rq->policy_input, 0, &e);
         if (!input)
-            return nomad_fail(in, -EBADMSG, "the request cannot be read: %s", e.text);
+            return nomad_fail(in, -EMSGSIZE, "the request cannot be read: %s", e.text);
         result = sentinel_evaluate(&sentinel_policy, input, &report);
         json_decref(input);
     }
-    if (result != SENTINEL_PASSED) {
-        if (report)
-            report_trim(report);
-        out->deny(out->ref, report ? report : "the policy needs too much memory");
-    }
+    if (report)
+        report_trim(report);
+    reason = report ? report : "the policy needs too much memory";
+    if (result == SENTINEL_TOO_LARGE || result == SENTINEL_TOO_SLOW)
+        code = nomad_fail(in, result == SENTINEL_TOO_SLOW ? -EAGAIN : -EMSGSIZE, "%s",
+                          reason);
+    else if (result != SENTINEL_PASSED)
+        out->deny(out->ref, reason);
     free(report);
-    return 0;
+    return code;
 }
 
 static const struct nomad_policy policy = { .size = sizeof policy,

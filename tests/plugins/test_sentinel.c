@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -137,7 +138,12 @@ static void limits_end_a_policy(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
-        assert_int_equal(policy_run(all[i].text, &report), SENTINEL_ERROR);
+        bool is_too_large = strstr(all[i].reason, "needs more") ||
+                            strstr(all[i].reason, "MiB") ||
+                            strstr(all[i].reason, "too long");
+
+        assert_int_equal(policy_run(all[i].text, &report),
+                         is_too_large ? SENTINEL_TOO_LARGE : SENTINEL_ERROR);
         if (!strstr(report, all[i].reason))
             fail_msg("%s: %s", all[i].text, report);
         free(report);
@@ -160,7 +166,7 @@ static void deadline_ends_a_policy(void **state)
 
     (void)state;
     policy.limits.until_ns = sentinel_now_ns() - 1;
-    assert_int_equal(sentinel_evaluate(&policy, globals, &report), SENTINEL_ERROR);
+    assert_int_equal(sentinel_evaluate(&policy, globals, &report), SENTINEL_TOO_SLOW);
     assert_non_null(strstr(report, "the server is busy"));
     free(report);
     json_decref(globals);

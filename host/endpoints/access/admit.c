@@ -311,9 +311,11 @@ static bool origin_can_excuse(const struct admit_call *admit,
     return policy_is_soft(policy) || admit->request.origin_excuses_all;
 }
 
-/* Applies the enforcement level of each failed policy. `of_origin` has the failures of
- * admit_request.origin, or is NULL. */
-static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *of_origin)
+/* Applies the enforcement level of each failed policy. `of_origin` is the verdict about
+ * admit_request.origin, or NULL. Only a decision excuses, because a user can cause an
+ * error. */
+static void admit_enforce_levels(struct admit_call *admit,
+                                 const struct policy_verdict *of_origin)
 {
     const char *errors = "";
     unsigned error_count = 0;
@@ -323,7 +325,9 @@ static void admit_enforce_levels(struct admit_call *admit, const nomad_strings *
         const struct nm_sentinel_policy *policy = admit->policies.v[i];
         const char *failure = admit->failures.v[i], *text;
         int first_line = (int)strcspn(failure, "\n");
-        bool refuses_origin = of_origin && *of_origin->v[i];
+        bool refuses_origin =
+            of_origin && *of_origin->failures.v[i] &&
+            !(of_origin->failure_is_error && of_origin->failure_is_error[i]);
         bool is_allowed = nm_streq(policy->enforcement_level, "advisory") ||
                           (policy_is_soft(policy) && admit->override) ||
                           (refuses_origin && origin_can_excuse(admit, policy));
@@ -369,13 +373,14 @@ static void admit_on_origin_verdict(const struct policy_verdict *verdict, void *
         nm_places_put(&excused, verdict->refusals.v[i], i);
     /* A rule that refuses both versions can quote their images, or the time. */
     for (uint32_t i = 0; i < admit->refusals.n; i++)
-        if (admit->refusals.n > verdict->refusals.n &&
-            nm_places_get(&excused, admit->refusals.v[i]) == NM_NOWHERE)
+        if (verdict->has_plugin_error ||
+            (admit->refusals.n > verdict->refusals.n &&
+             nm_places_get(&excused, admit->refusals.v[i]) == NM_NOWHERE))
             nm_strings_push(admit->arena, &rest.refusals, admit->refusals.v[i]);
     if (policy_check_verdict(admit->arena, &rest, false, &admit->warnings, &error) < 0)
         admit_fail(admit, &error);
     else
-        admit_enforce_levels(admit, &verdict->failures);
+        admit_enforce_levels(admit, verdict);
 }
 
 static bool admit_has_excusable_failure(const struct admit_call *admit)

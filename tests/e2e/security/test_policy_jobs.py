@@ -244,6 +244,18 @@ def test_policy_does_not_answer():
     opa.stop()
 
 
+def test_large_job_does_not_get_the_default_action():
+    opa = Opa().start()
+    agent = agent_start(opa, 'default_action = "allow"')
+    templates = [{'DestPath': f'local/{i}', 'EmbeddedTmpl': chr(1) * 250_000} for i in range(13)]
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': 'true'}, 'Resources': {'MemoryMB': 64}, 'Templates': templates}
+    job = {'ID': 'large', 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [task]}]}
+    agent.put('/v1/jobs', {'Job': job | {'Meta': {'owner': 'anna'}}})
+    with pytest.raises(Failure, match='exceeds 32 MiB'):
+        agent.put('/v1/jobs', {'Job': job})
+    opa.stop()
+
+
 def test_policy_is_added_by_reload():
     """A policy that is added to the configuration is used after a reload of the agent."""
     opa = Opa().start()
