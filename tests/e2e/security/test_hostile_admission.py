@@ -68,6 +68,9 @@ scaling {
   }
 }'''
 MOUNT = 'volume "v" {\n type = "host"\n source = "secrets"\n }'
+# Policies can read one copy of this task, but not two.
+PADDING = ('\ntask "pad" {\n driver = "raw_exec"\n config {\n command = "/bin/sleep"\n args = ["9999"]\n}\n' +
+           ''.join(f'template {{\n destination = "local/{i}"\n data = "{chr(1) * 250_000}"\n}}\n' for i in range(13)) + '}')
 AUTO_REVERT = 'update { auto_revert = true }'
 
 
@@ -106,6 +109,46 @@ def count_sleeps(seconds):
         with suppress(OSError):
             count += (process / 'cmdline').read_bytes() == f'/bin/sleep\0{seconds}\0'.encode()
     return count
+
+
+@pytest.mark.parametrize('rule, padding, reason', [
+    ('true', PADDING, 'exceeds 32 MiB'),
+    ('not job_exists or all range(5000) as i { all range(5000) as k { true } }', '', 'the policy'),
+], ids=['size', 'steps'])
+def test_error_of_a_policy_excuses_no_count(rule, padding, reason):
+    agent = Agent(config='plugin "autoscaler" {}').start()
+    dev = Team(agent)
+    policy_apply(agent, f'main = rule {{ ({rule}) and job.task_groups[0].count <= 2 }}', level='soft-mandatory')
+    dev.run('grows', group=SCALING + padding, count=1)
+    agent.until(lambda: all(text in str(dev.get('/v1/job/grows/scale')) for text in ('cannot be evaluated', reason)), 'the refusal')
+    agent.until(lambda: count_sleeps(7000) == 1, 'the only task')
+    assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
+
+
+def test_large_update_does_not_protect_a_refused_version():
+    agent = Agent().start(node=False)
+    dev = Team(agent)
+    dev.run('app', job='priority = 60', group='update { max_parallel = 0 }')
+    dev.put('/v1/job/app/stable', JobID='app', JobVersion=0, Stable=True)
+    dev.run('app', group=AUTO_REVERT + PADDING)
+    assert dev.get('/v1/job/app/versions')['Versions'][-1]['Stable']
+    policy_apply(agent, 'main = rule { job.priority <= 50 }')
+    agent.until(lambda: 'loses its mark as stable' in agent.log.read_text(), 'the review')
+    agent.until(lambda: not dev.get('/v1/job/app/versions')['Versions'][-1]['Stable'], 'the end of the stability')
+
+
+def test_recommendation_lends_no_token():
+    agent = Agent(config='plugin "autoscaler" {}').start()
+    dev = Team(agent)
+    policy_apply(agent, 'main = rule { nomad_acl_token.type is "management" or job.task_groups[0].count <= 2 }')
+    dev.run('grows', group=SCALING, count=1)
+    author = dev.get('/v1/job/grows')['NomadTokenID']
+    answer = dev.put('/v1/recommendation', JobID='grows', Namespace='dev', Group='g', Task='t', Resource='CPU', Value=19)
+    agent.cli('recommendation', 'apply', '-namespace=dev', '-detach', json.loads(answer)['ID'])
+    job = dev.get('/v1/job/grows')
+    assert (job['TaskGroups'][0]['Tasks'][0]['Resources']['CPU'], job['NomadTokenID']) == (19, author)
+    agent.until(lambda: 'rules : Result: false' in str(dev.get('/v1/job/grows/scale')), 'the refusal')
+    assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
 
 
 def test_denied_host_network_is_not_implied():
