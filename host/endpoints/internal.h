@@ -34,6 +34,7 @@ struct endpoints_methods {
     struct nm_map *node_loads;      /* owned by node_load.c */
     int64_t node_load_period;       /* owned by node_load.c */
     struct nm_map *node_epochs;     /* owned by node_epoch.c */
+    int64_t login_due_ns[4096];     /* owned by rpc_acl_login.c */
     struct nm_map *memory_queues;   /* owned by call_memory.c */
     struct node_losses *losses;     /* owned by rpc_external.c */
     struct clock_survey *clocks;    /* owned by clocks.c */

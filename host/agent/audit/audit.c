@@ -19,7 +19,8 @@
  * [A5] Other callers have larger budgets (budget.h). Beyond these, their requests are
  *      refused and counted, so that none of their actions is missing in the log.
  * [A6] One member can use up the budget of its team. So each token and allocation has a
- *      small reserve for short events. */
+ *      small reserve for short events. A member can create further tokens, so the
+ *      reserves of a team also have a common limit. */
 #include "agent/audit/audit.h"
 #include "agent/audit/budget.h"
 #include "agent/audit/event.h"
@@ -40,6 +41,7 @@
 static const struct audit_rate strangers_rate = { 1 << 20, 256 };    /* [A3] */
 static const struct audit_rate caller_rate = { 64 << 20, 64 << 10 }; /* [A5] */
 static const struct audit_rate reserve_rate = { 64 << 10, 256 };     /* [A6] */
+static const struct audit_rate team_reserve_rate = { 8 << 20, 16 << 10 }; /* [A6] */
 
 struct audit {
     struct nm_env *env;
@@ -54,7 +56,7 @@ struct audit {
     } sinks[AUDIT_SINKS_MAX];
     struct audit_budget strangers; /* [A3] */
     struct nm_map *callers;        /* [A5] */
-    struct nm_map *reserves;       /* [A6] */
+    struct nm_map *reserves, *team_reserves; /* [A6] */
     uint64_t omitted;              /* requests without events, since the last event */
     /* monotonic times from which the next warnings are logged */
     int64_t warn_strangers_ns, warn_caller_ns;
@@ -73,7 +75,7 @@ struct audit_record {
     const char *path; /* what filters match: the HTTP path, or the name of the method */
     const char *token;
     const char *budget_name;     /* [A5]; NULL: no limit, or a stranger */
-    bool uses_reserve;           /* [A6] */
+    const char *member_name;     /* [A6]; NULL: the request uses no reserve */
     bool token_is_valid;         /* the token can be redacted */
     bool ignores_nodes;          /* calls of nodes for themselves are not recorded */
     bool creates_token;          /* [A3] */
@@ -123,50 +125,58 @@ static bool audit_omits_request(const struct audit *audit, const char *operation
 }
 
 /* ---- budgets [A3] [A5] ------------------------------------------------------------- */
-static const struct audit_rate *record_get_rate(const struct audit_record *rec)
+/* Adds `bytes` to a budget, and returns true if it still has credit. */
+static bool budget_charge(struct audit_budget *budget, const struct audit_rate *rate,
+                          int64_t now_ns, size_t bytes)
 {
-    if (rec->event.is_of_stranger)
-        return &strangers_rate;
-    return rec->uses_reserve ? &reserve_rate : &caller_rate;
+    budget->used_bytes += (int64_t)bytes;
+    return audit_budget_has_credit(budget, rate, now_ns);
 }
 
-/* Returns the budget to which the events of a request count, or NULL. */
-static struct audit_budget *record_find_budget(const struct audit_record *rec)
+static bool named_budget_charge(struct nm_map *budgets, const char *name,
+                                const struct audit_rate *rate, int64_t now_ns,
+                                size_t bytes)
+{
+    return budget_charge(audit_budgets_get(budgets, name, rate, now_ns), rate, now_ns,
+                         bytes);
+}
+
+/* Does the same for all budgets to which the events of a request count. */
+static bool record_charge(const struct audit_record *rec, size_t bytes)
 {
     struct audit *audit = rec->ag->audit;
+    int64_t now_ns = env_mono(rec->ag->env);
+    bool has_credit;
 
     if (audit && rec->event.is_of_stranger)
-        return &audit->strangers;
+        return budget_charge(&audit->strangers, &strangers_rate, now_ns, bytes);
     if (!audit || !rec->budget_name)
-        return NULL;
-    return audit_budgets_get(rec->uses_reserve ? audit->reserves : audit->callers,
-                             rec->budget_name, record_get_rate(rec),
-                             env_mono(audit->env));
+        return true;
+    if (!rec->member_name)
+        return named_budget_charge(audit->callers, rec->budget_name, &caller_rate, now_ns,
+                                   bytes);
+    has_credit = named_budget_charge(audit->team_reserves, rec->budget_name,
+                                     &team_reserve_rate, now_ns, bytes);
+    return named_budget_charge(audit->reserves, rec->member_name, &reserve_rate, now_ns,
+                               bytes) &&
+           has_credit;
 }
 
 static bool record_exceeds_budget(const struct audit_record *rec)
 {
-    struct audit_budget *budget = record_find_budget(rec);
-
-    return budget &&
-           !audit_budget_has_credit(budget, record_get_rate(rec), env_mono(rec->ag->env));
+    return !record_charge(rec, 0);
 }
 
 /* Chooses the budget of a caller with a valid token. Returns false if none has credit. */
 static bool record_choose_budget(struct audit_record *rec,
                                  const struct nm_authenticated_identity *identity)
 {
-    const char *shared = rec->budget_name = audit_budget_get_name(identity, rec->arena);
-
+    rec->budget_name = audit_budget_get_name(identity, rec->arena);
     if (!record_exceeds_budget(rec))
         return true;
-    rec->uses_reserve = true;
-    rec->budget_name = nm_arena_str(rec->arena, audit_budget_get_member(identity));
-    if (strlen(rec->event.endpoint) <= AUDIT_STRANGER_ENDPOINT_MAX &&
-        !record_exceeds_budget(rec))
-        return true;
-    rec->budget_name = shared; /* for the warning */
-    return false;
+    rec->member_name = nm_arena_str(rec->arena, audit_budget_get_member(identity));
+    return strlen(rec->event.endpoint) <= AUDIT_STRANGER_ENDPOINT_MAX &&
+           !record_exceeds_budget(rec);
 }
 
 static void record_count_omitted(const struct audit_record *rec)
@@ -216,7 +226,6 @@ static bool record_write(struct audit_record *rec, const char *stage, bool can_w
 {
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
     struct audit *audit = rec->ag->audit;
-    struct audit_budget *budget;
 
     if (!audit || audit_omits(audit, stage, rec->event.operation, rec->path))
         return false;
@@ -225,9 +234,7 @@ static bool record_write(struct audit_record *rec, const char *stage, bool can_w
     rec->event.omitted = audit->omitted;
     audit->omitted = 0;
     audit_event_write(&rec->event, &out);
-    budget = record_find_budget(rec);
-    if (budget)
-        budget->used_bytes += (int64_t)out.n;
+    (void)record_charge(rec, out.n);
     if (can_wait)
         rec->failed = false;
     for (uint32_t i = 0; i < audit->n; i++) {
@@ -376,7 +383,7 @@ static bool record_start(struct audit_record *rec, const char *token, record_go 
     rec->token = token;
     rec->token_is_valid = false;
     rec->budget_name = NULL;
-    rec->uses_reserve = false;
+    rec->member_name = NULL;
     rec->event.is_of_stranger = rec->ag->cfg->acl->enabled;
     rec->go = go;
     rec->arg = arg;
@@ -741,6 +748,7 @@ static void audit_free(void *arg)
     audit->closed(audit->arg);
     audit_budgets_free(audit->callers);
     audit_budgets_free(audit->reserves);
+    audit_budgets_free(audit->team_reserves);
     nm_arena_unref(audit->arena);
     free(audit);
 }
@@ -786,6 +794,7 @@ int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit 
     audit->cfg = from;
     audit->callers = nm_map_new();
     audit->reserves = nm_map_new();
+    audit->team_reserves = nm_map_new();
     if (!from->sink.n) {
         usual = NM_NEW(audit->arena, nm_agent_audit_sink);
         usual->name = "audit";

@@ -6,6 +6,7 @@
  *     -> a plugin verifies it, and returns claims (login.c)
  *     -> map the claims to value.* and list.*
  *     -> binding rules whose selector matches -> policies and roles -> an ACL token */
+#include "base/memory/hash.h"
 #include "base/text/strings.h"
 #include "acl/acl.h"
 #include "endpoints/access/login.h"
@@ -14,6 +15,8 @@
 /* Longest accepted credential, in bytes. Tokens of large organizations, which list the
  * groups of a user, have several kilobytes. */
 #define CREDENTIAL_MAX (64u << 10)
+#define LOGIN_INTERVAL_NS (50 * NM_MILLISECOND)
+#define LOGIN_BURST 2000
 
 /* ---- claims ------------------------------------------------------------------------ */
 /* Merges the JSON objects of a plugin. Returns NULL if there is none, or one is invalid.
@@ -429,6 +432,31 @@ static void claims_log(const char *what, const struct nm_value *value)
     nm_buf_done(&text);
 }
 
+/* Limits the logins that result in the same rights, because each one adds a token to the
+ * state, and events to the audit log. Uses the virtual scheduling of ITU-T I.371. */
+static int login_check_rate(struct endpoint_call *call, const struct nm_acl_token *token,
+                            struct nm_error *error)
+{
+    struct endpoints_methods *methods = endpoint_methods(call->server);
+    int64_t now_ns = env_mono(server_env(call->server)), *due_ns;
+    uint64_t hash = 0;
+
+    for (uint32_t i = 0; i < token->policies.n; i++)
+        hash = nm_hash64(token->policies.v[i], strlen(token->policies.v[i]), hash);
+    for (uint32_t i = 0; i < token->roles.n; i++) {
+        const char *id = nm_s(NM_AT(nm_acl_token_role_link, token->roles, i)->id);
+
+        hash = nm_hash64(id, strlen(id), hash);
+    }
+    due_ns = &methods->login_due_ns[hash % NM_COUNT(methods->login_due_ns)];
+    if (*due_ns - now_ns >= LOGIN_BURST * LOGIN_INTERVAL_NS)
+        return nm_fail_http(error, 429,
+                            "too many logins have received these policies and roles: try "
+                            "again, and use each token until it expires");
+    *due_ns = NM_MAX(*due_ns, now_ns) + LOGIN_INTERVAL_NS;
+    return 0;
+}
+
 static int login_make_token(struct endpoint_call *call,
                             const struct nm_acl_auth_method *method,
                             const struct nm_value *said, struct nm_acl_token *token,
@@ -491,7 +519,8 @@ void login_create_token(struct endpoint_call *call,
     } else if (!claims) {
         endpoint_fail_http(call, 500,
                            "the claims of the login plugin are not a JSON object");
-    } else if (login_make_token(call, method, claims, token, &error) < 0) {
+    } else if (login_make_token(call, method, claims, token, &error) < 0 ||
+               login_check_rate(call, token, &error) < 0) {
         endpoint_fail(call, &error);
     } else {
         nm_list_push(call->arena, &request->tokens, token);

@@ -13,6 +13,7 @@ import urllib.request
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
+from lib.oidc import Key
 from lib.wire_node import Session
 
 SECRET_VALUE = 'the-value-of-a-variable'
@@ -294,6 +295,37 @@ def test_team_cannot_fill_the_log():
     for token in other, first:  # The first token still has its reserve.
         check_equal(request_send(agent, '/v1/acl/token/self', token)[0], 200)
     check_equal(sum(e.get('omitted_requests', 0) for e in events_read(path)), sum(refused.values()))
+
+
+def test_logins_do_not_multiply_a_budget():
+    agent, key = Agent(config=DEFAULT_AUDIT).start(node=False), Key('first')
+    path, connection = agent.data / 'audit/audit.log', agent.connection()
+    connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for name in 'a', 'b':
+        agent.put(f'/v1/acl/policy/{name}', {'Name': name, 'Rules': 'node { policy = "read" }'})
+        agent.put('/v1/acl/auth-method', {'Name': name, 'Type': 'JWT', 'TokenLocality': 'local', 'MaxTokenTTL': '1h',
+                                          'Config': {'JWTValidationPubKeys': [key.public_pem()]}})
+        agent.put('/v1/acl/binding-rule', {'AuthMethod': name, 'BindType': 'policy', 'BindName': name})
+    credential = key.sign_token({'iat': int(time.time()), 'exp': int(time.time()) + 3600})
+
+    def login(method):
+        connection.request('PUT', '/v1/acl/login', json.dumps({'AuthMethodName': method, 'LoginToken': credential}))
+        answer = connection.getresponse()
+        return answer.status, answer.read()
+
+    def spend(token, length):
+        while True:
+            connection.request('GET', f'/v1/acl/tokens?a={"<" * length}', headers={'X-Nomad-Token': token})
+            if b'used up its share' in connection.getresponse().read():
+                return
+
+    began = time.monotonic()
+    spend(json.loads(login('a')[1])['SecretID'], 30_000)
+    for _ in range(400):
+        spend(json.loads(login('a')[1])['SecretID'], 490)
+    fail_unless(path.stat().st_size < (75 << 20) + (80 << 10) * (time.monotonic() - began), 'the log is too long')
+    fail_unless(any(login('a')[0] == 429 for _ in range(20_000)), 'the logins have no limit')
+    check_equal(login('b')[0], 200)
 
 
 def test_refused_file_is_no_success():
