@@ -259,7 +259,8 @@ static const struct nomad_field config_rows[] = {
     F(config, pids_limit, .doc = "Largest number of processes."),
     F(config, populate_volumes,
       .doc = "Destinations of volume_mount blocks. An empty volume gets the files and "
-             "the owner of this folder of the image."),
+             "the owner of this folder of the image, at the first start in each "
+             "allocation."),
     F(config, port_map,
       .doc = "Port inside the container for each port label. 0: the port that the image "
              "exposes."),

@@ -9,12 +9,20 @@
  * engine would mount the volumes of the image on the node, by paths that can lead through
  * such links. So the keeper is in a volume of the carrier, a container that never runs.
  */
+#include <fcntl.h>
+#include <limits.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include "common/engine/rights.h"
 #include "docker.h"
 
 /* Shorter than the default age at which a container without a task is removed. */
 #define COPY_TIMEOUT_NS (240 * INT64_C(1000000000))
 #define PROGRAM_FOLDER "/dev/program"
+/* A file in the task's folder, which no container sees. A task can empty its volume or
+ * change its owner, and a restart must not undo that. */
+#define DONE_FILE ".populated"
 
 static const struct nomad_mount *task_find_writable_mount(const struct nomad_task *task,
                                                           const char *destination)
@@ -195,11 +203,12 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
 {
     const nomad_strings *folders =
         &((const struct config *)task->config)->populate_volumes;
-    char carrier[HELPER_ID_SIZE] = "";
+    char carrier[HELPER_ID_SIZE] = "", done[PATH_MAX];
     json_t *command, *host;
     int code;
 
-    if (!folders->n)
+    snprintf(done, sizeof done, "%s/" DONE_FILE, task->task_dir);
+    if (!folders->n || (!engine_is_dry_run(task) && access(done, F_OK) == 0))
         return 0;
     command = json_pack("[s,s]", PROGRAM_FOLDER "/keeper", "copy");
     host = helper_host_config(task_body);
@@ -212,6 +221,9 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
     if (code == 0 && !engine_is_dry_run(task)) {
         json_object_set_new(host, "VolumesFrom", json_pack("[s+]", carrier, ":ro"));
         code = copier_run(task, json_text(task_body, "Image"), command, host);
+        if (code == 0 && mknod(done, S_IFREG | 0600, 0) < 0 && errno != EEXIST)
+            code =
+                nomad_fail(task, -errno, "cannot create %s: %s", done, strerror(errno));
     }
     if (*carrier)
         engine_remove(task, carrier);

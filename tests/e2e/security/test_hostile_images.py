@@ -531,6 +531,21 @@ def populating_node(settings=''):
                           'task': 'volume_mount {\n volume = "v"\n destination = "/data"\n}'}
 
 
+def test_restart_does_not_populate_a_volume_again():
+    node, volume, blocks = populating_node()
+    node.engine.create_image('web:1')
+    node.engine.build_image('filled:1', 'RUN mkdir /data && touch /data/item')
+    script = 'ls /data >> /local/seen; busybox rm -f /data/item; echo run >> /local/seen; exec sleep 900'
+    alloc = node.agent.wait_for_alloc(node.submit('filled:1', shell(script) + '\n populate_volumes = ["/data"]', kind='service', **blocks))
+
+    def wait_for_runs(count):
+        return node.agent.until(lambda: (text := node.agent.cli('alloc', 'fs', alloc['ID'], 't/local/seen')).count('run') == count and text, 'a run')
+
+    wait_for_runs(1)
+    node.agent.cli('alloc', 'restart', alloc['ID'])
+    check_equal(wait_for_runs(2).split(), ['item', 'run', 'run'])
+
+
 def test_populated_volume_does_not_lead_to_the_node():
     """The image has volumes below the host volume, in which another task exchanges a folder and a link."""
     registry, closed, (node, volume, blocks) = Registry(), pathlib.Path('/srv/closed'), populating_node()
