@@ -1555,6 +1555,25 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
         verdict_merge(&group->kept, verdict);
 }
 
+/* Adds a fault if a successor on another node waits for a stop that a silent node cannot
+ * confirm. */
+static void group_add_unconfirmed_stop(struct health_tally *tally,
+                                       struct group_tally *group,
+                                       const struct nm_alloc *alloc)
+{
+    enum node_presence presence = alloc_get_presence(tally, alloc);
+    const struct nm_alloc *next;
+
+    if (sched_alloc_client_terminal(alloc) || !sched_alloc_server_terminal(alloc) ||
+        alloc->awaits_successor || (presence != NODE_ABSENT && presence != NODE_OVERDUE))
+        return;
+    next = alloc_find_successor(tally->store, alloc);
+    if (next && !nm_streq(next->node_id, alloc->node_id) &&
+        !jobspec_alloc_has_started(next))
+        verdict_merge(&group->worst, VERDICT(tally, DEGRADED, NODE_ABSENT_FORMAT,
+                                             nm_s(alloc->node_name)));
+}
+
 /* Adds the failure or the loss of the older version that ran in place of an allocation
  * which cannot start. This end explains the outage. */
 static void group_add_ended_predecessor(struct health_tally *tally,
@@ -2123,6 +2142,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             census_settle(tally->census, alloc);
         if (!nm_empty(alloc->next_allocation)) {
             group_add_predecessor(tally, group, alloc);
+            group_add_unconfirmed_stop(tally, group, alloc);
             return;
         }
         group_add_cause(tally, group, alloc);

@@ -493,6 +493,23 @@ def test_drain_keeps_the_last_instance_while_another_node_is_absent():
     server.until(lambda: list_nodes('web') == {spare.name, absent.name}, 'the move', 60)
 
 
+def test_replacement_does_not_hide_an_absent_node():
+    (server,), (absent, spare) = cluster_start(1, 2, server_config='server {\n heartbeat_grace = "1h"\n}')
+
+    def run(node):
+        server.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=node.name, service='', script='exec sleep 900'))
+
+    run(absent)
+    health_wait(server, 'web', 'healthy')
+    absent.kill()
+    health_wait(server, 'web', 'degraded', f'Node "{absent.name}" is not connected')
+    run(spare)
+    server.until(lambda: [a for a in server.allocs('web') if a['NodeName'] == spare.name and a['TaskStates']], 'the successor')
+    health_wait(server, 'web', 'degraded', f'Node "{absent.name}" is not connected')
+    absent.start()
+    health_wait(server, 'web', 'healthy')
+
+
 def test_job_is_down_while_a_check_stops_its_hung_task():
     agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
     os.mkdir('/srv/site')
