@@ -255,8 +255,6 @@ int jobspec_task_events_find_reason(const nm_list *events);
 #define JOBSPEC_RESTART_WORKING_NS (10 * NM_SECOND)
 /* Returns true if a task has restarted repeatedly, and its last failed run was short. */
 bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts);
-/* Returns true if the allocation has such a task, and has not recovered since. */
-bool jobspec_alloc_is_in_crash_loop(const struct nm_alloc *alloc);
 /* Returns the start of an untrusted text as one line of valid UTF-8, without control
  * characters. Removes the markup of a web page. */
 char *jobspec_reason_line(struct nm_arena *arena, const char *text, size_t bytes_max);

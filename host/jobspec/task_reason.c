@@ -142,18 +142,6 @@ bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts)
     return true;
 }
 
-bool jobspec_alloc_is_in_crash_loop(const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; alloc->unready && i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-
-        if (task && !nm_state_is(task->state, NM_TASK_DEAD) &&
-            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
-            return true;
-    }
-    return false;
-}
-
 int jobspec_task_events_find_overdue_exit(const nm_list *events)
 {
     for (int i = (int)events->n - 1; i >= 0; i--) {

@@ -139,6 +139,12 @@ void node_set_status(struct server *server, const char *node_id, const char *sta
  * decides about absent nodes. (health/instance.c) */
 bool health_instance_is_passing(const struct store *store,
                                 const struct nm_service_registration *service);
+/* Returns true if a main task of the instance has only just started after repeated
+ * crashes.
+ */
+bool health_instance_is_in_crash_loop(const struct store *store,
+                                      const struct nm_service_registration *service,
+                                      int64_t now_ns);
 /* Also returns true if the allocation is unknown, and passed at its last report. */
 bool health_instance_can_be_passing(const struct store *store,
                                     const struct nm_service_registration *service);

@@ -7,7 +7,6 @@
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
 #include "endpoints/node/service_journal.h"
-#include "jobspec/jobspec.h"
 
 /* A longer key of `choose` is hashed once, and not again for each registration. */
 #define CHOOSE_KEY_SHORT_BYTES 128
@@ -133,18 +132,17 @@ static bool service_is_absent(const struct store *store,
     return health && nm_strings_has(&health->absent_node_ids, nm_s(service->node_id));
 }
 
-/* Returns true if a passing instance is likely to fail the next request. */
-static bool service_is_doubtful(const struct store *store,
-                                const struct nm_service_registration *service)
-{
-    return service_is_absent(store, service) ||
-           jobspec_alloc_is_in_crash_loop(store_alloc(store, service->alloc_id));
-}
-
-static bool service_is_reliable(struct endpoint_page *page, const void *row)
+static bool service_is_passing_and_present(struct endpoint_page *page, const void *row)
 {
     return service_is_passing(page, row) &&
-           !service_is_doubtful(endpoint_store(page->call), row);
+           !service_is_absent(endpoint_store(page->call), row);
+}
+
+static bool service_is_steady(struct endpoint_page *page, const void *row)
+{
+    return service_is_passing_and_present(page, row) &&
+           !health_instance_is_in_crash_loop(endpoint_store(page->call), row,
+                                             endpoint_now(page->call));
 }
 
 /* Returns true if each wanted tag is in one of the offered lists. Compares only the first
@@ -168,38 +166,45 @@ static bool tags_are_covered(const nomad_strings *const *wanted, int wanted_coun
     return is_covered;
 }
 
-/* Omits doubtful instances if each tag, which is a name in DNS too, has a reliable one: a
- * task in a crash loop can need its own name to recover. The reliable instances must also
- * be at least as many as those on absent nodes. Otherwise the servers may be the ones
- * that are cut off, and few instances would get all requests. For the same reason,
- * disconnected nodes count if no other instance passes. */
+/* Omits absent nodes if at least half of the passing instances are on connected nodes,
+ * and at least one for each tag, which is a name in DNS too. Otherwise the servers may be
+ * the ones that are cut off, and few instances would get all requests. For the same
+ * reason, disconnected nodes count if no other instance passes.
+ *
+ * Then omits crash loops if each tag keeps an instance, because a task can need its own
+ * name to recover. */
 static void services_set_passing_filter(struct endpoint_page *page, const char *name)
 {
     const struct store *store = endpoint_store(page->call);
     struct store_iter instances =
         store_services_by_name(store, endpoint_ns(page->call), name);
     const struct nm_service_registration *service;
-    int reliable_count = 0, doubtful_count = 0, absent_count = 0;
-    const nomad_strings *doubtful_tags[ABSENCE_SAMPLE_MAX],
-        *reliable_tags[ABSENCE_SAMPLE_MAX];
+    int present_count = 0, absent_count = 0, steady_count = 0;
+    const nomad_strings *absent_tags[ABSENCE_SAMPLE_MAX],
+        *present_tags[ABSENCE_SAMPLE_MAX], *steady_tags[ABSENCE_SAMPLE_MAX];
 
     for (int i = 0; i < ABSENCE_SAMPLE_MAX && (service = store_next(&instances)); i++) {
         if (!service_is_passing(page, service))
             continue;
-        absent_count += service_is_absent(store, service);
-        if (service_is_doubtful(store, service))
-            doubtful_tags[doubtful_count++] = &service->tags;
+        if (service_is_absent(store, service))
+            absent_tags[absent_count++] = &service->tags;
         else
-            reliable_tags[reliable_count++] = &service->tags;
+            present_tags[present_count++] = &service->tags;
+        if (service_is_steady(page, service))
+            steady_tags[steady_count++] = &service->tags;
     }
-    if (!reliable_count && !doubtful_count)
+    if (!present_count && !absent_count)
         page->keep = service_can_be_passing;
-    else if (!doubtful_count || (reliable_count >= NM_MAX(absent_count, 1) &&
-                                 tags_are_covered(doubtful_tags, doubtful_count,
-                                                  reliable_tags, reliable_count)))
-        page->keep = service_is_reliable;
+    else if (!absent_count ||
+             (present_count >= absent_count &&
+              tags_are_covered(absent_tags, absent_count, present_tags, present_count)))
+        page->keep = service_is_passing_and_present;
     else
         page->keep = service_is_passing;
+    if (page->keep == service_is_passing_and_present && steady_count &&
+        steady_count < present_count &&
+        tags_are_covered(present_tags, present_count, steady_tags, steady_count))
+        page->keep = service_is_steady;
 }
 
 static void service_add_to_list(struct endpoint_page *page, const void *row)

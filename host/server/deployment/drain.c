@@ -174,6 +174,18 @@ static bool alloc_has_health(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
+static bool alloc_has_crash_loop(const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && !nm_state_is(task->state, NM_TASK_DEAD) &&
+            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
+            return true;
+    }
+    return false;
+}
+
 static bool alloc_serves_group(const struct nm_alloc *alloc,
                                const struct nm_task_group *group)
 {
@@ -181,7 +193,7 @@ static bool alloc_serves_group(const struct nm_alloc *alloc,
     if (group->migrate && nm_streq(group->migrate->health_check, "task_states"))
         return survey_is_healthy(alloc) &&
                nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-               !jobspec_alloc_is_in_crash_loop(alloc);
+               !(alloc->unready && alloc_has_crash_loop(alloc));
     return sched_alloc_is_healthy_now(alloc);
 }
 

@@ -83,6 +83,30 @@ bool health_instance_is_passing(const struct store *store,
            !health_instance_outlives_task(service, alloc);
 }
 
+/* `unready` has many causes, and the events outlast a recovery. The age of the run tells
+ * them apart, as far as the clock of the node is right. */
+bool health_instance_is_in_crash_loop(const struct store *store,
+                                      const struct nm_service_registration *service,
+                                      int64_t now_ns)
+{
+    const struct nm_alloc *alloc = store_alloc(store, service->alloc_id);
+    const struct nm_task_group *group = alloc && alloc->unready && alloc->job
+                                            ? sched_group(alloc->job, alloc->task_group)
+                                            : NULL;
+
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *spec = group->tasks.v[i];
+        const struct nm_task_state *task =
+            spec->lifecycle ? NULL : nm_dict_get(&alloc->task_states, spec->name);
+
+        if (task && nm_state_is(task->state, NM_TASK_RUNNING) &&
+            nm_time_to_ns(task->started_at) > now_ns - JOBSPEC_RESTART_WORKING_NS &&
+            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
+            return true;
+    }
+    return false;
+}
+
 bool health_instance_can_be_passing(const struct store *store,
                                     const struct nm_service_registration *service)
 {
