@@ -48,6 +48,12 @@ bool sched_node_is_absent(const struct sched *sched, const char *node_id);
 /* Returns true if the allocation has become healthy, still is by its last report, and its
  * node is not absent. */
 bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc);
+/* Returns one of `rows` whose node is absent, and whose job forbids a second copy, or
+ * NULL. The servers must then start no update by themselves. `group` can be NULL for all.
+ */
+const struct store_alloc *sched_find_irreplaceable_alloc(const struct sched *sched,
+                                                         struct store_iter rows,
+                                                         const char *group);
 void sched_swap(struct sched *sched, struct sched *other);
 /* Returns true while an evaluation is paused. */
 bool sched_is_busy(const struct sched *sched);

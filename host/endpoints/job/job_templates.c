@@ -120,6 +120,22 @@ static void templates_register_version(struct endpoint_call *call,
     endpoint_propose(call, FSM_job_register, req, templates_on_job_registered);
 }
 
+static int templates_check_copies(struct endpoint_call *call,
+                                  const struct nm_alloc *alloc, struct nm_error *reterr)
+{
+    const struct store_alloc *silent = sched_find_irreplaceable_alloc(
+        server_sched(call->server),
+        store_allocs_by_job(endpoint_store(call), alloc->namespace, alloc->job_id),
+        alloc->task_group);
+
+    if (!silent)
+        return 0;
+    return nm_fail_http(reterr, 409,
+                        "the rollout waits for the node of allocation %.8s, because its "
+                        "group has replace = false",
+                        silent->id);
+}
+
 void job_roll_out_templates(struct endpoint_call *call)
 {
     const struct nm_template_rollout_request *in = call->req;
@@ -139,7 +155,8 @@ void job_roll_out_templates(struct endpoint_call *call)
         endpoint_reply(call);
     else if (deploy_check_not_held(endpoint_store(call), job, true, &error) < 0)
         endpoint_fail(call, &error);
-    else if (node_load_check_evals(call, &error) < 0)
+    else if (node_load_check_evals(call, &error) < 0 ||
+             templates_check_copies(call, alloc, &error) < 0)
         endpoint_fail(call, &error);
     else
         templates_register_version(call, job, alloc->task_group);

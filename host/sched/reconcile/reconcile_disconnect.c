@@ -36,6 +36,21 @@ bool task_group_replaces_lost(const struct nm_task_group *tg)
     return !tg->prevent_reschedule_on_lost;
 }
 
+const struct store_alloc *sched_find_irreplaceable_alloc(const struct sched *sched,
+                                                         struct store_iter rows,
+                                                         const char *group)
+{
+    const struct store_alloc *row;
+
+    while ((row = store_next_alloc(&rows)) != NULL)
+        if (!row->is_terminal && row->job && !nm_has_prefix(row->job->type, "sys") &&
+            (!group || nm_streq(row->task_group, group)) &&
+            sched_node_is_absent(sched, row->node_id) &&
+            !task_group_replaces_lost(sched_group(row->job, row->task_group)))
+            return row;
+    return NULL;
+}
+
 static bool alloc_has_client_status(const struct nm_alloc *alloc, enum nm_state status)
 {
     return nm_state_is(alloc->client_status, status);

@@ -142,18 +142,6 @@ static bool alloc_is_disconnecting(const struct reconcile_group *group,
     return false;
 }
 
-/* Returns true if a successor could run beside the allocation, and the job forbids that.
- */
-static bool alloc_forbids_second_copy(const struct reconcile_group *group,
-                                      const struct nm_alloc *alloc)
-{
-    return !task_group_replaces_lost(group->tg) &&
-           !task_group_replaces_lost(sched_alloc_group(alloc)) &&
-           !sched_alloc_terminal(alloc) &&
-           (nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) ||
-            alloc_is_unreachable(group->reconciler->context, alloc));
-}
-
 /* Adds the unknown allocations that need a stop instead of an update to `excess`. */
 static void group_find_updates(struct reconcile_group *group, nm_list *excess)
 {
@@ -193,8 +181,6 @@ static void group_find_updates(struct reconcile_group *group, nm_list *excess)
                 group->desired->ignore++; /* the update applies to its replacement */
             else if (is_unknown && i >= first_excess)
                 nm_list_push(group->reconciler->context->arena, excess, alloc);
-            else if (alloc_forbids_second_copy(group, alloc->alloc))
-                group->desired->ignore++; /* the update waits for its node */
             else
                 alloc->marks |= RA_DESTRUCTIVE;
             break;

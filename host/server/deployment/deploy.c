@@ -128,6 +128,7 @@ struct nm_job *deploy_rollback(struct server *server, struct nm_arena *arena,
                         *now = deploy_get_job(server, deployment);
     const struct nm_job *newest =
         store_job(server->store, deployment->namespace, deployment->job_id);
+    const struct store_alloc *silent;
     struct nm_job *job;
 
     if (!newest || newest->stop || newest->version != deployment->job_version) /* [D3] */
@@ -143,6 +144,16 @@ struct nm_job *deploy_rollback(struct server *server, struct nm_arena *arena,
                                 "%s - not rolling back to stable job version %llu as "
                                 "current job has same specification",
                                 *desc, (unsigned long long)stable->version);
+        return NULL;
+    }
+    silent = sched_find_irreplaceable_alloc(
+        server->sched, store_allocs_by_deployment(server->store, deployment->id), NULL);
+    if (silent) {
+        *desc = nm_arena_printf(arena,
+                                "%s - not rolling back to stable job version %llu as "
+                                "allocation %.8s has replace = false, and can still run "
+                                "on a node that is not connected",
+                                *desc, (unsigned long long)stable->version, silent->id);
         return NULL;
     }
     *desc = nm_arena_printf(arena, "%s - rolling back to job version %llu", *desc,

@@ -17,8 +17,9 @@ deploy_make_status_update(struct server *server, struct nm_arena *arena,
                           const struct nm_deployment *deployment, const char *status,
                           const char *desc);
 /* Returns a copy of the job version to roll back to, in arena `arena`. Returns NULL if
- * there is none, or if it equals the current version. Appends an explanation to *desc. If
- * there is no stable version, appends the explanation only if `tell_none` is true. */
+ * there is none, if it equals the current version, or if it could start a forbidden
+ * second copy. Appends an explanation to *desc. If there is no stable version, appends
+ * the explanation only if `tell_none` is true. */
 struct nm_job *deploy_rollback(struct server *server, struct nm_arena *arena,
                                const struct nm_deployment *deployment, bool tell_none,
                                const char **desc);
