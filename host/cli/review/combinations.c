@@ -906,8 +906,10 @@ static void populated_folder_check(struct job_review *review,
         return;
     for (uint32_t i = 0; i < mounts->n; i++) {
         const struct nm_volume_mount *mount = mounts->v[i];
+        const struct nm_volume_request *volume =
+            mount ? nm_dict_get(&folder->group->volumes, nm_s(mount->volume)) : NULL;
 
-        if (mount && !mount->read_only &&
+        if (mount && !mount->read_only && !(volume && volume->read_only) &&
             (nm_streq(mount->destination, folder->text) ||
              strchr(nm_s(mount->destination), '$')))
             return;

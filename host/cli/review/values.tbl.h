@@ -264,6 +264,7 @@ V(WARNING, "constraint.attribute", ANY, ".", "operator", "^distinct_hosts$",
   "The operator distinct_hosts ignores the attribute. Remove it, or use distinct_property.")
 V(WARNING, "port.ignore_collision", ANY, "true", "static", "^$",
   "Only static ports can be shared. Add static, or remove this setting.")
+IGNORED("task.config.shm_size", NOT_ZERO, "^(host|none|container:.*)$", "ipc_mode")
 IGNORED("check.port", ".", "^(script|command)$", "type")
 IGNORED("connect.sidecar_task", ANY, "true", "native")
 V(WARNING, "sidecar_task.logs.disabled", ANY, "true", ALWAYS,
