@@ -5,6 +5,7 @@
  * each bind mount comes from common/engine/paths.c. */
 #include "common/engine/pids.h"
 #include "common/cloud/node_identity.h"
+#include "common/engine/process.h"
 #include "common/engine/rights.h"
 #include "common/task/reopen.h"
 #include "common/text/log_words.h"
@@ -478,6 +479,59 @@ static int body_set_ports(struct nomad_task *task, const struct config *config,
     return 0;
 }
 
+/* Fails if a container has a read-only mount in the place of a file of its network. The
+ * engine would mount the same source writable in each container that joins it. */
+static int owner_check_network_files(struct nomad_task *task, const json_t *owner)
+{
+    static const char *const files[] = { "/etc/hosts", "/etc/hostname",
+                                         "/etc/resolv.conf" };
+    const json_t *mount;
+    size_t i;
+
+    json_array_foreach (json_object_get(owner, "Mounts"), i, mount) {
+        char target[PATH_MAX];
+
+        snprintf(target, sizeof target, "/%s", json_text(mount, "Destination"));
+        engine_normalize_path(target);
+        for (size_t k = 0; k < sizeof files / sizeof *files; k++)
+            if (!strcmp(target, files[k]) && !json_is_true(json_object_get(mount, "RW")))
+                return nomad_fail(task, -EPERM,
+                                  "network_mode would make the read-only mount %s of the "
+                                  "other container writable: remove this mount, or set "
+                                  "volumes.enabled in the agent's plugin \"docker\"",
+                                  target);
+    }
+    return 0;
+}
+
+/* Joins the network of a container by its ID, because a restart gives the name to a
+ * container that was not checked. */
+static int host_join_network(struct nomad_task *task, const char *name, json_t *host)
+{
+    struct http_answer owner = { 0 };
+    int code;
+
+    if (engine_is_dry_run(task) || job_can_mount_host(task))
+        return 0;
+    name += *name == '/';
+    if (!engine_name_is_valid(name))
+        return nomad_fail(task, -EINVAL,
+                          "network_mode: \"%s\" is not the name of a container", name);
+    code = engine_request(task, task->instance, "GET", NULL, &owner,
+                          "/containers/%s/json", name);
+    if (code == 0 && owner.status >= 300)
+        code =
+            nomad_fail(task, -EAGAIN, "Failed to find the container of network_mode: %s",
+                       owner.message);
+    if (code == 0)
+        code = owner_check_network_files(task, owner.json);
+    if (code == 0)
+        json_object_set_new(host, "NetworkMode",
+                            json_sprintf("container:%s", json_text(owner.json, "Id")));
+    answer_done(&owner);
+    return code;
+}
+
 static int body_set_network(struct nomad_task *task, const struct config *config,
                             json_t *body, json_t *host, const char *image_id)
 {
@@ -496,7 +550,9 @@ static int body_set_network(struct nomad_task *task, const struct config *config
         return 0;
     }
     json_object_set_new(host, "NetworkMode", json_string(how));
-    if (strcmp(how, "host") && strncmp(how, "container:", 10) && strcmp(how, "none"))
+    if (!strncmp(how, "container:", 10))
+        r = host_join_network(task, how + 10, host);
+    else if (strcmp(how, "host") && strcmp(how, "none"))
         r = body_set_ports(task, config, body, host, image_id);
     json_put_text(ipam, "IPv4Address", config->ipv4_address);
     json_put_text(ipam, "IPv6Address", config->ipv6_address);

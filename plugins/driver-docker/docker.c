@@ -540,4 +540,5 @@ NOMAD_PLUGIN(DRIVER, "docker", "0.1.0", &driver, .config = &settings_schema,
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("private_variables", "DOCKER_CONFIG DOCKER_CERT_PATH");
 NOMAD_FACT("network", "own");
+NOMAD_FACT("root_options", "populate_volumes");
 NOMAD_FACT("unknown_options", "image load network_mode ports");

@@ -280,6 +280,9 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret);
 int docker_recover(struct nomad_task *task);
 /* Returns true if the operator accepts that the task can reach files of the node. */
 bool task_is_trusted(const struct nomad_task *task, const struct engine_rights *rights);
+/* Applies engine_check_dev_mount() to a created container of an untrusted task. Call it
+ * before each start of a container with the job's image. */
+int container_check_dev_mount(struct nomad_task *task, const char *id);
 /* Reports a VOLUME of the image that violates require_mounts, and returns -EINVAL. */
 int volume_fail_unmounted(struct nomad_task *task, const char *path);
 

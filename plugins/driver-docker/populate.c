@@ -9,10 +9,8 @@
  * engine would mount the volumes of the image on the node, by paths that can lead through
  * such links. So the keeper is in a volume of the carrier, a container that never runs.
  */
-#include <fcntl.h>
 #include <limits.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/engine/rights.h"
 #include "docker.h"
@@ -20,7 +18,7 @@
 /* Shorter than the default age at which a container without a task is removed. */
 #define COPY_TIMEOUT_NS (240 * INT64_C(1000000000))
 #define PROGRAM_FOLDER "/dev/program"
-/* A file in the task's folder, which no container sees. A task can empty its volume or
+/* A file in the task's folder. A task can empty its volume or
  * change its owner, and a restart must not undo that. */
 #define DONE_FILE ".populated"
 
@@ -186,7 +184,10 @@ static int copier_run(struct nomad_task *task, const char *image_id, json_t *com
 
     if (code < 0)
         return code;
-    code = helper_request(task, id, "/containers/%s/start", &start);
+    /* The image can replace the keeper, so the copier needs the checks of a task. */
+    code = container_check_dev_mount(task, id);
+    if (code == 0)
+        code = helper_request(task, id, "/containers/%s/start", &start);
     if (code == 0)
         code = helper_request(task, id, "/containers/%s/wait", &wait);
     if (code == -ETIMEDOUT) {
@@ -205,10 +206,11 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
         &((const struct config *)task->config)->populate_volumes;
     char carrier[HELPER_ID_SIZE] = "", done[PATH_MAX];
     json_t *command, *host;
+    struct stat status;
     int code;
 
     snprintf(done, sizeof done, "%s/" DONE_FILE, task->task_dir);
-    if (!folders->n || (!engine_is_dry_run(task) && access(done, F_OK) == 0))
+    if (!folders->n || (!engine_is_dry_run(task) && lstat(done, &status) == 0))
         return 0;
     command = json_pack("[s,s]", PROGRAM_FOLDER "/keeper", "copy");
     host = helper_host_config(task_body);

@@ -536,6 +536,17 @@ bool task_is_trusted(const struct nomad_task *task, const struct engine_rights *
            namespace_is_granted(&settings->old_runtime_namespaces, true, task->ns);
 }
 
+int container_check_dev_mount(struct nomad_task *task, const char *id)
+{
+    const struct settings *settings = task->instance->config;
+    const struct engine_rights rights = task_get_rights(task, task->config);
+
+    if (task_is_trusted(task, &rights))
+        return 0;
+    return engine_check_dev_mount(task, id,
+                                  settings->volumes && settings->volumes->enabled);
+}
+
 static bool health_interval_is_short(const json_t *check, const char *name)
 {
     int64_t interval_ns = json_int(check, name);
@@ -581,7 +592,6 @@ static int body_limit_health_check(struct nomad_task *task,
 static int container_start_once(struct nomad_task *task, struct nomad_network *ret,
                                 struct previous_start *start)
 {
-    const struct settings *settings = task->instance->config;
     const struct plugin_state *plugin = task->instance->state;
     const struct config *config = task->config;
     const struct engine_rights rights = task_get_rights(task, config);
@@ -618,9 +628,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
         r = container_connect(task, config, start->id);
     if (r == 0)
         r = engine_check_description(task, start->id);
-    if (r == 0 && !task_is_trusted(task, &rights))
-        r = engine_check_dev_mount(task, start->id,
-                                   settings->volumes && settings->volumes->enabled);
+    if (r == 0)
+        r = container_check_dev_mount(task, start->id);
     if (r == 0 && config->require_mounts)
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);

@@ -15,6 +15,7 @@
 #include "client/hooks/hooks.h"
 #include "client/task/task_run.h"
 #include "common/text/task_user.h"
+#include "plugin/facts.h"
 
 #define DENIED_USERS "root,Administrator"
 #define REFUSAL_FORMAT "running as user \"%s\" is disallowed for driver \"%s\": %s"
@@ -33,6 +34,7 @@ struct user_check {
     /* The accounts that a hardened agent allows; NULL: all. Without both options, the
      * list of an agent of root is empty, because its launcher has no such list. */
     const char *allowlist;
+    const char *root_option; /* a denied option of the task, or NULL */
     bool has_image; /* a name that the node does not know can be a user of the image */
     struct nm_work work;
     void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
@@ -124,7 +126,13 @@ static void user_check_run(void *arg)
     struct user_account account;
 
     account_find(check->user, &account);
-    if (!*check->user)
+    if (check->root_option)
+        check->refusal =
+            nm_arena_printf(check->arena,
+                            "with %s, the image can run code as root, and the client's "
+                            "option \"user.denylist\" has an empty entry; remove %s",
+                            check->root_option, check->root_option);
+    else if (!*check->user)
         check->refusal = "the client's option \"user.denylist\" has an empty entry, as "
                          "in \"root,\"; set user in the task, or ask the operator to "
                          "remove the extra comma";
@@ -193,6 +201,17 @@ static bool list_has_empty_entry(const char *list)
     }
 }
 
+static const char *task_find_root_option(const struct task_runner *task,
+                                         const struct plugin *driver)
+{
+    const struct nm_value *config = task->task->config;
+
+    for (size_t i = 0; driver && config && config->type == NM_MAP && i < config->n; i++)
+        if (plugin_has_fact(driver, FACT_ROOT_OPTIONS, config->k[i]))
+            return config->k[i];
+    return NULL;
+}
+
 struct user_check *hook_user_check(struct task_runner *task, const char *user,
                                    void (*done)(const struct nm_error *error, void *arg),
                                    void *arg)
@@ -201,6 +220,7 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     const char *denylist = client_option(client, "user.denylist", "user.blacklist", NULL);
     const char *allowlist = client_option(client, "user.allowlist", NULL, NULL);
     const struct plugin *driver = task_driver(task);
+    const char *root_option = task_find_root_option(task, driver);
     struct user_check *check;
     struct nm_arena *arena;
 
@@ -214,6 +234,8 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->arg = arg;
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
+    if (root_option && list_has_empty_entry(denylist))
+        check->root_option = nm_arena_str(arena, root_option);
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
     if (client_is_hardened(client) && (allowlist || (geteuid() == 0 && !denylist)))
         check->allowlist = nm_arena_str(arena, nm_s(allowlist));

@@ -531,6 +531,36 @@ def populating_node(settings=''):
                           'task': 'volume_mount {\n volume = "v"\n destination = "/data"\n}'}
 
 
+def test_copier_has_the_checks_of_a_task():
+    registry, (node, volume, blocks) = Registry(), populating_node()
+    node.agent.cli('namespace', 'apply', 'team')
+    config = shell('true') + '\n populate_volumes = ["/data"]'
+    image = registry.add_image('app', {'Volumes': {'/dev': {}}})
+    check_contains(node.run(image, config + '\n mount {\n type = "tmpfs"\n target = "/dev"\n}', namespace='team', **blocks), 'at /dev')
+    check_equal(node.engine.run_client('events', '--since=1', '--until=-1s', '-f', 'event=start'), '')
+    node.agent.config.write_text(node.agent.config.read_text() +
+                                 '\nclient {\n options = {\n "user.checked_drivers" = "docker"\n "user.denylist" = "root,"\n}\n}\n')
+    node.agent.kill()
+    node.agent.start()
+    check_contains(node.run(image, config, group=blocks['group'], task=blocks['task'] + '\nuser = "65534"'), 'remove populate_volumes')
+
+
+@pytest.mark.parametrize('target', ['/etc/hosts', '/etc/./resolv.conf', '/etc/other'])
+def test_joined_network_makes_no_volume_writable(target):
+    volume = pathlib.Path('/srv/volume')
+    volume.write_text('original')
+    node = Node('docker', config=f'client {{\n host_volume "v" {{\n path = "{volume}"\n read_only = true\n}}\n}}\n')
+    node.engine.create_image('web:1')
+    owner = ('volume "v" {\n type = "host"\n source = "v"\n read_only = true\n}\n'
+             'task "a" {\n driver = "docker"\n kill_timeout = "1s"\n lifecycle {\n hook = "prestart"\n sidecar = true\n}\n'
+             f'volume_mount {{\n volume = "v"\n destination = "{target}"\n}}\n'
+             f'config {{\n image = "web:1"\n network_mode = "none"\n {shell("exec sleep 600")}\n}}\n}}')
+    job_submit(node.agent, 'join', 'image = "web:1"\n network_mode = "container:a-${NOMAD_ALLOC_ID}"\n' + shell(f'echo changed > {target}'),
+               driver='docker', group=owner)
+    check_contains(job_events(node.agent, 'join'), SUCCESS if target == '/etc/other' else 'read-only mount')
+    check_equal(volume.read_text(), 'original')
+
+
 def test_restart_does_not_populate_a_volume_again():
     node, volume, blocks = populating_node()
     node.engine.create_image('web:1')
