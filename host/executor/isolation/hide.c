@@ -68,16 +68,20 @@ static void paths_add_changing(nomad_strings *paths, const char *path, int links
  * a container engine for all namespaces. */
 static void paths_add_lock_files(nomad_strings *paths)
 {
-    static const char *const files[][2] = { { "/etc/cni/net.d", "/cni.lock" },
-                                            { "/etc/containers/networks",
-                                              "/netavark.lock" } };
-    char folder[PATH_MAX];
+    /* Without the first folder, the node has no such engine, and needs no copy of /etc.
+     */
+    static const char *const files[][2] = {
+        { "/etc/cni", "/etc/cni/net.d/cni.lock" },
+        { "/etc/containers", "/etc/containers/networks/netavark.lock" },
+    };
+    char real[PATH_MAX];
 
     for (size_t i = 0; i < NM_COUNT(files); i++) {
-        if (!realpath(files[i][0], folder))
+        if (access(files[i][0], F_OK) < 0)
             continue;
-        paths_add(paths, folder, files[i][1]);
-        paths_add(paths, folder, "/.");
+        paths_add_changing(paths, files[i][1], 0);
+        if (realpath(files[i][1], real))
+            paths_add(paths, real, "");
     }
 }
 
