@@ -511,6 +511,15 @@ static bool firewall_has_bridge(const char *bridge, const struct nm_ip *net,
     return firewall_load_rules(six, &buffer, NM_UNREAD) == 0;
 }
 
+/* The operator reloads this table, and "flush" leaves its chains without rules. */
+static int nft_restore_admin_jumps(const char *bridge, bool six, struct nm_error *reterr)
+{
+    _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
+
+    nft_put_admin_jumps(&buffer, bridge, six ? "ipv6" : "ipv4");
+    return firewall_load_rules(six, &buffer, reterr);
+}
+
 int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardened,
                     struct nm_error *reterr)
 {
@@ -519,7 +528,7 @@ int firewall_repair(const char *bridge, const struct nm_ip *net, bool is_hardene
     int code;
 
     if (firewall_has_bridge(bridge, net, is_hardened))
-        return 0;
+        return firewall_uses_nft() ? nft_restore_admin_jumps(bridge, six, reterr) : 0;
     code = firewall_create_rules(bridge, net, is_hardened, false, reterr);
     if (code < 0)
         return code;

@@ -767,6 +767,9 @@ def test_operator_rules_apply(each_firewall):
     else:
         subprocess.run(re.search(r'iptables -I NOMAD-ADMIN .*', page)[0].split(), check=True)
     fail_unless('Connection refused' in (output := a.cli(*request, code=1)), f'the request ends with: {output}')
+    for reload in ('flush', 'delete') if each_firewall == 'nft' else ():
+        subprocess.run(['nft', '-f', '-'], input=f'{reload} table inet NOMAD\n{rules}', text=True, check=True)
+        a.until(lambda: 'Connection refused' in a.cli(*request, code=None), f'the rule after "{reload}"')
     jobs_purge(a)
     a.until(lambda: not network_parts(a), "the removal of the client's rules")
     job_submit(a, 'again', task_config('t', 'exec sleep 600'))
