@@ -53,10 +53,10 @@ static bool text_is_gossip_key(const char *text)
     return ok;
 }
 
-static int keys_save(struct agent *ag, struct nm_error *error)
+static int keys_save(struct agent *ag, const nomad_strings *strings,
+                     struct nm_error *error)
 {
     _cleanup_free_ char *path = nm_asprintf("%s/%s", ag->set.server_dir, KEYRING_FILE);
-    const nomad_strings *strings = &ag->gossip_keys.l;
     struct nm_buf out = { 0 };
     int r;
 
@@ -112,7 +112,7 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
                  "stop the agent, remove the file and start the agent",
                  "file", path, NULL);
     kept_set(&ag->gossip_keys, &strings);
-    return value || !strings.n ? 0 : keys_save(ag, error);
+    return value || !strings.n ? 0 : keys_save(ag, &strings, error);
 }
 
 /* Returns an error message if a key cannot be installed, used or removed; else NULL. */
@@ -136,7 +136,9 @@ static const char *keys_check_change(const nomad_strings *strings, const char *o
     return NULL;
 }
 
-static void keys_change(struct agent *ag, struct nm_arena *arena, const char *op,
+/* Changes nothing if the keys cannot be saved, because a restart would exclude the
+ * server. */
+static bool keys_change(struct agent *ag, struct nm_arena *arena, const char *op,
                         const char *key)
 {
     const nomad_strings *old = &ag->gossip_keys.l;
@@ -152,10 +154,13 @@ static void keys_change(struct agent *ag, struct nm_arena *arena, const char *op
             nm_strings_push(arena, &strings, old->v[i]);
     if (!use && !remove && at == old->n)
         nm_strings_push(arena, &strings, key);
+    if (keys_save(ag, &strings, &error) < 0) {
+        log_warn("server", "the gossip keys were not saved", "reason", error.what, NULL);
+        return false;
+    }
     kept_set(&ag->gossip_keys, &strings);
     agent_gossip_rekey(ag->gossip);
-    if (keys_save(ag, &error) < 0)
-        log_warn("server", "the gossip keys were not saved", "reason", error.what, NULL);
+    return true;
 }
 
 /* ---- requests of other servers ----------------------------------------------------- */
@@ -171,7 +176,7 @@ static void keys_on_request(struct rpc_call *call, void *arg)
         log_warn("server", "the gossip keys were not changed", "asked", in->op, "reason",
                  reason, NULL);
     else if (strcmp(in->op, "list") != 0)
-        keys_change(ag, call->arena, in->op, in->key);
+        response->failed = !keys_change(ag, call->arena, in->op, in->key);
     for (uint32_t i = 0; i < ag->gossip_keys.l.n; i++)
         nm_strings_push(call->arena, &response->keys,
                         nm_arena_str(call->arena, ag->gossip_keys.l.v[i]));
