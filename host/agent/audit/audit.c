@@ -171,7 +171,7 @@ static bool record_exceeds_budget(const struct audit_record *rec)
 static bool record_choose_budget(struct audit_record *rec,
                                  const struct nm_authenticated_identity *identity)
 {
-    rec->budget_name = audit_budget_get_name(identity, rec->arena);
+    rec->budget_name = audit_budget_get_name(identity, rec->event.ns, rec->arena);
     if (!record_exceeds_budget(rec))
         return true;
     rec->member_name = nm_arena_str(rec->arena, audit_budget_get_member(identity));

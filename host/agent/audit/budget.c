@@ -46,11 +46,15 @@ const char *audit_budget_get_member(const struct nm_authenticated_identity *iden
 }
 
 const char *audit_budget_get_name(const struct nm_authenticated_identity *identity,
-                                  struct nm_arena *arena)
+                                  const char *namespace, struct nm_arena *arena)
 {
     const struct nm_identity_claims *claims = identity->claims;
     const struct nm_acl_token *token = identity->acl_token;
 
+    /* Only the token of a controller is not stored. It works for all teams, and the jobs
+     * of one team must not use up its budget. */
+    if (token && !token->create_index && nm_is_uuid(nm_s(token->accessor_id)))
+        return nm_arena_printf(arena, "controller %s %s", token->name, nm_s(namespace));
     if (token)
         return nm_streq(token->type, "management") ? NULL
                                                    : token_get_budget_name(token, arena);

@@ -19,9 +19,10 @@ struct audit_budget {
 bool audit_budget_has_credit(struct audit_budget *budget, const struct audit_rate *rate,
                              int64_t now_ns);
 /* Returns the name of the budget of a caller with a valid token, or NULL if there is no
- * limit. Callers share a budget if they can create each other's tokens. */
+ * limit. Callers share a budget if they can create each other's tokens. `namespace` is
+ * that of the request, and can be NULL. */
 const char *audit_budget_get_name(const struct nm_authenticated_identity *identity,
-                                  struct nm_arena *arena);
+                                  const char *namespace, struct nm_arena *arena);
 /* Returns the ID of the token, the allocation or the node of a caller. */
 const char *audit_budget_get_member(const struct nm_authenticated_identity *identity);
 /* Returns the budget with this name in `budgets`, and adds it if necessary. Can remove

@@ -16,7 +16,7 @@
  * groups of a user, have several kilobytes. */
 #define CREDENTIAL_MAX (64u << 10)
 #define LOGIN_INTERVAL_NS (50 * NM_MILLISECOND)
-#define LOGIN_BURST 2000
+#define LOGIN_BURST_NS (2000 * LOGIN_INTERVAL_NS)
 
 /* ---- claims ------------------------------------------------------------------------ */
 /* Merges the JSON objects of a plugin. Returns NULL if there is none, or one is invalid.
@@ -432,13 +432,27 @@ static void claims_log(const char *what, const struct nm_value *value)
     nm_buf_done(&text);
 }
 
-/* Limits the logins that result in the same rights, because each one adds a token to the
- * state, and events to the audit log. Uses the virtual scheduling of ITU-T I.371. */
-static int login_check_rate(struct endpoint_call *call, const struct nm_acl_token *token,
-                            struct nm_error *error)
+/* Counts a login of the callers with this hash, or returns false if they have no credit.
+ * Uses the virtual scheduling of ITU-T I.371. */
+static bool login_take_credit(struct endpoint_call *call, uint64_t hash,
+                              int64_t interval_ns)
 {
     struct endpoints_methods *methods = endpoint_methods(call->server);
-    int64_t now_ns = env_mono(server_env(call->server)), *due_ns;
+    int64_t *due_ns = &methods->login_due_ns[hash % NM_COUNT(methods->login_due_ns)];
+    int64_t now_ns = env_mono(server_env(call->server));
+
+    if (*due_ns - now_ns >= LOGIN_BURST_NS)
+        return false;
+    *due_ns = NM_MAX(*due_ns, now_ns) + interval_ns;
+    return true;
+}
+
+/* Limits the logins that result in the same rights, because each one adds a token to the
+ * state, and events to the audit log. One subject gets only half of them. */
+static int login_check_rate(struct endpoint_call *call, const struct nm_value *claims,
+                            const struct nm_acl_token *token, struct nm_error *error)
+{
+    const char *subject = nm_value_get_str(claims, "sub", "");
     uint64_t hash = 0;
 
     for (uint32_t i = 0; i < token->policies.n; i++)
@@ -448,13 +462,13 @@ static int login_check_rate(struct endpoint_call *call, const struct nm_acl_toke
 
         hash = nm_hash64(id, strlen(id), hash);
     }
-    due_ns = &methods->login_due_ns[hash % NM_COUNT(methods->login_due_ns)];
-    if (*due_ns - now_ns >= LOGIN_BURST * LOGIN_INTERVAL_NS)
-        return nm_fail_http(error, 429,
-                            "too many logins have received these policies and roles: try "
-                            "again, and use each token until it expires");
-    *due_ns = NM_MAX(*due_ns, now_ns) + LOGIN_INTERVAL_NS;
-    return 0;
+    if ((!*subject || login_take_credit(call, nm_hash64(subject, strlen(subject), hash),
+                                        2 * LOGIN_INTERVAL_NS)) &&
+        login_take_credit(call, hash, LOGIN_INTERVAL_NS))
+        return 0;
+    return nm_fail_http(error, 429,
+                        "too many logins have received these policies and roles: try "
+                        "again, and use each token until it expires");
 }
 
 static int login_make_token(struct endpoint_call *call,
@@ -520,7 +534,7 @@ void login_create_token(struct endpoint_call *call,
         endpoint_fail_http(call, 500,
                            "the claims of the login plugin are not a JSON object");
     } else if (login_make_token(call, method, claims, token, &error) < 0 ||
-               login_check_rate(call, token, &error) < 0) {
+               login_check_rate(call, claims, token, &error) < 0) {
         endpoint_fail(call, &error);
     } else {
         nm_list_push(call->arena, &request->tokens, token);

@@ -328,6 +328,23 @@ def test_logins_do_not_multiply_a_budget():
     check_equal(login('b')[0], 200)
 
 
+def test_team_does_not_use_up_the_budget_of_the_autoscaler():
+    agent = Agent(config=DEFAULT_AUDIT + 'plugin "autoscaler" {}').start(node=False)
+
+    def submit(namespace, name, group_count, count):
+        policy = {'evaluation_interval': '1s', 'cooldown': '0s', 'check': [{'c': [{'strategy': [{'fixed-value': [{'value': count}]}]}]}]}
+        groups = [{'Name': f'g{i}', 'Count': 0, 'Update': {'MaxParallel': 0}, 'Scaling': {'Min': 0, 'Max': count, 'Enabled': True, 'Policy': policy},
+                   'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': 'true'}}]} for i in range(group_count)]
+        agent.put(f'/v1/namespace/{namespace}', {'Name': namespace})
+        agent.put(f'/v1/jobs?namespace={namespace}', {'Job': {'ID': name, 'Namespace': namespace, 'TaskGroups': groups}})
+
+    for i in range(20):
+        submit('hostile', f'{i}{"<" * 100}', 25, 1_000_000)  # The servers refuse this count, so the autoscaler repeats it.
+    agent.until(lambda: 'autoscaler hostile' in agent.log.read_text(), 'the end of the budget', 240)
+    submit('other', 'web', 1, 2)
+    agent.until(lambda: agent.get('/v1/job/web?namespace=other')['TaskGroups'][0]['Count'] == 2, 'the new count')
+
+
 def test_refused_file_is_no_success():
     agent = Agent(config=DEFAULT_AUDIT).start()
     agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [
