@@ -13,8 +13,10 @@ void job_copy_author(struct nm_job *to, const struct nm_job *from)
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
                     const struct nm_job *sent)
 {
-    /* The servers have derived the job from the stored one, as for a recommendation. */
-    if (!sent && call->rpc->peer.is_nested)
+    /* A job with a recommendation has two authors. Neither must gain the rights of a
+     * management token from the other. */
+    if (!sent && call->rpc->peer.is_nested && call->caller.token &&
+        nm_streq(call->caller.token->type, "management"))
         sent =
             endpoint_keep(call, store_job(endpoint_store(call), job->namespace, job->id));
     if (sent) {

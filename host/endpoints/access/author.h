@@ -10,7 +10,8 @@
 #include "endpoints/internal.h"
 
 /* Sets the author of a new version: that of `sent`, a job from another region, or the
- * caller if `sent` is NULL. A nested call keeps the author of the stored job. */
+ * caller if `sent` is NULL. A nested call with a management token keeps the author of the
+ * stored job. */
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
                     const struct nm_job *sent);
 /* Makes `to` refer to the author of `from`. */

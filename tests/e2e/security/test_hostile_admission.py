@@ -149,6 +149,10 @@ def test_recommendation_lends_no_token():
     assert (job['TaskGroups'][0]['Tasks'][0]['Resources']['CPU'], job['NomadTokenID']) == (19, author)
     agent.until(lambda: 'rules : Result: false' in str(dev.get('/v1/job/grows/scale')), 'the refusal')
     assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
+    dev.run('of-operator', token=agent.token)
+    answer = dev.put('/v1/recommendation', JobID='of-operator', Namespace='dev', Group='g', Task='t', Resource='CPU', Value=900)
+    dev.cli('recommendation', 'apply', '-detach', json.loads(answer)['ID'])
+    assert dev.get('/v1/job/of-operator')['NomadTokenID'] == author
 
 
 def test_denied_host_network_is_not_implied():
