@@ -139,9 +139,7 @@ void node_set_status(struct server *server, const char *node_id, const char *sta
  * decides about absent nodes. (health/instance.c) */
 bool health_instance_is_passing(const struct store *store,
                                 const struct nm_service_registration *service);
-/* Returns true if a main task of the instance has only just started after repeated
- * crashes.
- */
+/* Returns true if a main task, or the task of the instance, is in a crash loop. */
 bool health_instance_is_in_crash_loop(const struct store *store,
                                       const struct nm_service_registration *service,
                                       int64_t now_ns);

@@ -93,14 +93,18 @@ bool health_instance_is_in_crash_loop(const struct store *store,
     const struct nm_task_group *group = alloc && alloc->unready && alloc->job
                                             ? sched_group(alloc->job, alloc->task_group)
                                             : NULL;
+    const char *owner =
+        service_id_skip(service_id_skip(service->id, "_nomad-task"), service->alloc_id);
 
     for (uint32_t i = 0; group && i < group->tasks.n; i++) {
         const struct nm_task *spec = group->tasks.v[i];
-        const struct nm_task_state *task =
-            spec->lifecycle ? NULL : nm_dict_get(&alloc->task_states, spec->name);
+        const struct nm_task_state *task = nm_dict_get(&alloc->task_states, spec->name);
 
-        if (task && nm_state_is(task->state, NM_TASK_RUNNING) &&
-            nm_time_to_ns(task->started_at) > now_ns - JOBSPEC_RESTART_WORKING_NS &&
+        if (!task || nm_state_is(task->state, NM_TASK_DEAD) ||
+            (spec->lifecycle && !service_id_skip(owner, spec->name)))
+            continue;
+        if ((!nm_state_is(task->state, NM_TASK_RUNNING) ||
+             nm_time_to_ns(task->started_at) > now_ns - JOBSPEC_RESTART_WORKING_NS) &&
             jobspec_task_is_in_crash_loop(&task->events, task->restarts))
             return true;
     }

@@ -1568,10 +1568,13 @@ static void group_add_unconfirmed_stop(struct health_tally *tally,
         alloc->awaits_successor || (presence != NODE_ABSENT && presence != NODE_OVERDUE))
         return;
     next = alloc_find_successor(tally->store, alloc);
-    if (next && !nm_streq(next->node_id, alloc->node_id) &&
-        !jobspec_alloc_has_started(next))
-        verdict_merge(&group->worst, VERDICT(tally, DEGRADED, NODE_ABSENT_FORMAT,
-                                             nm_s(alloc->node_name)));
+    if (!next || nm_streq(next->node_id, alloc->node_id) ||
+        jobspec_alloc_has_started(next))
+        return;
+    if (presence == NODE_OVERDUE)
+        verdict_merge(&group->worst, alloc_judge(tally, alloc));
+    else
+        group_add_absence(tally, group, alloc, false);
 }
 
 /* Adds the failure or the loss of the older version that ran in place of an allocation
