@@ -672,6 +672,22 @@ static int volume_check_name(struct nomad_task *task, const struct mount *mount)
                       name);
 }
 
+/* With volume_driver, each relative source in `volumes` is the name of a volume. */
+static int volume_entry_check_name(struct nomad_task *task, const struct config *config,
+                                   const char *entry)
+{
+    char name[256];
+
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, ":"), entry);
+    if (strcmp(config->volume_driver, "local") || *name == '/' || strchr(name, '$') ||
+        (engine_name_is_valid(name) && name[1]))
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "with volume_driver, \"%s\" must be the name of a volume; for a "
+                      "path, use a mount block with type = \"bind\"",
+                      name);
+}
+
 /* Fails if the mode of a namespace names a missing container of another allocation. */
 static int namespace_check_owner(struct nomad_task *task, const char *option,
                                  const char *mode)
@@ -894,6 +910,8 @@ static int node_check_needs(struct nomad_task *task, const struct config *known)
         code = mount_check_source(task, config->mount.v[i]);
     for (uint32_t i = 0; code == 0 && i < config->mounts.n; i++)
         code = mount_check_source(task, config->mounts.v[i]);
+    for (uint32_t i = 0; code == 0 && i < config->volumes.n; i++)
+        code = volume_entry_check_name(task, config, config->volumes.v[i]);
     for (uint32_t i = 0; code == 0 && i < config->devices.n; i++)
         code = device_check_source(task, config, config->devices.v[i]);
     if (code == 0)

@@ -235,6 +235,22 @@ static void volume_check_templates(struct job_review *review,
     }
 }
 
+/* With volume_driver, each relative source in `volumes` is the name of a volume. */
+static void volume_check_name(struct job_review *review, const struct job_setting *config,
+                              const struct job_setting *entry, const char *source)
+{
+    bool is_local = nm_streq(block_get_text(config, "volume_driver"), "local");
+
+    if (review_pattern_matches(is_local ? "!^/|\\$|^[a-zA-Z0-9][\\w.-]+$"
+                                        : "^(\\.\\.?|local|secrets)/",
+                               source))
+        review_report(review, is_local ? HCL_ERROR : HCL_WARNING, entry,
+                      "With volume_driver, \"%s\" is the name of a volume, which has "
+                      "only letters, digits and \"_.-\". For a path, use a mount block "
+                      "with type = \"bind\".",
+                      source);
+}
+
 /* Checks all forms of a container's mounts, because they share the targets. */
 static void config_check_mounts(struct job_review *review,
                                 const struct job_setting *config)
@@ -267,10 +283,20 @@ static void config_check_mounts(struct job_review *review,
 
             if (!*block_get_text(config, "volume_driver"))
                 mount_check_source(review, task, entry, source);
+            else
+                volume_check_name(review, config, entry, source);
             if (!review_pattern_matches(ambiguous, entry->text))
                 mount_check_target(review, targets, entry, strsep(&rest, ":"));
         } else if (nm_has_prefix(entry->name, "mount") && entry->children.n) {
-            if (nm_streq(block_get_text(entry, "type"), "bind"))
+            if (!*block_get_text(entry, "source") &&
+                !setting_find_child(entry, "volume_options") &&
+                review_pattern_matches("^(bind|volume|)$", block_get_text(entry, "type")))
+                review_report(
+                    review, HCL_WARNING, entry,
+                    "This mount has no source, so its data is lost with the next update. "
+                    "To keep data, write a source, or use a volume_mount block.");
+            else if (nm_streq(block_get_text(entry, "type"), "bind") &&
+                     *block_get_text(entry, "source"))
                 mount_check_source(review, task, setting_find_child(entry, "source"),
                                    block_get_text(entry, "source"));
             mount_check_target(review, targets, target ? target : entry,
@@ -472,7 +498,7 @@ static void address_mode_check(struct job_review *review, const struct job_setti
 {
     if (!mode->task && nm_has_prefix(mode->text, "alloc") &&
         group_uses_host_network(mode->group))
-        review_report(review, HCL_WARNING, mode,
+        review_report(review, HCL_ERROR, mode,
                       "In the network of the node, an allocation has no address of its "
                       "own. Write mode = \"bridge\" in the network block, or remove "
                       "address_mode.");

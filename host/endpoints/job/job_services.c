@@ -14,7 +14,7 @@ struct service_search {
     const struct nm_task_group *group;
     const struct nm_task *task; /* NULL for the services of the group */
     unsigned pool_scans;
-    uint64_t comparisons;
+    uint64_t comparisons, old_check_count;
 };
 
 /* The search runs on the loop, and the caller chooses the job. It ends at these limits,
@@ -65,6 +65,15 @@ static bool variable_is_undefined(struct service_search *search, const char *nam
     return !task || !task_can_define(task, name);
 }
 
+static bool service_needs_own_address(const struct nm_service *service)
+{
+    for (uint32_t i = 0; i < service->checks.n; i++)
+        if (nm_has_prefix(nm_s(NM_AT(nm_service_check, service->checks, i)->address_mode),
+                          "alloc"))
+            return true;
+    return nm_has_prefix(nm_s(service->address_mode), "alloc");
+}
+
 /* Returns the reason why the service cannot be registered, or NULL. */
 static const char *service_find_fault(struct service_search *search,
                                       const struct nm_service *service)
@@ -73,7 +82,7 @@ static const char *service_find_fault(struct service_search *search,
         search->group->networks.n ? search->group->networks.v[0] : NULL;
     const char *texts[] = { nm_s(service->name), nm_s(service->address) };
 
-    if (nm_has_prefix(nm_s(service->address_mode), "alloc") &&
+    if (service_needs_own_address(service) &&
         (!network || nm_empty(network->mode) || nm_streq(network->mode, "host")))
         return "in the network of the node, an allocation has no address of its own; "
                "remove address_mode";
@@ -98,12 +107,12 @@ static const char *service_find_fault(struct service_search *search,
 static bool services_have_same_address(const nm_list *services,
                                        const struct nm_service *service)
 {
-    for (uint32_t i = 0; services && i < services->n; i++) {
+    for (uint32_t i = 0; i < services->n; i++) {
         const struct nm_service *other = services->v[i];
 
         if (nm_streq(nm_s(other->name), nm_s(service->name)) &&
             nm_streq(nm_s(other->address), nm_s(service->address)) &&
-            nm_streq(nm_s(other->address_mode), nm_s(service->address_mode)))
+            service_needs_own_address(other) == service_needs_own_address(service))
             return true;
     }
     return false;
@@ -117,7 +126,8 @@ static const char *services_find_fault(struct service_search *search,
         const struct nm_service *service = services->v[i];
         const char *fault = NULL;
 
-        search->comparisons += old->n;
+        search->comparisons +=
+            (uint64_t)old->n * (1 + service->checks.n) + search->old_check_count;
         if (search->comparisons > COMPARISONS_MAX)
             break;
         if (!services_have_same_address(old, service))
@@ -131,6 +141,27 @@ static const char *services_find_fault(struct service_search *search,
     return NULL;
 }
 
+/* Returns the services of a group and of its tasks, because a service can move. */
+static nm_list group_list_services(struct service_search *search,
+                                   const struct nm_task_group *group)
+{
+    nm_list all = { 0 };
+
+    search->old_check_count = 0;
+    for (uint32_t i = 0; i <= group->tasks.n; i++) {
+        const nm_list *services = i < group->tasks.n
+                                      ? &NM_AT(nm_task, group->tasks, i)->services
+                                      : &group->services;
+
+        for (uint32_t k = 0; k < services->n; k++) {
+            nm_list_push(search->arena, &all, services->v[k]);
+            search->old_check_count += NM_AT(nm_service, *services, k)->checks.n;
+        }
+    }
+    search->comparisons += group->tasks.n + all.n;
+    return all;
+}
+
 const char *job_find_broken_service(struct endpoint_call *call, const struct nm_job *old,
                                     const struct nm_job *job)
 {
@@ -142,6 +173,7 @@ const char *job_find_broken_service(struct endpoint_call *call, const struct nm_
     for (uint32_t i = 0; !fault && i < job->task_groups.n; i++) {
         const struct nm_task_group *group = search.group = job->task_groups.v[i];
         const struct nm_task_group *was = sched_group(old, group->name);
+        nm_list earlier;
 
         search.comparisons += old->task_groups.n;
         if (search.comparisons > COMPARISONS_MAX)
@@ -150,11 +182,11 @@ const char *job_find_broken_service(struct endpoint_call *call, const struct nm_
             (group->update && !jobspec_group_prefetches(job, group)))
             continue;
         search.task = NULL;
-        fault = services_find_fault(&search, &group->services, &was->services);
-        for (uint32_t k = 0; !fault && k < group->tasks.n && k < was->tasks.n; k++) {
+        earlier = group_list_services(&search, was);
+        fault = services_find_fault(&search, &group->services, &earlier);
+        for (uint32_t k = 0; !fault && k < group->tasks.n; k++) {
             search.task = group->tasks.v[k];
-            fault = services_find_fault(&search, &search.task->services,
-                                        &NM_AT(nm_task, was->tasks, k)->services);
+            fault = services_find_fault(&search, &search.task->services, &earlier);
         }
     }
     return fault;

@@ -530,7 +530,7 @@ def test_service_without_an_address_is_a_fault():
     text = text.replace('min_healthy_time = "1s"', 'max_parallel = 0\n prefetch = false')  # Otherwise the servers refuse the update.
     service = 'service {\n name = "api"\n provider = "nomad"\n port = "http"\n address_mode = "alloc"\n}\n task "t" {'
     for _ in range(2):
-        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', service))
+        agent.cli('job', 'run', '-detach', '-allow-invalid-tasks', '-', stdin=text.replace('task "t" {', service))
         health_wait(agent, 'web', 'down', 'Service "api" is not registered: cannot use address_mode="alloc"')
         check_equal(agent.get('/v1/service/api'), [])
         agent.cli('job', 'run', '-detach', '-', stdin=text)

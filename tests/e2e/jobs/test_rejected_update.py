@@ -1597,6 +1597,7 @@ def test_service_that_cannot_be_registered_replaces_no_instance():
     submit()
     alloc = server.wait_for_alloc('web')['ID']
     for service, reason in (({'AddressMode': 'alloc'}, 'no address of its own'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
+                            ({'Checks': [{'Type': 'tcp', 'Interval': 10**10, 'Timeout': 10**9, 'AddressMode': 'alloc'}]}, 'no address of its own'),
                             ({'Address': '${attr.unique.network.ip_address}'}, 'ip_address')):
         with pytest.raises(Failure, match='could remove working instances.*' + reason):
             submit(**service)
