@@ -865,6 +865,9 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = body_set_security(task, config, host);
     if (r == 0 && !engine_is_dry_run(task))
         r = body_set_runtime(task, config, &rights, host);
+    /* Root owns the kernel's files, so they need more than the covers on some of them. */
+    if (!task_is_trusted(task, &rights))
+        json_object_set_new(host, "ReadonlyPaths", json_pack("[s]", "/proc"));
     json_put_strings(host, "GroupAdd", &config->group_add);
     json_put_text(host, "VolumeDriver", config->volume_driver);
     json_put_text(host, "Isolation", config->isolation);

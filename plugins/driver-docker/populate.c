@@ -78,8 +78,9 @@ static int copier_add_capabilities(struct nomad_task *task, json_t *list)
 json_t *helper_host_config(const json_t *task_body)
 {
     static const char *const inherited[] = {
-        "CgroupParent", "CpuPeriod",  "CpuQuota",    "CpuShares", "CpusetCpus",
-        "Memory",       "MemorySwap", "OomScoreAdj", "PidsLimit", "Runtime",
+        "CgroupParent", "CpuPeriod",     "CpuQuota",   "CpuShares",
+        "CpusetCpus",   "Memory",        "MemorySwap", "OomScoreAdj",
+        "PidsLimit",    "ReadonlyPaths", "Runtime",
     };
     const json_t *task_host = json_object_get(task_body, "HostConfig");
     json_t *host =

@@ -73,6 +73,13 @@ static int request_check_terminal(struct nomad_task *task, const json_t *request
                       task_describe_gap(task));
 }
 
+static bool network_is_shared(const json_t *request)
+{
+    const char *mode = json_text(json_object_get(request, "netns"), "nsmode");
+
+    return !strcmp(mode, "host") || !strcmp(mode, "path") || !strcmp(mode, "container");
+}
+
 /* In a user namespace, the runtime mounts the device files of the node. With keep-id and
  * an engine of root, root in the container still owns them. */
 static int request_check_userns(struct nomad_task *task, const json_t *request)
@@ -81,7 +88,16 @@ static int request_check_userns(struct nomad_task *task, const json_t *request)
     json_auto_t *info = NULL;
     const json_t *security;
 
-    if (strcmp(mode, "keep-id") != 0 || task_is_trusted(task))
+    if (task_is_trusted(task) || !*mode || !strcmp(mode, "host"))
+        return 0;
+    /* The container would get the node's /sys with all mounts below it. */
+    if (network_is_shared(request))
+        return nomad_fail(
+            task, -EPERM,
+            "userns needs a network of the task's own: remove it, or list \"%s\" in "
+            "old_runtime_namespaces of the agent's plugin \"podman\"",
+            task->ns);
+    if (strcmp(mode, "keep-id") != 0)
         return 0;
     info = info_load(task);
     security = json_object_get(json_object_get(info, "host"), "security");
@@ -289,6 +305,15 @@ static void request_deny_copies(json_t *request)
     json_object_set_new(request, "read_write_tmpfs", json_false());
 }
 
+/* Root owns the kernel's files, so they need more than the covers on some of them. */
+static void request_protect_proc(json_t *request)
+{
+    json_array_append_new(json_object_get(request, "mounts"),
+                          json_pack("{s:s,s:s,s:s,s:[s,s,s,s]}", "destination", "/proc",
+                                    "type", "proc", "source", "proc", "options", "ro",
+                                    "nosuid", "noexec", "nodev"));
+}
+
 int request_check_confinement(struct nomad_task *task, json_t *request)
 {
     int code = request_check_terminal(task, request);
@@ -316,6 +341,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     /* The engine runs as root, so it must not edit the files of a job. */
     json_object_set_new(request, "manage_password", json_false());
     request_deny_copies(request);
+    if (!task_is_trusted(task))
+        request_protect_proc(request);
     if (code == 0)
         code = request_check_confinement(task, request);
     if (code == 0 && !engine_is_dry_run(task))

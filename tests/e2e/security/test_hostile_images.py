@@ -531,6 +531,25 @@ def populating_node(settings=''):
                           'task': 'volume_mount {\n volume = "v"\n destination = "/data"\n}'}
 
 
+@pytest.mark.parametrize('driver', ENGINES)
+def test_proc_is_read_only(driver):
+    node = Node(driver)
+    image = Registry().add_image('app')
+    node.agent.cli('namespace', 'apply', 'team')
+    script = 'echo new > /proc/self/comm && echo writable; echo done > /dev/stdout'
+    for namespace in 'default', 'team':
+        name = node.submit(image, shell('exec sleep 600'), namespace=namespace, kind='service')
+        alloc = node.agent.until(lambda: [alloc['ID'] for alloc in node.agent.get(f'/v1/job/{name}/allocations?namespace={namespace}')
+                                          if alloc['ClientStatus'] == 'running'], 'the task')[0]
+        output = node.agent.cli('alloc', 'exec', f'-namespace={namespace}', '-i=false', alloc, '/bin/sh', '-c', script)
+        check_contains(output, 'done')
+        check_contains(output, 'writable' if namespace == 'default' else 'Read-only file system')
+    if driver == 'podman':
+        job_submit(node.agent, 'shared', f'image = "{image}"\n auth {{ tls_verify = false }}\n network_mode = "host"\n userns = "auto"',
+                   driver=driver, namespace='team')
+        check_contains(job_events(node.agent, 'shared', 'team'), 'userns needs a network')
+
+
 def test_copier_has_the_checks_of_a_task():
     registry, (node, volume, blocks) = Registry(), populating_node()
     node.agent.cli('namespace', 'apply', 'team')
