@@ -34,7 +34,8 @@ struct endpoints_methods {
     struct nm_map *node_loads;      /* owned by node_load.c */
     int64_t node_load_period;       /* owned by node_load.c */
     struct nm_map *node_epochs;     /* owned by node_epoch.c */
-    int64_t login_due_ns[4096];     /* owned by rpc_acl_login.c */
+    struct nm_map *login_budgets;   /* owned by rpc_acl_login.c */
+    int64_t login_prune_ns; /* monotonic time at which full budgets are removed next */
     struct nm_map *memory_queues;   /* owned by call_memory.c */
     struct node_losses *losses;     /* owned by rpc_external.c */
     struct clock_survey *clocks;    /* owned by clocks.c */
@@ -596,5 +597,11 @@ void rpc_acl_login_init(struct server *server);
 void rpc_acl_sign_in_free(struct server *server);
 void rpc_acl_oidc_init(struct server *server);
 void rpc_acl_oidc_free(struct server *server);
+
+/* Returns true if checking or encoding the job takes longer than a loop iteration should:
+ * it has many groups and tasks, or much text. */
+bool job_is_large(const struct nm_job *job);
+
+void login_budgets_free(struct nm_map *budgets); /* access/rpc_acl_login.c */
 
 #endif

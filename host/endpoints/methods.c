@@ -617,6 +617,7 @@ static void methods_init(struct server *server)
     methods->node_loads = nm_map_new();
     methods->node_epochs = nm_map_new();
     methods->memory_queues = nm_map_new();
+    methods->login_budgets = nm_map_new();
     server_set_endpoints(server, methods);
     nm_list_init(&methods->calls);
     nm_list_init(&methods->paused);
@@ -711,6 +712,7 @@ static void methods_free(struct server *server)
     node_loads_free(methods);
     node_epochs_free(methods);
     nm_map_free(methods->memory_queues);
+    login_budgets_free(methods->login_budgets);
     free(methods);
     server_set_endpoints(server, NULL);
 }

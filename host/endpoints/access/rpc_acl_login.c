@@ -432,40 +432,70 @@ static void claims_log(const char *what, const struct nm_value *value)
     nm_buf_done(&text);
 }
 
-/* Counts a login of the callers with this hash, or returns false if they have no credit.
- * Uses the virtual scheduling of ITU-T I.371. */
-static bool login_take_credit(struct endpoint_call *call, uint64_t hash,
-                              int64_t interval_ns)
-{
-    struct endpoints_methods *methods = endpoint_methods(call->server);
-    int64_t *due_ns = &methods->login_due_ns[hash % NM_COUNT(methods->login_due_ns)];
-    int64_t now_ns = env_mono(server_env(call->server));
+struct login_budget {
+    int64_t due_ns; /* monotonic time at which the budget is full again */
+    char key[];
+};
 
-    if (*due_ns - now_ns >= LOGIN_BURST_NS)
-        return false;
-    *due_ns = NM_MAX(*due_ns, now_ns) + interval_ns;
-    return true;
+static void login_budgets_remove_full(struct nm_map *budgets, int64_t now_ns)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(budgets, &iter);)
+        if (((struct login_budget *)iter.val)->due_ns <= now_ns)
+            free(nm_map_del(budgets, iter.key));
+}
+
+void login_budgets_free(struct nm_map *budgets)
+{
+    login_budgets_remove_full(budgets, INT64_MAX);
+    nm_map_free(budgets);
+}
+
+static struct login_budget *login_get_budget(struct nm_map *budgets, const char *key,
+                                             int64_t now_ns)
+{
+    struct login_budget *budget = nm_map_get(budgets, key);
+
+    if (!budget) {
+        budget = nm_alloc(sizeof *budget + strlen(key) + 1);
+        memcpy(budget->key, key, strlen(key));
+        nm_map_put(budgets, budget->key, budget);
+    }
+    budget->due_ns = NM_MAX(budget->due_ns, now_ns);
+    return budget;
 }
 
 /* Limits the logins that result in the same rights, because each one adds a token to the
- * state, and events to the audit log. One subject gets only half of them. */
+ * state, and events to the audit log. One subject gets only half of them. Uses the
+ * virtual scheduling of ITU-T I.371. */
 static int login_check_rate(struct endpoint_call *call, const struct nm_value *claims,
                             const struct nm_acl_token *token, struct nm_error *error)
 {
+    struct endpoints_methods *methods = endpoint_methods(call->server);
     const char *subject = nm_value_get_str(claims, "sub", "");
-    uint64_t hash = 0;
+    int64_t now_ns = env_mono(server_env(call->server));
+    _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
+    struct login_budget *shared, *own = NULL;
 
-    for (uint32_t i = 0; i < token->policies.n; i++)
-        hash = nm_hash64(token->policies.v[i], strlen(token->policies.v[i]), hash);
-    for (uint32_t i = 0; i < token->roles.n; i++) {
-        const char *id = nm_s(NM_AT(nm_acl_token_role_link, token->roles, i)->id);
-
-        hash = nm_hash64(id, strlen(id), hash);
+    if (now_ns >= methods->login_prune_ns) {
+        login_budgets_remove_full(methods->login_budgets, now_ns);
+        methods->login_prune_ns = now_ns + LOGIN_BURST_NS;
     }
-    if ((!*subject || login_take_credit(call, nm_hash64(subject, strlen(subject), hash),
-                                        2 * LOGIN_INTERVAL_NS)) &&
-        login_take_credit(call, hash, LOGIN_INTERVAL_NS))
+    for (uint32_t i = 0; i < token->policies.n; i++)
+        nm_buf_printf(&key, "policy %s ", token->policies.v[i]);
+    for (uint32_t i = 0; i < token->roles.n; i++)
+        nm_buf_printf(&key, "role %s ",
+                      nm_s(NM_AT(nm_acl_token_role_link, token->roles, i)->id));
+    shared = login_get_budget(methods->login_budgets, nm_buf_cstr(&key), now_ns);
+    if (*subject && shared->due_ns - now_ns < LOGIN_BURST_NS) {
+        nm_buf_printf(&key, "subject %.256s", subject);
+        own = login_get_budget(methods->login_budgets, nm_buf_cstr(&key), now_ns);
+    }
+    if (NM_MAX(shared->due_ns, own ? own->due_ns : 0) - now_ns < LOGIN_BURST_NS) {
+        shared->due_ns += LOGIN_INTERVAL_NS;
+        if (own)
+            own->due_ns += 2 * LOGIN_INTERVAL_NS;
         return 0;
+    }
     return nm_fail_http(error, 429,
                         "too many logins have received these policies and roles: try "
                         "again, and use each token until it expires");
