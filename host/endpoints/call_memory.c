@@ -351,3 +351,27 @@ void call_memory_release(struct endpoint_call *call)
     free(queue->key);
     free(queue);
 }
+
+/* ---- large jobs -------------------------------------------------------------------- */
+#define LARGE_JOB_PARTS 200 /* groups and tasks */
+#define LARGE_JOB_BYTES                                                                  \
+    (256u << 10) /* bytes, mostly metadata, templates and constraints */
+
+/* Returns the size of the arena into which the job was decoded. The arena is found
+ * through the first group, because the job itself can be a shallow copy in another arena.
+ */
+static size_t job_get_memory_size(const struct nm_job *job)
+{
+    const void *part = job->task_groups.n ? job->task_groups.v[0] : job;
+
+    return nm_arena_size(nm_arena_of(part));
+}
+
+bool job_is_large(const struct nm_job *job)
+{
+    size_t n = job->task_groups.n;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        n += NM_AT(nm_task_group, job->task_groups, i)->tasks.n;
+    return n > LARGE_JOB_PARTS || job_get_memory_size(job) > LARGE_JOB_BYTES;
+}

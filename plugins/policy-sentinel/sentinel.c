@@ -11,6 +11,8 @@
 /* Concurrent runs share the processors. After 5 seconds, the host would restart this
  * plugin, and refuse the requests of all namespaces. */
 #define RUN_TIMEOUT_NS 3000000000LL
+/* The parser needs up to 250 bytes for a value, before the limits of a run apply. */
+#define INPUT_VALUES_MAX 1000000
 
 /* Removes trailing empty lines, which would separate the report from the text that
  * follows it. */
@@ -20,6 +22,23 @@ static void report_trim(char *report)
 
     while (n && report[n - 1] == '\n')
         report[--n] = '\0';
+}
+
+/* Returns an upper bound for the number of values in a JSON text. */
+static size_t json_count_values(const char *text)
+{
+    size_t count = 1;
+
+    for (; *text; text++) {
+        count += *text == ',' || *text == '{' || *text == '[';
+        if (*text != '"')
+            continue;
+        while (*++text && *text != '"')
+            text += *text == '\\' && text[1];
+        if (!*text)
+            break;
+    }
+    return count;
 }
 
 static int sentinel_decide(struct nomad_instance *in,
@@ -46,6 +65,10 @@ static int sentinel_decide(struct nomad_instance *in,
     if (!strcmp(rq->operation, "policy.check")) {
         result = sentinel_check(&sentinel_policy, &report);
     } else {
+        if (json_count_values(rq->policy_input) > INPUT_VALUES_MAX)
+            return nomad_fail(in, -EMSGSIZE,
+                              "the objects have more than %d values: split the job",
+                              INPUT_VALUES_MAX);
         input = json_loads(rq->policy_input, 0, &e);
         if (!input)
             return nomad_fail(in, -EMSGSIZE, "the request cannot be read: %s", e.text);

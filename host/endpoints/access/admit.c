@@ -29,6 +29,9 @@ struct admit_call {
     nomad_strings failures; /* one text for each of `policies`; "": it has passed */
     nomad_strings refusals; /* the reasons of plugins that the origin can excuse */
     nomad_strings warnings;
+    /* the question whose objects are being encoded */
+    bool with_plugins;
+    policy_verdict_cb *on_verdict;
     admit_cb *done;
     void *arg;
 };
@@ -200,17 +203,17 @@ static void input_add_node(const struct admit_call *admit, struct nm_buf *input)
 }
 
 /* Returns the JSON object that the stored policies see. */
-static const char *admit_make_input(const struct admit_call *admit, const void *object)
+static const char *admit_make_input(const struct admit_call *admit, const char *object,
+                                    const char *existing)
 {
     const char *name = admit->request.job ? "job" : "volume", *text;
-    const struct nomad_schema *schema;
-    const void *existing = admit_find_existing(admit, &schema);
     struct nm_buf input = { 0 };
 
-    nm_buf_printf(&input, "{\"%s_exists\":%s", name, existing ? "true" : "false");
-    input_add_object(&input, name, schema, object);
-    input_add_object(&input, nm_arena_printf(admit->arena, "existing_%s", name), schema,
-                     existing);
+    nm_buf_printf(&input, "{\"%s_exists\":%s,\"%s\":", name,
+                  nm_streq(existing, "null") ? "false" : "true", name);
+    nm_buf_puts(&input, object);
+    nm_buf_printf(&input, ",\"existing_%s\":", name);
+    nm_buf_puts(&input, existing);
     if (admit->request.host_volume)
         input_add_node(admit, &input);
     input_add_object(&input, "nomad_acl_token", &nm_acl_token_schema, admit->token);
@@ -229,12 +232,9 @@ static bool admit_has_lost_token(const struct admit_call *admit)
            !admit->token && server_get_options(admit->server)->acl_enabled;
 }
 
-/* Asks the stored policies about `object`, and the plugins if `with_plugins` is set. */
-static void admit_ask_policies(struct admit_call *admit, const void *object,
-                               bool with_plugins, policy_verdict_cb *on_verdict)
+static void admit_on_encoded(const char *object, const char *existing, void *arg)
 {
-    const struct nomad_schema *schema;
-    const void *existing = admit_find_existing(admit, &schema);
+    struct admit_call *admit = arg;
     struct policy_question question = {
         .operation = admit->operation,
         .namespace = admit->namespace,
@@ -245,13 +245,27 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
         .token_type = admit_has_lost_token(admit) ? "client" : "",
     };
 
-    if (with_plugins) {
-        question.object = policy_encode_object(admit->arena, schema, object);
-        question.before = policy_encode_object(admit->arena, schema, existing);
+    if (admit->with_plugins) {
+        question.object = object;
+        question.before = existing;
     }
     if (admit->policies.n)
-        question.input = admit_make_input(admit, object);
-    policy_ask(admit->call, &question, admit->token, on_verdict, admit);
+        question.input = admit_make_input(admit, object, existing);
+    policy_ask(admit->call, &question, admit->token, admit->on_verdict, admit);
+}
+
+/* Asks the stored policies about `object`, and the plugins if `with_plugins` is set. */
+static void admit_ask_policies(struct admit_call *admit, const void *object,
+                               bool with_plugins, policy_verdict_cb *on_verdict)
+{
+    const struct nomad_schema *schema;
+    const void *existing = admit_find_existing(admit, &schema);
+
+    if (existing && existing != admit->request.replaced)
+        nm_arena_keep(admit->arena, nm_arena_of(existing));
+    admit->with_plugins = with_plugins;
+    admit->on_verdict = on_verdict;
+    policy_encode_pair(admit->call, schema, object, existing, admit_on_encoded, admit);
 }
 
 /* ---- the decision ------------------------------------------------------------------ */

@@ -162,6 +162,66 @@ const char *policy_encode_object(struct nm_arena *arena,
     return text;
 }
 
+struct policy_encoding {
+    struct policy_asked asked; /* only `owner` and `arg` are used */
+    struct nm_work work;
+    struct nm_arena *call_arena, *arena; /* the worker thread uses only the second one */
+    const struct nm_job *jobs[2];
+    const char *texts[2];
+    policy_encoded_cb *done;
+};
+
+static void encoding_run(void *arg)
+{
+    struct policy_encoding *encoding = arg;
+
+    for (size_t i = 0; i < NM_COUNT(encoding->jobs); i++)
+        encoding->texts[i] =
+            policy_encode_object(encoding->arena, &nm_job_schema, encoding->jobs[i]);
+}
+
+static void encoding_on_done(void *arg)
+{
+    struct policy_encoding *encoding = arg;
+
+    nm_arena_keep(encoding->call_arena, encoding->arena);
+    nm_arena_unref(encoding->arena);
+    if (encoding->asked.owner) {
+        *encoding->asked.owner = NULL;
+        encoding->done(encoding->texts[0], encoding->texts[1], encoding->asked.arg);
+    }
+    nm_arena_unref(encoding->call_arena);
+    free(encoding);
+}
+
+void policy_encode_pair(struct endpoint_call *call, const struct nomad_schema *schema,
+                        const void *object, const void *before, policy_encoded_cb *done,
+                        void *arg)
+{
+    struct nm_env *env = server_env(call->server);
+    struct policy_encoding *encoding;
+
+    if (schema != &nm_job_schema ||
+        !((object && job_is_large(object)) || (before && job_is_large(before)))) {
+        const char *text = policy_encode_object(call->arena, schema, object);
+
+        done(text, policy_encode_object(call->arena, schema, before), arg);
+        return;
+    }
+    assert(!call->policy);
+    encoding = nm_alloc(sizeof *encoding);
+    *encoding = (struct policy_encoding){
+        .asked = { .owner = &call->policy, .arg = arg },
+        .work = { .run = encoding_run, .done = encoding_on_done, .arg = encoding },
+        .call_arena = nm_arena_ref(call->arena),
+        .arena = nm_arena_new(),
+        .jobs = { object, before },
+        .done = done,
+    };
+    call->policy = &encoding->asked;
+    env->work(env, &encoding->work);
+}
+
 bool policy_is_overridden(const struct endpoint_call *call, const char *namespace)
 {
     const struct nomad_schema *schema = call->rpc->method->req;

@@ -27,6 +27,13 @@ void policy_write_object(const struct nomad_schema *schema, const void *object,
 /* Returns the text of policy_write_object(). */
 const char *policy_encode_object(struct nm_arena *arena,
                                  const struct nomad_schema *schema, const void *object);
+/* Passes the texts of policy_write_object() for two objects to `done`, in the memory of
+ * the call. A worker thread encodes large jobs, so both objects must live as long as that
+ * memory. Calls `done` like policy_ask(). */
+typedef void policy_encoded_cb(const char *object, const char *before, void *arg);
+void policy_encode_pair(struct endpoint_call *call, const struct nomad_schema *schema,
+                        const void *object, const void *before, policy_encoded_cb *done,
+                        void *arg);
 /* Returns true if the caller uses -policy-override, and has the right to do so. */
 bool policy_is_overridden(const struct endpoint_call *call, const char *namespace);
 /* Fails if a plugin refuses the change. Adds the warnings of the verdict, and the

@@ -215,23 +215,11 @@ static void effects_find(struct policy_effects *effects)
 }
 
 /* ---- questions --------------------------------------------------------------------- */
-static const char *effect_encode_before(const struct policy_effect *effect,
-                                        struct nm_arena *arena)
-{
-    struct nm_node *node;
-
-    if (!effect->node)
-        return policy_encode_object(arena, &nm_job_schema, effect->job);
-    node = NM_SHALLOW(arena, nm_node, effect->node);
-    node->secret_id = "";
-    node->drain = node->drain_strategy != NULL;
-    return policy_encode_object(arena, &nm_node_schema, node);
-}
-
 static void effects_on_verdict(const struct policy_verdict *verdict, void *arg);
 
-static void effects_ask_next(struct policy_effects *effects)
+static void effects_on_encoded(const char *unused, const char *before, void *arg)
 {
+    struct policy_effects *effects = arg;
     const struct policy_effect *effect = effects->list.v[effects->next++];
     const struct nomad_schema *schema = rpc_method(effect->method)->req;
     struct nm_write_options *options = (void *)(uintptr_t)rpc_request_get_options(
@@ -240,16 +228,34 @@ static void effects_ask_next(struct policy_effects *effects)
     struct policy_question question = {
         .operation = policy_get_operation(effect->method),
         .namespace = effect->namespace,
-        .before = effect_encode_before(effect, call->arena),
+        .before = before,
         .remote = call->rpc->peer.origin,
     };
 
+    (void)unused;
     options->auth_token = "";
     options->namespace = effect->namespace;
     options->region = server_region(call->server);
     question.object = policy_encode_object(call->arena, schema, effect->request);
     policy_ask(call, &question, policy_view_token(call, call->caller.token),
                effects_on_verdict, effects);
+}
+
+static void effects_ask_next(struct policy_effects *effects)
+{
+    const struct policy_effect *effect = effects->list.v[effects->next];
+    struct endpoint_call *call = effects->call;
+    struct nm_node *node;
+
+    if (!effect->node) {
+        policy_encode_pair(call, &nm_job_schema, NULL, endpoint_keep(call, effect->job),
+                           effects_on_encoded, effects);
+        return;
+    }
+    node = NM_SHALLOW(call->arena, nm_node, effect->node);
+    node->secret_id = "";
+    node->drain = node->drain_strategy != NULL;
+    policy_encode_pair(call, &nm_node_schema, NULL, node, effects_on_encoded, effects);
 }
 
 static void effects_on_verdict(const struct policy_verdict *verdict, void *arg)

@@ -31,9 +31,6 @@ struct job_checked {
     nomad_strings warnings, errors;
     struct nm_error e; /* set if the job could not be completed */
 };
-/* Returns true if checking or encoding the job takes longer than a loop iteration should:
- * it has many groups and tasks, or much text. */
-bool job_is_large(const struct nm_job *job);
 /* Adds defaults to a job and validates it. Returns true if `ret` is already filled in.
  * For a large job, returns false; a worker thread then does the work, and `done` is
  * called afterward. `in` is not changed. `ret` must live as long as the call; the results

@@ -428,8 +428,6 @@ static const struct nm_job *job_copy_for_region(struct endpoint_call *call,
 }
 
 /* ---- admission, with a worker thread for large jobs -------------------------------- */
-#define LARGE 200                /* groups and tasks */
-#define LARGE_BYTES (256u << 10) /* bytes, mostly metadata, templates and constraints */
 
 struct endpoints_job_admission {
     struct nm_work work;
@@ -439,25 +437,6 @@ struct endpoints_job_admission {
     struct job_checked *ret;
     void (*done)(struct endpoint_call *call);
 };
-
-/* Returns the size of the arena into which the job was decoded. The arena is found
- * through the first group, because the job itself can be a shallow copy in another arena.
- */
-static size_t job_get_memory_size(const struct nm_job *job)
-{
-    const void *part = job->task_groups.n ? job->task_groups.v[0] : job;
-
-    return nm_arena_size(nm_arena_of(part));
-}
-
-bool job_is_large(const struct nm_job *job)
-{
-    size_t n = job->task_groups.n;
-
-    for (uint32_t i = 0; i < job->task_groups.n; i++)
-        n += NM_AT(nm_task_group, job->task_groups, i)->tasks.n;
-    return n > LARGE || job_get_memory_size(job) > LARGE_BYTES;
-}
 
 static void check_set_result(struct endpoint_call *call, struct job_admit_check *check,
                              struct job_checked *ret)

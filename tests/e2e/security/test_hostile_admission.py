@@ -137,6 +137,24 @@ def test_large_update_does_not_protect_a_refused_version():
     agent.until(lambda: not dev.get('/v1/job/app/versions')['Versions'][-1]['Stable'], 'the end of the stability')
 
 
+def test_policy_input_is_not_built_on_the_loop():
+    """Compares the processor time of the event loop with that of the other threads."""
+    agent = Agent().start(node=False)
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': 'x', 'a': [{'b': [{}] * 100}] * 100}}
+    job = {'ID': 'j', 'TaskGroups': [{'Name': f'g{i}', 'Count': 0, 'Tasks': [task]} for i in range(300)]}
+    policy_apply(agent, 'main = rule { true }')
+
+    def read_ticks():
+        folder = pathlib.Path(f'/proc/{agent.proc.pid}')
+        return [sum(map(int, path.read_text().rpartition(')')[2].split()[11:13])) for path in (folder / f'task/{agent.proc.pid}/stat', folder / 'stat')]
+
+    before = read_ticks()
+    with pytest.raises(Failure, match='more than 1000000 values'):
+        agent.put('/v1/job/j/plan', {'Job': job})
+    of_loop, of_all = (now - then for now, then in zip(read_ticks(), before))
+    assert of_loop < of_all / 3, (of_loop, of_all)
+
+
 def test_recommendation_lends_no_token():
     agent = Agent(config='plugin "autoscaler" {}').start()
     dev = Team(agent)
