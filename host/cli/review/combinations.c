@@ -496,9 +496,12 @@ static void port_check_use(struct job_review *review, const struct job_setting *
 
 static void address_mode_check(struct job_review *review, const struct job_setting *mode)
 {
+    bool is_unused = review_pattern_matches("^(script|command)$",
+                                            block_get_text(mode->parent, "type"));
+
     if (!mode->task && nm_has_prefix(mode->text, "alloc") &&
         group_uses_host_network(mode->group))
-        review_report(review, HCL_ERROR, mode,
+        review_report(review, is_unused ? HCL_WARNING : HCL_ERROR, mode,
                       "In the network of the node, an allocation has no address of its "
                       "own. Write mode = \"bridge\" in the network block, or remove "
                       "address_mode.");

@@ -178,10 +178,11 @@ static bool variable_check_port(const struct reference_scope *scope,
     label = cli_label_to_variable(scope->arena, label);
     if (nm_strings_has(&scope->ports, label) || nm_has_prefix(label, "connect_"))
         return true;
-    is_fatal = (is_fatal && port_find_failure(scope, label)) ||
-               ((setting_is(setting, "service.address") ||
-                 setting_is(setting, "service.name")) &&
-                !(setting->task && task_has_env_template(setting->task)));
+    is_fatal =
+        (is_fatal && port_find_failure(scope, label)) ||
+        ((setting_is(setting, "service.address") || setting_is(setting, "service.name") ||
+          setting_is(setting, "service.port")) &&
+         !(setting->task && task_has_env_template(setting->task)));
     spelled = variable_list_labels(scope, setting, name);
     near = nm_did_you_mean(label, spelled->v, spelled->n);
     for (uint32_t i = 0; i < scope->ports.n; i++)

@@ -14,7 +14,8 @@ struct service_search {
     const struct nm_task_group *group;
     const struct nm_task *task; /* NULL for the services of the group */
     unsigned pool_scans;
-    uint64_t comparisons, old_check_count;
+    uint64_t comparisons;
+    uint32_t service_count; /* of `group`, as far as it was examined */
 };
 
 /* The search runs on the loop, and the caller chooses the job. It ends at these limits,
@@ -65,11 +66,16 @@ static bool variable_is_undefined(struct service_search *search, const char *nam
     return !task || !task_can_define(task, name);
 }
 
+static bool check_needs_own_address(const struct nm_service_check *check)
+{
+    return !nm_streq(check->type, "script") && !nm_streq(check->type, "command") &&
+           nm_has_prefix(nm_s(check->address_mode), "alloc");
+}
+
 static bool service_needs_own_address(const struct nm_service *service)
 {
     for (uint32_t i = 0; i < service->checks.n; i++)
-        if (nm_has_prefix(nm_s(NM_AT(nm_service_check, service->checks, i)->address_mode),
-                          "alloc"))
+        if (check_needs_own_address(service->checks.v[i]))
             return true;
     return nm_has_prefix(nm_s(service->address_mode), "alloc");
 }
@@ -104,34 +110,18 @@ static const char *service_find_fault(struct service_search *search,
     return NULL;
 }
 
-static bool services_have_same_address(const nm_list *services,
-                                       const struct nm_service *service)
+static const char *services_find_fault(struct service_search *search,
+                                       const nm_list *services)
 {
     for (uint32_t i = 0; i < services->n; i++) {
-        const struct nm_service *other = services->v[i];
-
-        if (nm_streq(nm_s(other->name), nm_s(service->name)) &&
-            nm_streq(nm_s(other->address), nm_s(service->address)) &&
-            service_needs_own_address(other) == service_needs_own_address(service))
-            return true;
-    }
-    return false;
-}
-
-/* Skips the services that `old` has, too, so that their faults block no other update. */
-static const char *services_find_fault(struct service_search *search,
-                                       const nm_list *services, const nm_list *old)
-{
-    for (uint32_t i = 0; old->n && i < services->n; i++) {
         const struct nm_service *service = services->v[i];
-        const char *fault = NULL;
+        const char *fault;
 
-        search->comparisons +=
-            (uint64_t)old->n * (1 + service->checks.n) + search->old_check_count;
+        search->service_count++;
+        search->comparisons += 1 + service->checks.n;
         if (search->comparisons > COMPARISONS_MAX)
             break;
-        if (!services_have_same_address(old, service))
-            fault = service_find_fault(search, service);
+        fault = service_find_fault(search, service);
         if (fault)
             return nm_arena_printf(
                 search->arena,
@@ -141,39 +131,38 @@ static const char *services_find_fault(struct service_search *search,
     return NULL;
 }
 
-/* Returns the services of a group and of its tasks, because a service can move. */
-static nm_list group_list_services(struct service_search *search,
-                                   const struct nm_task_group *group)
+static const char *group_find_fault(struct service_search *search,
+                                    const struct nm_task_group *group)
 {
-    nm_list all = { 0 };
+    const char *fault;
 
-    search->old_check_count = 0;
-    for (uint32_t i = 0; i <= group->tasks.n; i++) {
-        const nm_list *services = i < group->tasks.n
-                                      ? &NM_AT(nm_task, group->tasks, i)->services
-                                      : &group->services;
-
-        for (uint32_t k = 0; k < services->n; k++) {
-            nm_list_push(search->arena, &all, services->v[k]);
-            search->old_check_count += NM_AT(nm_service, *services, k)->checks.n;
-        }
+    search->group = group;
+    search->task = NULL;
+    search->service_count = 0;
+    search->comparisons += group->tasks.n;
+    fault = services_find_fault(search, &group->services);
+    for (uint32_t i = 0; !fault && i < group->tasks.n; i++) {
+        search->task = group->tasks.v[i];
+        fault = services_find_fault(search, &search->task->services);
     }
-    search->comparisons += group->tasks.n + all.n;
-    return all;
+    return fault;
 }
 
+/* Skips a group whose stored version has no services or such a fault, too. */
 const char *job_find_broken_service(struct endpoint_call *call, const struct nm_job *old,
                                     const struct nm_job *job)
 {
     struct service_search search = { .store = endpoint_store(call),
                                      .arena = call->arena,
                                      .job = job };
-    const char *fault = NULL;
 
-    for (uint32_t i = 0; !fault && i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = search.group = job->task_groups.v[i];
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
         const struct nm_task_group *was = sched_group(old, group->name);
-        nm_list earlier;
+        struct service_search earlier = { .store = search.store,
+                                          .arena = search.arena,
+                                          .job = old };
+        const char *fault;
 
         search.comparisons += old->task_groups.n;
         if (search.comparisons > COMPARISONS_MAX)
@@ -181,13 +170,13 @@ const char *job_find_broken_service(struct endpoint_call *call, const struct nm_
         if (!was || !group->count ||
             (group->update && !jobspec_group_prefetches(job, group)))
             continue;
-        search.task = NULL;
-        earlier = group_list_services(&search, was);
-        fault = services_find_fault(&search, &group->services, &earlier);
-        for (uint32_t k = 0; !fault && k < group->tasks.n; k++) {
-            search.task = group->tasks.v[k];
-            fault = services_find_fault(&search, &search.task->services, &earlier);
-        }
+        fault = group_find_fault(&search, group);
+        if (!fault)
+            continue;
+        if (!group_find_fault(&earlier, was) && earlier.service_count)
+            return fault;
+        search.comparisons += earlier.comparisons;
+        search.pool_scans += earlier.pool_scans;
     }
-    return fault;
+    return NULL;
 }

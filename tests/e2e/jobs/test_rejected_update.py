@@ -1588,9 +1588,9 @@ def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
 def test_service_that_cannot_be_registered_replaces_no_instance():
     (server,), _ = cluster_start(1, 1)
 
-    def submit(**service):
+    def submit(key='my-name', **service):
         task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'Resources': {'CPU': 10, 'MemoryMB': 16}}
-        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Meta': {'my-name': 'web'},
+        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Meta': {key: 'web'},
                  'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http'} | service]}
         server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
 
@@ -1603,6 +1603,8 @@ def test_service_that_cannot_be_registered_replaces_no_instance():
             submit(**service)
     submit(Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}', Tags=['new'])
     server.until(lambda: [item['Tags'] for item in server.get('/v1/service/web')] == [['new']], 'the changed instance')
+    with pytest.raises(Failure, match='could remove working instances.*NOMAD_META_my_name'):
+        submit('other', Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}')
     # The agent of a client answers these through its connection to the server.
     for command in ('alloc', 'status'), ('alloc', 'checks'), ('alloc', 'fs'), ('alloc', 'signal', '-s', 'SIGCONT'), ('alloc', 'restart'):
         server.cli(*command, alloc)
