@@ -181,8 +181,16 @@ int service_address(const struct client_services *services,
     if (is_auto)
         mode =
             task && task->has_network && task->network.auto_advertise ? "driver" : "host";
-    if (nm_streq(mode, "host"))
-        return service_host_address(services, label, ret_ip, ret_port, reterr);
+    if (nm_streq(mode, "host")) {
+        const struct nm_node *node = services->alloc->client->node.desc;
+        int code = service_host_address(services, label, ret_ip, ret_port, reterr);
+
+        /* A group without a network has no address. Other catalogs use their own then. */
+        if (node && nm_empty(*ret_ip) && *ret_port &&
+            nm_streq(service->provider, "nomad"))
+            *ret_ip = nm_s(nm_map_value(&node->attributes, "unique.network.ip-address"));
+        return code;
+    }
     if (nm_streq(mode, "driver")) {
         if (!task || !task->has_network || nm_empty(task->network.ip))
             return nm_fail(reterr, NM_EINVALID,

@@ -202,7 +202,6 @@ static void services_set_passing_filter(struct endpoint_page *page, const char *
     else
         page->keep = service_is_passing;
     if (page->keep == service_is_passing_and_present && steady_count &&
-        steady_count < present_count &&
         tags_are_covered(present_tags, present_count, steady_tags, steady_count))
         page->keep = service_is_steady;
 }

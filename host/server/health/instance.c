@@ -83,6 +83,26 @@ bool health_instance_is_passing(const struct store *store,
            !health_instance_outlives_task(service, alloc);
 }
 
+bool health_alloc_follows_crash_loop(const struct store *store,
+                                     const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous;
+
+    if (!alloc->reschedule_tracker || alloc->reschedule_tracker->events.n < 2)
+        return false;
+    previous = store_alloc(store, nm_s(alloc->previous_allocation));
+    for (uint32_t i = 0; previous && i < previous->task_states.n; i++) {
+        const struct nm_task_state *task = previous->task_states.v[i];
+
+        if (task && task->failed && !nm_time_is_zero(task->started_at) &&
+            !nm_time_is_zero(task->finished_at) &&
+            nm_time_to_ns(task->finished_at) / 2 - nm_time_to_ns(task->started_at) / 2 <
+                JOBSPEC_RESTART_WORKING_NS / 2)
+            return true;
+    }
+    return false;
+}
+
 /* `unready` has many causes, and the events outlast a recovery. The age of the run tells
  * them apart, as far as the clock of the node is right. */
 bool health_instance_is_in_crash_loop(const struct store *store,
@@ -90,9 +110,11 @@ bool health_instance_is_in_crash_loop(const struct store *store,
                                       int64_t now_ns)
 {
     const struct nm_alloc *alloc = store_alloc(store, service->alloc_id);
-    const struct nm_task_group *group = alloc && alloc->unready && alloc->job
-                                            ? sched_group(alloc->job, alloc->task_group)
-                                            : NULL;
+    bool is_inherited = alloc && health_alloc_follows_crash_loop(store, alloc);
+    const struct nm_task_group *group =
+        alloc && (alloc->unready || is_inherited) && alloc->job
+            ? sched_group(alloc->job, alloc->task_group)
+            : NULL;
     const char *owner =
         service_id_skip(service_id_skip(service->id, "_nomad-task"), service->alloc_id);
 
@@ -105,7 +127,8 @@ bool health_instance_is_in_crash_loop(const struct store *store,
             continue;
         if ((!nm_state_is(task->state, NM_TASK_RUNNING) ||
              nm_time_to_ns(task->started_at) > now_ns - JOBSPEC_RESTART_WORKING_NS) &&
-            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
+            (task->restarts ? jobspec_task_is_in_crash_loop(&task->events, task->restarts)
+                            : is_inherited))
             return true;
     }
     return false;

@@ -604,6 +604,22 @@ static const char *alloc_describe_recent_failure(struct health_tally *tally,
     return alloc_describe_failure(tally, previous);
 }
 
+/* Returns true until the replacement in a crash loop has run long enough. */
+static bool alloc_continues_crash_loop(struct health_tally *tally,
+                                       const struct nm_alloc *alloc)
+{
+    if (tally->is_batch || !health_alloc_follows_crash_loop(tally->store, alloc))
+        return false;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && !task->restarts &&
+            task_is_younger(tally, alloc, task, JOBSPEC_RESTART_WORKING_NS))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the allocation starts for auto_revert, in place of one that has not
  * become healthy. A short deadline can end an update before its fault has counted. */
 static bool alloc_reverts_failed_start(const struct health_tally *tally,
@@ -1319,6 +1335,8 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         return (struct health_verdict){ alloc_judge_omission(tally, alloc),
                                         omission.reason };
     failure = alloc_describe_recent_failure(tally, alloc);
+    if (failure && alloc_continues_crash_loop(tally, alloc))
+        return (struct health_verdict){ DOWN, failure };
     if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
         return (struct health_verdict){ DEGRADED, failure };
     return tasks;

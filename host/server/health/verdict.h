@@ -86,6 +86,9 @@ bool health_is_overdue(const struct nm_job_health *health);
  * run. The removal is lost if the agent or the servers are down when the task ends. */
 bool health_instance_outlives_task(const struct nm_service_registration *service,
                                    const struct nm_alloc *alloc);
+/* Returns true if the allocation was rescheduled repeatedly, last after a short run. */
+bool health_alloc_follows_crash_loop(const struct store *store,
+                                     const struct nm_alloc *alloc);
 /* Returns true if the servers' catalog has the allocation's instance of the service.
  * `task` is NULL for a service of the group. With `counts`, the instance must also pass
  * this filter. */

@@ -493,6 +493,26 @@ def test_drain_keeps_the_last_instance_while_another_node_is_absent():
     server.until(lambda: list_nodes('web') == {spare.name, absent.name}, 'the move', 60)
 
 
+def test_crash_loop_through_new_allocations_is_down():
+    agent = Agent().start()
+    text = JOB % dict(name='web', node=agent.name, service='', script='sleep 5; exit 3')
+    text = text.replace('attempts = 300', 'attempts = 0\n mode = "fail"\n}\nreschedule {\n delay = "5s"\n delay_function = "constant"')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('delay    = "2s"', '').replace('min_healthy_time = "1s"', 'max_parallel = 0'))
+    agent.until(lambda: len(agent.allocs('web')) == 3, 'the second replacement', 90)
+    states = set()
+    agent.until(lambda: states.add(agent.get('/v1/jobs/health?job=web')[0]['State']) or len(agent.allocs('web')) == 4, 'the next one', 60)
+    check_equal(states, {'down'})
+
+
+def test_service_without_a_network_has_the_address_of_its_node():
+    agent = Agent().start()
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['900']}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [
+        {'Name': 'g', 'Tasks': [task], 'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': '18080'}]}]}})
+    instance, = agent.until(lambda: agent.get('/v1/service/web'), 'the instance')
+    check_equal((instance['Address'], instance['Port']), ('127.0.0.1', 18080))
+
+
 def test_replacement_does_not_hide_an_absent_node():
     (server,), (absent, spare) = cluster_start(1, 2, server_config='server {\n heartbeat_grace = "1h"\n}')
 
