@@ -142,6 +142,20 @@ static bool alloc_is_disconnecting(const struct reconcile_group *group,
     return false;
 }
 
+/* Returns true if an update that no user has submitted would start a forbidden second
+ * copy. Only the version of auto_revert is stable before it has replaced the others. */
+static bool alloc_outlasts_update(const struct reconcile_group *group,
+                                  const struct nm_alloc *alloc)
+{
+    const struct reconciler *reconciler = group->reconciler;
+
+    return (reconciler->rolls_out_data || reconciler->job->stable) &&
+           !task_group_replaces_lost(sched_alloc_group(alloc)) &&
+           !sched_alloc_terminal(alloc) &&
+           (nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) ||
+            alloc_is_unreachable(reconciler->context, alloc));
+}
+
 /* Adds the unknown allocations that need a stop instead of an update to `excess`. */
 static void group_find_updates(struct reconcile_group *group, nm_list *excess)
 {
@@ -181,6 +195,8 @@ static void group_find_updates(struct reconcile_group *group, nm_list *excess)
                 group->desired->ignore++; /* the update applies to its replacement */
             else if (is_unknown && i >= first_excess)
                 nm_list_push(group->reconciler->context->arena, excess, alloc);
+            else if (alloc_outlasts_update(group, alloc->alloc))
+                group->desired->ignore++;
             else
                 alloc->marks |= RA_DESTRUCTIVE;
             break;
