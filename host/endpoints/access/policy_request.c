@@ -6,6 +6,8 @@
  * question shows the value that takes effect. */
 #include "endpoints/access/policy.h"
 
+#define BEFORE_BYTES_MAX (4u << 20)
+
 struct policy_effect {
     enum rpc_method_id method;
     void *request; /* a copy, of the type that this method has */
@@ -217,6 +219,21 @@ static void effects_find(struct policy_effects *effects)
 /* ---- questions --------------------------------------------------------------------- */
 static void effects_on_verdict(const struct policy_verdict *verdict, void *arg);
 
+/* Returns the JSON of a job without its parts. A team chooses the size of its job, and
+ * must not make the question about its stop too large for a plugin. */
+static const char *job_encode_summary(struct nm_arena *arena, const struct nm_job *job)
+{
+    struct nm_job *summary = NM_NEW(arena, nm_job);
+
+    summary->id = job->id;
+    summary->namespace = job->namespace;
+    summary->type = job->type;
+    summary->priority = job->priority;
+    summary->node_pool = job->node_pool;
+    summary->version = job->version;
+    return policy_encode_object(arena, &nm_job_schema, summary);
+}
+
 static void effects_on_encoded(const char *unused, const char *before, void *arg)
 {
     struct policy_effects *effects = arg;
@@ -233,6 +250,8 @@ static void effects_on_encoded(const char *unused, const char *before, void *arg
     };
 
     (void)unused;
+    if (effect->job && strlen(before) > BEFORE_BYTES_MAX)
+        question.before = job_encode_summary(call->arena, effect->job);
     options->auth_token = "";
     options->namespace = effect->namespace;
     options->region = server_region(call->server);

@@ -246,13 +246,16 @@ def test_policy_does_not_answer():
 
 def test_large_job_does_not_get_the_default_action():
     opa = Opa().start()
-    agent = agent_start(opa, 'default_action = "allow"')
+    agent = agent_start(opa, 'default_action = "allow"\n operations = ["job.register", "job.deregister"]')
     templates = [{'DestPath': f'local/{i}', 'EmbeddedTmpl': chr(1) * 250_000} for i in range(13)]
     task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': 'true'}, 'Resources': {'MemoryMB': 64}, 'Templates': templates}
     job = {'ID': 'large', 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [task]}]}
     agent.put('/v1/jobs', {'Job': job | {'Meta': {'owner': 'anna'}}})
     with pytest.raises(Failure, match='exceeds 32 MiB'):
         agent.put('/v1/jobs', {'Job': job})
+    agent.cli('job', 'stop', '-purge', '-detach', 'large')
+    before = opa.questions[-1]['before']
+    check_equal((opa.questions[-1]['operation'], before['ID'], before['TaskGroups']), ('job.deregister', 'large', None))
     opa.stop()
 
 
