@@ -34,6 +34,7 @@ struct user_check {
     /* The accounts that a hardened agent allows; NULL: all. Without both options, the
      * list of an agent of root is empty, because its launcher has no such list. */
     const char *allowlist;
+    bool denies_default_user; /* the denylist has an empty entry */
     const char *root_option; /* a denied option of the task, or NULL */
     bool has_image; /* a name that the node does not know can be a user of the image */
     struct nm_work work;
@@ -139,6 +140,9 @@ static void user_check_run(void *arg)
     else if (option_list_has(denylist, check->user, strlen(check->user)) ||
              account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
+    else if (check->has_image && check->denies_default_user && !account.user.is_number)
+        check->refusal = "the image can give each name the ID of root, and the client's "
+                         "option \"user.denylist\" has an empty entry; write UID:GID";
     /* A container engine could read a malformed text or an invalid ID as root. */
     else if (account.uid < 0 && (!*account.user.name || account.user.is_number))
         check->refusal = "unknown user or group; write NAME or UID:GID, or change the "
@@ -234,7 +238,8 @@ struct user_check *hook_user_check(struct task_runner *task, const char *user,
     check->arg = arg;
     check->user = nm_arena_str(arena, user);
     check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
-    if (root_option && list_has_empty_entry(denylist))
+    check->denies_default_user = list_has_empty_entry(denylist);
+    if (root_option && check->denies_default_user)
         check->root_option = nm_arena_str(arena, root_option);
     check->protects_agent = geteuid() != 0 || client_is_hardened(client);
     if (client_is_hardened(client) && (allowlist || (geteuid() == 0 && !denylist)))

@@ -562,6 +562,8 @@ def test_copier_has_the_checks_of_a_task():
     node.agent.kill()
     node.agent.start()
     check_contains(node.run(image, config, group=blocks['group'], task=blocks['task'] + '\nuser = "65534"'), 'remove populate_volumes')
+    check_contains(node.run(Registry().add_image('app'), shell('true'), task='user = "nobody"'), 'write UID:GID')
+    check_contains(node.run(Registry().add_image('app'), shell('true'), task='user = "65534:65534"'), SUCCESS)
 
 
 @pytest.mark.parametrize('target', ['/etc/hosts', '/etc/./resolv.conf', '/etc/other'])
