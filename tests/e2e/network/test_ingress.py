@@ -210,10 +210,13 @@ def hosts_and_paths_select_services(w):
 
 def namespaces_share_no_connections(w):
     """A job can keep a connection until another namespace gets its port. This test answers in place of the task."""
+    connections = set()
+
     class Service(http.server.BaseHTTPRequestHandler):
         protocol_version = 'HTTP/1.1'
 
         def do_GET(self):
+            connections.add(self.connection)
             self.hosts = getattr(self, 'hosts', set()) | {self.headers['Host']}  # of this connection
             text = ' '.join(sorted(self.hosts)).encode()
             self.wfile.write(b'HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s' % (len(text), text))
@@ -242,6 +245,9 @@ def namespaces_share_no_connections(w):
         check_contains((folder / 'routes.yml').read_text(), url)
         answers = {request(80, host) for host in (*hosts, 'c.pool.test') * 5}
         service.shutdown()
+    for connection in list(connections):  # A later job of this namespace can get the same port.
+        with contextlib.suppress(OSError):
+            connection.shutdown(socket.SHUT_RDWR)
     check_equal({text for status, text in answers if status == 200 and 'c.pool.test' in text}, {'c.pool.test'})
     (folder / 'next.yml').unlink()
     w.cli('job', 'stop', '-detach', '-yes', 'pool')
