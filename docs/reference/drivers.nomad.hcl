@@ -126,7 +126,7 @@ job "drivers" {
         populate_volumes = ["/var/lib/site"] # of a volume_mount
         require_mounts   = true
 
-        volumes       = ["local/site:/srv/site:ro", "/srv/shared:/shared"]
+        volumes       = ["site:/srv/site:ro", "/srv/shared:/shared"]
         volume_driver = "local"
         mount {
           type     = "bind"

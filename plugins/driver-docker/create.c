@@ -520,9 +520,10 @@ static int host_join_network(struct nomad_task *task, const char *name, json_t *
     code = engine_request(task, task->instance, "GET", NULL, &owner,
                           "/containers/%s/json", name);
     if (code == 0 && owner.status >= 300)
-        code =
-            nomad_fail(task, -EAGAIN, "Failed to find the container of network_mode: %s",
-                       owner.message);
+        code = nomad_fail(task, -EAGAIN,
+                          "Failed to find the container of network_mode; correct the "
+                          "name, or start that container first: %s",
+                          owner.message);
     if (code == 0)
         code = owner_check_network_files(task, owner.json);
     if (code == 0)
