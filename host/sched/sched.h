@@ -44,13 +44,15 @@ struct sched_presence {
     const void *arg;
 };
 void sched_set_presence(struct sched *sched, struct sched_presence presence);
+/* Also returns true for a lost node, and for one that a new leader has not found yet.
+ * Call it on the loop. On a follower, no node is absent. */
 bool sched_node_is_absent(const struct sched *sched, const char *node_id);
 /* Returns true if the allocation has become healthy, still is by its last report, and its
  * node is not absent. */
 bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc);
 /* Returns one of `rows` whose node is absent, and whose job forbids a second copy, or
  * NULL. The servers must then start no update by themselves. `group` can be NULL for all.
- */
+ * The result is valid until the store changes. */
 const struct store_alloc *sched_find_irreplaceable_alloc(const struct sched *sched,
                                                          struct store_iter rows,
                                                          const char *group);

@@ -11,7 +11,7 @@
 /* Concurrent runs share the processors. After 5 seconds, the host would restart this
  * plugin, and refuse the requests of all namespaces. */
 #define RUN_TIMEOUT_NS 3000000000LL
-/* The parser needs up to 250 bytes for a value, before the limits of a run apply. */
+/* The parser allocates each value before the limits of a run apply. */
 #define INPUT_VALUES_MAX 1000000
 
 /* Removes trailing empty lines, which would separate the report from the text that
@@ -25,7 +25,7 @@ static void report_trim(char *report)
 }
 
 /* Returns an upper bound for the number of values in a JSON text. */
-static size_t json_count_values(const char *text)
+static size_t input_count_values(const char *text)
 {
     size_t count = 1;
 
@@ -65,7 +65,7 @@ static int sentinel_decide(struct nomad_instance *in,
     if (!strcmp(rq->operation, "policy.check")) {
         result = sentinel_check(&sentinel_policy, &report);
     } else {
-        if (json_count_values(rq->policy_input) > INPUT_VALUES_MAX)
+        if (input_count_values(rq->policy_input) > INPUT_VALUES_MAX)
             return nomad_fail(in, -EMSGSIZE,
                               "the objects have more than %d values: split the job",
                               INPUT_VALUES_MAX);

@@ -94,6 +94,7 @@ bool health_alloc_follows_crash_loop(const struct store *store,
     for (uint32_t i = 0; previous && i < previous->task_states.n; i++) {
         const struct nm_task_state *task = previous->task_states.v[i];
 
+        /* A node reports these times; their halves cannot overflow. */
         if (task && task->failed && !nm_time_is_zero(task->started_at) &&
             !nm_time_is_zero(task->finished_at) &&
             nm_time_to_ns(task->finished_at) / 2 - nm_time_to_ns(task->started_at) / 2 <
