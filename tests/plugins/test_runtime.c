@@ -132,6 +132,35 @@ static void selected_runtime_is_inspected(void **state)
     }
 }
 
+static void old_crun_is_reported_with_a_security_module(void **state)
+{
+    static const struct crun_case {
+        const char *version;
+        bool has_module, is_old;
+    } rows[] = { { "1.8.1", true, true },   { "1.25", true, true },
+                 { "1.25.1", true, false }, { "1.26", true, false },
+                 { "2.0", true, false },    { "1.8.1", false, false } };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        const struct crun_case *row = &rows[i];
+        json_t *docker = json_pack("{s:[s],s:[{s:s,s:s}]}", "SecurityOptions",
+                                   row->has_module ? "name=selinux" : "name=seccomp",
+                                   "Components", "Name", "crun", "Version", row->version);
+        json_t *podman = json_pack("{s:{s:{s:b},s:{s:s+}}}", "host", "security",
+                                   "apparmorEnabled", row->has_module, "ociRuntime",
+                                   "version", "crun version ", row->version);
+        struct runtime_defects of_docker = { "" }, of_podman = { "" };
+
+        runtime_inspect_docker(docker, docker, "", &of_docker);
+        runtime_inspect_podman(podman, &of_podman);
+        assert_int_equal(strstr(of_docker.text, "crun 1.25.1") != NULL, row->is_old);
+        assert_string_equal(of_podman.text, of_docker.text);
+        json_decref(docker);
+        json_decref(podman);
+    }
+}
+
 static void list_replaces_the_default_exemptions(void **state)
 {
     const char *names[] = { "shop", "*" };
@@ -234,13 +263,15 @@ static void root_must_be_confined(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(only_an_old_runc_is_reported),
-                                        cmocka_unit_test(selected_runtime_is_inspected),
-                                        cmocka_unit_test(root_must_be_confined),
-                                        cmocka_unit_test(
-                                            list_replaces_the_default_exemptions),
-                                        cmocka_unit_test(exempt_namespaces_are_reported),
-                                        cmocka_unit_test(only_an_old_go_is_reported) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_an_old_runc_is_reported),
+        cmocka_unit_test(selected_runtime_is_inspected),
+        cmocka_unit_test(old_crun_is_reported_with_a_security_module),
+        cmocka_unit_test(root_must_be_confined),
+        cmocka_unit_test(list_replaces_the_default_exemptions),
+        cmocka_unit_test(exempt_namespaces_are_reported),
+        cmocka_unit_test(only_an_old_go_is_reported)
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the versions of runc and of the engine's Go with their repaired releases. A
  * distribution can add the repairs to an older version, so the operator can exempt all
- * namespaces. Other runtimes than runc have no minimum. An engine that does not confine
- * root counts as an old one. */
+ * namespaces. Other runtimes than runc and crun have no minimum. An engine that does not
+ * confine root counts as an old one. */
 #include "runtime.h"
 
 #include <errno.h>
@@ -85,6 +85,41 @@ static void go_inspect(const char *version, struct runtime_defects *defects)
     defects_add(defects, sentence);
 }
 
+/* Returns true if the engine reports a security feature, which has two names. */
+static bool engine_has_feature(const json_t *info, const char *of_docker,
+                               const char *of_podman)
+{
+    const json_t *security = json_object_get(json_object_get(info, "host"), "security");
+    const json_t *option;
+    size_t i;
+
+    json_array_foreach (json_object_get(info, "SecurityOptions"), i, option)
+        if (json_is_string(option) &&
+            !strncmp(json_string_value(option), of_docker, strlen(of_docker)))
+            return true;
+    return json_is_true(json_object_get(security, of_podman));
+}
+
+static bool engine_has_security_module(const json_t *info)
+{
+    return engine_has_feature(info, "name=apparmor", "apparmorEnabled") ||
+           engine_has_feature(info, "name=selinux", "selinuxEnabled");
+}
+
+/* Before 1.25.1, crun sets the profile of a further process through the /proc of the
+ * container, which is read-only for untrusted jobs. */
+static void crun_inspect(const char *version, const json_t *info,
+                         struct runtime_defects *defects)
+{
+    unsigned major, minor, patch = 0;
+
+    if (sscanf(version, "%4u.%4u.%4u", &major, &minor, &patch) >= 2 &&
+        (major < 1 || (major == 1 && (minor < 25 || (minor == 25 && !patch)))) &&
+        engine_has_security_module(info))
+        defects_add(defects, "This crun cannot run commands or script checks in confined "
+                             "containers; install crun 1.25.1 or later, or use runc");
+}
+
 /* Returns the version of a component of Docker, or "". Only the default runtime is a
  * component. Docker runs it with --version for each request. */
 static const char *component_find_version(const json_t *version, const char *name)
@@ -129,12 +164,13 @@ void runtime_inspect_docker(const json_t *version, const json_t *info,
     docker_runtime_inspect(version, info, json_text(info, "DefaultRuntime"), defects);
     if (*selected)
         docker_runtime_inspect(version, info, selected, defects);
+    crun_inspect(component_find_version(version, "crun"), info, defects);
     go_inspect(json_text(version, "GoVersion"), defects);
 }
 
 void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
 {
-    static const char prefix[] = "runc version ";
+    static const char prefix[] = "runc version ", crun_prefix[] = "crun version ";
     const json_t *runtime = json_object_get(json_object_get(info, "host"), "ociRuntime");
     /* Podman returns all lines of the option --version. A wrapper prints its own first.
      */
@@ -142,22 +178,10 @@ void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
 
     if (line)
         runc_inspect(line + strlen(prefix), defects);
+    line = strstr(json_text(runtime, "version"), crun_prefix);
+    if (line)
+        crun_inspect(line + strlen(crun_prefix), info, defects);
     go_inspect(json_text(json_object_get(info, "version"), "GoVersion"), defects);
-}
-
-/* Returns true if the engine reports a security feature, which has two names. */
-static bool engine_has_feature(const json_t *info, const char *of_docker,
-                               const char *of_podman)
-{
-    const json_t *security = json_object_get(json_object_get(info, "host"), "security");
-    const json_t *option;
-    size_t i;
-
-    json_array_foreach (json_object_get(info, "SecurityOptions"), i, option)
-        if (json_is_string(option) &&
-            !strncmp(json_string_value(option), of_docker, strlen(of_docker)))
-            return true;
-    return json_is_true(json_object_get(security, of_podman));
 }
 
 /* If a job replaces /dev/null in its container, crun leaves the node's file as the input.
@@ -181,8 +205,7 @@ void runtime_inspect_confinement(const json_t *info, struct runtime_defects *def
         engine_has_feature(info, "name=userns", ""))
         return;
     /* The text omits userns-remap, with which no container joins a group's network. */
-    if (!engine_has_feature(info, "name=apparmor", "apparmorEnabled") &&
-        !engine_has_feature(info, "name=selinux", "selinuxEnabled"))
+    if (!engine_has_security_module(info))
         defects_add(defects,
                     "The engine does not confine root in containers; enable "
                     "AppArmor or SELinux, or accept the risk with allow_unconfined");
