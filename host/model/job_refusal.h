@@ -10,7 +10,8 @@
 #define NM_REFUSAL_OF_PORT "no node can start the group "
 #define NM_REFUSAL_OF_REGISTRATION "the registration will fail: "
 
-/* Is part of the error of a plan or a registration that the nodes reject. */
+/* One of these is part of the error of a plan or a registration that the nodes reject. */
 #define NM_REFUSAL_OF_UPDATE "the update would stop running allocations"
+#define NM_REFUSAL_OF_SERVICES "the update would remove working instances"
 
 #endif

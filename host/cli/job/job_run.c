@@ -692,7 +692,8 @@ static bool region_refuses_update(struct cli *cli, json_t *job)
     if (!cli_flag(cli, "allow-invalid-tasks") &&
         (job_has_static_port(job) || cli_get(cli, &stored, "/v1/job/%s", id) == 0)) {
         if (cli_put(cli, body, &plan, "/v1/job/%s/plan", id) < 0)
-            is_refused = strstr(cli->err.what, NM_REFUSAL_OF_UPDATE);
+            is_refused = strstr(cli->err.what, NM_REFUSAL_OF_UPDATE) ||
+                         strstr(cli->err.what, NM_REFUSAL_OF_SERVICES);
         else
             is_refused = plan_predicts_refusal(cli, plan);
     }

@@ -51,6 +51,7 @@
 #include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/node/node.h"
+#include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/redact.h"
 #include "client/state/share.h"
@@ -852,6 +853,21 @@ static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
     return nm_fail(reterr, -EINVAL,
                    "hostname has %zu bytes, but Linux accepts %d; shorten \"%s\"",
                    strlen(name), HOST_NAME_MAX, name);
+}
+
+/* The first task also answers for the services of the group. A predecessor that lacks a
+ * service, too, needs no protection. */
+static int task_check_services(struct task_runner *task, struct nm_error *reterr)
+{
+    const struct alloc_runner *old = alloc_find_replaced(task->alloc);
+    const char *fault = NULL;
+
+    if (old && alloc_service_missing(old, &fault) && fault)
+        return 0;
+    if (task->index == 0 && services_predict_fault(task->alloc, NULL, true, reterr) < 0)
+        return reterr->code;
+    return services_predict_fault(task->alloc, task, !task_can_get_any_variable(task),
+                                  reterr);
 }
 
 /* Returns true if the task has an image that its validation must not download. */
@@ -1722,6 +1738,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
          task_env_check_size(task_runner_env(task, arena), &error) < 0) ||
         task_check_paths(task, arena, &error) < 0 ||
         task_check_hostname(task, arena, &error) < 0 ||
+        task_check_services(task, &error) < 0 ||
         task_check_mount_targets(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);

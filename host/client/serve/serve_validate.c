@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers why this node would reject an allocation that a server has only planned
  * (endpoints/job/job_drivers.c). The node saves nothing and starts no task. An error
- * means that the node cannot judge the allocation. */
+ * means that the node cannot judge the allocation. For an allocation that exists, the
+ * node checks only the services of its next version. */
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
+#include "client/services/services.h"
 #include "jobspec/environment/taskenv.h"
 
 /* Drivers check a config before they download its image, which can take much longer. */
@@ -97,15 +99,39 @@ static void validation_check_ports(struct alloc_validation *validation)
     validation_finish(rejection, true, validation);
 }
 
+static void validation_check_services(struct rpc_call *call, struct client *client,
+                                      const struct nm_alloc *updated)
+{
+    struct alloc_runner *alloc = client_alloc(client, updated->id);
+    const struct nm_task_group *group = task_env_group(updated);
+    struct nm_string_response *response = call->resp;
+
+    response->value = alloc && group && alloc->phase == ALLOC_RUNNING && !alloc->ending
+                          ? alloc_try_services(alloc, group, call->arena)
+                          : NULL;
+    if (response->value)
+        rpc_reply(call);
+    else
+        validation_abstain(call);
+}
+
 void serve_alloc_validate(struct rpc_call *call, void *arg)
 {
     const struct nm_alloc_update_request *request = call->req;
     struct alloc_validation *validation = NM_GET(call->arena, struct alloc_validation);
+    const struct nm_alloc *alloc = request->alloc.n == 1 ? request->alloc.v[0] : NULL;
     struct client *client = arg;
 
+    if (!alloc || !client->restored || !client->node.desc) {
+        validation_abstain(call);
+        return;
+    }
+    if (alloc->create_index) {
+        validation_check_services(call, client, alloc);
+        return;
+    }
     validation->call = call;
-    if (request->alloc.n == 1 && client->restored && client->node.desc)
-        validation_create_runner(validation, client, request->alloc.v[0]);
+    validation_create_runner(validation, client, alloc);
     if (!validation->alloc) {
         validation_abstain(call);
         return;

@@ -13,6 +13,7 @@
  * address nor its ports. Services of its group, and checks, use the task's address, which
  * exists only while the task runs. */
 #include "client/services/services.h"
+#include "client/task/task.h"
 #include "client/task/task_run.h"
 
 bool service_task_is_elsewhere(const struct task_runner *task)
@@ -209,4 +210,64 @@ int service_address(const struct client_services *services,
                        "network status reported",
                        mode);
     return service_inside_port(services, task, label, ret_port, reterr);
+}
+
+/* ---- faults that are certain before the start -------------------------------------- */
+
+bool check_uses_address(const struct nm_service_check *check)
+{
+    return !nm_streq(check->type, "script") && !nm_streq(check->type, "command");
+}
+
+static bool service_needs_own_address(const struct nm_service *service)
+{
+    for (uint32_t i = 0; i < service->checks.n; i++) {
+        const struct nm_service_check *check = service->checks.v[i];
+
+        if (check_uses_address(check) &&
+            nm_has_prefix(nm_s(check->address_mode), "alloc"))
+            return true;
+    }
+    return nm_has_prefix(nm_s(service->address_mode), "alloc");
+}
+
+/* Returns the first reference that neither the network nor a secret defines, or NULL. */
+static const char *text_find_undefined(const char *text)
+{
+    for (; (text = strstr(text, "${")) != NULL; text++)
+        if (!nm_has_prefix(text, "${NOMAD_ALLOC_") && !nm_has_prefix(text, "${secret."))
+            return text;
+    return NULL;
+}
+
+int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
+                           bool has_all_variables, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const nm_list *services = task ? &task->task->services : &alloc->tg->services;
+    const struct nm_network_resource *network =
+        alloc->tg->networks.n ? alloc->tg->networks.v[0] : NULL;
+    bool uses_host_network =
+        !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
+    const struct task_env *env = NULL;
+
+    if (services->n && has_all_variables)
+        env = task ? task_runner_env(task, arena) : alloc_env(alloc, arena);
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+        const char *texts[] = { nm_s(service->name), nm_s(service->address) };
+
+        if (uses_host_network && service_needs_own_address(service))
+            return nm_fail(reterr, NM_EINVALID,
+                           "service \"%.64s\": in the network of the node, an allocation "
+                           "has no address of its own; remove address_mode",
+                           texts[0]);
+        for (size_t k = 0; env && k < NM_COUNT(texts); k++)
+            if (text_find_undefined(task_env_replace(env, arena, texts[k])))
+                return nm_fail(reterr, NM_EINVALID,
+                               "service \"%.64s\": \"%.128s\" has an undefined variable: "
+                               "correct it, or add a constraint for this variable",
+                               texts[0], texts[k]);
+    }
+    return 0;
 }

@@ -864,8 +864,10 @@ static void services_charge_memory(struct client_services *services)
     service_report_invalid(services->alloc, services->task, name, error.what);
 }
 
-static struct client_services *services_new(struct alloc_runner *alloc,
-                                            struct task_runner *task, const nm_list *from)
+/* Builds the services. Only with `reports_faults` does this have an effect. */
+static struct client_services *services_build(struct alloc_runner *alloc,
+                                              struct task_runner *task,
+                                              const nm_list *from, bool reports_faults)
 {
     struct client_services *services;
     struct task_env *env;
@@ -892,9 +894,77 @@ static struct client_services *services_new(struct alloc_runner *alloc,
             continue;
         services->invalid_reason =
             nm_arena_str(services->arena, alloc_redact(alloc, err.what, services->arena));
-        service_report_invalid(alloc, task, service->name, services->invalid_reason);
+        if (reports_faults)
+            service_report_invalid(alloc, task, service->name, services->invalid_reason);
     }
     return services;
+}
+
+static struct client_services *services_new(struct alloc_runner *alloc,
+                                            struct task_runner *task, const nm_list *from)
+{
+    return services_build(alloc, task, from, true);
+}
+
+/* Marks the services as invalid if a check of `registration` has no address. */
+static void registration_try_checks(struct services_registration *registration)
+{
+    struct client_services *services = registration->services;
+
+    for (uint32_t i = 0; i < registration->service->checks.n; i++) {
+        struct services_check check = { .registration = registration,
+                                        .spec = registration->service->checks.v[i] };
+        struct nm_error error = { 0 };
+        const char *ip;
+        int64_t port;
+
+        if (!check_uses_address(check.spec) ||
+            check_address(&check, &ip, &port, &error) == 0 || error.code == -EAGAIN)
+            continue;
+        services->invalid_service = registration->job_name;
+        services->invalid_reason =
+            alloc_redact(services->alloc, error.what, services->arena);
+        return;
+    }
+}
+
+/* Returns the fault that the services `from` would have, or "". */
+static const char *services_try(struct alloc_runner *alloc, struct task_runner *task,
+                                const nm_list *from, struct nm_arena *arena)
+{
+    struct client_services *services = services_build(alloc, task, from, false);
+    const char *fault = "";
+
+    if (!services)
+        return "";
+    for (size_t i = 0; i < services->n && !services->invalid_reason; i++)
+        registration_try_checks(&services->list[i]);
+    if (services->invalid_reason)
+        fault = nm_arena_printf(arena, "the service \"%.64s\": %s",
+                                services->invalid_service, services->invalid_reason);
+    nm_arena_free(services->arena);
+    free(services);
+    return fault;
+}
+
+const char *alloc_try_services(struct alloc_runner *alloc,
+                               const struct nm_task_group *group, struct nm_arena *arena)
+{
+    bool is_complete = !alloc->services || !alloc->services->invalid_reason;
+    const char *fault =
+        is_complete ? services_try(alloc, NULL, &group->services, arena) : "";
+
+    for (uint32_t i = 0; !*fault && i < group->tasks.n; i++) {
+        const struct nm_task *spec = group->tasks.v[i];
+        struct task_runner *task = alloc_runner_task(alloc, spec->name);
+
+        if (task && task->st == TASK_RUNNING && !task_awaits_variables(task) &&
+            !(task->services && task->services->invalid_reason))
+            fault = services_try(alloc, task, &spec->services, arena);
+        else if (spec->services.n)
+            is_complete = false;
+    }
+    return *fault || is_complete ? fault : NULL;
 }
 
 static void services_begin(struct client_services *services)

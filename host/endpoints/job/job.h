@@ -218,11 +218,4 @@ void job_explain(struct endpoint_call *call);   /* in job_explain.c */
 void job_get_order(struct endpoint_call *call); /* in job_order.c */
 void job_rebalance(struct endpoint_call *call); /* in job_order.c */
 
-/* Returns true if the pool has nodes, and none has the attribute. */
-bool job_pool_lacks_attribute(const struct store *store, const char *pool,
-                              const char *name);
-/* Returns the reason why no node can register a service that `job` changes, or NULL. */
-const char *job_find_broken_service(struct endpoint_call *call, const struct nm_job *old,
-                                    const struct nm_job *job);
-
 #endif

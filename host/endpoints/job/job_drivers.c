@@ -13,7 +13,10 @@
  * schema. Only nodes of the job's pool are asked.
  *
  * A group also fails if its task cannot read a variable (job_variables.c), or if it is
- * new and the pool lacks its catalog or secret store. */
+ * new and the pool lacks its catalog or secret store.
+ *
+ * A change of a service reaches all allocations at once, in place. Their nodes therefore
+ * try the changed services with the variables and addresses of running allocations. */
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
@@ -27,11 +30,17 @@
 #define ANSWER_WAIT_NS (5 * NM_SECOND) /* longer than the wait of serve_validate.c */
 #define REJECTION_MAX 400              /* bytes; the remedy must fit into the error */
 
+/* One question to several nodes, and their answers. */
+struct node_poll {
+    nm_list allocs; /* nm_alloc, each for another node; valid as long as plan_arena */
+    bool is_accepted;
+    const char *rejection; /* or NULL */
+};
+
 struct group_check {
     struct nm_task_group *group;
-    nm_list allocs; /* nm_alloc, each for another node; valid as long as plan_arena */
-    bool is_planned, is_accepted;
-    const char *rejection; /* or NULL */
+    bool is_planned, changes_services;
+    struct node_poll start, services;
 };
 
 /* The arena of the call contains this struct and its parts. */
@@ -46,27 +55,72 @@ struct update_check {
     struct nm_arena *plan_arena;
     struct sched_output output;
     struct group_check *groups; /* one for each group of `job` */
+    bool stops_unchecked;       /* false: only the services need a check */
     size_t unanswered;
     void (*done)(struct endpoint_call *call);
 };
 
 struct node_question {
     struct update_check *check;
-    struct group_check *group;
+    struct node_poll *poll;
     const char *node_id;
     uint32_t index; /* in call->node_requests */
 };
 
 /* ---- updates that need the check --------------------------------------------------- */
 
-static bool constraints_are_equal(const nm_list *left, const nm_list *right)
+static bool lists_are_equal(const struct nomad_schema *schema, const nm_list *left,
+                            const nm_list *right)
 {
     if (left->n != right->n)
         return false;
     for (uint32_t i = 0; i < left->n; i++)
-        if (!nm_equal(&nm_constraint_schema, left->v[i], right->v[i]))
+        if (!nm_equal(schema, left->v[i], right->v[i]))
             return false;
     return true;
+}
+
+static bool constraints_are_equal(const nm_list *left, const nm_list *right)
+{
+    return lists_are_equal(&nm_constraint_schema, left, right);
+}
+
+static bool group_changes_services(const struct nm_task_group *old,
+                                   const struct nm_task_group *group)
+{
+    static const struct nm_task none;
+
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task *old_task = i < old->tasks.n ? old->tasks.v[i] : &none;
+
+        if (!lists_are_equal(&nm_service_schema, &old_task->services, &task->services))
+            return true;
+    }
+    return !lists_are_equal(&nm_service_schema, &old->services, &group->services);
+}
+
+/* Fills in check->groups. Returns true if one of them needs a check of its services. */
+static bool check_list_groups(struct update_check *check, const struct nm_job *old,
+                              const struct nm_job *job)
+{
+    _cleanup_(nm_places_done) struct nm_places places = { 0 };
+    bool changes_services = false;
+
+    for (uint32_t i = 0; i < old->task_groups.n; i++)
+        nm_places_put(&places, NM_AT(nm_task_group, old->task_groups, i)->name, i);
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        struct nm_task_group *group = job->task_groups.v[i];
+        uint32_t at = nm_places_get(&places, group->name);
+
+        check->groups[i].group = group;
+        check->groups[i].changes_services =
+            at != NM_NOWHERE &&
+            (!group->update || jobspec_group_prefetches(job, group)) &&
+            group_changes_services(old->task_groups.v[at], group);
+        changes_services |= check->groups[i].changes_services;
+    }
+    return changes_services;
 }
 
 static bool jobs_select_same_nodes(const struct nm_job *old, const struct nm_job *job)
@@ -178,7 +232,14 @@ static bool check_can_add_node(const struct update_check *check, const nm_list *
             nm_streq(check->job->node_pool, node->node_pool));
 }
 
-/* Gives each group its first new allocations of the plan. Returns the number of running
+static void poll_offer_alloc(struct update_check *check, struct node_poll *poll,
+                             struct nm_alloc *alloc)
+{
+    if (check_can_add_node(check, &poll->allocs, alloc->node_id))
+        nm_list_push(check->arena, &poll->allocs, alloc);
+}
+
+/* Gives each group its first allocations of the plan. Returns the number of running
  * allocations that the plan updates in place. */
 static int64_t check_read_plan(struct update_check *check, const struct nm_plan *plan)
 {
@@ -197,12 +258,13 @@ static int64_t check_read_plan(struct update_check *check, const struct nm_plan 
             check->groups[at].is_planned = true;
             /* An update in place shows that the group can start. */
             if (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING)) {
-                check->groups[at].is_accepted = true;
+                check->groups[at].start.is_accepted = true;
                 kept_count++;
+                if (check->groups[at].changes_services)
+                    poll_offer_alloc(check, &check->groups[at].services, alloc);
             }
-            if (!alloc->create_index &&
-                check_can_add_node(check, &check->groups[at].allocs, alloc->node_id))
-                nm_list_push(check->arena, &check->groups[at].allocs, alloc);
+            if (!alloc->create_index)
+                poll_offer_alloc(check, &check->groups[at].start, alloc);
         }
     }
     return kept_count;
@@ -284,8 +346,9 @@ static const char *group_check_drivers(const struct update_check *check,
     return NULL;
 }
 
-bool job_pool_lacks_attribute(const struct store *store, const char *pool,
-                              const char *name)
+/* Returns true if the pool has nodes, and none has the attribute. */
+static bool pool_lacks_attribute(const struct store *store, const char *pool,
+                                 const char *name)
 {
     struct store_iter nodes = pool_list_nodes(store, pool);
     const struct nm_node *node;
@@ -319,8 +382,8 @@ static const char *constraints_check_providers(const struct update_check *check,
         name[strlen(name) - 1] = '\0';
         if (!jobspec_attribute_describes_provider(name))
             continue;
-        if (job_pool_lacks_attribute(endpoint_store(check->call), check->job->node_pool,
-                                     name))
+        if (pool_lacks_attribute(endpoint_store(check->call), check->job->node_pool,
+                                 name))
             return nm_arena_printf(
                 check->arena,
                 "no node of the pool \"%s\" has the provider of a "
@@ -414,6 +477,36 @@ void job_warn_of_stops(struct endpoint_call *call, const struct nm_job *job,
 
 /* ---- questions and answers --------------------------------------------------------- */
 
+/* Fails the call, and returns false, if a node has rejected and none has accepted. */
+static bool poll_passes(struct update_check *check, const struct group_check *group,
+                        const struct node_poll *poll)
+{
+    struct endpoint_call *call = check->call;
+    bool is_start = poll == &group->start;
+    const char *action = is_start ? "start" : "register its services";
+
+    if (!poll->rejection)
+        return true;
+    if (poll->is_accepted) {
+        nm_strings_push(call->arena, &call->job_admission->warnings,
+                        nm_arena_printf(call->arena,
+                                        "group \"%.64s\" cannot %s on some nodes: %s",
+                                        group->group->name, action, poll->rejection));
+        return true;
+    }
+    endpoint_fail_http(
+        call, 400,
+        "%s, but group \"%.64s\" cannot %s: %s%s To send the update anyway, stop the job "
+        "first%s",
+        is_start ? NM_REFUSAL_OF_UPDATE : NM_REFUSAL_OF_SERVICES, group->group->name,
+        action, poll->rejection,
+        strchr(".?!", poll->rejection[strlen(poll->rejection) - 1]) ? "" : ".",
+        nm_has_suffix(check->job->type, "batch")
+            ? ""
+            : ", or write update { prefetch = false }");
+    return false;
+}
+
 static void check_finish(void *arg)
 {
     struct update_check *check = arg;
@@ -424,26 +517,9 @@ static void check_finish(void *arg)
     for (uint32_t i = 0; i < check->job->task_groups.n; i++) {
         const struct group_check *group = &check->groups[i];
 
-        if (!group->rejection)
-            continue;
-        if (group->is_accepted) {
-            nm_strings_push(
-                call->arena, &call->job_admission->warnings,
-                nm_arena_printf(call->arena,
-                                "group \"%.64s\" cannot start on some nodes: %s",
-                                group->group->name, group->rejection));
-            continue;
-        }
-        endpoint_fail_http(
-            call, 400,
-            NM_REFUSAL_OF_UPDATE ", but group \"%.64s\" cannot start: %s%s "
-                                 "To send the update anyway, stop the job first%s",
-            group->group->name, group->rejection,
-            strchr(".?!", group->rejection[strlen(group->rejection) - 1]) ? "" : ".",
-            nm_has_suffix(check->job->type, "batch")
-                ? ""
-                : ", or write update { prefetch = false }");
-        return;
+        if (!poll_passes(check, group, &group->start) ||
+            !poll_passes(check, group, &group->services))
+            return;
     }
     check->done(call);
 }
@@ -469,17 +545,25 @@ static void question_on_answer(const struct nm_error *error, void *response, voi
 
     check->call->node_requests.v[question->index] = NULL;
     if (!error && nm_empty(answer->value)) {
-        question->group->is_accepted = true;
+        question->poll->is_accepted = true;
     } else if (!error) {
-        question->group->rejection =
+        question->poll->rejection =
             job_format_rejection(check->arena, question->node_id, answer->value);
     }
     if (--check->unanswered == 0)
         check_finish(check);
 }
 
-static void question_send(struct update_check *check, struct group_check *group,
-                          const struct nm_alloc *planned)
+/* Returns false for a caller that can only plan the job. */
+static bool check_has_full_rights(const struct update_check *check)
+{
+    return check->call->rpc->method->id != RPC_job_plan ||
+           endpoint_may(check->call, check->job->namespace,
+                        ACL_BIT(ACL_NS_SUBMIT_JOB) | ACL_BIT(ACL_NS_REGISTER_JOB));
+}
+
+static void question_send(struct update_check *check, struct nm_task_group *group,
+                          struct node_poll *poll, const struct nm_alloc *planned)
 {
     struct endpoint_call *call = check->call;
     struct node_question *question = NM_GET(call->arena, struct node_question);
@@ -488,21 +572,20 @@ static void question_send(struct update_check *check, struct group_check *group,
     struct nm_alloc *alloc = NM_SHALLOW(check->plan_arena, nm_alloc, planned);
     struct rpc_pending *pending;
 
-    alloc->task_group = group->group->name;
+    alloc->task_group = group->name;
     alloc->metrics = NULL;
     alloc->job = NULL;
     alloc = NM_COPY(call->arena, nm_alloc, alloc);
     alloc->job = NM_SHALLOW(call->arena, nm_job, check->job);
     alloc->job->task_groups = (nm_list){ 0 };
-    nm_list_push(call->arena, &alloc->job->task_groups, group->group);
+    nm_list_push(call->arena, &alloc->job->task_groups, group);
     alloc->is_prefetching = call->rpc->method->id != RPC_job_plan;
-    if (call->rpc->method->id == RPC_job_plan &&
-        !endpoint_may(call, check->job->namespace,
-                      ACL_BIT(ACL_NS_SUBMIT_JOB) | ACL_BIT(ACL_NS_REGISTER_JOB)))
+    /* An older node takes an existing allocation for a planned one. */
+    if (!check_has_full_rights(check) || alloc->create_index)
         alloc->allocated_resources = NULL;
     nm_list_push(call->arena, &request->alloc, alloc);
     *question =
-        (struct node_question){ check, group, alloc->node_id, call->node_requests.n };
+        (struct node_question){ check, poll, alloc->node_id, call->node_requests.n };
     pending =
         rpc_call_node(server_rpc(call->server), alloc->node_id, RPC_allocations_validate,
                       request, question_on_answer, question);
@@ -523,40 +606,66 @@ static size_t check_get_group_limit(const struct update_check *check)
     return NM_MIN(REPEATED_BYTES_MAX / bytes.n, (size_t)ASKED_GROUPS_MAX);
 }
 
-static void check_ask_nodes(struct update_check *check)
+/* Sends the questions of at most `limit` groups. */
+static void check_ask_about_starts(struct update_check *check, size_t limit)
 {
     _cleanup_(nm_places_done) struct nm_places drivers = { 0 }, providers = { 0 };
     _cleanup_free_ int64_t *shares =
         job_get_failover_shares(endpoint_store(check->call), check->job);
     nm_list present = check_list_present_nodes(check);
-    size_t asked = 0, variable_work = 0, limit = check_get_group_limit(check);
+    size_t asked = 0, variable_work = 0;
+
+    for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
+        struct nm_task_group *group = check->groups[i].group;
+        struct node_poll *poll = &check->groups[i].start;
+
+        if (poll->is_accepted || !group_needs_check(check, group, shares[i]))
+            continue;
+        if (!check->groups[i].is_planned) {
+            poll->rejection = group_check_drivers(check, group, &drivers);
+            if (!poll->rejection && !sched_group(check->old, group->name))
+                poll->rejection = group_check_providers(check, group, &providers);
+            poll->allocs = present;
+        }
+        if (!poll->rejection)
+            poll->rejection =
+                job_find_denied_variable(check->call, check->job, group, &variable_work);
+        if (poll->rejection)
+            return;
+        for (uint32_t k = 0; k < poll->allocs.n; k++)
+            question_send(check, group, poll, poll->allocs.v[k]);
+        asked += poll->allocs.n > 0;
+    }
+}
+
+static void check_ask_about_services(struct update_check *check, size_t limit)
+{
+    size_t asked = 0;
+
+    for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
+        struct node_poll *poll = &check->groups[i].services;
+
+        for (uint32_t k = 0; k < poll->allocs.n; k++)
+            question_send(check, check->groups[i].group, poll, poll->allocs.v[k]);
+        asked += poll->allocs.n > 0;
+    }
+}
+
+static void check_ask_nodes(struct update_check *check)
+{
     const struct nm_plan *plan = check->output.plan;
     int64_t kept_count = plan ? check_read_plan(check, plan) : 0;
-
+    size_t limit = check_get_group_limit(check);
     /* A plan without stops proves nothing, because a stop can wait for its successor. */
-    if (plan && !plan->node_update.n &&
-        kept_count >= job_count_running(endpoint_store(check->call), check->job))
-        return;
-    for (uint32_t i = 0; i < check->job->task_groups.n && asked < limit; i++) {
-        struct group_check *group = &check->groups[i];
+    bool keeps_all =
+        plan && !plan->node_update.n &&
+        kept_count >= job_count_running(endpoint_store(check->call), check->job);
 
-        if (group->is_accepted || !group_needs_check(check, group->group, shares[i]))
-            continue;
-        if (!group->is_planned) {
-            group->rejection = group_check_drivers(check, group->group, &drivers);
-            if (!group->rejection && !sched_group(check->old, group->group->name))
-                group->rejection = group_check_providers(check, group->group, &providers);
-            group->allocs = present;
-        }
-        if (!group->rejection)
-            group->rejection = job_find_denied_variable(check->call, check->job,
-                                                        group->group, &variable_work);
-        if (group->rejection)
-            return;
-        for (uint32_t k = 0; k < group->allocs.n; k++)
-            question_send(check, group, group->allocs.v[k]);
-        asked += group->allocs.n > 0;
-    }
+    if (check->stops_unchecked && !keeps_all)
+        check_ask_about_starts(check, limit);
+    /* The answers depend on the variables of running tasks. */
+    if (check_has_full_rights(check))
+        check_ask_about_services(check, limit);
 }
 
 static void check_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
@@ -576,7 +685,8 @@ static void check_on_scheduled(struct fiber_task *task)
 
     /* The call is already answered if the server has stopped meanwhile. */
     if (!call->answered) {
-        if (call->rpc->method->id != RPC_job_plan) /* Job.Plan uses its own plan. */
+        /* Job.Plan uses its own plan. */
+        if (check->stops_unchecked && call->rpc->method->id != RPC_job_plan)
             job_warn_of_stops(call, check->job, &check->output);
         check_ask_nodes(check);
     }
@@ -593,20 +703,10 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
                        void (*done)(struct endpoint_call *call))
 {
     const struct nm_job *old = store_job(endpoint_store(call), job->namespace, job->id);
-    bool is_update = old && !old->stop && !job->stop;
-    const char *fault = is_update && job_count_running(endpoint_store(call), old)
-                            ? job_find_broken_service(call, old, job)
-                            : NULL;
     struct update_check *check;
+    bool changes_services;
 
-    if (fault) {
-        endpoint_fail_http(call, 400,
-                           "the update could remove working instances, because %s. To "
-                           "send the update anyway, write update { prefetch = false }",
-                           fault);
-        return;
-    }
-    if (!is_update || !update_stops_unchecked(endpoint_store(call), old, job)) {
+    if (!old || old->stop || job->stop || !job_count_running(endpoint_store(call), old)) {
         done(call);
         return;
     }
@@ -614,16 +714,20 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
     *check = (struct update_check){
         .task = { .run = check_run_scheduler, .done = check_on_scheduled },
         .call = call,
-        .arena = nm_arena_ref(call->arena),
-        .plan_arena = nm_arena_new(),
-        .old = endpoint_keep(call, old),
-        .job = NM_SHALLOW(call->arena, nm_job, job),
         .groups = NM_GET_N(call->arena, job->task_groups.n, struct group_check),
+        .stops_unchecked = update_stops_unchecked(endpoint_store(call), old, job),
         .done = done,
     };
+    changes_services = check_list_groups(check, old, job);
+    if (!check->stops_unchecked && !changes_services) {
+        done(call);
+        return;
+    }
+    check->arena = nm_arena_ref(call->arena);
+    check->plan_arena = nm_arena_new();
+    check->old = endpoint_keep(call, old);
+    check->job = NM_SHALLOW(call->arena, nm_job, job);
     job_set_next_version(check->job, old);
-    for (uint32_t i = 0; i < job->task_groups.n; i++)
-        check->groups[i].group = job->task_groups.v[i];
     if (fiber_queue_run(server_fiber_queue(call->server), &check->task))
         check_on_scheduled(&check->task);
 }

@@ -1588,23 +1588,37 @@ def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
 def test_service_that_cannot_be_registered_replaces_no_instance():
     (server,), _ = cluster_start(1, 1)
 
-    def submit(key='my-name', **service):
-        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'Resources': {'CPU': 10, 'MemoryMB': 16}}
+    def submit(key='my-name', of_task=(), **service):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'Resources': {'CPU': 10, 'MemoryMB': 16},
+                'Env': {'OF_TASK': '127.0.0.1'}, 'Services': list(of_task)}
         group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Meta': {key: 'web'},
                  'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http'} | service]}
         server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
 
+    def list_tags():
+        return [item['Tags'] for item in server.get('/v1/service/web')]
+
     submit()
     alloc = server.wait_for_alloc('web')['ID']
-    for service, reason in (({'AddressMode': 'alloc'}, 'no address of its own'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
-                            ({'Checks': [{'Type': 'tcp', 'Interval': 10**10, 'Timeout': 10**9, 'AddressMode': 'alloc'}]}, 'no address of its own'),
-                            ({'Address': '${attr.unique.network.ip_address}'}, 'ip_address')):
-        with pytest.raises(Failure, match='could remove working instances.*' + reason):
+    check = {'Type': 'tcp', 'Interval': 10**10, 'Timeout': 10**9, 'AddressMode': 'alloc'}
+    faults = [({'AddressMode': 'alloc'}, 'address_mode'), ({'Checks': [check]}, 'address_mode'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
+              ({'Address': '${attr.unique.network.ip_address}'}, 'ip_address'), ({'Address': '${meta.nope}'}, 'meta.nope'),
+              ({'Address': '${NOMAD_IP_htp}'}, 'NOMAD_IP_htp'), ({'Address': '${OF_TASK}'}, 'OF_TASK')]
+    for service, reason in faults:
+        with pytest.raises(Failure, match='would remove working instances.*' + reason):
             submit(**service)
+    with pytest.raises(Failure, match='would remove working instances.*no driver network'):
+        submit(of_task=[{'Name': 'api', 'Provider': 'nomad', 'PortLabel': 'http', 'AddressMode': 'driver'}])
     submit(Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}', Tags=['new'])
-    server.until(lambda: [item['Tags'] for item in server.get('/v1/service/web')] == [['new']], 'the changed instance')
-    with pytest.raises(Failure, match='could remove working instances.*NOMAD_META_my_name'):
-        submit('other', Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}')
+    server.until(lambda: list_tags() == [['new']], 'the changed instance')
+    # Another key of `meta` replaces the allocation, so the node of the replacement judges the service.
+    for number, (service, reason) in enumerate(faults + [({'Name': '${NOMAD_META_my_name}'}, 'my_name')]):
+        submit(f'other{number}', **service)
+        version = server.get('/v1/job/web')['Version']
+        new = server.until(lambda: [item['ID'] for item in server.get('/v1/job/web/allocations')
+                                    if item['JobVersion'] == version and item['ID'] != alloc], 'the replacement')[0]
+        check_contains(wait_for_event(server, new, 'Failed Validation'), reason)
+        assert list_tags() == [['new']]
     # The agent of a client answers these through its connection to the server.
     for command in ('alloc', 'status'), ('alloc', 'checks'), ('alloc', 'fs'), ('alloc', 'signal', '-s', 'SIGCONT'), ('alloc', 'restart'):
         server.cli(*command, alloc)
