@@ -162,8 +162,11 @@ static void stored_on_answer(const struct nm_error *error,
     const struct nm_sentinel_policy *policy = query->stored.v[query->v.failures.n];
     struct nm_buf why = { 0 };
 
-    query->v.failure_is_error[query->v.failures.n] = error != NULL;
-    if (error && error->code != -EMSGSIZE &&
+    /* A faulty hard-mandatory policy is like a freeze: it must prevent no rollback. */
+    query->v.failure_is_error[query->v.failures.n] =
+        error &&
+        !(error->code == -EDOM && nm_streq(policy->enforcement_level, "hard-mandatory"));
+    if (error && error->code != -EMSGSIZE && error->code != -EDOM &&
         !nm_streq(policy->enforcement_level, "advisory"))
         query->v.is_incomplete = true;
     for (uint32_t i = 0; answer && i < answer->refusals.n; i++)

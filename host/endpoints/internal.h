@@ -135,6 +135,7 @@ struct endpoint_call {
     bool was_asked;
     nm_list admitted; /* the jobs and volumes that the call can propose (admit.c) */
     struct job_admission *job_admission; /* owned by job_admit.c */
+    const struct nm_job *reverted_version; /* the version that Job.Revert restores */
     struct rpc_local *inner; /* another method that this one has called, or NULL */
     /* set while the configuration of gateways is written (job_gateways.c) */
     struct gateways_written *gateways;

@@ -5,7 +5,9 @@
  * The plugin only returns a verdict. If it fails, exceeds its deadline of 5 s or returns
  * an invalid verdict, the operator's setting default_action in the plugin block decides:
  * "deny" (the default) or "allow". Return -EMSGSIZE if the plugin can never judge this
- * object, for example because of its size: the servers then always refuse it. */
+ * object, for example because of its size: the servers then always refuse it. Return
+ * -EDOM if the code of a stored policy fails for this object, as by a division by zero.
+ */
 #ifndef NOMAD_POLICY_H
 #define NOMAD_POLICY_H
 

@@ -56,13 +56,14 @@ static int sentinel_decide(struct nomad_instance *in,
     json_t *input;
     const char *reason;
     char *report;
+    bool is_check = !strcmp(rq->operation, "policy.check");
     int code = 0;
 
     if (!rq->policy_name) /* the plugin has no rules of its own */
         return 0;
     sentinel_policy.limits.until_ns = sentinel_now_ns() + RUN_TIMEOUT_NS;
     sentinel_policy.n = strlen(rq->policy_text);
-    if (!strcmp(rq->operation, "policy.check")) {
+    if (is_check) {
         result = sentinel_check(&sentinel_policy, &report);
     } else {
         if (input_count_values(rq->policy_input) > INPUT_VALUES_MAX)
@@ -81,6 +82,8 @@ static int sentinel_decide(struct nomad_instance *in,
     if (result == SENTINEL_TOO_LARGE || result == SENTINEL_TOO_SLOW)
         code = nomad_fail(in, result == SENTINEL_TOO_SLOW ? -EAGAIN : -EMSGSIZE, "%s",
                           reason);
+    else if (result == SENTINEL_ERROR && !is_check)
+        code = nomad_fail(in, -EDOM, "%s", reason);
     else if (result != SENTINEL_PASSED)
         out->deny(out->ref, reason);
     free(report);

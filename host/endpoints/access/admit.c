@@ -24,7 +24,8 @@ struct admit_call {
     const char *operation; /* name of the write for policy plugins */
     const char *scope;     /* scope of the stored policies */
     const struct nm_acl_token *token; /* from policy_view_token() */
-    bool override;
+    const struct nm_acl_token *coauthor; /* the token to ask about next, or NULL */
+    bool override, asks_plugins;
     nm_list policies;       /* struct nm_sentinel_policy */
     nomad_strings failures; /* one text for each of `policies`; "": it has passed */
     nomad_strings refusals; /* the reasons of plugins that the origin can excuse */
@@ -297,11 +298,19 @@ static int admit_check_size(const struct admit_call *admit, struct nm_error *ret
     return server_check_namespace_size(admit->server, admit->namespace, growth, reterr);
 }
 
+static policy_verdict_cb admit_on_verdict;
+
 static void admit_finish(struct admit_call *admit)
 {
     const struct nm_host_volume *volume = admit->request.host_volume;
     struct nm_error error = { 0 };
 
+    if (admit->coauthor) {
+        admit->token = nm_take(&admit->coauthor);
+        admit->failures = admit->refusals = (nomad_strings){ 0 };
+        admit_ask_policies(admit, admit->object, admit->asks_plugins, admit_on_verdict);
+        return;
+    }
     if (admit_check_size(admit, &error) < 0 ||
         (volume && admit->request.check_quota(admit->call, volume, &error) < 0)) {
         admit_fail(admit, &error);
@@ -485,6 +494,8 @@ static void admit_set_caller(struct admit_call *admit)
     }
     admit->override = admit->request.override;
     admit->token = job_find_author(admit->call, admit->request.job);
+    if (admit->request.from_controller && !admit->request.is_review)
+        admit->coauthor = job_find_coauthor(admit->call, admit->request.job);
 }
 
 static bool admit_needs_policy(const struct admit_call *admit,
@@ -537,7 +548,6 @@ static void admit_start(struct admit_call *admit)
 {
     const struct endpoints_policy *plugins = &endpoint_methods(admit->server)->policy;
     struct nm_error error = { 0 };
-    bool with_plugins = false;
 
     admit_set_object(admit);
     if (admit_check_rights(admit, &error) < 0 ||
@@ -550,10 +560,11 @@ static void admit_start(struct admit_call *admit)
     }
     if (plugins->decide) {
         admit_find_policies(admit);
-        with_plugins = (!admit->request.is_review || admit->request.reviews_plugins) &&
-                       plugins->applies(admit->operation, plugins->arg);
+        admit->asks_plugins =
+            (!admit->request.is_review || admit->request.reviews_plugins) &&
+            plugins->applies(admit->operation, plugins->arg);
     }
-    if (!with_plugins && !admit->policies.n) {
+    if (!admit->asks_plugins && !admit->policies.n) {
         admit_finish(admit);
         return;
     }
@@ -564,7 +575,7 @@ static void admit_start(struct admit_call *admit)
     }
     if (admit->request.origin)
         nm_arena_keep(admit->arena, nm_arena_of(admit->request.origin));
-    admit_ask_policies(admit, admit->object, with_plugins, admit_on_verdict);
+    admit_ask_policies(admit, admit->object, admit->asks_plugins, admit_on_verdict);
 }
 
 void admit_object(struct endpoint_call *call, const struct admit_request *request,

@@ -3,15 +3,18 @@
  *
  * The servers also change jobs without a request: they scale them, review their stable
  * versions, and send them to a region after an outage. These changes are judged with the
- * author's token, which can have ended by then. So each version stores a copy of it. */
+ * author's token, which can have ended by then. So each version stores a copy of it.
+ *
+ * A revert, a start or a recommendation derives a version from the work of another token,
+ * the coauthor. The autoscaler needs the consent of the policies for both tokens, so that
+ * neither lends its rights to the other. */
 #ifndef ENDPOINTS_AUTHOR_H
 #define ENDPOINTS_AUTHOR_H
 
 #include "endpoints/internal.h"
 
 /* Sets the author of a new version: that of `sent`, a job from another region, or the
- * caller if `sent` is NULL. A nested call with a management token keeps the author of the
- * stored job. */
+ * caller if `sent` is NULL. Also sets the coauthor. */
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
                     const struct nm_job *sent);
 /* Makes `to` refer to the author of `from`. */
@@ -20,6 +23,9 @@ void job_copy_author(struct nm_job *to, const struct nm_job *from);
  * NULL if there is neither. */
 const struct nm_acl_token *job_find_author(struct endpoint_call *call,
                                            const struct nm_job *job);
+/* Like job_find_author(), for the coauthor. Most versions have none. */
+const struct nm_acl_token *job_find_coauthor(struct endpoint_call *call,
+                                             const struct nm_job *job);
 /* Returns the rights of job_find_author(), or NULL if it finds no token. */
 const struct acl *job_find_author_acl(struct endpoint_call *call,
                                       const struct nm_job *job);

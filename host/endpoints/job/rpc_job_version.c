@@ -275,6 +275,7 @@ static void job_revert(struct endpoint_call *call)
         req->enforce_index = true;
         req->job_modify_index = now->job_modify_index;
     }
+    call->reverted_version = endpoint_keep(call, job);
     all = job_get_multiregion_request(call, job);
     if (all) {
         all->policy_override = false; /* that was the option of an earlier caller */

@@ -114,7 +114,8 @@ def count_sleeps(seconds):
 @pytest.mark.parametrize('rule, padding, reason', [
     ('true', PADDING, 'exceeds 32 MiB'),
     ('not job_exists or all range(5000) as i { all range(5000) as k { true } }', '', 'the policy'),
-], ids=['size', 'steps'])
+    ('not job_exists or 1 / 0 is 0', '', 'by zero'),
+], ids=['size', 'steps', 'arithmetic'])
 def test_error_of_a_policy_excuses_no_count(rule, padding, reason):
     agent = Agent(config='plugin "autoscaler" {}').start()
     dev = Team(agent)
@@ -155,22 +156,32 @@ def test_policy_input_is_not_built_on_the_loop():
     assert of_loop < of_all / 3, (of_loop, of_all)
 
 
-def test_recommendation_lends_no_token():
-    agent = Agent(config='plugin "autoscaler" {}').start()
+@pytest.mark.parametrize('way', ['recommendation', 'revert', 'start'])
+@pytest.mark.parametrize('exempt', ['author', 'coauthor'])
+def test_derived_version_lends_no_token(way, exempt):
+    """The policy exempts one of the two tokens that have made the version."""
+    agent = Agent().start()
     dev = Team(agent)
+    first, second = (dev.token, agent.token) if exempt == 'author' else (agent.token, dev.token)
     policy_apply(agent, 'main = rule { nomad_acl_token.type is "management" or job.task_groups[0].count <= 2 }')
-    dev.run('grows', group=SCALING, count=1)
-    author = dev.get('/v1/job/grows')['NomadTokenID']
-    answer = dev.put('/v1/recommendation', JobID='grows', Namespace='dev', Group='g', Task='t', Resource='CPU', Value=19)
-    agent.cli('recommendation', 'apply', '-namespace=dev', '-detach', json.loads(answer)['ID'])
-    job = dev.get('/v1/job/grows')
-    assert (job['TaskGroups'][0]['Tasks'][0]['Resources']['CPU'], job['NomadTokenID']) == (19, author)
+    dev.run('grows', group=SCALING, count=1, token=first)
+    if way == 'recommendation':
+        answer = dev.put('/v1/recommendation', JobID='grows', Namespace='dev', Group='g', Task='t', Resource='CPU', Value=19)
+        dev.cli('recommendation', 'apply', '-detach', json.loads(answer)['ID'], token=second)
+    elif way == 'revert':
+        dev.run('grows', count=1, token=second)
+        dev.cli('job', 'revert', '-detach', 'grows', '0', token=second)
+    else:
+        dev.cli('job', 'stop', '-detach', 'grows', token=second)
+        dev.cli('job', 'start', '-detach', 'grows', token=second)
+    agent.kill()
+    (agent.etc / 'autoscaler.hcl').write_text('plugin "autoscaler" {}')
+    agent.start()
     agent.until(lambda: 'rules : Result: false' in str(dev.get('/v1/job/grows/scale')), 'the refusal')
-    assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
-    dev.run('of-operator', token=agent.token)
-    answer = dev.put('/v1/recommendation', JobID='of-operator', Namespace='dev', Group='g', Task='t', Resource='CPU', Value=900)
-    dev.cli('recommendation', 'apply', '-detach', json.loads(answer)['ID'])
-    assert dev.get('/v1/job/of-operator')['NomadTokenID'] == author
+    job = dev.get('/v1/job/grows')
+    assert job['TaskGroups'][0]['Count'] == 1 and 'Coauthor' not in job
+    dev.run('grows', group=SCALING, count=1, job='priority = 40', token=agent.token)
+    agent.until(lambda: dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 5, 'the scaling of a release of the operator')
 
 
 def test_denied_host_network_is_not_implied():
