@@ -333,6 +333,9 @@ const char *server_address(const struct server *server, const char *who);
  * until the next loop iteration. */
 size_t server_get_other_addresses(const struct server *server, const char **out,
                                   size_t max);
+/* Returns the address of a server in the Raft configuration that is no member of the
+ * gossip, or NULL. It is valid until the next loop iteration. */
+const char *server_find_unknown_peer(const struct server *server);
 /* Other regions. server_regions() returns the names of all regions, including this one.
  * server_get_region_addresses() returns the live servers of a region, or the failed ones
  * if none is alive. server_region_of() returns the region of the server with this ID, or

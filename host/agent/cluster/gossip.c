@@ -634,10 +634,18 @@ const char *agent_gossip_failed(const struct agent_gossip *gossip)
     return name;
 }
 
+const char *agent_gossip_find_absent_region(const struct agent_gossip *gossip,
+                                            struct nm_arena *arena)
+{
+    return gossip->finder ? finder_find_absent_region(gossip->finder, arena) : NULL;
+}
+
 int agent_gossip_force_leave(struct agent_gossip *gossip, const char *name, bool prune)
 {
     int r = gossip_force_leave(gossip->protocol, gossip_get_time(gossip), name, prune);
 
+    if (r == -ENOENT && gossip->finder)
+        finder_forget_region(gossip->finder, name);
     gossip_schedule_tick(gossip);
     return r;
 }

@@ -36,8 +36,12 @@ size_t agent_gossip_count_joins(const struct agent_gossip *gossip, enum gossip_w
 size_t agent_gossip_count_others(const struct agent_gossip *gossip);
 /* Returns the name of a failed member, or NULL. */
 const char *agent_gossip_failed(const struct agent_gossip *gossip);
+/* Returns another region with saved addresses, but without a member, or NULL. */
+const char *agent_gossip_find_absent_region(const struct agent_gossip *gossip,
+                                            struct nm_arena *arena);
 void agent_gossip_leave(struct agent_gossip *gossip, void (*done)(void *arg), void *arg);
-/* Forces a member to leave. Returns -ENOENT if the name is unknown. */
+/* Forces a member to leave. Returns -ENOENT if the name is unknown; the server then
+ * forgets the region at the end of the name, if this region has no member. */
 int agent_gossip_force_leave(struct agent_gossip *gossip, const char *name, bool prune);
 /* Only servers on allowed hosts can join a cluster without gossip key and TLS.
  * gossip_is_open() returns true for such a cluster, gossip_named() checks whether a host
@@ -80,6 +84,9 @@ struct gossip_regions_finder *finder_new(struct agent *ag, const struct gossip *
                                          const char *self);
 void finder_update_regions(
     struct gossip_regions_finder *finder); /* call it when members have changed */
+const char *finder_find_absent_region(const struct gossip_regions_finder *finder,
+                                      struct nm_arena *arena);
+void finder_forget_region(struct gossip_regions_finder *finder, const char *member_name);
 void finder_leave(struct gossip_regions_finder *finder);
 void finder_free(struct gossip_regions_finder *finder);
 

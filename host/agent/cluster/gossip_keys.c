@@ -8,12 +8,14 @@
  * A new key is installed everywhere before it is used, so that no server is excluded.
  *
  *   [G1] A server that misses a change cannot decrypt any message afterwards. Therefore
- *        no key is changed while any server is marked as failed. Before another key is
- *        used or one is removed, all servers report their keys.
+ *        no key is changed while any server is marked as failed. A restart forgets failed
+ *        members, so the Raft configuration and the saved regions count, too. Before
+ *        another key is used or one is removed, all servers report their keys.
  *   [G2] All regions share the gossip, but each region changes only its own keys. So one
  *        server of each other region checks its region in the same way. It receives only
  *        the digest of the key, and reports no keys. */
 #include "agent/routes/routes.h"
+#include "base/text/strings.h"
 #include "gossip/gossip.h"
 
 #include <fcntl.h>
@@ -43,14 +45,17 @@ uint32_t text_at(const nomad_strings *strings, const char *text)
     return i;
 }
 
-static bool text_is_gossip_key(const char *text)
+/* Returns the only text under which a key is stored and compared, or "" if `text` is no
+ * key. The decoder accepts many texts for one key, such as those with line breaks. */
+static const char *key_normalize(struct nm_arena *arena, const char *text)
 {
-    struct nm_buf raw = { 0 };
-    bool ok = nm_unbase64(&raw, text, strlen(text), false) >= 0 &&
-              (raw.n == 16 || raw.n == 24 || raw.n == 32);
+    _cleanup_(nm_buf_done) struct nm_buf raw = { 0 }, encoded = { 0 };
 
-    nm_buf_done(&raw);
-    return ok;
+    if (nm_unbase64(&raw, text, strlen(text), false) < 0 ||
+        (raw.n != 16 && raw.n != 24 && raw.n != 32))
+        return "";
+    nm_base64(&encoded, raw.p, raw.n, false);
+    return nm_arena_str(arena, nm_buf_cstr(&encoded));
 }
 
 static int keys_save(struct agent *ag, const nomad_strings *strings,
@@ -77,7 +82,7 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char *path = nm_arena_printf(arena, "%s/%s", ag->set.server_dir, KEYRING_FILE);
-    const char *own = ag->cfg->server->encrypt;
+    const char *own = key_normalize(arena, ag->cfg->server->encrypt);
     struct nm_value *value = NULL;
     struct nm_buf text = { 0 };
     nomad_strings strings = { 0 };
@@ -89,9 +94,13 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
     nm_buf_done(&text);
     if (r < 0)
         return nm_error_prepend(error, path);
-    for (size_t i = 0; value && value->type == NM_LIST && i < value->n; i++)
-        if (value->v[i]->type == NM_STRING && text_is_gossip_key(value->v[i]->s))
-            nm_strings_push(arena, &strings, value->v[i]->s);
+    for (size_t i = 0; value && value->type == NM_LIST && i < value->n; i++) {
+        const char *key =
+            value->v[i]->type == NM_STRING ? key_normalize(arena, value->v[i]->s) : "";
+
+        if (*key && !nm_strings_has(&strings, key))
+            nm_strings_push(arena, &strings, key);
+    }
     if (strings.n > GOSSIP_KEYS_MAX) {
         log_warn("server",
                  "the file has more gossip keys than the server can use; the last ones "
@@ -99,13 +108,13 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
                  "file", path, "limit", LOG_INT(GOSSIP_KEYS_MAX), NULL);
         strings.n = GOSSIP_KEYS_MAX;
     }
-    if (!strings.n && *own && !text_is_gossip_key(own))
+    if (!strings.n && *ag->cfg->server->encrypt && !*own)
         return nm_fail(error, -EINVAL,
                        "server.encrypt: a key must have 16, 24 or 32 bytes in base64 "
                        "('nomad operator gossip keyring generate' creates one)");
     if (!strings.n && *own)
         nm_strings_push(arena, &strings, own);
-    if (*own && text_at(&strings, own) == strings.n)
+    if (*ag->cfg->server->encrypt && text_at(&strings, own) == strings.n)
         log_warn("server",
                  "server.encrypt is not used, because the file contains other keys; "
                  "change them with 'nomad operator gossip keyring install' and 'use', or "
@@ -115,7 +124,8 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
     return value || !strings.n ? 0 : keys_save(ag, &strings, error);
 }
 
-/* Returns an error message if a key cannot be installed, used or removed; else NULL. */
+/* Returns an error message if a result of key_normalize() cannot be installed, used or
+ * removed; else NULL. */
 static const char *keys_check_change(const nomad_strings *strings, const char *op,
                                      const char *key)
 {
@@ -125,7 +135,7 @@ static const char *keys_check_change(const nomad_strings *strings, const char *o
         return "the gossip is not encrypted: server.encrypt is not set";
     if (!strcmp(op, "list"))
         return NULL;
-    if (!text_is_gossip_key(key))
+    if (!*key)
         return "a key must have 16, 24 or 32 bytes in base64";
     if (!strcmp(op, "use") && at == strings->n)
         return "the gossip key is not installed: install it first";
@@ -169,14 +179,15 @@ static void keys_on_request(struct rpc_call *call, void *arg)
     struct agent *ag = arg;
     const struct nm_gossip_key_request *in = call->req;
     struct nm_gossip_key_response *response = call->resp;
-    const char *reason = keys_check_change(&ag->gossip_keys.l, in->op, in->key);
+    const char *key = key_normalize(call->arena, in->key);
+    const char *reason = keys_check_change(&ag->gossip_keys.l, in->op, key);
 
     response->failed = reason != NULL;
     if (reason)
         log_warn("server", "the gossip keys were not changed", "asked", in->op, "reason",
                  reason, NULL);
     else if (strcmp(in->op, "list") != 0)
-        response->failed = !keys_change(ag, call->arena, in->op, in->key);
+        response->failed = !keys_change(ag, call->arena, in->op, key);
     for (uint32_t i = 0; i < ag->gossip_keys.l.n; i++)
         nm_strings_push(call->arena, &response->keys,
                         nm_arena_str(call->arena, ag->gossip_keys.l.v[i]));
@@ -254,13 +265,51 @@ static void round_answer_check(struct gossip_keys_round *round)
     rpc_reply(round->check);
 }
 
+/* Returns the reason if a server or a region cannot take part in a change [G1], or NULL.
+ */
+static const char *keys_find_absentee(struct agent *ag, struct nm_arena *arena)
+{
+    const char *name = agent_gossip_failed(ag->gossip);
+
+    if (name)
+        return nm_arena_printf(
+            arena,
+            "%s has failed and would be excluded; nothing was changed. "
+            "Start it first or, if it is lost permanently, run 'nomad "
+            "server force-leave %s'",
+            name, name);
+    name = server_find_unknown_peer(ag->server);
+    if (name)
+        return nm_arena_printf(
+            arena,
+            "the server at %s is absent and would be excluded; nothing "
+            "was changed. Start it first or, if it is lost "
+            "permanently, run 'nomad operator raft remove-peer'",
+            name);
+    name = agent_gossip_find_absent_region(ag->gossip, arena);
+    if (name)
+        return nm_arena_printf(arena,
+                               "the region %s is absent and would be excluded; nothing "
+                               "was changed. Start it first or, if it is lost "
+                               "permanently, run 'nomad server force-leave any.%s'",
+                               name, name);
+    return NULL;
+}
+
 static void keys_on_check(struct rpc_call *call, void *arg)
 {
     const struct nm_gossip_key_request *in = call->req;
     struct gossip_keys_round *round = NM_GET(call->arena, struct gossip_keys_round);
     struct agent *ag = arg;
     const nomad_strings *keys = &ag->gossip_keys.l;
+    const char *absent = server_find_unknown_peer(ag->server);
+    struct nm_error error = { 0 };
 
+    if (absent) {
+        nm_fail(&error, -EAGAIN, "the server at %s is absent", absent);
+        rpc_fail(call, &error);
+        return;
+    }
     *round = (struct gossip_keys_round){ .ag = ag,
                                          .check = call,
                                          .arena = call->arena,
@@ -382,8 +431,8 @@ static void round_end(struct gossip_keys_round *round)
         round_ask_next_region(round);
         return;
     }
-    if (round->failed > round->silent && !strcmp(round->op, "install") &&
-        text_is_gossip_key(round->key) && round->keys.n >= GOSSIP_KEYS_MAX) {
+    if (round->failed > round->silent && !strcmp(round->op, "install") && *round->key &&
+        round->keys.n >= GOSSIP_KEYS_MAX) {
         http_reply_text(round->request, 500, KEYRING_FULL);
         return;
     }
@@ -445,7 +494,8 @@ static void keys_change_on_all_servers(struct agent *ag, struct http_request *re
 {
     struct gossip_keys_round *round =
         NM_GET(http_arena(request), struct gossip_keys_round);
-    const char *failed = strcmp(op, "list") ? agent_gossip_failed(ag->gossip) : NULL;
+    const char *refusal =
+        strcmp(op, "list") ? keys_find_absentee(ag, http_arena(request)) : NULL;
 
     *round = (struct gossip_keys_round){ .ag = ag,
                                          .request = request,
@@ -454,13 +504,8 @@ static void keys_change_on_all_servers(struct agent *ag, struct http_request *re
                                          .key = nm_arena_str(http_arena(request), key),
                                          .read_only = !strcmp(op, "use") ||
                                                       !strcmp(op, "remove") };
-    if (failed)
-        http_reply_text(request, 500,
-                        nm_arena_printf(round->arena,
-                                        "%s has failed and would be excluded; nothing "
-                                        "was changed. Start it first or, if it is lost "
-                                        "permanently, run 'nomad server force-leave %s'",
-                                        failed, failed));
+    if (refusal)
+        http_reply_text(request, 500, refusal);
     else
         round_begin(round);
 }
@@ -473,7 +518,8 @@ static void keys_check_and_change(struct agent *ag, struct http_request *request
     size_t bad = nm_unbase64_at(&raw, key, strlen(key), false);
 
     if (bad == SIZE_MAX)
-        keys_change_on_all_servers(ag, request, op, key);
+        keys_change_on_all_servers(ag, request, op,
+                                   key_normalize(http_arena(request), key));
     else
         http_reply_text(request, 500,
                         nm_arena_printf(http_arena(request),

@@ -38,6 +38,11 @@ static const char *entry_get_address(const char *entry)
     return strrchr(entry, ' ') + 1; /* a region can contain spaces, an address cannot */
 }
 
+static const char *entry_get_region(const char *entry, struct nm_arena *arena)
+{
+    return nm_arena_strn(arena, entry, (size_t)(entry_get_address(entry) - entry) - 1);
+}
+
 static bool entry_is_in_region(const char *entry, const char *region)
 {
     size_t n = strlen(region);
@@ -141,6 +146,47 @@ void finder_update_regions(struct gossip_regions_finder *finder)
     finder_save(finder);
 }
 
+/* Lists the regions that have a member, and this one. */
+static nomad_strings finder_list_present(const struct gossip_regions_finder *finder,
+                                         struct nm_arena *arena)
+{
+    struct gossip_regions_round round = { .finder = finder, .arena = arena };
+
+    nm_strings_push(arena, &round.regions, finder->ag->set.region);
+    gossip_for_each_member(finder->protocol, round_add_member, &round);
+    return round.regions;
+}
+
+const char *finder_find_absent_region(const struct gossip_regions_finder *finder,
+                                      struct nm_arena *arena)
+{
+    nomad_strings present = finder_list_present(finder, arena);
+
+    for (uint32_t i = 0; i < finder->saved.l.n; i++)
+        if (!regions_contain(&present, finder->saved.l.v[i]))
+            return entry_get_region(finder->saved.l.v[i], arena);
+    return NULL;
+}
+
+void finder_forget_region(struct gossip_regions_finder *finder, const char *member_name)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings present = finder_list_present(finder, arena), kept = { 0 };
+
+    for (uint32_t i = 0; i < finder->saved.l.n; i++) {
+        const char *entry = finder->saved.l.v[i];
+
+        if (regions_contain(&present, entry) ||
+            !nm_has_suffix(member_name,
+                           nm_arena_printf(arena, ".%s", entry_get_region(entry, arena))))
+            nm_strings_push(arena, &kept, entry);
+    }
+    if (kept.n == finder->saved.l.n)
+        return;
+    kept_set(&finder->saved, &kept);
+    finder_save(finder);
+}
+
 /* ---- search ------------------------------------------------------------------------ */
 static void finder_on_joined(const struct nm_error *error, void *arg)
 {
@@ -182,8 +228,7 @@ static void finder_check_regions(void *arg)
 
             if (regions_contain(&round.regions, entry))
                 continue;
-            region = nm_arena_strn(arena, entry,
-                                   (size_t)(entry_get_address(entry) - entry) - 1);
+            region = entry_get_region(entry, arena);
             finder_join_region(finder, region, lists[k], i);
             nm_strings_push(arena, &round.regions, region);
             missing = true;

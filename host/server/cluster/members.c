@@ -149,6 +149,17 @@ size_t server_get_other_addresses(const struct server *server, const char **out,
     return n;
 }
 
+const char *server_find_unknown_peer(const struct server *server)
+{
+    struct consensus_server peers[CONSENSUS_SERVERS_MAX];
+    size_t count = consensus_get_servers(server->consensus, peers);
+
+    for (size_t i = 0; i < count; i++)
+        if (peers[i].id != server->id && !server_has_member(server, peers[i].id))
+            return peers[i].address;
+    return NULL;
+}
+
 /* ---- other regions ----------------------------------------------------------------- */
 void server_regions(const struct server *server, struct nm_arena *arena,
                     nomad_strings *ret)

@@ -680,6 +680,44 @@ def test_regions():
     west.until(lambda: west.get('/v1/namespaces?region=east'), 'a new connection between the regions')
 
 
+def test_gossip_key_has_one_form():
+    agent = Agent().start(node=False)
+    keyring = 'operator', 'gossip', 'keyring'
+    (old,), new = agent.get('/v1/agent/keyring/list')['Keys'], agent.cli(*keyring, 'generate').strip()
+    agent.cli(*keyring, 'install', new + '\r')
+    agent.cli(*keyring, 'use', new[:8] + '\n' + new[8:])
+    agent.cli(*keyring, 'remove', old + '\r\n')
+    agent.kill()
+    agent.start(node=False)
+    check_equal(agent.get('/v1/agent/keyring/list')['Keys'], {new: 1})
+
+
+def test_restart_forgets_no_holder_of_the_gossip_key():
+    servers, _ = cluster_start(3, 0)
+    keyring = 'operator', 'gossip', 'keyring'
+    new = servers[0].cli(*keyring, 'generate').strip()
+    for server in servers:
+        server.kill()
+    for server in servers[:2]:
+        server.spawn()
+    servers[0].until(lambda: servers[0].get('/v1/jobs') == [], 'a leader')
+    check_contains(servers[0].cli(*keyring, 'install', new, code=1), 'would be excluded')
+    assert new not in (servers[0].data / 'server/serf.keyring').read_text()
+
+
+def test_restart_forgets_no_region_with_the_gossip_key():
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    keyring = 'operator', 'gossip', 'keyring'
+    new = west.cli(*keyring, 'generate').strip()
+    east.kill()
+    west.kill()
+    west.start(node=False)
+    check_contains(west.cli(*keyring, 'install', new, code=1), 'the region east is absent', 'force-leave any.east')
+    west.cli('server', 'force-leave', 'any.east')
+    for step in 'install', 'use':
+        west.cli(*keyring, step, new)
+
+
 def test_update_does_not_bring_back_a_deleted_token():
     agent = Agent().start(node=False)
     session = Session(agent, None)
