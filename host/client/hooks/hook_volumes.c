@@ -14,21 +14,34 @@ static bool volume_is_csi(const struct nm_volume_request *request)
 }
 
 /* Refuses to write to a host volume that contains a path of the agent or of another
- * volume. The task could replace this path with a link. */
+ * volume: the task could replace this path with a link. Also refuses to write to a volume
+ * that tasks can read without mounting it. */
 static int volume_check_nesting(struct task_runner *task, const char *name,
                                 const struct nm_client_host_volume_config *config,
                                 struct nm_error *reterr)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct client *client = task->alloc->client;
-    const char *inner = guarded_paths_find_inside(client, config);
+    const char *path;
 
-    if (!inner || client_allows_outer_volumes(client, task->alloc->alloc->namespace))
+    if (client_allows_outer_volumes(client, task->alloc->alloc->namespace))
         return 0;
-    return nm_fail(reterr, -EACCES,
-                   "volume '%.60s' contains '%.200s', which the agent or another volume "
-                   "uses: mount it read-only, or add the namespace to the client's "
-                   "option \"outer_volumes.namespaces\"",
-                   name, inner);
+    path = guarded_paths_find_inside(client, config);
+    if (path)
+        return nm_fail(reterr, -EACCES,
+                       "volume '%.60s' contains '%.200s', which the agent or another "
+                       "volume uses: mount it read-only, or add the namespace to the "
+                       "client's option \"outer_volumes.namespaces\"",
+                       name, path);
+    path = guarded_paths_find_chroot(client, config, arena);
+    if (path)
+        return nm_fail(reterr, -EACCES,
+                       "volume '%.60s' is in '%.200s' of chroot_env, where the tasks of "
+                       "all namespaces can read it: move the volume, mount it read-only, "
+                       "or add the namespace to the client's option "
+                       "\"outer_volumes.namespaces\"",
+                       name, path);
+    return 0;
 }
 
 /* Returns the path of the volume on this node, or NULL and the error. The path is empty

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the host volumes through which a task could redirect a path of the operator.
+/* Finds the host volumes through which a task could redirect a path of the operator, and
+ * those that all isolated tasks see.
  *
  * Executors, container engines and the agent open such a path by its name, and follow
  * links. A task that can write to a folder on the way could replace the rest of the path.
@@ -23,6 +24,7 @@
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
 #include "common/task/path_walk.h"
+#include "plugin/config.h"
 
 #define PROBE_TIMEOUT_SECONDS 3
 
@@ -356,6 +358,7 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings remote = nm_remote_mounts_list(arena);
     nomad_strings hung = client_list_hung_volumes(client->o.host_volumes, arena);
+    nomad_strings shown = plugins_list_chroot_paths(&client->o.chroot_env, arena);
     const char *folder = client->o.host_volumes_dir;
     /* A task must not get this folder before the first volume exists in it. */
     _cleanup_free_ char *later_volume =
@@ -363,6 +366,9 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
                          : nm_asprintf("%s/ID", folder);
 
     guarded_paths_add(client, later_volume, later_volume, false, &remote);
+    guarded_paths_add(client, client->o.alloc_dir, client->o.alloc_dir, false, &remote);
+    for (uint32_t i = 0; i < shown.n; i++)
+        guarded_paths_add(client, shown.v[i], shown.v[i], false, &remote);
     for (uint32_t i = 0; i < paths->n; i++)
         guarded_paths_add(client, paths->v[i], paths->v[i], false, &remote);
     for (uint32_t i = 0; i < client->o.host_volumes->n; i++) {
@@ -380,12 +386,23 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
     }
 }
 
+static const struct guarded_path *client_find_guarded(const struct client *client,
+                                                      const char *key)
+{
+    return client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+}
+
+static const struct guarded_path *
+volume_find_guarded(const struct client *client,
+                    const struct nm_client_host_volume_config *config)
+{
+    return client_find_guarded(client, nm_empty(config->id) ? config->name : config->id);
+}
+
 const char *guarded_paths_find_inside(const struct client *client,
                                       const struct nm_client_host_volume_config *config)
 {
-    const char *key = nm_empty(config->id) ? config->name : config->id;
-    const struct guarded_path *volume =
-        client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+    const struct guarded_path *volume = volume_find_guarded(client, config);
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings marks;
     nm_list mounts;
@@ -399,6 +416,33 @@ const char *guarded_paths_find_inside(const struct client *client,
 
         if (guarded_path_has_mark(other, &marks))
             return other->path;
+    }
+    return NULL;
+}
+
+const char *guarded_paths_find_chroot(const struct client *client,
+                                      const struct nm_client_host_volume_config *config,
+                                      struct nm_arena *arena)
+{
+    const struct guarded_path *volume = volume_find_guarded(client, config);
+    const struct guarded_path *hidden = client_find_guarded(client, client->o.alloc_dir);
+    nomad_strings shown = plugins_list_chroot_paths(&client->o.chroot_env, arena);
+    struct guarded_path contents = { 0 };
+    nm_list mounts;
+
+    if (!volume || (hidden && path_skip_folder(volume->real, hidden->real)))
+        return NULL;
+    /* A link in such a folder shows nothing. */
+    contents.stops = nm_arena_printf(arena, "\n%s/", volume->real);
+    mounts = mounts_list(arena);
+    for (uint32_t i = 0; i < shown.n; i++) {
+        const struct guarded_path *folder = client_find_guarded(client, shown.v[i]);
+        nomad_strings marks = { 0 };
+
+        if (folder)
+            marks = volume_list_marks(folder, &mounts, arena);
+        if (guarded_path_has_mark(&contents, &marks))
+            return shown.v[i];
     }
     return NULL;
 }

@@ -36,6 +36,11 @@ void guarded_paths_done(struct client *client);
 /* Returns a guarded path that leads through the volume, or NULL. */
 const char *guarded_paths_find_inside(const struct client *client,
                                       const struct nm_client_host_volume_config *config);
+/* Returns the entry of chroot_env that shows the volume to all isolated tasks, or NULL.
+ */
+const char *guarded_paths_find_chroot(const struct client *client,
+                                      const struct nm_client_host_volume_config *config,
+                                      struct nm_arena *arena);
 /* Returns the path of a writable host volume through which `path` leads, or NULL. */
 const char *guarded_paths_find_outer_volume(const struct client *client,
                                             const char *path);

@@ -312,6 +312,32 @@ def test_task_cannot_redirect_inner_volume(as_root):
     check_contains(volume_use('trusted', 'outer', 'touch /v/new'), 'Exit Code: 7')
 
 
+def test_task_writes_to_no_volume_that_all_tasks_see(as_root):
+    paths = {'inside': '/srv/shown/db', 'linked': '/srv/link/other', 'outside': '/srv/shown/to-real', 'beside': '/srv/shown-not'}
+    for path in '/srv/shown/db', '/srv/shown/other', '/srv/real', '/srv/shown-not':
+        os.makedirs(path)
+        os.chmod(path, 0o777)
+    os.symlink('shown', '/srv/link')
+    os.symlink('/srv/real', '/srv/shown/to-real')
+    launcher_allow(writable='/srv', folders='/srv/shown')
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
+    shown = ''.join(f'"{path}" = "{path}"\n' for path in ('/bin', '/etc', '/lib', '/lib64', '/usr', '/srv/shown/'))
+    agent = agent_create(as_root, f'client {{\n chroot_env {{\n{shown}}}\n{volumes}}}').start()
+
+    def volume_use(job, source, read_only='false'):
+        job_submit(agent, job, f'volume "v" {{\n type = "host"\n source = "{source}"\n}}\n', task_text(
+            't', 'exec', 'touch /v/secret; exit 7', settings=f'volume_mount {{\n volume = "v"\n destination = "/v"\n read_only = {read_only}\n}}\n'))
+        return failure_read(agent, job)
+
+    for name in 'inside', 'linked':
+        check_contains(volume_use(name, name), 'of chroot_env', '"outer_volumes.namespaces"')
+    check_contains(volume_use('reader', 'inside', read_only='true'), 'Exit Code: 7')
+    allowed = ['outside', 'beside'] if as_root else ['beside']  # The launcher of the package follows no link.
+    for name in allowed:
+        check_contains(volume_use(name, name), 'Exit Code: 7')
+    assert [name for name, path in paths.items() if os.path.exists(f'{path}/secret')] == allowed
+
+
 def test_task_cannot_redirect_paths_of_operator(as_root):
     """Each outer volume has a folder on the way to another volume, or to a path of the agent."""
     outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased', 'secrets', 'images'
