@@ -478,31 +478,6 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
     return 0;
 }
 
-/* Returns the destination of an artifact. Appends the name of the file if the staged
- * download is a single file. The files of an archive are not listed. */
-static const char *artifact_predict_path(struct task_runner *task, uint32_t index,
-                                         const struct task_env *env,
-                                         struct nm_arena *arena)
-{
-    const struct nm_task_artifact *artifact = task->task->artifacts.v[index];
-    const char *destination = nm_s(artifact->relative_dest);
-    const struct artifact_slot *slot;
-    struct artifact_source source;
-
-    if (!artifact_is_staged(task, index) || nm_streq(artifact->getter_mode, "file"))
-        return destination;
-    slot = artifact_slot_get(task, index);
-    artifact = task_env_replace_fields(env, arena, &nm_task_artifact_schema, artifact);
-    if (slot->tree || !nm_empty(slot->archive) || strstr(slot->request, "${") ||
-        artifact_parse(artifact->getter_source, &artifact->getter_options, arena, &source,
-                       NM_UNREAD) < 0 ||
-        !nm_empty(source.archive) || strchr(source.name, '/') ||
-        strstr(source.name, ".."))
-        return destination;
-    return nm_arena_printf(arena, "%s/%s", *destination ? destination : "local",
-                           source.name);
-}
-
 /* Returns true if the staged downloads have a folder at `path`, or a file in place of a
  * parent folder. All downloads that can contain `path` must block it, because a folder of
  * one artifact can replace a file of another one. */
@@ -599,7 +574,7 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
     const struct nm_ephemeral_disk *disk = task->alloc->tg->ephemeral_disk;
     const char *folder = nm_arena_printf(arena, "%s/%s", task->alloc->id, spec->name);
     nomad_strings *paths = NM_GET_N(arena, 1, nomad_strings);
-    nomad_strings destinations = task_list_identity_paths(spec, arena);
+    nomad_strings destinations = task_list_identity_paths(spec, arena), files = { 0 };
     const struct task_env *env = task_runner_env(task, arena);
 
     if (!nm_empty(spec->kind) || spec->ingress_plugin || task_has_prestart_neighbor(task))
@@ -608,8 +583,13 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
         (disk && (disk->sticky || disk->migrate || disk->retain.ns) &&
          (with_templates || !task_distrusts_disk(task))))
         nm_strings_push(arena, paths, "local");
-    for (uint32_t i = 0; i < spec->artifacts.n; i++)
-        nm_strings_push(arena, &destinations, artifact_predict_path(task, i, env, arena));
+    if (spec->artifacts.n && task_has_final_downloads(task, env, arena))
+        files = artifacts_list_staged(task, arena);
+    else
+        for (uint32_t i = 0; i < spec->artifacts.n; i++)
+            nm_strings_push(
+                arena, &destinations,
+                nm_s(NM_AT(nm_task_artifact, spec->artifacts, i)->relative_dest));
     for (uint32_t i = 0; with_templates && i < spec->templates.n; i++)
         nm_strings_push(arena, &destinations,
                         nm_s(NM_AT(nm_template, spec->templates, i)->dest_path));
@@ -617,11 +597,15 @@ static const nomad_strings *task_list_provided_paths(struct task_runner *task,
         const char *text = destinations.v[i];
         const char *path = hook_path(task, env, arena, text, true, NM_UNREAD);
 
-        if (!path || !value_is_known(task, env, arena, nm_value_str(arena, text)) ||
-            nm_streq(path, task->alloc->id))
+        if (!path || !value_is_known(task, env, arena, nm_value_str(arena, text)))
             return NULL;
-        if (nm_has_prefix(path, folder))
-            nm_strings_push(arena, paths, path + strlen(folder));
+        nm_strings_push(arena, &files, path);
+    }
+    for (uint32_t i = 0; i < files.n; i++) {
+        if (nm_streq(files.v[i], task->alloc->id))
+            return NULL;
+        if (nm_has_prefix(files.v[i], folder))
+            nm_strings_push(arena, paths, files.v[i] + strlen(folder));
     }
     return paths;
 }

@@ -49,6 +49,10 @@ struct artifact_state {
 /* Returns the slot of an artifact, which lasts until hook_artifacts_stop(). */
 struct artifact_slot *artifact_slot_get(struct task_runner *task, uint32_t index);
 bool artifact_is_staged(const struct task_runner *task, uint32_t index);
+/* Returns the paths, relative to alloc_dir, at or below which the staged downloads of the
+ * task will have files. Of large downloads, it names only the upper folders. All
+ * artifacts must be staged. */
+nomad_strings artifacts_list_staged(struct task_runner *task, struct nm_arena *arena);
 
 /* ---- hook_artifacts.c -------------------------------------------------------------- */
 typedef void artifacts_cb(const struct nm_error *error, void *arg);

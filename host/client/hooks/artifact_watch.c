@@ -8,7 +8,16 @@
  * If a change restarts the task, the restart uses the files that the check downloaded. */
 #include "client/hooks/artifact_stage.h"
 
+#include <dirent.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "base/resolve.h"
+
 #define REFRESH_INTERVAL_DEFAULT_NS (5 * NM_MINUTE)
+/* The event loop lists the files of downloads, which the job chooses. */
+#define LISTED_ENTRIES_MAX 256
+#define LISTED_PATH_MAX 256 /* bytes */
 
 /* ---- slots ------------------------------------------------------------------------- */
 
@@ -239,4 +248,68 @@ void hook_artifacts_release(struct task_runner *task)
         nm_arena_free(state->v[i].arena);
     }
     free(state);
+}
+
+/* ---- the files of staged downloads ------------------------------------------------- */
+
+/* Returns true and the entries of a folder, unless it cannot be read or has more than
+ * *budget entries. Follows no link. */
+static bool folder_list_entries(int alloc_dir, const char *path, size_t *budget,
+                                struct nm_arena *arena, nomad_strings *ret)
+{
+    _cleanup_close_ int found =
+        nm_resolve_beneath(alloc_dir, path, O_NOFOLLOW | O_DIRECTORY);
+    int fd = found < 0 ? -1 : openat(found, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *folder = fd < 0 ? NULL : fdopendir(fd);
+    const struct dirent *entry;
+    bool is_complete;
+
+    if (!folder) {
+        if (fd >= 0)
+            close(fd);
+        return false;
+    }
+    for (errno = 0; (entry = readdir(folder)) != NULL && *budget; errno = 0) {
+        if (nm_streq(entry->d_name, ".") || nm_streq(entry->d_name, ".."))
+            continue;
+        nm_strings_push(arena, ret, entry->d_name);
+        --*budget;
+    }
+    is_complete = !entry && !errno;
+    closedir(folder);
+    return is_complete;
+}
+
+nomad_strings artifacts_list_staged(struct task_runner *task, struct nm_arena *arena)
+{
+    _cleanup_close_ int alloc_dir =
+        open(task->alloc->client->o.alloc_dir, O_PATH | O_CLOEXEC);
+    nomad_strings staged = { 0 }, targets = { 0 }, paths = { 0 };
+    size_t budget = LISTED_ENTRIES_MAX;
+
+    for (uint32_t i = 0; i < task->task->artifacts.n; i++) {
+        const struct artifact_slot *slot = artifact_slot_get(task, i);
+
+        if (!*slot->target)
+            continue;
+        nm_strings_push(arena, &staged, slot->contents);
+        nm_strings_push(arena, &targets, slot->target);
+    }
+    /* The lists grow, so the upper folders come first. */
+    for (uint32_t i = 0; i < staged.n; i++) {
+        nomad_strings names = { 0 };
+
+        if (!budget || strlen(targets.v[i]) > LISTED_PATH_MAX ||
+            !folder_list_entries(alloc_dir, staged.v[i], &budget, arena, &names)) {
+            nm_strings_push(arena, &paths, targets.v[i]);
+            continue;
+        }
+        for (uint32_t k = 0; k < names.n; k++) {
+            nm_strings_push(arena, &staged,
+                            nm_arena_printf(arena, "%s/%s", staged.v[i], names.v[k]));
+            nm_strings_push(arena, &targets,
+                            nm_arena_printf(arena, "%s/%s", targets.v[i], names.v[k]));
+        }
+    }
+    return paths;
 }

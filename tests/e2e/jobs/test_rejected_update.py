@@ -1585,6 +1585,29 @@ def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
     agent.wait_for_log(submit('#!/usr/bin/env own', others=[own], Env={'PATH': '${NOMAD_TASK_DIR}'}), 'up')
 
 
+@pytest.mark.parametrize('driver', ['exec', 'raw_exec'])
+def test_program_that_an_archive_lacks_keeps_the_old_allocation(driver):
+    os.makedirs('/srv/files/app-2/bin')
+    os.makedirs('/srv/files/app-2/lib/many')
+    for path in 'bin/run', 'lib/many/run':
+        pathlib.Path('/srv/files/app-2', path).write_text('#!/bin/sh\necho up; exec /bin/sleep 600')
+    subprocess.run('chmod +x app-2/bin/run app-2/lib/many/run && ln -s app-2 current && (cd app-2/lib/many && touch $(seq 300)) && '
+                   'tar czf app.tgz app-2 current', shell=True, cwd='/srv/files', check=True)
+    url = folder_serve('/srv/files')
+    agent = Agent().start()
+
+    def submit(command):
+        return update_submit(agent, {'Driver': driver, 'Config': {'command': command}, 'Artifacts': [{'GetterSource': f'{url}/app.tgz'}]})
+
+    old = submit('local/app-2/bin/run')
+    agent.wait_for_log(old, 'up')
+    for command in 'local/app-1/bin/run', '${NOMAD_TASK_DIR}/app-2/bin/rum':
+        check_contains(wait_for_event(agent, submit(command), 'Prefetch Failed'), 'will not find the program')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for command in 'local/current/bin/run', 'local/app-2/lib/many/run', 'app-2/bin/run':
+        agent.wait_for_log(submit(command), 'up')
+
+
 def test_service_that_cannot_be_registered_replaces_no_instance():
     (server,), _ = cluster_start(1, 1)
 
