@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "import/compose.h"
+#include "jobspec/jobspec.h"
 
 struct compose_dependency {
     struct input *origin;
@@ -22,7 +23,7 @@ struct compose_dependency {
 /* ---- the project ------------------------------------------------------------------- */
 /* Reports the settings of Compose that can change the project, such as COMPOSE_ENV_FILES.
  */
-static void compose_check_settings(struct import *import)
+static void compose_check_settings(const struct compose *compose)
 {
     static const char *const known[] = {
         "PROJECT_NAME",     "PROFILES",      "FILE", "ANSI",      "BAKE",
@@ -30,12 +31,12 @@ static void compose_check_settings(struct import *import)
         "PROGRESS",         "STATUS_STDOUT", NULL
     };
 
-    for (uint32_t i = 0; i < import->environment.n; i++) {
-        const char *name = import->environment.k[i];
+    for (uint32_t i = 0; i < compose->variables.n; i++) {
+        const char *name = compose->variables.k[i];
 
         if (nm_has_prefix(name, "COMPOSE_") &&
             !input_text_matches(name + strlen("COMPOSE_"), known))
-            import_report(import, NULL, DIFFERENCE_COMPOSE_SETTING, name);
+            import_report(compose->import, NULL, DIFFERENCE_COMPOSE_SETTING, name);
     }
 }
 
@@ -193,6 +194,29 @@ static void service_find_owner(struct compose_service *service)
     service->owner->has_dependents = true;
 }
 
+/* Adds a dependency, or makes an earlier one on the same service as strict. */
+static void service_merge_dependency(struct compose_service *service,
+                                     const struct compose_dependency *dependency)
+{
+    struct nm_arena *arena = service->import->arena;
+
+    IMPORT_EACH (struct compose_dependency, other, service->dependencies)
+        if (other->target == dependency->target) {
+            if (nm_streq(other->condition, "started") ||
+                nm_streq(dependency->condition, "complete"))
+                other->condition = dependency->condition;
+            other->is_required |= dependency->is_required;
+            return;
+        }
+    if (service->dependencies.n == JOBSPEC_DEPENDENCIES_MAX)
+        input_reject(service->node,
+                     "The service waits for more than 64 others, directly or through "
+                     "them. Remove entries of depends_on.");
+    else
+        nm_list_push(arena, &service->dependencies,
+                     nm_arena_mem(arena, dependency, sizeof *dependency));
+}
+
 static void service_add_dependency(struct compose_service *service, struct input *origin,
                                    const char *name)
 {
@@ -202,7 +226,6 @@ static void service_add_dependency(struct compose_service *service, struct input
         .condition = "started",
         .is_required = input_flag(origin, "required", true)
     };
-    struct nm_arena *arena = service->import->arena;
 
     input_accept(origin, "restart", "false");
     input_accept(origin, "condition", "service_started");
@@ -232,15 +255,7 @@ static void service_add_dependency(struct compose_service *service, struct input
         input_report(origin, DIFFERENCE_GUEST_DEPENDENCY);
     dependency.target = dependency.target->owner;
     dependency.target->has_dependents = true;
-    IMPORT_EACH (struct compose_dependency, other, service->owner->dependencies)
-        if (other->target == dependency.target) {
-            if (nm_streq(other->condition, "started"))
-                other->condition = dependency.condition;
-            other->is_required |= dependency.is_required;
-            return;
-        }
-    nm_list_push(arena, &service->owner->dependencies,
-                 nm_arena_mem(arena, &dependency, sizeof dependency));
+    service_merge_dependency(service->owner, &dependency);
 }
 
 static void service_read_dependencies(struct compose_service *service)
@@ -277,6 +292,23 @@ static bool service_is_work(struct compose_service *service)
            !input_get(service->node, "healthcheck");
 }
 
+/* Adds the dependencies of the dependencies. Compose follows the whole chain in each
+ * update, but here an unchanged service meets its condition from the last version. */
+static void service_inherit_dependencies(struct compose_service *service)
+{
+    for (uint32_t i = 0, direct_count = service->dependencies.n; i < direct_count; i++) {
+        const struct compose_dependency *direct = service->dependencies.v[i];
+
+        IMPORT_EACH (struct compose_dependency, next, direct->target->dependencies) {
+            struct compose_dependency inherited = *next;
+
+            inherited.is_required &= direct->is_required;
+            if (inherited.target != service) /* a cycle is already rejected */
+                service_merge_dependency(service, &inherited);
+        }
+    }
+}
+
 static void service_find_stage(struct compose_service *service)
 {
     if (service->stage_state == STAGE_SEARCHING)
@@ -292,6 +324,7 @@ static void service_find_stage(struct compose_service *service)
         service->stage = NM_MAX(service->stage,
                                 dependency->target->stage + dependency->target->is_batch);
     }
+    service_inherit_dependencies(service);
     service->stage += service->stage % 2 != service->is_batch;
     service->stage_state = STAGE_KNOWN;
 }
@@ -435,8 +468,8 @@ void compose_convert(struct input *file)
                                .is_piped = nm_streq(file->import->path, "-") };
 
     file->scope = "compose";
-    compose_check_settings(file->import);
     compose_load_variables(&compose);
+    compose_check_settings(&compose);
     compose_name_project(&compose);
     compose_check_overrides(&compose);
     compose_interpolate(&compose, file);

@@ -105,7 +105,7 @@ FOUND(ROUTE_OMITTED, CHANGED, "These routes get no ingress block, because")
 /* Compose */
 FOUND(IMAGE_SETTINGS, CHANGED, "Images are not inspected. Their HEALTHCHECK has no effect. If an image has a VOLUME that the file does not mount, its service does not start, and names the path to add. Work that others wait for gets an empty folder.")
 FOUND(NEW_CONTAINER, CHANGED, "Each restart, also after a crash or a reboot, deletes the files outside of volumes. Compose keeps them until an update. Mount a volume for each folder with data.")
-FOUND(COMPOSE_SETTING, UNKNOWN, "The import ignores a setting of Compose. Put the variables of the project into .env, and unset")
+FOUND(COMPOSE_SETTING, UNKNOWN, "The import ignores a setting of Compose. Put the variables of the project into .env. Remove the setting if it is in this file, and unset")
 FOUND(COMPOSE_DEFAULTS, CHANGED, "Services stop at the same time, whatever depends_on says. Containers have other names in Docker, no labels of Compose, and no proxy variables of the Docker client. The default host name is not the ID of the container. Replicas share one name in their networks. The default log driver of the Docker Engine does not apply. A volume gets no special files, set-user-ID bits or extended attributes from an image, and hard links become copies.")
 FOUND(LOGGING, CHANGED, "The plugin \"docker\" of the node needs allow_log_drivers for the log driver of a cloud or plugin. The same applies to options with files, sockets, large buffers or complex templates. A hardened node also needs it for a log server with an HTTP URL or an unusual port.")
 FOUND(CDI_DEVICE, CHANGED, "The container does not get these devices, because they have a CDI name instead of a path. Add a device block to its resources.")

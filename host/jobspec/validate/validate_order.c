@@ -5,7 +5,6 @@
  * them. */
 #include "jobspec/validate/validate.h"
 
-#define DEPENDENCIES_MAX 64 /* of one job or group */
 /* upper limit of max_running, because the leader counts the running child jobs for each
  * decision */
 #define RUNNING_MAX 10000
@@ -62,11 +61,11 @@ static void dependency_validate(const struct order_scope *in, const char *who,
 static void dependencies_validate(const struct order_scope *in, const char *who,
                                   bool of_group, const nm_list *l)
 {
-    if (l->n > DEPENDENCIES_MAX) {
+    if (l->n > JOBSPEC_DEPENDENCIES_MAX) {
         faults_add(in->faults,
                    "%s has %u depends_on blocks: the limit is %d. Depend on a whole job "
                    "instead of its groups",
-                   who, l->n, DEPENDENCIES_MAX);
+                   who, l->n, JOBSPEC_DEPENDENCIES_MAX);
         return;
     }
     for (uint32_t i = 0; i < l->n; i++)

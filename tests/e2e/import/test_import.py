@@ -220,6 +220,35 @@ def test_service_that_has_ended_counts_as_started():
     agent.close()
 
 
+@pytest.mark.timeout(480)
+def test_update_waits_behind_an_unchanged_step():
+    ethernet_create()
+    engine = engine_start()
+    agent = agent_start('same-port')
+    checkout = Checkout('same-port', engine.env | agent.cli_env)
+    checkout.file.write_text(HEAD + """services:
+      migrate: {<<: *idle, restart: "no", command: sh -c 'sleep 3; echo $$PAGE > /data/schema', volumes: [data:/data]}
+      seed: {image: "busybox:1", command: "true", depends_on: {migrate: {condition: service_completed_successfully}}}
+      api: {<<: *idle, environment: {}, depends_on: {seed: {condition: service_completed_successfully}}}
+      web: {<<: *idle, command: sh -c 'echo $$PAGE $$(cat /data/schema) > /tmp/seen; exec sleep 9999', volumes: ["data:/data:ro"],
+            depends_on: [api]}\nvolumes: {data: }""")
+    for release in '12':
+        (checkout.dir / '.env').write_text(f'RELEASE={release}')
+        output = checkout.run('nomad job import -force -accept-risks=work-beside-service,shared-data compose.yaml')
+        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
+            checkout.run(command.replace('job run', 'job run -detach'))
+        seen = wait_until(lambda: re.match(f'{release}.*', checkout.ask('name=^{}-', 'web', 'cat /tmp/seen')), 'the start', poll=0.5)
+        check_equal(seen[0], f'{release} {release}')
+    agent.close()
+
+
+def test_setting_of_compose_in_the_env_file_is_reported():
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: a:1}}')
+    (checkout.dir / '.env').write_text('COMPOSE_DISABLE_ENV_FILE=1')
+    check_contains(checkout.run('! nomad job import -stdout compose.yaml'), 'ignores a setting', 'COMPOSE_DISABLE_ENV_FILE')
+
+
 def test_second_import_keeps_a_supplied_secret():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('{services: {a: {image: a, secrets: [s], command: ["$${a} $$$${b} %{c}\\n"]}}, secrets: {s: {external: true}}}')
