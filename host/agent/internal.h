@@ -133,6 +133,8 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
 int64_t metrics_get_interval_start(struct agent_metrics *metrics);
 /* Removes the health of all jobs from the current interval. */
 void metrics_remove_job_health(struct agent_metrics *metrics);
+bool metrics_has_job_health(const struct agent_metrics *metrics,
+                            const char *const *labels);
 /* An immutable answer of /v1/metrics, which several requests can share. */
 struct metrics_text {
     struct nm_arena *arena; /* contains this struct and counts its references */

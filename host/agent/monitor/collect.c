@@ -25,6 +25,10 @@
  * visit its free chunks, which blocks the loop for about 150 ms for each GiB. */
 #define HEAP_VISITED_MAX ((size_t)512 << 20)
 
+/* The health metric survives a shorter time without a leader, because each gap resets
+ * the alerts. */
+#define ELECTION_MAX_NS (5 * NM_SECOND)
+
 struct metrics_collector {
     /* The number of ready nodes in this generation of the store, if it has the hook. */
     int64_t ready_nodes;
@@ -36,6 +40,7 @@ struct metrics_collector {
      * at which the job summaries were last measured. */
     uint64_t summaries_index, summaries_generation;
     int64_t summaries_interval;
+    int64_t leader_seen_ns; /* monotonic */
 };
 
 static const char *const job_statuses[] = { "pending", "running", "dead" };
@@ -209,24 +214,37 @@ static void health_measure_job(struct nm_env *env, struct nm_arena *arena,
     env_measure(env, NM_M_JOB_HEALTH, NULL, labels.v, value);
 }
 
+/* Corrects an existing gauge. The next measurement can omit the job, which is then purged
+ * or no longer among the worst, and its gauge would keep its value until it expires. */
+static void health_update_gauge(struct agent *ag, const struct nm_job_health *old,
+                                const struct nm_job_health *health)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    struct nm_labels labels = { 0 };
+    double value = 0;
+
+    if (health && nm_streq(health->state, old->state))
+        return;
+    for (size_t i = 1; health && i < NM_COUNT(health_states); i++)
+        if (nm_streq(health->state, health_states[i]))
+            value = (double)(i - 1);
+    arena = nm_arena_new();
+    (void)nm_labels_add_job(&labels, arena, old->namespace, old->job_id);
+    if (metrics_has_job_health(ag->metrics, labels.v))
+        env_measure(ag->env, NM_M_JOB_HEALTH, NULL, labels.v, value);
+}
+
 static void collector_on_change(int table, const void *old, const void *new_,
                                 uint64_t index, void *arg)
 {
     struct agent *ag = arg;
     struct metrics_collector *collector = ag->collector;
-    const struct nm_job_health *health = old;
 
     (void)index;
     if (collector && table == STORE_NODES)
         collector->ready_nodes += node_is_ready(new_) - node_is_ready(old);
-    /* The gauge of a purged job would keep its fault until the gauge expires. */
-    if (collector && table == STORE_JOB_HEALTH && !new_ && nm_empty(health->parent_id) &&
-        !nm_streq(health->state, health_states[0]) &&
-        !nm_streq(health->state, health_states[1])) {
-        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-
-        health_measure_job(ag->env, arena, health, 0);
-    }
+    if (collector && table == STORE_JOB_HEALTH && old)
+        health_update_gauge(ag, old, new_);
 }
 
 /* Reads all nodes only at the first call, and after a restore. */
@@ -331,10 +349,14 @@ static void summaries_measure_changed(struct agent *ag, const struct store *stor
     collector->summaries_interval = interval;
     collector->summaries_index = store_latest_index(store);
     /* Without a leader, the stored health can be outdated for any time. */
-    if (server_leader_address(ag->server))
+    if (server_leader_address(ag->server)) {
         health_measure(ag->env, store, min_index);
-    else
+        collector->leader_seen_ns = env_mono(ag->env);
+    } else {
         collector->summaries_interval = 0;
+        if (env_mono(ag->env) - collector->leader_seen_ns > ELECTION_MAX_NS)
+            metrics_remove_job_health(ag->metrics);
+    }
     if (!summaries_measure(ag->env, store,
                            ag->cfg->telemetry->disable_dispatched_job_summary_metrics,
                            min_index) &&

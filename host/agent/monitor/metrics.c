@@ -357,6 +357,16 @@ static bool entry_make_key(char *key, size_t size, enum nm_metric_type type,
     return n < size - 1;
 }
 
+bool metrics_has_job_health(const struct agent_metrics *metrics,
+                            const char *const *labels)
+{
+    char key[KEY_SIZE];
+
+    return entry_make_key(key, sizeof key, NM_GAUGE, nm_metric_row(NM_M_JOB_HEALTH)->name,
+                          labels) &&
+           nm_map_get(metrics->now.entries, key);
+}
+
 static struct metrics_entry *metrics_get_entry(struct agent_metrics *metrics,
                                                enum nm_metric_type type, const char *name,
                                                const char *const *labels)

@@ -29,7 +29,8 @@
 /* If an answer has a further page, the next filter is also read. So waiting jobs hide no
  * fault, and the many children of one job hide no other job. */
 static const char *const health_filters[] = {
-    "State != healthy and State != stopped and " CLI_HEALTH_IS_CURRENT,
+    "State != healthy and (State != stopped or Ended == false) "
+    "and " CLI_HEALTH_IS_CURRENT,
     "(State == down or State == degraded) and " CLI_HEALTH_IS_CURRENT,
     "(State == down or State == degraded) and ParentID == \"\"",
 };
@@ -579,8 +580,15 @@ static void top_add_ailing_jobs(struct top *top)
         const char *ns = text_intern(top, json_text(health, "Namespace"));
         const char *name = text_intern(top, json_text(health, "JobID"));
         _cleanup_free_ char *key = nm_asprintf("%s/%s", ns, name);
-        struct top_row *job = job_row(top, key, ns, name);
+        struct top_row *job = nm_map_get(top->rows[TOP_JOBS], key);
 
+        /* The scheduler may not have stopped the allocations yet. */
+        if (nm_streq(json_text(health, "State"), "stopped")) {
+            if (job)
+                job->status = "stopping";
+            continue;
+        }
+        job = job_row(top, key, ns, name);
         job->status = text_intern(top, json_text(health, "State"));
         job->reason = text_intern(top, json_text(health, "Reason"));
         if (!job->allocs)

@@ -177,10 +177,12 @@ const slots = new Map(); // the last entry with data for each slot
 const UNUSED_ENTRY_MS = 30000; // A view that returns within this time shows the old data until the new response arrives.
 const REREAD_MS = 60000; // Events can be missing: a token can list jobs whose events it cannot read.
 const OVERDUE_MS = 15000; // A request to a machine that hangs does not fail.
+const HEALTH_POLL_MS = 5000; // The event stream can be silent because its server hangs, or because the token lacks a right.
 let drawCount = 0;
 
 // Returns { data, error, more, receivedAt } for a path. Views call it while they draw. The page is drawn again
 // when the response arrives, and the path is read again after each event of one of the topics.
+// With the topic JobHealth, the path is also polled.
 // Until a new path has data, this function returns the data of the previous path of the same slot.
 // After an error, it returns the old data only if outageReason() marks them.
 export function read(path, topics = [], slot = '') {
@@ -193,6 +195,7 @@ export function read(path, topics = [], slot = '') {
   e.shownAt = Date.now();
   if ((topics.length || isTemporary(e.error)) && !document.hidden && e.shownAt - e.sentAt > REREAD_MS) e.stale = true;
   if (e.stale && !e.busy) e.request = refreshEntry(e);
+  if (topics.includes('JobHealth')) startPollTimer(e, HEALTH_POLL_MS);
   if (e.data === undefined && !e.error && slot && slots.has(slot)) return { ...slots.get(slot), busy: true };
   return e;
 }
@@ -203,12 +206,16 @@ export const shownRegion = () => session.region || read('/v1/agent/self').data?.
 // Works like read() for data without events: reads the path again `ms` milliseconds after each response.
 export function poll(path, ms, topics, slot) {
   const e = read(path, topics, slot);
+  startPollTimer(e, ms);
+  return e;
+}
+
+function startPollTimer(e, ms) {
   if (!e.poll && !e.busy)
     e.poll = setTimeout(() => {
       e.poll = 0;
       scheduleRefresh(e);
     }, ms);
-  return e;
 }
 
 // Marks the entries that the last drawing did not use as stale, and limits their number and age.
@@ -385,7 +392,7 @@ async function watchChanges(signal) {
       failed = true;
     }
     if (signal.aborted) return;
-    wait = performance.now() - began > 5000 ? 500 : Math.min(15000, wait * 2);
+    wait = performance.now() - began > 5000 ? 500 : Math.min(5000, wait * 2);
     if (!TOPICS[level] && !failed) wait = 500;
     await sleep(wait, signal);
     if ((TOPICS[level] || failed) && !signal.aborted) invalidate('*'); // Events may have been missed.

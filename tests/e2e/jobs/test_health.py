@@ -596,6 +596,9 @@ def test_dispatched_periodic_job_has_a_metric():
     agent.until(lambda: {gauge['Labels']['job']: gauge['Value'] for gauge in agent.get('/v1/metrics')['Gauges']
                          if gauge['Name'] == 'nomad.nomad.job_health'} == {'report': 0, child: 2}, 'the metric')
     check_contains(agent.cli('job', 'status', child), 'Next Periodic Launch', f'{child}/periodic-')
+    agent.cli('job', 'stop', '-purge', '-detach', '-yes', child)
+    assert [gauge['Value'] for gauge in agent.get('/v1/metrics')['Gauges']
+            if gauge['Name'] == 'nomad.nomad.job_health' and gauge['Value']] == []
 
 
 def test_run_names_the_fault_of_a_periodic_job():
@@ -615,8 +618,12 @@ def test_stopped_job_is_not_healthy_in_top():
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
     agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', 'task "t" {\n shutdown_delay = "1h"'))
     agent.until(lambda: re.search(r'^web .* healthy ', agent.cli('top', 'jobs'), re.M), 'the healthy job', timeout=90)
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=true')
     agent.cli('job', 'stop', '-detach', 'web')
     health_wait(agent, 'web', 'stopped')
+    check_contains(agent.cli('top', 'jobs'), ' stopping ')
+    agent.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=false')
+    agent.until(lambda: agent.get('/v1/allocations')[0]['DesiredStatus'] == 'stop', 'the stop')
     check_contains(agent.cli('top', 'jobs'), ' stopping ')
     agent.kill()
 
@@ -949,6 +956,23 @@ def test_page_follows_jobs_without_their_events():
     agent.cli('node', 'drain', '-self', '-enable', '-force', '-yes')
     health_wait(agent, 'web', 'down', 'No node')
     browser.see('down', timeout=30)
+
+
+@pytest.mark.parametrize('path', ['jobs', 'jobs/web'])
+def test_page_shows_a_fault_while_its_event_stream_hangs(path):
+    """The page reads everything again after a minute."""
+    agent = Agent().start()
+    agent.cli('job', 'run', '-', stdin=JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900'))
+    browser = Browser()
+    browser.open(f'{agent.addr}/v1/status/leader')
+    browser.js('sessionStorage.setItem("nomad-token", arguments[0])', agent.token)
+    browser.cdp('Page.addScriptToEvaluateOnNewDocument', source="""{ const send = fetch;
+        window.fetch = (url, options) => String(url).includes('/event/stream') ? new Promise(() => {}) : send(url, options) }""")
+    browser.open(f'{agent.addr}/ui/{path}')
+    browser.see('healthy')
+    agent.cli('node', 'drain', '-self', '-enable', '-force', '-yes')
+    health_wait(agent, 'web', 'down', 'No node')
+    browser.until('[...document.querySelectorAll(".mark")].some((mark) => mark.innerText === "down")', 'the fault', timeout=30)
 
 
 def test_page_removes_the_allocations_of_a_purged_job():

@@ -5,7 +5,7 @@
 // A cluster with at most FIRST_JOBS jobs is filtered and sorted here. For a larger one, the servers
 // do this, so that the page never loads all jobs.
 import { h, redraw } from '../view.js';
-import { poll, read } from '../api.js';
+import { read } from '../api.js';
 import * as format from '../format.js';
 import {
   allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, formPath, isAllowed, jobLink, link, moreButton, namespaceSelect, pagerView, paginate,
@@ -17,8 +17,7 @@ const FIRST_JOBS = 200;
 const PAGE_SIZE = 50;
 const ATTENTION_STEP = 500; // Further jobs are read when the user scrolls to the end of these.
 const TOPICS = ['Job', 'JobHealth', 'Allocation', 'Evaluation'];
-const POLL_MS = 5000; // A token can list jobs whose events it cannot read.
-const readList = (path, slot) => (isAllowed('MANAGEMENT') ? read(path, TOPICS, slot) : poll(path, POLL_MS, TOPICS, slot));
+const readList = (path, slot) => read(path, TOPICS, slot);
 
 // A periodic job stands for its runs. Dispatched jobs count only after they have failed, because there can be a million.
 const ATTENTION_FILTER = `Stop == false and (ParentID == "" and ${format.healthFilter('down', 'degraded', 'progressing')} or `

@@ -7,14 +7,13 @@ import { link, addressLink, emptyState, jobLink, statusMark, namespaceSelect, se
 
 const CHECKED_INSTANCES_MAX = 20; // Each instance needs a request to its node.
 const JOBS_PER_STATE = 20;
-const HEALTH_POLL_MS = 5000; // A token can lack the events of all namespaces.
 
 // Returns the jobs with services that are not healthy, like the hints of `nomad service list`. The list of
 // services cannot show this: it has names whose checks fail, and lacks those without an instance.
 function unhealthyJobs(namespace) {
   const pages = ['down', 'degraded', 'progressing'].map((state) => {
     const filter = `State == ${state} and HasServices == true and (ParentID == "" or Ended == false)`;
-    return poll(`/v1/jobs/health?${new URLSearchParams({ namespace, filter, per_page: JOBS_PER_STATE })}`, HEALTH_POLL_MS, ['JobHealth']);
+    return read(`/v1/jobs/health?${new URLSearchParams({ namespace, filter, per_page: JOBS_PER_STATE })}`, ['JobHealth']);
   });
   const jobs = pages.flatMap((page) => page.data || []);
   // A token that cannot read the health has no services either.
