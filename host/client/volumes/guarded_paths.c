@@ -339,6 +339,15 @@ void guarded_paths_add(struct client *client, const char *key, const char *path,
     guarded_path_free(nm_map_put(client->guarded_paths, key, guarded));
 }
 
+void guarded_paths_set_writable(struct client *client, const char *key, bool is_writable)
+{
+    struct guarded_path *volume =
+        client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+
+    if (volume)
+        volume->is_writable_volume = is_writable;
+}
+
 void guarded_paths_remove(struct client *client, const char *key)
 {
     if (client->guarded_paths)

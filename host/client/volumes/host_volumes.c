@@ -346,6 +346,22 @@ static const struct alloc_runner *host_volume_find_user(const struct client *cli
     return NULL;
 }
 
+/* Servers that have lost a volume can register it in another namespace. */
+static void host_volume_update(struct client *client, struct client_volume *volume,
+                               struct rpc_call *call)
+{
+    const struct nm_client_host_volume_request *rq = call->req;
+
+    if (nm_streq(volume->namespace, rq->namespace) &&
+        volume->v.read_only == rq->read_only)
+        return;
+    volume_set_namespace(volume, rq->namespace);
+    volume->v.read_only = rq->read_only;
+    guarded_paths_set_writable(client, volume->v.id, !rq->read_only);
+    host_volumes_save(client);
+    node_schedule_register(client);
+}
+
 /* Returns true if the request is valid and the volume does not exist yet. Otherwise
  * answers the call and returns false. */
 static bool host_volume_check_new(struct client *client, struct rpc_call *call)
@@ -362,11 +378,7 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     }
     volume = nm_map_get(client->volumes, rq->id);
     if (volume && nm_streq(volume->v.name, rq->name)) {
-        /* Servers that have lost the volume can register it in another namespace. */
-        if (!nm_streq(volume->namespace, rq->namespace)) {
-            volume_set_namespace(volume, rq->namespace);
-            host_volumes_save(client);
-        }
+        host_volume_update(client, volume, call);
         host_volume_reply(call, volume->v.path, volume->bytes);
         return false;
     }

@@ -10,3 +10,22 @@ def test_large_request_reaches_the_node_of_a_server():
     agent = Agent().start()
     volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'mkdir', 'Parameters': {'note': 'x' * 70000}}})
     assert pathlib.Path(volume['Volume']['HostPath']).is_dir()
+
+
+def test_update_of_the_access_mode_reaches_the_node():
+    agent = Agent().start()
+
+    def create(mode, **members):
+        capability = {'AccessMode': f'single-node-{mode}', 'AttachmentMode': 'file-system'}
+        return agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'mkdir', 'RequestedCapabilities': [capability],
+                                                               'Parameters': {'mode': '0777'}, **members}})['Volume']
+
+    volume = create('reader-only')
+    create('writer', ID=volume['ID'])
+    agent.kill()
+    agent.start()
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/touch', 'args': ['/v/written']},
+            'VolumeMounts': [{'Volume': 'v', 'Destination': '/v'}]}
+    agent.put('/v1/jobs', {'Job': {'ID': 'writer', 'Type': 'batch', 'TaskGroups': [
+        {'Name': 'g', 'Tasks': [task], 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'data'}}}]}})
+    agent.until(pathlib.Path(volume['HostPath'], 'written').exists, 'the file')
