@@ -8,6 +8,7 @@
 #include "agent/internal.h"
 #include "agent/modules.h"
 #include "base/text/join.h"
+#include "plugin/config.h"
 #include "plugin/facts.h"
 #include "plugin/kind_properties.h"
 
@@ -327,6 +328,7 @@ void agent_hide_private_paths(struct agent *ag, const struct nm_agent_config *co
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings paths = config_list_private_paths(config, ag->set.data_dir, arena);
+    nomad_strings shown;
 
     plugins_hide_paths(agent_plugins(ag), &paths);
     if (!ag->client || !config_hardens_drivers(ag->start_config))
@@ -334,7 +336,8 @@ void agent_hide_private_paths(struct agent *ag, const struct nm_agent_config *co
     paths = config_list_used_paths(config, ag->set.data_dir, arena);
     nm_strings_push(arena, &paths, ag->set.libexec);
     nm_strings_push(arena, &paths, ag->set.plugins);
-    client_guard_paths(ag->client, &paths);
+    shown = plugins_list_chroot_paths(&ag->start_config->client->chroot_env, arena);
+    client_guard_paths(ag->client, &paths, &shown);
 }
 
 /* Starts only the kinds of plugins that a server needs, because it runs no tasks. */

@@ -142,8 +142,10 @@ int client_check_volumes(const nm_list *volumes, struct nm_error *reterr);
 nomad_strings client_list_hung_paths(const nomad_strings *paths, struct nm_arena *arena);
 nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *arena);
 /* Makes a hardened client refuse writable mounts of the host volumes through which
- * `paths` or other host volumes lead. Call this function before client_start(). */
-void client_guard_paths(struct client *client, const nomad_strings *paths);
+ * `paths` or other host volumes lead, and of the volumes in `chroot_paths`, which all
+ * isolated tasks see. Call this function before client_start(). */
+void client_guard_paths(struct client *client, const nomad_strings *paths,
+                        const nomad_strings *chroot_paths);
 /* Returns the folders of programs for a value of client.cni_path. Nomad's default also
  * includes the folder of Debian's package. */
 const char *client_network_search_path(const char *configured);

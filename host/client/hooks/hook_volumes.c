@@ -20,7 +20,6 @@ static int volume_check_nesting(struct task_runner *task, const char *name,
                                 const struct nm_client_host_volume_config *config,
                                 struct nm_error *reterr)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct client *client = task->alloc->client;
     const char *path;
 
@@ -33,7 +32,7 @@ static int volume_check_nesting(struct task_runner *task, const char *name,
                        "volume uses: mount it read-only, or add the namespace to the "
                        "client's option \"outer_volumes.namespaces\"",
                        name, path);
-    path = guarded_paths_find_chroot(client, config, arena);
+    path = guarded_paths_find_chroot(client, config);
     if (path)
         return nm_fail(reterr, -EACCES,
                        "volume '%.60s' is in '%.200s' of chroot_env, where the tasks of "

@@ -24,7 +24,6 @@
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
 #include "common/task/path_walk.h"
-#include "plugin/config.h"
 
 #define PROBE_TIMEOUT_SECONDS 3
 
@@ -35,6 +34,7 @@ struct guarded_path {
      * leaves. Line breaks surround each of them. */
     char *stops;
     bool is_writable_volume;
+    bool is_in_chroot; /* an entry of chroot_env */
 };
 
 static void guarded_path_free(struct guarded_path *guarded)
@@ -325,6 +325,12 @@ static bool guarded_path_has_mark(const struct guarded_path *guarded,
     return false;
 }
 
+static struct guarded_path *client_find_guarded(const struct client *client,
+                                                const char *key)
+{
+    return client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+}
+
 void guarded_paths_add(struct client *client, const char *key, const char *path,
                        bool is_writable_volume, const nomad_strings *remote)
 {
@@ -341,8 +347,7 @@ void guarded_paths_add(struct client *client, const char *key, const char *path,
 
 void guarded_paths_set_writable(struct client *client, const char *key, bool is_writable)
 {
-    struct guarded_path *volume =
-        client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
+    struct guarded_path *volume = client_find_guarded(client, key);
 
     if (volume)
         volume->is_writable_volume = is_writable;
@@ -362,12 +367,12 @@ void guarded_paths_done(struct client *client)
     nm_map_free(client->guarded_paths);
 }
 
-void client_guard_paths(struct client *client, const nomad_strings *paths)
+void client_guard_paths(struct client *client, const nomad_strings *paths,
+                        const nomad_strings *chroot_paths)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings remote = nm_remote_mounts_list(arena);
     nomad_strings hung = client_list_hung_volumes(client->o.host_volumes, arena);
-    nomad_strings shown = plugins_list_chroot_paths(&client->o.chroot_env, arena);
     const char *folder = client->o.host_volumes_dir;
     /* A task must not get this folder before the first volume exists in it. */
     _cleanup_free_ char *later_volume =
@@ -376,10 +381,17 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
 
     guarded_paths_add(client, later_volume, later_volume, false, &remote);
     guarded_paths_add(client, client->o.alloc_dir, client->o.alloc_dir, false, &remote);
-    for (uint32_t i = 0; i < shown.n; i++)
-        guarded_paths_add(client, shown.v[i], shown.v[i], false, &remote);
     for (uint32_t i = 0; i < paths->n; i++)
         guarded_paths_add(client, paths->v[i], paths->v[i], false, &remote);
+    for (uint32_t i = 0; i < chroot_paths->n; i++) {
+        const char *path = chroot_paths->v[i];
+        struct guarded_path *guarded;
+
+        guarded_paths_add(client, path, path, false, &remote);
+        guarded = client_find_guarded(client, path);
+        if (guarded)
+            guarded->is_in_chroot = true;
+    }
     for (uint32_t i = 0; i < client->o.host_volumes->n; i++) {
         const struct nm_client_host_volume_config *config = client->o.host_volumes->v[i];
         bool is_hung = nm_strings_has(&hung, nm_s(config->path));
@@ -393,12 +405,6 @@ void client_guard_paths(struct client *client, const nomad_strings *paths)
             guarded_paths_add(client, config->name, config->path, !config->read_only,
                               is_hung ? &remote : NULL);
     }
-}
-
-static const struct guarded_path *client_find_guarded(const struct client *client,
-                                                      const char *key)
-{
-    return client->guarded_paths ? nm_map_get(client->guarded_paths, key) : NULL;
 }
 
 static const struct guarded_path *
@@ -430,28 +436,27 @@ const char *guarded_paths_find_inside(const struct client *client,
 }
 
 const char *guarded_paths_find_chroot(const struct client *client,
-                                      const struct nm_client_host_volume_config *config,
-                                      struct nm_arena *arena)
+                                      const struct nm_client_host_volume_config *config)
 {
     const struct guarded_path *volume = volume_find_guarded(client, config);
     const struct guarded_path *hidden = client_find_guarded(client, client->o.alloc_dir);
-    nomad_strings shown = plugins_list_chroot_paths(&client->o.chroot_env, arena);
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct guarded_path contents = { 0 };
     nm_list mounts;
 
     if (!volume || (hidden && path_skip_folder(volume->real, hidden->real)))
         return NULL;
-    /* A link in such a folder shows nothing. */
+    /* Only the real path counts, because a link in such a folder shows nothing. */
     contents.stops = nm_arena_printf(arena, "\n%s/", volume->real);
     mounts = mounts_list(arena);
-    for (uint32_t i = 0; i < shown.n; i++) {
-        const struct guarded_path *folder = client_find_guarded(client, shown.v[i]);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->guarded_paths, &iter);) {
+        const struct guarded_path *folder = iter.val;
         nomad_strings marks = { 0 };
 
-        if (folder)
+        if (folder->is_in_chroot)
             marks = volume_list_marks(folder, &mounts, arena);
         if (guarded_path_has_mark(&contents, &marks))
-            return shown.v[i];
+            return folder->path;
     }
     return NULL;
 }

@@ -40,8 +40,7 @@ const char *guarded_paths_find_inside(const struct client *client,
 /* Returns the entry of chroot_env that shows the volume to all isolated tasks, or NULL.
  */
 const char *guarded_paths_find_chroot(const struct client *client,
-                                      const struct nm_client_host_volume_config *config,
-                                      struct nm_arena *arena);
+                                      const struct nm_client_host_volume_config *config);
 /* Returns the path of a writable host volume through which `path` leads, or NULL. */
 const char *guarded_paths_find_outer_volume(const struct client *client,
                                             const char *path);
