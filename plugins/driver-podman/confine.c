@@ -73,41 +73,35 @@ static int request_check_terminal(struct nomad_task *task, const json_t *request
                       task_describe_gap(task));
 }
 
-static bool network_is_shared(const json_t *request)
+/* Root of the engine owns a new user namespace, and so has all capabilities for its
+ * network, even from another container (user_namespaces(7)). The runtime also mounts the
+ * device files of the node there. slirp4netns is a process of the engine that connects
+ * from the node's network. */
+static int request_check_namespaces(struct nomad_task *task, const json_t *request)
 {
-    const char *mode = json_text(json_object_get(request, "netns"), "nsmode");
-
-    return !strcmp(mode, "host") || !strcmp(mode, "path") || !strcmp(mode, "container");
-}
-
-/* In a user namespace, the runtime mounts the device files of the node. With keep-id and
- * an engine of root, root in the container still owns them. */
-static int request_check_userns(struct nomad_task *task, const json_t *request)
-{
-    const char *mode = json_text(json_object_get(request, "userns"), "nsmode");
+    const char *user = json_text(json_object_get(request, "userns"), "nsmode");
+    const char *network = json_text(json_object_get(request, "netns"), "nsmode");
+    const char *option = NULL;
     json_auto_t *info = NULL;
-    const json_t *security;
 
-    if (task_is_trusted(task) || !*mode || !strcmp(mode, "host"))
+    if (task_is_trusted(task))
         return 0;
-    /* The container would get the node's /sys with all mounts below it. */
-    if (network_is_shared(request))
-        return nomad_fail(
-            task, -EPERM,
-            "userns needs a network of the task's own: remove it, or list \"%s\" in "
-            "old_runtime_namespaces of the agent's plugin \"podman\"",
-            task->ns);
-    if (strcmp(mode, "keep-id") != 0)
+    if (*user && strcmp(user, "host") != 0) {
+        option = "userns";
+    } else if (strstr(network, "slirp4netns") == network) {
+        info = info_load(task);
+        if (!json_is_true(json_object_get(
+                json_object_get(json_object_get(info, "host"), "security"), "rootless")))
+            option = "slirp4netns";
+    }
+    if (!option)
         return 0;
-    info = info_load(task);
-    security = json_object_get(json_object_get(info, "host"), "security");
-    if (json_is_true(json_object_get(security, "rootless")))
-        return 0;
-    return nomad_fail(task, -EPERM,
-                      "userns \"keep-id\" would expose the node's device files, because "
-                      "Podman runs as root: remove it and set user, or list \"%s\" in "
-                      "old_runtime_namespaces of the agent's plugin \"podman\"",
-                      task->ns);
+    return nomad_fail(
+        task, -EPERM,
+        "%s would let the job bypass the network rules of the node: remove "
+        "it, or list \"%s\" in old_runtime_namespaces of the agent's plugin "
+        "\"podman\"",
+        option, task->ns);
 }
 
 static bool mount_has_target(const json_t *mount, const char *path)
@@ -319,7 +313,7 @@ int request_check_confinement(struct nomad_task *task, json_t *request)
     int code = request_check_terminal(task, request);
 
     if (code == 0)
-        code = request_check_userns(task, request);
+        code = request_check_namespaces(task, request);
     return code < 0 ? code : request_check_mounts(task, request);
 }
 

@@ -544,10 +544,20 @@ def test_proc_is_read_only(driver):
         output = node.agent.cli('alloc', 'exec', f'-namespace={namespace}', '-i=false', alloc, '/bin/sh', '-c', script)
         check_contains(output, 'done')
         check_contains(output, 'writable' if namespace == 'default' else 'Read-only file system')
-    if driver == 'podman':
-        job_submit(node.agent, 'shared', f'image = "{image}"\n auth {{ tls_verify = false }}\n network_mode = "host"\n userns = "auto"',
-                   driver=driver, namespace='team')
-        check_contains(job_events(node.agent, 'shared', 'team'), 'userns needs a network')
+
+
+def test_podman_gives_an_untrusted_job_no_network_to_administer():
+    """Root in another task of the group would have all capabilities for the network of a user namespace."""
+    for name in 'subuid', 'subgid':
+        pathlib.Path('/etc', name).write_text('containers:500000:100000\n')
+    image, node = Registry().add_image('plain'), Node('podman')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    for number, options in enumerate(['userns = "auto"', 'userns = "nomap"', 'userns = "auto"\n network_mode = "host"',
+                                      'network_mode = "slirp4netns"']):
+        job_submit(node.agent, f'j{number}', f'image = "{image}"\n auth {{ tls_verify = false }}\n{options}\n{shell("echo > /local/ran")}',
+                   driver='podman', namespace='team')
+        check_contains(job_events(node.agent, f'j{number}', 'team'), 'bypass the network rules', 'old_runtime_namespaces')
+    assert not list(node.agent.data.glob('alloc/*/t/local/ran'))
 
 
 def test_copier_has_the_checks_of_a_task():
