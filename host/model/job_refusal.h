@@ -12,6 +12,6 @@
 
 /* One of these is part of the error of a plan or a registration that the nodes reject. */
 #define NM_REFUSAL_OF_UPDATE "the update would stop running allocations"
-#define NM_REFUSAL_OF_SERVICES "the update would remove working instances"
+#define NM_REFUSAL_OF_SERVICES "the update would change running allocations"
 
 #endif

@@ -315,6 +315,10 @@ GROUP_HAS("dns_servers")
 GROUP_HAS("dns_options")
 GROUP_HAS("dns_search_domains")
 GROUP_HAS("mac_address")
+V(WARNING, "service.address", ANY, "^\\$\\{NOMAD_(HOST_|ALLOC_)?ADDR_", ALWAYS,
+  "This variable contains a port. Write ${NOMAD_IP_LABEL}.")
+V(WARNING, "service.port", ANY, "^([1-9]\\d{5,}|[7-9]\\d{4}|6[6-9]\\d{3}|65[6-9]\\d\\d|655[4-9]\\d|6553[6-9])$", ALWAYS,
+  "No port has this number. Write a number up to 65535, or the label of a port.")
 ADDRESS("ipv4_address")
 ADDRESS("ipv6_address")
 V(WARNING, "task.config.network_aliases", "^docker$", ".", "@network", "^host$",

@@ -839,6 +839,22 @@ static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
                    strlen(name), HOST_NAME_MAX, name);
 }
 
+/* Returns true if a hook can define the variable before the task starts. */
+static bool task_can_get_variable(const struct task_runner *task, const char *name)
+{
+    _cleanup_free_ char *reference = nm_asprintf("${%s}", name);
+    const struct nm_task *spec = task->task;
+
+    if (nm_has_prefix(name, "secret."))
+        return spec->secrets.n > 0;
+    if (!nm_empty(spec->kind) || spec->ingress_plugin)
+        return true;
+    if (!text_can_use_template(reference))
+        return false;
+    return spec->vault || (spec->resources && spec->resources->devices.n) ||
+           hook_template_can_set(task, name);
+}
+
 /* The first task also answers for the services of the group. A predecessor that lacks a
  * service, too, needs no protection. */
 static int task_check_services(struct task_runner *task, struct nm_error *reterr)
@@ -848,10 +864,9 @@ static int task_check_services(struct task_runner *task, struct nm_error *reterr
 
     if (old && alloc_service_missing(old, &fault) && fault)
         return 0;
-    if (task->index == 0 && services_predict_fault(task->alloc, NULL, true, reterr) < 0)
+    if (task->index == 0 && services_predict_fault(task->alloc, NULL, NULL, reterr) < 0)
         return reterr->code;
-    return services_predict_fault(task->alloc, task, !task_can_get_any_variable(task),
-                                  reterr);
+    return services_predict_fault(task->alloc, task, task_can_get_variable, reterr);
 }
 
 /* Returns true if the task has an image that its validation must not download. */
@@ -1218,7 +1233,25 @@ bool alloc_prefetch_awaits_share(const struct alloc_runner *alloc)
     return false;
 }
 
-/* Repeats the checks of processes, which now know the names of the staged files, and
+/* Returns true if a download can be the program of the task. */
+static bool task_can_run_download(const struct task_runner *task, struct plugin *driver)
+{
+    static const char *const options[] = { "command", "entrypoint" };
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    if (plugin_driver_isolation(driver) != NOMAD_FS_IMAGE)
+        return true;
+    for (size_t i = 0; i < NM_COUNT(options); i++) {
+        const struct nm_value *value = nm_value_get(task->task->config, options[i]);
+
+        if (value)
+            nm_value_to_json(value, &text);
+    }
+    return !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE) &&
+           (strstr(nm_buf_cstr(&text), "local/") || strstr(nm_buf_cstr(&text), "${"));
+}
+
+/* Repeats the checks of programs, which now know the names of the staged files, and
  * compares these files with the templates. No other check must be running. */
 static void prefetch_check_new_files(struct alloc_runner *alloc)
 {
@@ -1233,7 +1266,7 @@ static void prefetch_check_new_files(struct alloc_runner *alloc)
             task_check_collisions(download->task, &error) < 0)
             prefetch_reject(download->task, &error);
         if (driver && !alloc->prefetch->must_repeat &&
-            plugin_driver_isolation(driver) != NOMAD_FS_IMAGE)
+            task_can_run_download(download->task, driver))
             download_pace(download, download_start_image);
     }
 }

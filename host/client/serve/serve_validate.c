@@ -103,11 +103,10 @@ static void validation_check_services(struct rpc_call *call, struct client *clie
                                       const struct nm_alloc *updated)
 {
     struct alloc_runner *alloc = client_alloc(client, updated->id);
-    const struct nm_task_group *group = task_env_group(updated);
     struct nm_string_response *response = call->resp;
 
-    response->value = alloc && group && alloc->phase == ALLOC_RUNNING && !alloc->ending
-                          ? alloc_try_services(alloc, group, call->arena)
+    response->value = alloc && alloc->phase == ALLOC_RUNNING && !alloc->ending
+                          ? alloc_try_services(alloc, updated, call->arena)
                           : NULL;
     if (response->value)
         rpc_reply(call);

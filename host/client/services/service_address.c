@@ -16,6 +16,10 @@
 #include "client/task/task.h"
 #include "client/task/task_run.h"
 
+/* For each unknown variable, the prediction reads all templates of the task. */
+#define PREDICTED_VARIABLES_MAX 8
+#define VARIABLE_BYTES_MAX 128u
+
 bool service_task_is_elsewhere(const struct task_runner *task)
 {
     return task_get_driver_traits(task) & DRIVER_LOCATES_TASKS;
@@ -231,43 +235,71 @@ static bool service_needs_own_address(const struct nm_service *service)
     return nm_has_prefix(nm_s(service->address_mode), "alloc");
 }
 
-/* Returns the first reference that neither the network nor a secret defines, or NULL. */
-static const char *text_find_undefined(const char *text)
+/* Returns the environment with the variables that the network of the group will add. */
+static const struct task_env *services_predict_env(struct alloc_runner *alloc,
+                                                   struct task_runner *task,
+                                                   bool has_own_network,
+                                                   struct nm_arena *arena)
 {
-    for (; (text = strstr(text, "${")) != NULL; text++)
-        if (!nm_has_prefix(text, "${NOMAD_ALLOC_") && !nm_has_prefix(text, "${secret."))
-            return text;
+    struct nm_alloc_network_status *present = alloc->network;
+    const struct task_env *env;
+
+    if (has_own_network && !present) {
+        alloc->network = NM_NEW(arena, nm_alloc_network_status);
+        alloc->network->address = "192.0.2.1";
+        alloc->network->interface_name = "eth0";
+    }
+    env = task ? task_runner_env(task, arena) : alloc_env(alloc, arena);
+    alloc->network = present;
+    return env;
+}
+
+/* Returns a variable in an interpolated text that nothing can define, or NULL. */
+static const char *text_find_undefined(const char *text, const struct task_runner *task,
+                                       task_variable_fn *can_get, size_t *budget,
+                                       struct nm_arena *arena)
+{
+    for (; *budget && (text = strstr(text, "${")) != NULL; --*budget) {
+        size_t length = strcspn(text += 2, "}$");
+        const char *name = nm_arena_strn(arena, text, NM_MIN(length, VARIABLE_BYTES_MAX));
+
+        if (!task || !can_get(task, name))
+            return name;
+    }
     return NULL;
 }
 
 int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
-                           bool has_all_variables, struct nm_error *reterr)
+                           task_variable_fn *can_get, struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const nm_list *services = task ? &task->task->services : &alloc->tg->services;
     const struct nm_network_resource *network =
         alloc->tg->networks.n ? alloc->tg->networks.v[0] : NULL;
-    bool uses_host_network =
-        !network || nm_empty(network->mode) || nm_streq(network->mode, "host");
-    const struct task_env *env = NULL;
+    bool has_own_network =
+        network && !nm_empty(network->mode) && !nm_streq(network->mode, "host");
+    const struct task_env *env =
+        services->n ? services_predict_env(alloc, task, has_own_network, arena) : NULL;
+    size_t budget = PREDICTED_VARIABLES_MAX;
 
-    if (services->n && has_all_variables)
-        env = task ? task_runner_env(task, arena) : alloc_env(alloc, arena);
     for (uint32_t i = 0; i < services->n; i++) {
         const struct nm_service *service = services->v[i];
-        const char *texts[] = { nm_s(service->name), nm_s(service->address) };
+        const char *texts[] = { nm_s(service->name), nm_s(service->address) }, *name;
 
-        if (uses_host_network && service_needs_own_address(service))
+        if (!has_own_network && service_needs_own_address(service))
             return nm_fail(reterr, NM_EINVALID,
                            "service \"%.64s\": in the network of the node, an allocation "
                            "has no address of its own; remove address_mode",
                            texts[0]);
-        for (size_t k = 0; env && k < NM_COUNT(texts); k++)
-            if (text_find_undefined(task_env_replace(env, arena, texts[k])))
+        for (size_t k = 0; k < NM_COUNT(texts); k++) {
+            name = text_find_undefined(task_env_replace(env, arena, texts[k]), task,
+                                       can_get, &budget, arena);
+            if (name)
                 return nm_fail(reterr, NM_EINVALID,
-                               "service \"%.64s\": \"%.128s\" has an undefined variable: "
+                               "service \"%.64s\": the variable ${%s} is undefined: "
                                "correct it, or add a constraint for this variable",
-                               texts[0], texts[k]);
+                               texts[0], name);
+        }
     }
     return 0;
 }

@@ -892,8 +892,7 @@ static struct client_services *services_build(struct alloc_runner *alloc,
         services->invalid_service = nm_arena_str(services->arena, service->name);
         if (r == -EAGAIN) /* It is registered when its task runs. */
             continue;
-        services->invalid_reason =
-            nm_arena_str(services->arena, alloc_redact(alloc, err.what, services->arena));
+        services->invalid_reason = alloc_redact(alloc, err.what, services->arena);
         if (reports_faults)
             service_report_invalid(alloc, task, service->name, services->invalid_reason);
     }
@@ -947,20 +946,60 @@ static const char *services_try(struct alloc_runner *alloc, struct task_runner *
     return fault;
 }
 
-const char *alloc_try_services(struct alloc_runner *alloc,
-                               const struct nm_task_group *group, struct nm_arena *arena)
+/* Returns true if the present services have no fault that a trial would find. */
+static bool services_are_sound(struct alloc_runner *alloc, struct task_runner *task,
+                               struct nm_arena *arena)
 {
-    bool is_complete = !alloc->services || !alloc->services->invalid_reason;
-    const char *fault =
-        is_complete ? services_try(alloc, NULL, &group->services, arena) : "";
+    return !*services_try(alloc, task,
+                          task ? &task->task->services : &alloc->tg->services, arena);
+}
 
+/* Tries the services of the group, or of a task, in the version `job`. Its variables come
+ * from the runners, so they refer to that version meanwhile. */
+static const char *services_try_version(struct alloc_runner *alloc,
+                                        struct task_runner *task,
+                                        const struct nm_task *spec, struct nm_job *job,
+                                        struct nm_arena *arena)
+{
+    const struct nm_alloc *present = alloc->alloc;
+    const struct nm_task_group *group = alloc->tg;
+    const struct nm_task *present_spec = task ? task->task : NULL;
+    struct nm_alloc *updated = NM_SHALLOW(arena, nm_alloc, present);
+    const char *fault;
+
+    updated->job = job;
+    alloc->alloc = updated;
+    alloc->tg = task_env_group(updated);
+    if (task)
+        task->task = spec;
+    fault =
+        services_try(alloc, task, task ? &spec->services : &alloc->tg->services, arena);
+    alloc->alloc = present;
+    alloc->tg = group;
+    if (task)
+        task->task = present_spec;
+    return fault;
+}
+
+const char *alloc_try_services(struct alloc_runner *alloc, const struct nm_alloc *updated,
+                               struct nm_arena *arena)
+{
+    const struct nm_task_group *group = task_env_group(updated);
+    const char *fault = "";
+    bool is_complete;
+
+    if (!group || !nm_streq(group->name, alloc->tg->name))
+        return NULL;
+    is_complete = services_are_sound(alloc, NULL, arena);
+    if (is_complete)
+        fault = services_try_version(alloc, NULL, NULL, updated->job, arena);
     for (uint32_t i = 0; !*fault && i < group->tasks.n; i++) {
         const struct nm_task *spec = group->tasks.v[i];
         struct task_runner *task = alloc_runner_task(alloc, spec->name);
 
         if (task && task->st == TASK_RUNNING && !task_awaits_variables(task) &&
-            !(task->services && task->services->invalid_reason))
-            fault = services_try(alloc, task, &spec->services, arena);
+            services_are_sound(alloc, task, arena))
+            fault = services_try_version(alloc, task, spec, updated->job, arena);
         else if (spec->services.n)
             is_complete = false;
     }

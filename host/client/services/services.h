@@ -218,10 +218,11 @@ int service_address(const struct client_services *services,
                     const char **ret_ip, int64_t *ret_port, struct nm_error *reterr);
 bool check_uses_address(const struct nm_service_check *check); /* false for a command */
 /* Fails if it is certain before the start of the allocation that a service of the task,
- * or of the group if `task` is NULL, cannot be registered. With `has_all_variables`, only
- * the network and secret blocks can still add variables. (service_address.c) */
+ * or of the group if `task` is NULL, cannot be registered. `can_get` returns true if a
+ * hook of the task can still define a variable. (service_address.c) */
+typedef bool task_variable_fn(const struct task_runner *task, const char *name);
 int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
-                           bool has_all_variables, struct nm_error *reterr);
+                           task_variable_fn *can_get, struct nm_error *reterr);
 /* These functions return true if the task, or the task that provides the service, runs on
  * another machine. */
 bool service_task_is_elsewhere(const struct task_runner *task);
@@ -347,11 +348,11 @@ void alloc_services_start(struct alloc_runner *alloc);
 /* Replace the services of the group, or of a running task, with those of the job. */
 void alloc_services_replace(struct alloc_runner *alloc);
 void task_update_services(struct task_runner *task);
-/* Builds the services of `group`, the next version of a running allocation, without an
+/* Builds the services of `updated`, the next version of a running allocation, without an
  * effect. Returns the reason why one of them could not be registered, "" if all could, or
  * NULL if a task does not run or the present services have such a fault, too. */
-const char *alloc_try_services(struct alloc_runner *alloc,
-                               const struct nm_task_group *group, struct nm_arena *arena);
+const char *alloc_try_services(struct alloc_runner *alloc, const struct nm_alloc *updated,
+                               struct nm_arena *arena);
 /* Returns true if a recovered task still lacks values of its secrets or templates. */
 bool task_awaits_variables(const struct task_runner *task);
 /* Sends the registrations of all allocations to the servers again, and removes orphans.

@@ -201,7 +201,7 @@ const char *alloc_redact(const struct alloc_runner *alloc, const char *text,
     size_t at, secret_end = 0;
 
     if (nm_empty(text))
-        return text;
+        return text ? "" : NULL;
     /* The search continues inside a match, because another secret can begin there. */
     for (at = 0; text[at] && at < TEXT_BYTES_MAX; at++) {
         size_t length =
@@ -217,7 +217,7 @@ const char *alloc_redact(const struct alloc_runner *alloc, const char *text,
             nm_buf_putc(&clean, text[at]);
     }
     if (!text[at])
-        return secret_end ? nm_arena_str(arena, nm_buf_cstr(&clean)) : text;
+        return nm_arena_str(arena, nm_buf_cstr(&clean));
     for (; at > secret_end && (text[at] & 0xc0) == 0x80; at--)
         clean.n--; /* The text must not end inside a UTF-8 sequence. */
     return nm_arena_printf(arena, "%s...", nm_buf_cstr(&clean));

@@ -11,8 +11,8 @@
 void task_set_secrets(struct task_runner *task, struct nm_arena *arena,
                       const nomad_map *secrets);
 /* Replaces the secrets of all tasks of the allocation with "[redacted]". Shortens a text
- * that is too long, or too costly to search. Returns `text` itself if nothing changes,
- * and otherwise a copy in `arena`. `text` can be NULL. */
+ * that is too long, or too costly to search. Returns a copy in `arena`, or NULL for NULL.
+ */
 const char *alloc_redact(const struct alloc_runner *alloc, const char *text,
                          struct nm_arena *arena);
 /* Logs a message about the task, and redacts `reason`. Use it for each error of a plugin,

@@ -23,6 +23,7 @@
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 #include "model/job_refusal.h"
+#include "model/walk.h"
 
 #define NODES_PER_GROUP 3
 #define ASKED_GROUPS_MAX 32
@@ -85,11 +86,28 @@ static bool constraints_are_equal(const nm_list *left, const nm_list *right)
     return lists_are_equal(&nm_constraint_schema, left, right);
 }
 
+static bool services_use_variables(const nm_list *services)
+{
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+
+        if (strstr(nm_s(service->name), "${") || strstr(nm_s(service->address), "${") ||
+            strstr(nm_s(service->port_label), "${"))
+            return true;
+    }
+    return false;
+}
+
+/* An update in place can move `meta` to the tasks, where the services of the group do not
+ * see it. */
 static bool group_changes_services(const struct nm_task_group *old,
-                                   const struct nm_task_group *group)
+                                   const struct nm_task_group *group, bool changes_meta)
 {
     static const struct nm_task none;
 
+    if ((changes_meta || !nm_maps_equal(&old->meta, &group->meta)) &&
+        services_use_variables(&group->services))
+        return true;
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task *old_task = i < old->tasks.n ? old->tasks.v[i] : &none;
@@ -105,7 +123,7 @@ static bool check_list_groups(struct update_check *check, const struct nm_job *o
                               const struct nm_job *job)
 {
     _cleanup_(nm_places_done) struct nm_places places = { 0 };
-    bool changes_services = false;
+    bool changes_services = false, changes_meta = !nm_maps_equal(&old->meta, &job->meta);
 
     for (uint32_t i = 0; i < old->task_groups.n; i++)
         nm_places_put(&places, NM_AT(nm_task_group, old->task_groups, i)->name, i);
@@ -117,7 +135,7 @@ static bool check_list_groups(struct update_check *check, const struct nm_job *o
         check->groups[i].changes_services =
             at != NM_NOWHERE &&
             (!group->update || jobspec_group_prefetches(job, group)) &&
-            group_changes_services(old->task_groups.v[at], group);
+            group_changes_services(old->task_groups.v[at], group, changes_meta);
         changes_services |= check->groups[i].changes_services;
     }
     return changes_services;

@@ -987,7 +987,13 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     check_contains(wait_for_event(agent, submit(plain, command='/local/run'), 'Prefetch Failed'), 'perms = "755"')
     for path in '/local/start', 'local/run2':
         check_contains(wait_for_event(agent, submit(command=path), 'Prefetch Failed'), 'no template or artifact provides')
+    os.makedirs('/srv/files/app-2')
+    pathlib.Path('/srv/files/app-2/run').write_text(scripts[0]['EmbeddedTmpl'])
+    subprocess.run('chmod +x app-2/run && tar czf app.tgz app-2', shell=True, cwd='/srv/files', check=True)
+    archive = {'Artifacts': [{'GetterSource': folder_serve('/srv/files') + '/app.tgz'}]}
+    check_contains(wait_for_event(agent, submit(archive, command='/local/app-1/run'), 'Prefetch Failed'), 'no template or artifact provides')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit(archive, command='/local/app-2/run'), 'up')
     agent.wait_for_log(submit(command='/local/run'), 'up')
     agent.wait_for_log(submit(plain, command='/local/run', entrypoint=['/bin/sh']), 'up')
     agent.wait_for_log(submit(command='/secrets/run', volumes=['local/run:/secrets/run']), 'up')
@@ -1608,14 +1614,33 @@ def test_program_that_an_archive_lacks_keeps_the_old_allocation(driver):
         agent.wait_for_log(submit(command), 'up')
 
 
+def test_service_of_a_replacement_gets_only_variables_that_can_appear():
+    agent = Agent().start()
+
+    def submit(address):
+        service = {'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http', 'Address': address}
+        return update_submit(agent, {'Services': [service], 'Env': {'CHANGE': address.strip('${}')},
+                                     'Templates': [TEMPLATE | {'EmbeddedTmpl': 'PLACE=10.1.1.1'}]},
+                             Networks=[{'Mode': 'bridge', 'DynamicPorts': [{'Label': 'http'}]}])
+
+    for address in '${PLACE}', '${NOMAD_ALLOC_IP_http}':
+        old = submit(address)
+        agent.until(lambda: [item['AllocID'] for item in agent.get('/v1/service/web')] == [old], 'the instance')
+    for name in 'PLAZE', 'NOMAD_ALLOC_IP_htp', 'attr.nope':
+        check_contains(wait_for_event(agent, submit('${%s}' % name), 'Failed Validation'), name)
+        assert [item['AllocID'] for item in agent.get('/v1/service/web')] == [old]
+
+
 def test_service_that_cannot_be_registered_replaces_no_instance():
     (server,), _ = cluster_start(1, 1)
 
-    def submit(key='my-name', of_task=(), **service):
+    def submit(key='my-name', of_task=(), meta_in_task=False, **service):
         task = {'Name': 't', 'Driver': 'raw_exec', 'Config': SLEEP, 'Resources': {'CPU': 10, 'MemoryMB': 16},
                 'Env': {'OF_TASK': '127.0.0.1'}, 'Services': list(of_task)}
         group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Meta': {key: 'web'},
                  'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http'} | service]}
+        if meta_in_task:
+            task['Meta'] = group.pop('Meta')
         server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
 
     def list_tags():
@@ -1624,16 +1649,24 @@ def test_service_that_cannot_be_registered_replaces_no_instance():
     submit()
     alloc = server.wait_for_alloc('web')['ID']
     check = {'Type': 'tcp', 'Interval': 10**10, 'Timeout': 10**9, 'AddressMode': 'alloc'}
-    faults = [({'AddressMode': 'alloc'}, 'address_mode'), ({'Checks': [check]}, 'address_mode'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
+    faults = [({'AddressMode': 'alloc'}, 'address_mode'), ({'Checks': [check]}, 'address_mode'),
+              ({'Address': '${NOMAD_ALLOC_IP_http}'}, 'ALLOC_IP_http'), ({'Name': 'a${secret.a.b}'}, 'secret.a.b'), ({'Name': '${NOMAD_META_nope}'}, 'NOMAD_META_nope'),
               ({'Address': '${attr.unique.network.ip_address}'}, 'ip_address'), ({'Address': '${meta.nope}'}, 'meta.nope'),
               ({'Address': '${NOMAD_IP_htp}'}, 'NOMAD_IP_htp'), ({'Address': '${OF_TASK}'}, 'OF_TASK')]
     for service, reason in faults:
-        with pytest.raises(Failure, match='would remove working instances.*' + reason):
+        with pytest.raises(Failure, match='would change running allocations.*' + reason):
             submit(**service)
-    with pytest.raises(Failure, match='would remove working instances.*no driver network'):
+    with pytest.raises(Failure, match='would change running allocations.*no driver network'):
         submit(of_task=[{'Name': 'api', 'Provider': 'nomad', 'PortLabel': 'http', 'AddressMode': 'driver'}])
-    submit(Name='${NOMAD_META_my_name}', Address='${attr.unique.network.ip-address}', Tags=['new'])
+    with pytest.raises(Failure, match='no allocation network status reported. To send'):
+        submit(Checks=[check])
+    submit(meta_in_task=True, Tags=['moved'])
+    server.until(lambda: list_tags() == [['moved']], 'the instance without the meta of its group')
+    valid = {'Name': '${NOMAD_META_my_name}', 'Address': '${attr.unique.network.ip-address}', 'Tags': ['new']}
+    submit(**valid)
     server.until(lambda: list_tags() == [['new']], 'the changed instance')
+    with pytest.raises(Failure, match='would change running allocations.*my_name'):
+        submit(meta_in_task=True, **valid)
     # Another key of `meta` replaces the allocation, so the node of the replacement judges the service.
     for number, (service, reason) in enumerate(faults + [({'Name': '${NOMAD_META_my_name}'}, 'my_name')]):
         submit(f'other{number}', **service)
