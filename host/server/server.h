@@ -285,7 +285,7 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 #define SERVER_SPEAKS_KEPT_IDS 22
 /* Version 23 also stores the author of a job. */
 #define SERVER_SPEAKS_AUTHORS 23
-/* Version 24 also stores the coauthor of a job. */
+/* Version 24 also stores the coauthors of a job. */
 #define SERVER_SPEAKS_COAUTHORS 24
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not

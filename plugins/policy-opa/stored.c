@@ -26,7 +26,7 @@ struct opa_module {
     char *text;      /* policy text with the replaced package name */
     char *url;       /* URL of the module */
     char *query_url; /* URL to query the module's package */
-    bool has_allow, has_deny;
+    bool is_check, has_allow, has_deny;
 };
 
 /* ---- modules ----------------------------------------------------------------------- */
@@ -97,10 +97,14 @@ static int module_init(struct opa_module *module, bool is_check)
                : nomad_fail(module->in, -ENOMEM, "out of memory");
 }
 
-/* Reports each error of a response, with its position in the policy, as a reason to deny
- * the request. Returns the number of errors. */
-static size_t module_report_errors(const struct opa_module *module,
-                                   const json_t *response)
+static bool response_has_errors(const json_t *response)
+{
+    return json_array_size(json_object_get(response, "errors")) > 0;
+}
+
+/* Refuses the text of a new policy for its errors. For a stored policy, fails with the
+ * first one instead, because an error is no decision. */
+static int module_report_errors(const struct opa_module *module, const json_t *response)
 {
     const json_t *errors = json_object_get(response, "errors"), *one;
     char text[600];
@@ -114,9 +118,11 @@ static size_t module_report_errors(const struct opa_module *module,
                  (long long)json_integer_value(json_object_get(at, "row")),
                  (long long)json_integer_value(json_object_get(at, "col")),
                  message ? message : "error");
+        if (!module->is_check)
+            return nomad_fail(module->in, -EDOM, "%s", text);
         module->out->deny(module->out->ref, text);
     }
-    return json_array_size(errors);
+    return 0;
 }
 
 /* Records whether the policy defines the rules `allow` and `deny`. A query result omits a
@@ -166,8 +172,8 @@ static int module_provide(struct opa_module *module)
     if (r != 0)
         return r;
     r = opa_send(module->in, "PUT", module->url, "text/plain", module->text, &response);
-    if (r == 400 && module_report_errors(module, response)) {
-        r = 0;
+    if (r == 400 && response_has_errors(response)) {
+        r = module_report_errors(module, response);
     } else if (r == 200) {
         r = module_read(module);
         if (r == 0)
@@ -217,7 +223,9 @@ static int module_evaluate(const struct opa_module *module)
     else if (r == 200)
         r = nomad_fail(module->in, -EAGAIN,
                        "another program has changed the policy at %s", module->url);
-    else if (r >= 0 && !module_report_errors(module, response))
+    else if (r >= 0 && response_has_errors(response))
+        r = module_report_errors(module, response);
+    else if (r >= 0)
         r = opa_fail_response(module->in, module->query_url, r, response);
     json_decref(response);
     return r;
@@ -226,8 +234,8 @@ static int module_evaluate(const struct opa_module *module)
 int stored_decide(struct nomad_instance *in, const struct nomad_policy_request *rq,
                   const struct nomad_policy_verdict *out)
 {
-    struct opa_module module = { .in = in, .rq = rq, .out = out };
     bool is_check = !strcmp(rq->operation, "policy.check");
+    struct opa_module module = { .in = in, .rq = rq, .out = out, .is_check = is_check };
     json_t *response = NULL;
     int r = module_init(&module, is_check);
 

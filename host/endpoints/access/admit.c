@@ -24,7 +24,7 @@ struct admit_call {
     const char *operation; /* name of the write for policy plugins */
     const char *scope;     /* scope of the stored policies */
     const struct nm_acl_token *token; /* from policy_view_token() */
-    const struct nm_acl_token *coauthor; /* the token to ask about next, or NULL */
+    uint32_t coauthors_left; /* of the job, about which the policies are still asked */
     bool override, asks_plugins;
     nm_list policies;       /* struct nm_sentinel_policy */
     nomad_strings failures; /* one text for each of `policies`; "": it has passed */
@@ -305,8 +305,9 @@ static void admit_finish(struct admit_call *admit)
     const struct nm_host_volume *volume = admit->request.host_volume;
     struct nm_error error = { 0 };
 
-    if (admit->coauthor) {
-        admit->token = nm_take(&admit->coauthor);
+    if (admit->coauthors_left) {
+        admit->token =
+            job_find_coauthor(admit->call, admit->request.job, --admit->coauthors_left);
         admit->failures = admit->refusals = (nomad_strings){ 0 };
         admit_ask_policies(admit, admit->object, admit->asks_plugins, admit_on_verdict);
         return;
@@ -495,7 +496,7 @@ static void admit_set_caller(struct admit_call *admit)
     admit->override = admit->request.override;
     admit->token = job_find_author(admit->call, admit->request.job);
     if (admit->request.from_controller && !admit->request.is_review)
-        admit->coauthor = job_find_coauthor(admit->call, admit->request.job);
+        admit->coauthors_left = admit->request.job->coauthors.n;
 }
 
 static bool admit_needs_policy(const struct admit_call *admit,

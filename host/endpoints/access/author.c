@@ -3,13 +3,14 @@
 #include "endpoints/access/author.h"
 
 #include "endpoints/access/policy.h"
-#include "jobspec/jobspec.h"
+
+#define COAUTHORS_MAX 8 /* Each costs the autoscaler one question to the policies. */
 
 void job_copy_author(struct nm_job *to, const struct nm_job *from)
 {
     to->nomad_token_id = from->nomad_token_id;
     to->author = from->author;
-    to->coauthor = from->coauthor;
+    to->coauthors = from->coauthors;
 }
 
 /* Returns the present token as policies see it, or else `copy`, which can be NULL. */
@@ -25,39 +26,43 @@ static struct nm_acl_token *token_find_present(struct endpoint_call *call,
     return copy ? NM_COPY(call->arena, nm_acl_token, copy) : NULL;
 }
 
-/* Returns the stored version that the call repeats or adjusts, or NULL. */
+/* Returns the stored version that the call repeats or adjusts, or NULL. A start is an
+ * ordinary registration, whose job can differ after its way through JSON. So each
+ * registration of a stopped job counts as a start. */
 static const struct nm_job *job_find_source(struct endpoint_call *call,
                                             const struct nm_job *job)
 {
     const struct nm_job *stored;
-    struct nm_job *started;
 
     if (call->reverted_version)
         return call->reverted_version;
     stored = store_job(endpoint_store(call), job->namespace, job->id);
-    if (!stored || call->rpc->peer.is_nested)
-        return stored;
-    if (!stored->stop)
-        return NULL;
-    started = NM_SHALLOW(call->arena, nm_job, stored);
-    started->stop = false;
-    return jobspec_is_same_release(started, job) ? stored : NULL;
+    return stored && (stored->stop || call->rpc->peer.is_nested) ? stored : NULL;
 }
 
-/* Returns the token, other than that of the caller, which has written most of `job`. */
-static struct nm_acl_token *job_choose_coauthor(struct endpoint_call *call,
-                                                const struct nm_job *job)
+/* Keeps the first coauthor, who has written most of the job, and the latest ones. */
+static void job_add_coauthor(struct endpoint_call *call, struct nm_job *job,
+                             const struct nm_acl_token *token)
+{
+    nm_list *all = &job->coauthors;
+
+    if (!token || nm_streq(token->accessor_id, job->nomad_token_id))
+        return;
+    if (all->n == COAUTHORS_MAX)
+        memmove(all->v + 1, all->v + 2, (--all->n - 1) * sizeof *all->v);
+    nm_list_push(call->arena, all, NM_COPY(call->arena, nm_acl_token, token));
+}
+
+static void job_set_coauthors(struct endpoint_call *call, struct nm_job *job)
 {
     const struct nm_job *source = job->author ? job_find_source(call, job) : NULL;
-    struct nm_acl_token *token;
 
+    job->coauthors = (nm_list){ 0 };
     if (!source)
-        return NULL;
-    if (source->coauthor && !nm_streq(source->coauthor->type, "management"))
-        token = NM_COPY(call->arena, nm_acl_token, source->coauthor);
-    else
-        token = token_find_present(call, source->nomad_token_id, source->author);
-    return token && !nm_streq(token->accessor_id, job->nomad_token_id) ? token : NULL;
+        return;
+    for (uint32_t i = 0; i < source->coauthors.n; i++)
+        job_add_coauthor(call, job, source->coauthors.v[i]);
+    job_add_coauthor(call, job, job_find_author(call, source));
 }
 
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
@@ -68,12 +73,12 @@ void job_set_author(struct endpoint_call *call, struct nm_job *job,
     } else {
         job->author = policy_view_token(call, call->caller.token);
         job->nomad_token_id = job->author ? job->author->accessor_id : "";
-        job->coauthor = job_choose_coauthor(call, job);
+        job_set_coauthors(call, job);
     }
     if (!server_cluster_speaks(call->server, SERVER_SPEAKS_AUTHORS))
         job->author = NULL;
     if (!server_cluster_speaks(call->server, SERVER_SPEAKS_COAUTHORS))
-        job->coauthor = NULL;
+        job->coauthors = (nm_list){ 0 };
 }
 
 const struct nm_acl_token *job_find_author(struct endpoint_call *call,
@@ -83,11 +88,11 @@ const struct nm_acl_token *job_find_author(struct endpoint_call *call,
 }
 
 const struct nm_acl_token *job_find_coauthor(struct endpoint_call *call,
-                                             const struct nm_job *job)
+                                             const struct nm_job *job, uint32_t index)
 {
-    return job->coauthor
-               ? token_find_present(call, job->coauthor->accessor_id, job->coauthor)
-               : NULL;
+    const struct nm_acl_token *copy = job->coauthors.v[index];
+
+    return token_find_present(call, copy->accessor_id, copy);
 }
 
 const struct acl *job_find_author_acl(struct endpoint_call *call,

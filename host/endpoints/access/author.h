@@ -5,16 +5,16 @@
  * versions, and send them to a region after an outage. These changes are judged with the
  * author's token, which can have ended by then. So each version stores a copy of it.
  *
- * A revert, a start or a recommendation derives a version from the work of another token,
- * the coauthor. The autoscaler needs the consent of the policies for both tokens, so that
- * neither lends its rights to the other. */
+ * A revert, a start or a recommendation derives a version from the work of other tokens,
+ * its coauthors. The autoscaler needs the consent of the policies for each token, so that
+ * none lends its rights to another. */
 #ifndef ENDPOINTS_AUTHOR_H
 #define ENDPOINTS_AUTHOR_H
 
 #include "endpoints/internal.h"
 
 /* Sets the author of a new version: that of `sent`, a job from another region, or the
- * caller if `sent` is NULL. Also sets the coauthor. */
+ * caller if `sent` is NULL. Also sets the coauthors. */
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
                     const struct nm_job *sent);
 /* Makes `to` refer to the author of `from`. */
@@ -23,9 +23,9 @@ void job_copy_author(struct nm_job *to, const struct nm_job *from);
  * NULL if there is neither. */
 const struct nm_acl_token *job_find_author(struct endpoint_call *call,
                                            const struct nm_job *job);
-/* Like job_find_author(), for the coauthor. Most versions have none. */
+/* Like job_find_author(), for an index in job->coauthors. */
 const struct nm_acl_token *job_find_coauthor(struct endpoint_call *call,
-                                             const struct nm_job *job);
+                                             const struct nm_job *job, uint32_t index);
 /* Returns the rights of job_find_author(), or NULL if it finds no token. */
 const struct acl *job_find_author_acl(struct endpoint_call *call,
                                       const struct nm_job *job);

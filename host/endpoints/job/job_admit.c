@@ -170,7 +170,8 @@ static void job_reset_server_members(struct nm_job *job, const struct nm_job *st
     job->submit_time = 0;
     job->adjustments = 0;
     job->version_tag = NULL;
-    job->author = job->coauthor = NULL;
+    job->author = NULL;
+    job->coauthors = (nm_list){ 0 };
     for (uint32_t i = 0; i < job->task_groups.n; i++)
         group_reset_server_members(job->task_groups.v[i]);
     if (!stored)

@@ -419,7 +419,8 @@ static struct nm_job *job_copy_user_fields(const struct nm_job *job,
     c->submit_time = 0;
     c->adjustments = 0;
     c->version_tag = NULL;
-    c->author = c->coauthor = NULL;
+    c->author = NULL;
+    c->coauthors = (nm_list){ 0 };
     if (c->task_groups.n)
         c->task_groups.v =
             nm_arena_mem(arena, job->task_groups.v, job->task_groups.n * sizeof(void *));

@@ -4,12 +4,14 @@ import itertools
 import json
 import os
 import pathlib
+import subprocess
+import urllib.request
 import uuid
 from contextlib import closing, suppress
 
 import pytest
 
-from lib import Agent, Failure, check_contains
+from lib import Agent, Failure, check_contains, conda_install, free_ports
 from lib.installed import regions_start
 from lib.wire_node import Session
 
@@ -126,6 +128,20 @@ def test_error_of_a_policy_excuses_no_count(rule, padding, reason):
     assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
 
 
+def test_error_of_a_rego_policy_excuses_no_count():
+    port, = free_ports(1)
+    subprocess.Popen([conda_install('opa=1.17') / 'opa', 'run', '--server', '--addr', f'127.0.0.1:{port}', '--skip-version-check'],
+                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    agent = Agent(config=f'plugin "autoscaler" {{}}\nplugin "opa" {{\n config {{\n url = "http://127.0.0.1:{port}/v1/data"\n paths = []\n}}\n}}').start()
+    agent.until(lambda: urllib.request.urlopen(f'http://127.0.0.1:{port}/health'), 'Open Policy Agent')
+    dev = Team(agent)
+    policy_apply(agent, 'package p\ndeny contains "count" if input.job.TaskGroups[0].Count > 2\n'
+                        'deny contains "older" if to_number(input.existing_job.Meta.release) > 1\n', level='soft-mandatory')
+    dev.run('grows', group=SCALING, count=1, job='meta { release = "x" }')
+    agent.until(lambda: 'cannot be evaluated' in str(dev.get('/v1/job/grows/scale')), 'the refusal')
+    assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
+
+
 def test_large_update_does_not_protect_a_refused_version():
     agent = Agent().start(node=False)
     dev = Team(agent)
@@ -156,7 +172,7 @@ def test_policy_input_is_not_built_on_the_loop():
     assert of_loop < of_all / 3, (of_loop, of_all)
 
 
-@pytest.mark.parametrize('way', ['recommendation', 'revert', 'start'])
+@pytest.mark.parametrize('way', ['recommendation', 'revert', 'start', 'changed start'])
 @pytest.mark.parametrize('exempt', ['author', 'coauthor'])
 def test_derived_version_lends_no_token(way, exempt):
     """The policy exempts one of the two tokens that have made the version."""
@@ -171,15 +187,19 @@ def test_derived_version_lends_no_token(way, exempt):
     elif way == 'revert':
         dev.run('grows', count=1, token=second)
         dev.cli('job', 'revert', '-detach', 'grows', '0', token=second)
+    elif way == 'start':  # The second start returns the job to its first author.
+        for token in second, first:
+            dev.cli('job', 'stop', '-detach', 'grows', token=token)
+            dev.cli('job', 'start', '-detach', 'grows', token=token)
     else:
         dev.cli('job', 'stop', '-detach', 'grows', token=second)
-        dev.cli('job', 'start', '-detach', 'grows', token=second)
+        dev.run('grows', group=SCALING, count=1, seconds=7001, token=second)
     agent.kill()
     (agent.etc / 'autoscaler.hcl').write_text('plugin "autoscaler" {}')
     agent.start()
     agent.until(lambda: 'rules : Result: false' in str(dev.get('/v1/job/grows/scale')), 'the refusal')
     job = dev.get('/v1/job/grows')
-    assert job['TaskGroups'][0]['Count'] == 1 and 'Coauthor' not in job
+    assert job['TaskGroups'][0]['Count'] == 1 and 'Coauthors' not in job
     dev.run('grows', group=SCALING, count=1, job='priority = 40', token=agent.token)
     agent.until(lambda: dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 5, 'the scaling of a release of the operator')
 
