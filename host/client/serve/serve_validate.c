@@ -6,6 +6,7 @@
 #include "client/allocation/allocation.h"
 #include "client/serve/serve.h"
 #include "client/services/services.h"
+#include "client/state/share.h"
 #include "jobspec/environment/taskenv.h"
 
 /* Drivers check a config before they download its image, which can take much longer. */
@@ -20,6 +21,8 @@ struct alloc_validation {
     struct rpc_call *call;
     struct alloc_runner *alloc;
     struct nm_timer timer;
+    bool is_trial;              /* `alloc` runs, and only its next services are tried */
+    struct share_ticket ticket; /* of a trial */
     bool is_above_limit; /* The node has reduced a full check to the schema. */
 };
 
@@ -41,7 +44,9 @@ static void validation_finish(const char *rejection, bool is_complete, void *arg
     response->value = nm_arena_str(validation->call->arena, nm_s(rejection));
     nm_list_del(&validation->item);
     env_timer_cancel(validation->alloc->client->env, &validation->timer);
-    alloc_prefetch_cancel(validation->alloc);
+    share_release(&validation->ticket);
+    if (!validation->is_trial)
+        alloc_prefetch_cancel(validation->alloc);
     alloc_runner_unref(validation->alloc);
     if (can_judge)
         rpc_reply(validation->call);
@@ -53,7 +58,9 @@ static void validation_on_timeout(void *arg)
 {
     struct alloc_validation *validation = arg;
 
-    validation_finish(NULL, !alloc_prefetch_awaits_share(validation->alloc), validation);
+    validation_finish(
+        NULL, !validation->is_trial && !alloc_prefetch_awaits_share(validation->alloc),
+        validation);
 }
 
 static bool client_has_room(struct client *client, const struct nm_alloc *alloc)
@@ -65,7 +72,7 @@ static bool client_has_room(struct client *client, const struct nm_alloc *alloc)
         const struct alloc_runner *other =
             NM_CONTAINER(item, struct alloc_validation, item)->alloc;
 
-        if (!other->alloc->allocated_resources)
+        if (!other->detached || !other->alloc->allocated_resources)
             continue;
         if (nm_streq(other->alloc->namespace, alloc->namespace))
             own_count += other->tasks_n;
@@ -99,19 +106,30 @@ static void validation_check_ports(struct alloc_validation *validation)
     validation_finish(rejection, true, validation);
 }
 
-static void validation_check_services(struct rpc_call *call, struct client *client,
-                                      const struct nm_alloc *updated)
+static void validation_try_services(void *arg)
 {
-    struct alloc_runner *alloc = client_alloc(client, updated->id);
-    struct nm_string_response *response = call->resp;
+    struct alloc_validation *validation = arg;
+    const struct nm_alloc_update_request *request = validation->call->req;
+    struct alloc_runner *alloc = validation->alloc;
+    int64_t start_ns = alloc->client->o.template_cpu_ns();
+    const char *fault =
+        alloc->phase == ALLOC_RUNNING && !alloc->ending
+            ? alloc_try_services(alloc, request->alloc.v[0], validation->call->arena)
+            : NULL;
 
-    response->value = alloc && alloc->phase == ALLOC_RUNNING && !alloc->ending
-                          ? alloc_try_services(alloc, updated, call->arena)
-                          : NULL;
-    if (response->value)
-        rpc_reply(call);
-    else
-        validation_abstain(call);
+    share_charge_cpu(&validation->ticket, alloc->client->o.template_cpu_ns() - start_ns);
+    validation_finish(nm_empty(fault) ? NULL : fault, fault != NULL, validation);
+}
+
+static void validation_start_trial(struct alloc_validation *validation)
+{
+    struct alloc_runner *alloc = validation->alloc;
+
+    validation->ticket = (struct share_ticket){ .kind = SHARE_UPDATE_CHECK,
+                                                .on_granted = validation_try_services,
+                                                .arg = validation };
+    if (share_acquire(alloc->client, alloc->alloc->namespace, &validation->ticket))
+        validation_try_services(validation);
 }
 
 void serve_alloc_validate(struct rpc_call *call, void *arg)
@@ -125,12 +143,12 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
         validation_abstain(call);
         return;
     }
-    if (alloc->create_index) {
-        validation_check_services(call, client, alloc);
-        return;
-    }
     validation->call = call;
-    validation_create_runner(validation, client, alloc);
+    validation->is_trial = alloc->create_index != 0;
+    if (!validation->is_trial)
+        validation_create_runner(validation, client, alloc);
+    else if (client_alloc(client, alloc->id))
+        validation->alloc = alloc_runner_ref(client_alloc(client, alloc->id));
     if (!validation->alloc) {
         validation_abstain(call);
         return;
@@ -138,7 +156,9 @@ void serve_alloc_validate(struct rpc_call *call, void *arg)
     nm_list_add(&client->validations, &validation->item);
     env_timer(client->env, &validation->timer, REJECTION_WAIT_NS, validation_on_timeout,
               validation);
-    if (validation->alloc->tasks_n)
+    if (validation->is_trial)
+        validation_start_trial(validation);
+    else if (validation->alloc->tasks_n)
         alloc_prefetch_validate(validation->alloc, validation_finish, validation);
     else /* a question of endpoints/job/job_ports.c */
         validation_check_ports(validation);
