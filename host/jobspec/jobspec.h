@@ -255,6 +255,8 @@ size_t jobspec_task_events_choose_dropped(const nm_list *events);
 int jobspec_task_events_find_reason(const nm_list *events);
 /* A task in a crash loop counts as working when it has run for this time. */
 #define JOBSPEC_RESTART_WORKING_NS (10 * NM_SECOND)
+/* The health of a job forgets a failure when the task has run for this time. */
+#define JOBSPEC_RESTART_STABLE_NS NM_MINUTE
 /* Returns true if a task has restarted repeatedly, and its last failed run was short. */
 bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts);
 /* Returns the start of an untrusted text as one line of valid UTF-8, without control

@@ -40,7 +40,8 @@ struct metrics_collector {
      * at which the job summaries were last measured. */
     uint64_t summaries_index, summaries_generation;
     int64_t summaries_interval;
-    int64_t leader_seen_ns; /* monotonic */
+    int64_t
+        leaderless_ns; /* monotonic time of the first collection without a leader, or 0 */
 };
 
 static const char *const job_statuses[] = { "pending", "running", "dead" };
@@ -351,10 +352,12 @@ static void summaries_measure_changed(struct agent *ag, const struct store *stor
     /* Without a leader, the stored health can be outdated for any time. */
     if (server_leader_address(ag->server)) {
         health_measure(ag->env, store, min_index);
-        collector->leader_seen_ns = env_mono(ag->env);
+        collector->leaderless_ns = 0;
     } else {
         collector->summaries_interval = 0;
-        if (env_mono(ag->env) - collector->leader_seen_ns > ELECTION_MAX_NS)
+        if (!collector->leaderless_ns)
+            collector->leaderless_ns = env_mono(ag->env);
+        if (env_mono(ag->env) - collector->leaderless_ns >= ELECTION_MAX_NS)
             metrics_remove_job_health(ag->metrics);
     }
     if (!summaries_measure(ag->env, store,

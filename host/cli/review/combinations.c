@@ -759,6 +759,12 @@ static void service_check_use(struct job_review *review, const struct job_settin
         review_report(review, HCL_WARNING, block,
                       "The default name of this service has capital letters, so the "
                       "built-in DNS does not find it. Set a name in lower case.");
+    if (nm_streq(service->provider, "nomad") &&
+        review_pattern_matches("[A-Z]", nm_s(job->namespace)))
+        review_report(review, HCL_WARNING, block,
+                      "The namespace has capital letters, so the built-in DNS does not "
+                      "find its services. If clients use DNS, use a namespace in lower "
+                      "case.");
     if (!canary)
         canary = setting_find_child(block, "canary_meta");
     if (canary && !(update && update->canary) && !(job->update && job->update->canary))

@@ -39,8 +39,6 @@
 #define RESTART_GRACE_NS (10 * NM_SECOND)
 /* The healthy_deadline of a group without the block `migrate`. */
 #define START_DEADLINE_NS (5 * NM_MINUTE)
-/* A failure is forgotten when the task has run for this time. */
-#define RESTART_STABLE_NS NM_MINUTE
 /* A node reports its tasks and its services separately, at most this far apart. */
 #define REGISTRATION_GRACE_NS (5 * NM_SECOND)
 /* A node has this time to recover its tasks after their driver has returned. */
@@ -417,8 +415,8 @@ static struct health_verdict task_judge(struct health_tally *tally,
     if (task->failed || (alloc->unready && task_run_has_failed(task)))
         is_running = false;
     if ((nm_state_is(task->state, NM_TASK_DEAD) && !task->failed) ||
-        (is_running &&
-         !(task->restarts && task_is_younger(tally, alloc, task, RESTART_STABLE_NS))))
+        (is_running && !(task->restarts &&
+                         task_is_younger(tally, alloc, task, JOBSPEC_RESTART_STABLE_NS))))
         return (struct health_verdict){ HEALTHY, NULL };
     failure = task_describe_failure(tally, name, task);
     if (!failure)
@@ -592,7 +590,7 @@ static const char *alloc_describe_recent_failure(struct health_tally *tally,
         const struct nm_task_state *task = alloc->task_states.v[i];
 
         is_recent = task && !task->restarts &&
-                    task_is_younger(tally, alloc, task, RESTART_STABLE_NS);
+                    task_is_younger(tally, alloc, task, JOBSPEC_RESTART_STABLE_NS);
     }
     if (!is_recent || !alloc_continues(tally, alloc, previous))
         return NULL;

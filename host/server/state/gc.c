@@ -48,7 +48,8 @@
  *
  * [G12] A system job keeps its last evaluation, and what `alloc stop` has ended since.
  * A failure without a successor stays while the update of its job is unfinished.
- * A failed or lost allocation stays while its replacement starts.
+ * A failed or lost allocation stays while its replacement starts, and for its first
+ * minute.
  * A preempted allocation of a system job stays while its group waits for capacity.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
@@ -429,6 +430,25 @@ static bool alloc_marks_outage(const struct store *store, const struct nm_alloc 
     return false;
 }
 
+/* Returns true if the health of the job still counts the end of the allocation [G12]. */
+static bool alloc_has_young_successor(const struct gc_run *run,
+                                      const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *next =
+        alloc_is_broken(alloc) ? store_alloc(run->store, nm_s(alloc->next_allocation))
+                               : NULL;
+
+    for (uint32_t i = 0; next && !fsm_alloc_is_terminal(next) && i < next->task_states.n;
+         i++) {
+        const struct nm_task_state *task = next->task_states.v[i];
+
+        if (task && !task->restarts && !nm_time_is_zero(task->started_at) &&
+            nm_time_to_ns(task->started_at) > run->now - JOBSPEC_RESTART_STABLE_NS)
+            return true;
+    }
+    return false;
+}
+
 static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc *alloc,
                                  const struct nm_job *job, int64_t cutoff)
 {
@@ -627,7 +647,8 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
             older = alloc_is_early_failure(run->store, alloc) &&
                     !alloc_prevents_rerun(run->store, alloc, job) &&
                     !sched_alloc_retains_disk(alloc, run->now);
-        if (!with_job && alloc_serves_successor(run->store, alloc, job))
+        if (!with_job && (alloc_serves_successor(run->store, alloc, job) ||
+                          alloc_has_young_successor(run, alloc)))
             all = false;
         else if (stays ? older && alloc->modify_time <= cutoff &&
                              !alloc->awaits_successor &&

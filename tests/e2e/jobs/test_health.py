@@ -140,6 +140,24 @@ def health_wait(server, job, state, reason='', timeout=90):
     server.until(has_health, f'the health of {job}', timeout=timeout)
 
 
+def test_collection_keeps_a_recent_failure():
+    agent = Agent().start()
+
+    def submit(name, kind, script):
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Type': kind, 'TaskGroups': [{
+            'Name': 'g', 'Update': {'MaxParallel': 0} if kind == 'service' else None, 'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'},
+            'ReschedulePolicy': {'Attempts': 0, 'Unlimited': True, 'Delay': 5 * 10**9, 'DelayFunction': 'constant'},
+            'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sh', 'args': ['-c', script]}}]}]}})
+
+    submit('loop', 'service', 'mkdir /tmp/crashed && exit 3; exec sleep 900')
+    agent.until(lambda: [alloc for alloc in agent.allocs('loop', 'running') if alloc['RescheduleTracker']], 'the replacement')
+    submit('garbage', 'batch', 'true')
+    agent.wait_for_alloc('garbage', 'complete')
+    agent.until(lambda: (agent.cli('system', 'gc'), len(agent.get('/v1/jobs')))[1] == 1, 'the collection')
+    assert len(agent.allocs('loop', 'failed')) == 1
+    health_wait(agent, 'loop', 'degraded')
+
+
 def test_checks_continue_without_the_driver():
     agent = Agent().start()
     agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{
