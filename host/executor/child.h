@@ -43,6 +43,10 @@ void root_enter(
 void child_set_rlimits(const struct executor_child *child); /* privileges.c */
 /* privileges.c: user and capabilities */
 void child_become_user(const struct executor_child *child);
+/* Returns the result of `step`, which runs with the file rights of the task's user, but
+ * can still mount. (privileges.c) */
+int child_run_as_file_user(const struct executor_child *child, int (*step)(void *arg),
+                           void *arg);
 void child_install_filter(
     const struct executor_child *child); /* privileges.c: system call filter */
 /* Converts names of capabilities to a bit mask. "all" means all of them. Returns -EINVAL

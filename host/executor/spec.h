@@ -22,6 +22,8 @@
 /* A bit of `flags` that only the host sets: files in `root` stay visible in the folders
  * of `chroot`. Without it, a job cannot replace the program that its driver starts. */
 #define EXEC_OWN_FILES_ON_TOP (INT64_C(1) << 32)
+/* Another such bit: all of /proc is read-only. Its files belong to root of the node. */
+#define EXEC_READ_ONLY_PROC (INT64_C(1) << 33)
 
 /* Initialize it with zeros; only `command` is required. Strings are borrowed; after
  * decoding the arena owns them. */

@@ -315,6 +315,7 @@ struct driver_task {
     struct plugin *plugin;
     struct nm_arena *arena;
     struct pw_task m;
+    bool has_read_only_proc;
     bool are_files_known; /* driver_task_options has provided_paths */
     nomad_strings provided_paths;
     nomad_map scripts; /* see program_set_scripts() */

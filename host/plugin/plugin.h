@@ -195,6 +195,7 @@ struct driver_task_options {
     const char *log_dir; /* relative directory of <task>.stdout.0 */
     int64_t log_files_max, log_file_bytes;
     bool log_disabled;
+    bool has_read_only_proc; /* for processes with a root of their own */
     /* For a prefetch: the task's folder will have programs only at or below these
      * relative paths. With NULL, the prefetch searches no program. */
     const nomad_strings *provided_paths;

@@ -526,6 +526,8 @@ static void request_start_process(struct plugin *plugin, uint64_t id,
     exec_spec.flags = spec->flags;
     if (plugin_driver_isolation(plugin) == NOMAD_FS_CHROOT)
         exec_spec.flags |= EXEC_OWN_FILES_ON_TOP;
+    if (task->has_read_only_proc)
+        exec_spec.flags |= EXEC_READ_ONLY_PROC;
     exec_spec.oom_score_adj = spec->oom_score_adj;
     exec_spec.user = spec->has_user ? spec->user : task->m.user;
     exec_spec.cwd = spec->has_cwd                             ? spec->cwd

@@ -226,6 +226,7 @@ struct driver_task *driver_task_new(struct plugin *plugin,
     };
 #undef STR
     task_copy_lists(task, options);
+    task->has_read_only_proc = options->has_read_only_proc;
     task->are_files_known = options->provided_paths != NULL;
     for (uint32_t i = 0; task->are_files_known && i < options->provided_paths->n; i++)
         nm_strings_push(arena, &task->provided_paths,

@@ -76,6 +76,14 @@ bool client_allows_node_files(const struct client *client, const char *namespace
     return list_allows_namespace(client, allowed, namespace);
 }
 
+bool client_allows_writable_proc(const struct client *client, const char *namespace)
+{
+    const char *allowed =
+        client_option(client, "writable_proc.namespaces", NULL, "default");
+
+    return list_allows_namespace(client, allowed, namespace);
+}
+
 bool alloc_can_read_node_files(const struct alloc_runner *alloc)
 {
     return alloc->client->o.template_any_file &&

@@ -111,6 +111,8 @@ bool client_allows_metadata(const struct client *client, const char *namespace);
 bool client_allows_propagation(const struct client *client, const char *namespace);
 /* Returns true if jobs of the namespace can write to host volumes that contain others. */
 bool client_allows_outer_volumes(const struct client *client, const char *namespace);
+/* Returns true if isolated processes of the namespace can write to their /proc. */
+bool client_allows_writable_proc(const struct client *client, const char *namespace);
 /* Returns true if tasks of the namespace can write template sources for each other. */
 bool client_allows_shared_templates(const struct client *client, const char *namespace);
 /* Returns true if the namespace can choose paths of the node to which it gets access. */

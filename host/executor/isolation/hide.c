@@ -253,8 +253,9 @@ static int hide_path(int top, const char *path, bool rebuild)
 
     if (hides_later_entries && !rebuild)
         return 0;
-    /* Another cover hides the path, or the task has replaced it in its overlay. */
-    if (fd == -ENOENT || fd == -ENOTDIR || fd == -ELOOP)
+    /* Another cover hides the path, or the task has replaced it in its overlay. In a
+     * view, no process can enter a closed folder. */
+    if (fd == -ENOENT || fd == -ENOTDIR || fd == -ELOOP || (fd == -EACCES && rebuild))
         return 0;
     if (fd < 0 || fstat(fd, &status) < 0)
         return fd < 0 ? fd : -errno;

@@ -19,18 +19,23 @@
 #define COPY_BYTES_MAX (64 << 20)
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
-/* Returns true if something is mounted inside a folder. An overlay would not show it. */
-static bool layer_has_mounts(const char *folder)
+char *layer_list_mount_points(void)
 {
     _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mountinfo", "re");
+    struct nm_buf points = { 0 };
     char line[8192], at[4096];
-    size_t n = strlen(folder);
 
     while (file && fgets(line, sizeof line, file))
-        if (sscanf(line, "%*s %*s %*s %*s %4095s", at) == 1 && !strncmp(at, folder, n) &&
-            at[n] == '/')
-            return true;
-    return !file;
+        if (sscanf(line, "%*s %*s %*s %*s %4095s", at) == 1)
+            nm_buf_printf(&points, "\n%s", at);
+    return file ? nm_buf_steal(&points) : NULL;
+}
+
+bool layer_has_mounts(const char *mount_points, const char *folder)
+{
+    _cleanup_free_ char *start = nm_asprintf("\n%s/", folder);
+
+    return !mount_points || strstr(mount_points, start);
 }
 
 static int layer_set_option(int fs, const char *key, const char *value)
@@ -94,10 +99,11 @@ static int layer_copy_owner_and_mode(const char *from, const char *upper)
 int layer_mount_folder(const char *from, int home, const char *store)
 {
     _cleanup_close_ int fs = -1, up = -1, at_work = -1;
+    _cleanup_free_ char *mount_points = layer_list_mount_points();
     char upper[32], work[32];
     int r;
 
-    if (layer_has_mounts(from))
+    if (layer_has_mounts(mount_points, from))
         return -EXDEV;
     up = layer_create_store(home, store, "upper", upper);
     at_work = layer_create_store(home, store, "work", work);
@@ -117,6 +123,19 @@ int layer_mount_folder(const char *from, int home, const char *store)
         (r = layer_set_option(fs, "workdir", work)) < 0)
         return r;
     return nm_mount_create(fs, 0);
+}
+
+int layer_mount_view(int folder, int empty)
+{
+    _cleanup_close_ int fs = fsopen("overlay", FSOPEN_CLOEXEC);
+    char layers[64];
+    int code;
+
+    if (fs < 0)
+        return -errno;
+    snprintf(layers, sizeof layers, "/proc/self/fd/%d:/proc/self/fd/%d", folder, empty);
+    code = layer_set_option(fs, "lowerdir", layers);
+    return code < 0 ? code : nm_mount_create(fs, MOUNT_ATTR_RDONLY);
 }
 
 int layer_copy_file(const char *from, int root, const char *to)

@@ -12,6 +12,16 @@
  * system of `store` does not support overlays. The folder can then only be shown
  * read-only. */
 int layer_mount_folder(const char *from, int home, const char *store);
+/* Creates a read-only overlay mount of the open `folder`, and returns it or -errno. The
+ * kernel demands a second layer: `empty`, an attached mount. No process can read more
+ * through this mount than the caller can now, whatever its own rights are (Linux,
+ * Documentation/filesystems/overlayfs.rst, "Permission model"). */
+int layer_mount_view(int folder, int empty);
+/* Returns the mount points of this process, each after a line break, or NULL. The caller
+ * frees the text. */
+char *layer_list_mount_points(void);
+/* Returns true if something can be mounted inside a folder. No overlay would show it. */
+bool layer_has_mounts(const char *mount_points, const char *folder);
 /* Copies a file to the path `to` below root. Keeps an existing file. Returns 0 or -errno.
  */
 int layer_copy_file(const char *from, int root, const char *to);

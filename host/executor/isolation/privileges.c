@@ -125,16 +125,54 @@ static int caps_set(uint64_t mask)
     return syscall(SYS_capset, &header_struct, d) < 0 ? -errno : 0;
 }
 
-static void child_switch_user(const struct executor_child *child)
+static size_t spec_list_groups(const struct exec_spec *spec, gid_t groups[GROUPS_MAX])
 {
-    const struct exec_spec *spec = child->spec;
-    gid_t groups[GROUPS_MAX];
     size_t n = 0;
     int64_t v;
 
     for (uint32_t i = 0; i < spec->groups.n && n < GROUPS_MAX; i++)
         if (nm_parse_i64(spec->groups.v[i], &v) == 0)
             groups[n++] = (gid_t)v;
+    return n;
+}
+
+/* setfsuid(2) and setfsgid(2) report no error, but the next call returns the result. */
+static bool process_set_file_ids(uid_t uid, gid_t gid)
+{
+    (void)syscall(SYS_setfsgid, gid);
+    (void)syscall(SYS_setfsuid, uid);
+    return (gid_t)syscall(SYS_setfsgid, gid) == gid &&
+           (uid_t)syscall(SYS_setfsuid, uid) == uid;
+}
+
+int child_run_as_file_user(const struct executor_child *child, int (*step)(void *arg),
+                           void *arg)
+{
+    const struct exec_spec *spec = child->spec;
+    int own_count = getgroups(0, NULL), result;
+    _cleanup_free_ gid_t *own =
+        nm_alloc((size_t)(NM_MAX(own_count, 0) + 1) * sizeof *own);
+    gid_t groups[GROUPS_MAX];
+
+    if (own_count < 0 || getgroups(own_count, own) < 0 ||
+        syscall(SYS_setgroups, spec_list_groups(spec, groups), groups) < 0 ||
+        !process_set_file_ids((uid_t)spec->uid, (gid_t)spec->gid))
+        child_fail(child, EPERM, "cannot take the rights of user '%s'", spec->user);
+    result = step(arg);
+    if (!process_set_file_ids(geteuid(), getegid()) ||
+        syscall(SYS_setgroups, (size_t)own_count, own) < 0)
+        child_fail(child, EPERM, "cannot give up the rights of user '%s'", spec->user);
+    /* As in child_switch_user(). */
+    prctl(PR_SET_DUMPABLE, 0);
+    return result;
+}
+
+static void child_switch_user(const struct executor_child *child)
+{
+    const struct exec_spec *spec = child->spec;
+    gid_t groups[GROUPS_MAX];
+    size_t n = spec_list_groups(spec, groups);
+
     /* The functions of the C library would also try to change the supervisor's threads,
      * which do not exist in this process. */
     _Static_assert(sizeof(long) == 8, "these system calls can have IDs of 16 bits");

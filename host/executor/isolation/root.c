@@ -10,6 +10,10 @@
  * template in etc/: these files stay visible, and replace the host's files of their
  * names.
  *
+ * A task can send an open folder to another process, such as root in a container. The
+ * host folders of a hardened task are therefore views, which give each process only the
+ * rights of the task's user (layer_mount_view).
+ *
  * The agent's configuration, keys and state are hidden in each mount (hide.h).
  *
  * Everything is mounted with nodev, including /dev: its device nodes are separate mounts.
@@ -49,6 +53,7 @@ struct executor_root {
     int fd;                      /* the new "/" */
     int task_folder;             /* the folder of the new "/", without the mounts in it */
     nomad_strings private_paths; /* real paths of the host that the task must not see */
+    char *mount_points;          /* of the host, if the task gets views; else NULL */
 };
 
 /* ---- mounts by descriptor ---------------------------------------------------------- */
@@ -415,6 +420,73 @@ static bool chroot_map_writable(const struct executor_root *root, const char *fr
     return tree >= 0;
 }
 
+static bool spec_needs_views(const struct exec_spec *spec)
+{
+    return spec->flags & NOMAD_NO_NEW_PRIVS && spec->ids_set && spec->uid != 0 &&
+           geteuid() == 0;
+}
+
+static int file_try_read(void *source)
+{
+    char path[32];
+    _cleanup_close_ int file = -1;
+
+    snprintf(path, sizeof path, "/proc/self/fd/%d", *(const int *)source);
+    file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    return file < 0 ? -errno : 0;
+}
+
+static int view_create(void *layers)
+{
+    return layer_mount_view(((const int *)layers)[0], ((const int *)layers)[1]);
+}
+
+/* Returns a detached view of the open folder `source`, for the place `to`. Returns
+ * -EOPNOTSUPP if the kernel or the file system allows no overlay. */
+static int chroot_create_view(const struct executor_root *root, int source,
+                              const char *to)
+{
+    static const char *const options[] = { "size=4k", "mode=0555", NULL };
+    _cleanup_close_ int empty =
+        root_new_filesystem(root, "tmpfs", options, MOUNT_ATTR_RDONLY);
+    int tree;
+
+    if (empty < 0)
+        return empty;
+    (void)root_place_and_keep(root, empty, "a tmpfs", to, NM_MOUNT_SAFE);
+    tree = child_run_as_file_user(root->child, view_create, (int[]){ source, empty });
+    return tree == -ENODEV || tree == -EINVAL ? -EOPNOTSUPP : tree;
+}
+
+/* Returns a detached mount of an entry of the chroot map, or -errno. Returns -EACCES if a
+ * view would show nothing of it. */
+static int chroot_clone_entry(const struct executor_root *root, const char *from,
+                              const char *to, bool is_folder)
+{
+    int source = path_open(from, true), tree = -EOPNOTSUPP;
+
+    if (source >= 0 && root->mount_points && is_folder)
+        tree = chroot_create_view(root, source, to);
+    else if (source >= 0 && root->mount_points &&
+             child_run_as_file_user(root->child, file_try_read, &source) == -EACCES)
+        tree = -EACCES;
+    if (tree == -EOPNOTSUPP)
+        return mount_clone_opened(source);
+    close(source);
+    return tree;
+}
+
+/* Returns true if a view would omit mounts that the task's user could enter. */
+static bool chroot_has_inner_mounts(const struct executor_root *root, const char *from)
+{
+    _cleanup_close_ int folder = -1;
+
+    if (!root->mount_points || !layer_has_mounts(root->mount_points, from))
+        return false;
+    folder = open(from, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return folder >= 0 && layer_folder_is_open(folder);
+}
+
 static void chroot_map_entry(const struct executor_root *root, const char *from,
                              const char *to, int depth)
 {
@@ -428,13 +500,15 @@ static void chroot_map_entry(const struct executor_root *root, const char *from,
         (covered == S_IFDIR && !S_ISDIR(st.st_mode)))
         return; /* the job's own entry replaces that of the host */
     if (S_ISDIR(st.st_mode) && depth < SPLIT_DEPTH_MAX &&
-        chroot_must_split(root, from, to)) {
+        (chroot_must_split(root, from, to) || chroot_has_inner_mounts(root, from))) {
         chroot_split_folder(root, from, to, depth);
         return;
     }
     if (!S_ISDIR(st.st_mode) && !S_ISREG(st.st_mode))
         return;
-    tree = mount_clone_opened(path_open(from, true));
+    tree = chroot_clone_entry(root, from, to, S_ISDIR(st.st_mode));
+    if (tree == -EACCES && root->mount_points)
+        return;
     if (tree < 0)
         child_fail(root->child, tree, "cannot mount '%s' in the task's root: %s", from,
                    nm_code_text(tree));
@@ -623,6 +697,8 @@ static void dev_place_task_devices(const struct executor_root *root)
                        file->host_path, nm_code_text(tree));
         if (!nm_path_is_below_root(to))
             child_fail(root->child, EINVAL, "'%s' is not a valid path for a device", to);
+        /* Programs can still write to the device, but cannot change its mode. */
+        root_restrict_tree(root, tree, MOUNT_ATTR_RDONLY, to);
         root_place_mount(root, tree, file->host_path, to, false, NM_MOUNT_KEEP_DEVICES);
     }
 }
@@ -744,6 +820,8 @@ static void root_build_proc_sys(const struct executor_root *root)
         root_protect_path(root, tree, readonly[i], false);
     for (size_t i = 0; i < NM_COUNT(hidden); i++)
         root_protect_path(root, tree, hidden[i], true);
+    if (root->child->spec->flags & EXEC_READ_ONLY_PROC)
+        root_restrict_tree(root, tree, MOUNT_ATTR_RDONLY, "proc");
     close(tree);
     tree =
         root_new_filesystem(root, "sysfs", NULL, MOUNT_ATTR_NOEXEC | MOUNT_ATTR_RDONLY);
@@ -862,8 +940,11 @@ void root_enter(const struct executor_child *child)
         child_fail(child, errno, "cannot make the mounts private: %s", strerror(errno));
     if (!nm_empty(spec->root)) {
         root.private_paths = hide_resolve_paths(spec);
+        if (spec_needs_views(spec) && !(root.mount_points = layer_list_mount_points()))
+            child_fail(child, errno, "cannot read the mounts: %s", strerror(errno));
         root_mount(&root, spec->root);
         chroot_map_all(&root);
+        free(root.mount_points);
         close(root.task_folder);
         if (spec->flags & NOMAD_DEV) {
             root_build_dev(&root);

@@ -3,15 +3,19 @@
 import ctypes
 import errno
 import json
+import os
+import pathlib
 import platform
 import signal
 import socket
 import struct
+import subprocess
 
 import pytest
 from lib import Agent, check_equal
 from lib.hostile import agent_create, job_submit, shell
 from test_hostile_checks import checks_get
+from test_hostile_paths import IMAGE, engine_start, task_text
 
 SO_PASSRIGHTS = 83
 
@@ -153,3 +157,60 @@ signal.pause()
     attack_run(agent, 'sender')
     agent.wait_for_log(agent.wait_for_alloc('sender')['ID'], 'HTTP/1.1')
     job_stop(agent, 'sender')
+
+
+RECEIVER = r"""
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <unistd.h>
+int main(int count, char **arguments) {
+    struct sockaddr_un address = { AF_UNIX, "/alloc/data/socket" };
+    char byte, control[64];
+    struct msghdr message = { .msg_iov = &(struct iovec){ &byte, 1 }, .msg_iovlen = 1, .msg_control = control, .msg_controllen = 64 };
+    int listener = socket(AF_UNIX, SOCK_DGRAM, 0), folder;
+    umask(0);
+    if (bind(listener, (void *)&address, sizeof address) || recvmsg(listener, &message, 0) < 0) return 1;
+    memcpy(&folder, CMSG_DATA(CMSG_FIRSTHDR(&message)), sizeof folder);
+    return fchdir(folder) || execv(arguments[1], arguments + 1);
+}"""
+SENDER = """
+import os, socket, time
+os.system('cp /usr/local/bin/receive /alloc/data/copy && mv /alloc/data/copy /alloc/data/receive')
+sender = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+while sender.connect_ex('/alloc/data/socket'): time.sleep(0.1)
+socket.send_fds(sender, [b'x'], [os.open('/', os.O_RDONLY)])
+time.sleep(600)
+"""
+
+
+@pytest.mark.engines('current')
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+@pytest.mark.parametrize('layout', ['plain', 'own file', 'inner mount'])
+def test_container_gains_nothing_from_the_root_of_a_task(as_root, layout):
+    """Except with the plain layout, the executor mounts the entries of /etc one by one."""
+    subprocess.run(['gcc', '-static', '-xc', '-', '-o', '/usr/local/bin/receive'], input=RECEIVER.encode(), check=True)
+    os.mkdir('/etc/inner')
+    if layout == 'inner mount':
+        subprocess.run(['mount', '-t', 'tmpfs', '-o', 'mode=755', 'none', '/etc/inner'], check=True)
+    marks = ['etc/closed/mark', 'etc/mark', 'etc/inner/mark', 'usr/local/mark']
+    os.mkdir('/etc/closed', 0o700)
+    for path in marks:
+        pathlib.Path('/', path).write_text('secret-mark')
+        os.chmod(f'/{path}', 0o644 if 'closed' in path else 0o600)
+    pathlib.Path('/etc/inner/open').write_text('public-mark')
+    mode = os.stat('/proc/self/net/dev').st_mode
+    engine_start('docker')
+    agent = agent_create(as_root).start()
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    probe = f'id -u; cat etc/inner/open {" ".join(marks)}; busybox chmod 400 proc/1/net/dev; echo the end'
+    template = 'template {\n data = "a"\n destination = "etc/own"\n}\n' * (layout == 'own file')
+    sender = f'task "s" {{\n driver = "exec"\n config {{\n command = "/usr/bin/python3"\n args = ["-c", {json.dumps(SENDER)}]\n}}\n{template}}}\n'
+    receiver = task_text('t', 'docker', 'until test -e /alloc/data/receive; do sleep 0.1; done; /alloc/data/receive /bin/sh -c "$PROBE"; sleep 600',
+                         IMAGE, f'env {{\n PROBE = "{probe}"\n}}')
+    agent.cli('job', 'run', '-detach', '-', stdin=f'job "pair" {{\n namespace = "team"\n group "g" {{\n{sender}{receiver}}}\n}}\n')
+    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
+                         'the output')
+    assert output == ['0\npublic-markthe end\n']
+    assert os.stat('/proc/self/net/dev').st_mode == mode
