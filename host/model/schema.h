@@ -118,6 +118,7 @@ void *nm_shallow_(const struct nomad_schema *schema, const void *obj,
 void nm_object_assign(const struct nomad_schema *schema, void *to, const void *from,
                       struct nm_arena *arena);
 bool nm_equal(const struct nomad_schema *schema, const void *left, const void *right);
+bool nm_maps_equal(const nomad_map *left, const nomad_map *right);
 
 /* ---- presence bits ----------------------------------------------------------------- */
 /* The tables also generate enum { nm_<x>_F_<member> }. */

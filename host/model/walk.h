@@ -71,7 +71,6 @@ void *nm_map_append(struct nm_arena *arena, void *map, uint16_t kind, const char
 /* Returns for each member of l the index of an equal one in `other`, or NM_NOWHERE. */
 uint32_t *nm_list_match(const struct nomad_schema *schema, const nm_list *l,
                         const nm_list *other, struct nm_arena *arena);
-bool nm_maps_equal(const nomad_map *left, const nomad_map *right);
 
 /* ---- names of Go types, for error messages (json_types.c) -------------------------- */
 /* nm_go_type_name() returns the Go type of a member (for a list, the type of its items).

@@ -218,18 +218,6 @@ struct rpc_local *rpc_local_for(const char *origin, struct rpc_server *server,
                                                  cb, arg);
 }
 
-struct rpc_local *rpc_local_nested(const struct rpc_call *outer,
-                                   struct rpc_server *server, enum rpc_method_id id,
-                                   const void *req, rpc_local_cb *cb, void *arg)
-{
-    struct rpc_peer peer = rpc_peer_local;
-
-    peer.origin = outer->peer.origin;
-    peer.is_nested = true;
-    return (struct rpc_local *)rpc_dispatch_call(server, rpc_method(id), req, peer, NULL,
-                                                 cb, arg);
-}
-
 void rpc_local_cancel(struct rpc_local *local)
 {
     struct rpc_call_state *state = (struct rpc_call_state *)local;

@@ -115,7 +115,6 @@ struct rpc_peer {
     /* The address from which the first server has received the call or stream.
      * "": a server has started it itself. */
     const char *origin;
-    bool is_nested; /* another method of this server makes the call: rpc_local_nested() */
 };
 
 struct rpc_server;
@@ -202,10 +201,6 @@ struct rpc_local *rpc_local(struct rpc_server *server, enum rpc_method_id id,
 struct rpc_local *rpc_local_for(const char *origin, struct rpc_server *server,
                                 enum rpc_method_id id, const void *req, rpc_local_cb *cb,
                                 void *arg);
-/* Like rpc_local(), as a step of the method of `outer`. */
-struct rpc_local *rpc_local_nested(const struct rpc_call *outer,
-                                   struct rpc_server *server, enum rpc_method_id id,
-                                   const void *req, rpc_local_cb *cb, void *arg);
 /* Cancels a call: cb is not called. */
 void rpc_local_cancel(struct rpc_local *local);
 

@@ -128,7 +128,10 @@ int cli_job_start(struct cli *cli)
         json_decref(job);
         return cli_fail("Error retrieving the source of job %s: %s", id, cli->err.what);
     }
-    body = json_pack("{s:o}", "Job", job);
+    /* Another user can have changed the job meanwhile. */
+    body = json_pack("{s:b, s:I, s:O}", "EnforceIndex", true, "JobModifyIndex",
+                     (json_int_t)json_int(job, "JobModifyIndex"), "Job", job);
+    json_decref(job);
     if (source)
         json_object_set_new(body, "Submission", source);
     r = cli_put(cli, body, &answer, "/v1/jobs");

@@ -298,6 +298,30 @@ static int admit_check_size(const struct admit_call *admit, struct nm_error *ret
     return server_check_namespace_size(admit->server, admit->namespace, growth, reterr);
 }
 
+/* A job from Nomad or from an older server has no copy of its author's token. The
+ * autoscaler must not gain rights by the end of that token: a rule for its policies or
+ * roles would no longer apply. */
+static int admit_check_author(const struct admit_call *admit, const char *accessor_id,
+                              struct nm_error *reterr)
+{
+    const struct admit_request *request = &admit->request;
+
+    if (!request->from_controller || request->is_review || request->scales_down ||
+        !admit_has_lost_token(admit) || nm_empty(accessor_id))
+        return 0;
+    for (uint32_t i = 0; i < admit->policies.n; i++) {
+        const struct nm_sentinel_policy *policy = admit->policies.v[i];
+
+        if (!nm_streq(policy->enforcement_level, "advisory") &&
+            strstr(nm_s(policy->policy), "nomad_acl_token"))
+            return nm_fail_http(reterr, 403,
+                                "the policy \"%s\" examines the token that has submitted "
+                                "the job, which no longer exists: submit the job again",
+                                policy->name);
+    }
+    return 0;
+}
+
 static policy_verdict_cb admit_on_verdict;
 
 static void admit_finish(struct admit_call *admit)
@@ -306,10 +330,16 @@ static void admit_finish(struct admit_call *admit)
     struct nm_error error = { 0 };
 
     if (admit->coauthors_left) {
-        admit->token =
-            job_find_coauthor(admit->call, admit->request.job, --admit->coauthors_left);
+        const struct nm_job *job = admit->request.job;
+        const struct nm_acl_token *coauthor = job->coauthors.v[--admit->coauthors_left];
+
+        admit->token = job_find_coauthor(admit->call, job, admit->coauthors_left);
         admit->failures = admit->refusals = (nomad_strings){ 0 };
-        admit_ask_policies(admit, admit->object, admit->asks_plugins, admit_on_verdict);
+        if (admit_check_author(admit, coauthor->accessor_id, &error) < 0)
+            admit_fail(admit, &error);
+        else
+            admit_ask_policies(admit, admit->object, admit->asks_plugins,
+                               admit_on_verdict);
         return;
     }
     if (admit_check_size(admit, &error) < 0 ||
@@ -522,29 +552,6 @@ static void admit_find_policies(struct admit_call *admit)
     }
 }
 
-/* A job from Nomad or from an older server has no copy of its author's token. The
- * autoscaler must not gain rights by the end of that token: a rule for its policies or
- * roles would no longer apply. */
-static int admit_check_author(const struct admit_call *admit, struct nm_error *reterr)
-{
-    const struct admit_request *request = &admit->request;
-
-    if (!request->from_controller || request->is_review || request->scales_down ||
-        !admit_has_lost_token(admit) || nm_empty(request->job->nomad_token_id))
-        return 0;
-    for (uint32_t i = 0; i < admit->policies.n; i++) {
-        const struct nm_sentinel_policy *policy = admit->policies.v[i];
-
-        if (!nm_streq(policy->enforcement_level, "advisory") &&
-            strstr(nm_s(policy->policy), "nomad_acl_token"))
-            return nm_fail_http(reterr, 403,
-                                "the policy \"%s\" examines the token that has submitted "
-                                "the job, which no longer exists: submit the job again",
-                                policy->name);
-    }
-    return 0;
-}
-
 static void admit_start(struct admit_call *admit)
 {
     const struct endpoints_policy *plugins = &endpoint_methods(admit->server)->policy;
@@ -570,7 +577,8 @@ static void admit_start(struct admit_call *admit)
         return;
     }
     admit_set_caller(admit);
-    if (admit_check_author(admit, &error) < 0) {
+    if (admit->request.job &&
+        admit_check_author(admit, admit->request.job->nomad_token_id, &error) < 0) {
         admit_fail(admit, &error);
         return;
     }

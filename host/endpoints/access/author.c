@@ -26,18 +26,19 @@ static struct nm_acl_token *token_find_present(struct endpoint_call *call,
     return copy ? NM_COPY(call->arena, nm_acl_token, copy) : NULL;
 }
 
-/* Returns the stored version that the call repeats or adjusts, or NULL. A start is an
- * ordinary registration, whose job can differ after its way through JSON. So each
- * registration of a stopped job counts as a start. */
+/* Returns the stored version that the call repeats or adjusts, or NULL. A start and a
+ * recommendation are ordinary registrations, whose job has been read from the servers. */
 static const struct nm_job *job_find_source(struct endpoint_call *call,
-                                            const struct nm_job *job)
+                                            const struct nm_job *job,
+                                            const struct nm_job *submitted)
 {
     const struct nm_job *stored;
 
     if (call->reverted_version)
         return call->reverted_version;
     stored = store_job(endpoint_store(call), job->namespace, job->id);
-    return stored && (stored->stop || call->rpc->peer.is_nested) ? stored : NULL;
+    return stored && (stored->stop || (submitted && submitted->create_index)) ? stored
+                                                                              : NULL;
 }
 
 /* Keeps the first coauthor, who has written most of the job, and the latest ones. */
@@ -46,34 +47,43 @@ static void job_add_coauthor(struct endpoint_call *call, struct nm_job *job,
 {
     nm_list *all = &job->coauthors;
 
-    if (!token || nm_streq(token->accessor_id, job->nomad_token_id))
+    if (nm_streq(token->accessor_id, job->nomad_token_id))
         return;
     if (all->n == COAUTHORS_MAX)
         memmove(all->v + 1, all->v + 2, (--all->n - 1) * sizeof *all->v);
     nm_list_push(call->arena, all, NM_COPY(call->arena, nm_acl_token, token));
 }
 
-static void job_set_coauthors(struct endpoint_call *call, struct nm_job *job)
+static void job_set_coauthors(struct endpoint_call *call, struct nm_job *job,
+                              const struct nm_job *source)
 {
-    const struct nm_job *source = job->author ? job_find_source(call, job) : NULL;
+    const struct nm_acl_token *author = source ? job_find_author(call, source) : NULL;
 
     job->coauthors = (nm_list){ 0 };
     if (!source)
         return;
     for (uint32_t i = 0; i < source->coauthors.n; i++)
         job_add_coauthor(call, job, source->coauthors.v[i]);
-    job_add_coauthor(call, job, job_find_author(call, source));
+    /* A workload, or a token that has ended without a copy, has no exemptions to lose,
+     * but must not gain any. Its entry has no type. */
+    if (!author) {
+        struct nm_acl_token *unknown = NM_NEW(call->arena, nm_acl_token);
+
+        unknown->accessor_id = nm_s(source->nomad_token_id);
+        author = unknown;
+    }
+    job_add_coauthor(call, job, author);
 }
 
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
-                    const struct nm_job *sent)
+                    const struct nm_job *submitted)
 {
-    if (sent) {
-        job_copy_author(job, sent);
+    if (call->rpc->method->id == RPC_rollout_register) {
+        job_copy_author(job, submitted);
     } else {
         job->author = policy_view_token(call, call->caller.token);
         job->nomad_token_id = job->author ? job->author->accessor_id : "";
-        job_set_coauthors(call, job);
+        job_set_coauthors(call, job, job_find_source(call, job, submitted));
     }
     if (!server_cluster_speaks(call->server, SERVER_SPEAKS_AUTHORS))
         job->author = NULL;
@@ -92,7 +102,8 @@ const struct nm_acl_token *job_find_coauthor(struct endpoint_call *call,
 {
     const struct nm_acl_token *copy = job->coauthors.v[index];
 
-    return token_find_present(call, copy->accessor_id, copy);
+    return token_find_present(call, copy->accessor_id,
+                              nm_empty(copy->type) ? NULL : copy);
 }
 
 const struct acl *job_find_author_acl(struct endpoint_call *call,

@@ -13,10 +13,11 @@
 
 #include "endpoints/internal.h"
 
-/* Sets the author of a new version: that of `sent`, a job from another region, or the
- * caller if `sent` is NULL. Also sets the coauthors. */
+/* Sets the author and the coauthors of a new version. `submitted` is the job of the
+ * request, or NULL for a plan. The author is the caller, unless another region sends the
+ * job. */
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
-                    const struct nm_job *sent);
+                    const struct nm_job *submitted);
 /* Makes `to` refer to the author of `from`. */
 void job_copy_author(struct nm_job *to, const struct nm_job *from);
 /* Returns the author as policies see it: the present token, or else the copy. Returns

@@ -23,7 +23,6 @@
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 #include "model/job_refusal.h"
-#include "model/walk.h"
 
 #define NODES_PER_GROUP 3
 #define ASKED_GROUPS_MAX 32

@@ -159,7 +159,7 @@ static struct nm_rollout *rollout_new(struct endpoint_call *call,
                                            .idempotency_token = "" };
     kept->enforce_index = false; /* the index is valid only in this region */
     kept->job = NM_SHALLOW(call->arena, nm_job, in->job);
-    job_set_author(call, kept->job, NULL);
+    job_set_author(call, kept->job, in->job);
     nm_msgpack_encode(&nm_job_register_request_schema, kept, &bytes);
     rollout->namespace = endpoint_ns(call);
     rollout->job_id = in->job->id;

@@ -269,8 +269,7 @@ int job_prepare_update(struct endpoint_call *call,
     job_set_scaling_policy_ids(call, job, old);
     job_keep_template_versions(job, old);
     job->submit_time = endpoint_now(call);
-    job_set_author(call, job,
-                   call->rpc->method->id == RPC_rollout_register ? in->job : NULL);
+    job_set_author(call, job, in->job);
     return 0;
 }
 

@@ -330,8 +330,8 @@ static void apply_next_job(struct recommendation_request *request)
     req->opt.namespace = req->job->namespace;
     req->opt.auth_token = in->opt.auth_token;
     request->call->inner =
-        rpc_local_nested(request->call->rpc, server_rpc(request->call->server),
-                         RPC_job_register, req, apply_on_registered, request);
+        rpc_local_for(request->call->rpc->peer.origin, server_rpc(request->call->server),
+                      RPC_job_register, req, apply_on_registered, request);
     nm_unref(req);
 }
 

@@ -172,7 +172,7 @@ def test_policy_input_is_not_built_on_the_loop():
     assert of_loop < of_all / 3, (of_loop, of_all)
 
 
-@pytest.mark.parametrize('way', ['recommendation', 'revert', 'start', 'changed start'])
+@pytest.mark.parametrize('way', ['recommendation', 'revert', 'start', 'changed start', 'edit'])
 @pytest.mark.parametrize('exempt', ['author', 'coauthor'])
 def test_derived_version_lends_no_token(way, exempt):
     """The policy exempts one of the two tokens that have made the version."""
@@ -191,6 +191,8 @@ def test_derived_version_lends_no_token(way, exempt):
         for token in second, first:
             dev.cli('job', 'stop', '-detach', 'grows', token=token)
             dev.cli('job', 'start', '-detach', 'grows', token=token)
+    elif way == 'edit':  # as by a client whose start has lost a race
+        dev.cli('operator', 'api', '-X', 'PUT', '/v1/jobs', stdin=json.dumps({'Job': dev.get('/v1/job/grows') | {'Priority': 45}}), token=second)
     else:
         dev.cli('job', 'stop', '-detach', 'grows', token=second)
         dev.run('grows', group=SCALING, count=1, seconds=7001, token=second)
@@ -202,6 +204,27 @@ def test_derived_version_lends_no_token(way, exempt):
     assert job['TaskGroups'][0]['Count'] == 1 and 'Coauthors' not in job
     dev.run('grows', group=SCALING, count=1, job='priority = 40', token=agent.token)
     agent.until(lambda: dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 5, 'the scaling of a release of the operator')
+
+
+def test_caller_without_a_token_stays_a_coauthor():
+    agent = Agent().start()
+    dev = Team(agent)
+    agent.put('/v1/acl/policy/ci', {'Name': 'ci', 'Rules': 'namespace "dev" { policy = "write" }', 'JobACL': {'Namespace': 'dev', 'JobID': 'ci'}})
+    dev.run('ci', count=1, seconds=7001, task='identity { file = true }')
+    workload = agent.until(lambda: next(agent.data.glob('alloc/*/t/secrets/nomad_token')).read_text(), 'the identity')
+    policy_apply(agent, 'main = rule { (nomad_acl_token.type else "") is "management" or job.task_groups[0].count <= 2 }')
+    authors = {'of-workload': [workload, agent.token], 'of-team': [dev.token, workload, agent.token]}
+    for name, (first, *others) in authors.items():
+        dev.run(name, group=SCALING, count=1, token=first)
+        for token in others:
+            dev.cli('job', 'stop', '-detach', name)
+            dev.cli('job', 'start', '-detach', name, token=token)
+    agent.kill()
+    (agent.etc / 'autoscaler.hcl').write_text('plugin "autoscaler" {}')
+    agent.start()
+    for name in authors:
+        agent.until(lambda: 'rules : Result: false' in str(dev.get(f'/v1/job/{name}/scale')), 'the refusal')
+        assert dev.get(f'/v1/job/{name}')['TaskGroups'][0]['Count'] == 1
 
 
 def test_denied_host_network_is_not_implied():

@@ -36,6 +36,10 @@ static bool member_visit(const struct nomad_field *field, void *member,
         if (forge_in)
             *(void **)member = nm_new_(field->sub, forge_in);
         return *(void **)member != NULL;
+    case NM_K_LIST:
+        if (forge_in)
+            nm_list_push(forge_in, member, nm_new_(field->sub, forge_in));
+        return ((const nm_list *)member)->n > 0;
     default:
         fail_msg("%s: this test does not support the type of the member", field->api);
         return false;
