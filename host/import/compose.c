@@ -194,20 +194,24 @@ static void service_find_owner(struct compose_service *service)
     service->owner->has_dependents = true;
 }
 
-/* Adds a dependency, or makes an earlier one on the same service as strict. */
+/* Adds a dependency, or merges it with an earlier one on the same service. The stricter
+ * condition also decides whether a failure counts: the service has started by then. */
 static void service_merge_dependency(struct compose_service *service,
                                      const struct compose_dependency *dependency)
 {
     struct nm_arena *arena = service->import->arena;
 
-    IMPORT_EACH (struct compose_dependency, other, service->dependencies)
-        if (other->target == dependency->target) {
-            if (nm_streq(other->condition, "started") ||
-                nm_streq(dependency->condition, "complete"))
-                other->condition = dependency->condition;
+    IMPORT_EACH (struct compose_dependency, other, service->dependencies) {
+        if (other->target != dependency->target)
+            continue;
+        if (nm_streq(other->condition, dependency->condition))
             other->is_required |= dependency->is_required;
-            return;
-        }
+        else if (nm_streq(other->condition, "started"))
+            *other = *dependency;
+        else if (!nm_streq(dependency->condition, "started"))
+            continue;
+        return;
+    }
     if (service->dependencies.n == JOBSPEC_DEPENDENCIES_MAX)
         input_reject(service->node,
                      "The service waits for more than 64 others, directly or through "
@@ -299,13 +303,9 @@ static void service_inherit_dependencies(struct compose_service *service)
     for (uint32_t i = 0, direct_count = service->dependencies.n; i < direct_count; i++) {
         const struct compose_dependency *direct = service->dependencies.v[i];
 
-        IMPORT_EACH (struct compose_dependency, next, direct->target->dependencies) {
-            struct compose_dependency inherited = *next;
-
-            inherited.is_required &= direct->is_required;
-            if (inherited.target != service) /* a cycle is already rejected */
-                service_merge_dependency(service, &inherited);
-        }
+        IMPORT_EACH (struct compose_dependency, next, direct->target->dependencies)
+            if (next->target != service) /* a cycle is already rejected */
+                service_merge_dependency(service, next);
     }
 }
 

@@ -296,9 +296,12 @@ static void progress_count_alloc(struct sched_context *context,
         !current && sched_alloc_awaits_replacement(context->st, alloc, progress->job);
     group_progress->stopping +=
         progress->batch && jobspec_alloc_stopping_until(alloc) == INT64_MAX;
-    group_progress->exited += current && !progress->batch && !progress->system &&
-                              alloc_has_failed_permanently(alloc) &&
-                              alloc_has_exited_cleanly(alloc);
+    if (current && !progress->batch && !progress->system &&
+        alloc_has_failed_permanently(alloc) && alloc_has_exited_cleanly(alloc)) {
+        group_progress->exited++;
+        group_progress->healthy +=
+            alloc->deployment_status && alloc->deployment_status->healthy;
+    }
     if (!sched_alloc_terminal(alloc)) {
         bool running = nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
         bool is_failing = running && alloc_has_failed_task(alloc);

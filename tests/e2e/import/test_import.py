@@ -242,6 +242,40 @@ def test_update_waits_behind_an_unchanged_step():
     agent.close()
 
 
+@pytest.mark.timeout(480)
+def test_indirect_dependencies_do_not_block_a_start():
+    """`setup` has ended when `db` becomes healthy. `warm` fails, but `web` requires only its start."""
+    ethernet_create()
+    engine = engine_start()
+    agent = agent_start('same-port')
+    checkout = Checkout('same-port', engine.env | agent.cli_env)
+    checkout.file.write_text(HEAD + """services:
+      setup: {image: "busybox:1", command: sh -c 'until test -e /tmp/end; do sleep 0.2; done', healthcheck: {test: "true", interval: 1s}}
+      db: {<<: *idle, environment: {}, healthcheck: {test: test -e /tmp/ready, interval: 1s}, depends_on: {setup: {condition: service_healthy}}}
+      warm: {image: "busybox:1", command: "false"}
+      ui: {<<: *idle, depends_on: {db: {condition: service_healthy}}}
+      api: {<<: *idle, environment: {}, depends_on: {warm: {condition: service_completed_successfully, required: false}}}
+      web: {<<: *idle, depends_on: {db: {condition: service_healthy}, api: {condition: service_started},
+                                    warm: {condition: service_started}}}""")
+
+    def touch(service, name):
+        wait_until(lambda: checkout.ask('name=^{}-', service, f'echo done; touch /tmp/{name}') == 'done', service, poll=0.5)
+
+    for release in '12':
+        (checkout.dir / '.env').write_text(f'RELEASE={release}')
+        output = checkout.run('nomad job import -force compose.yaml')
+        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
+            checkout.run(command.replace('job run', 'job run -detach'))
+        if release == '1':
+            touch('db', 'started')
+            touch('setup', 'end')
+            agent.until(lambda: sum(alloc['ClientStatus'] == 'failed' for alloc in agent.get('/v1/allocations')) == 2, 'both ends')
+            touch('db', 'ready')
+        for service in 'ui', 'web':
+            wait_until(lambda: checkout.ask('name=^{}-', service, 'echo $PAGE') == release, f'{service} {release}', poll=0.5)
+    agent.close()
+
+
 def test_setting_of_compose_in_the_env_file_is_reported():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {a: {image: a:1}}')
