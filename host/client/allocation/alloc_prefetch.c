@@ -839,6 +839,19 @@ static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
                    strlen(name), HOST_NAME_MAX, name);
 }
 
+/* Returns true if a template with env = true has the text, or is not in the job. */
+static bool task_templates_mention(const struct nm_task *spec, const char *text)
+{
+    for (uint32_t i = 0; i < spec->templates.n; i++) {
+        const struct nm_template *template = spec->templates.v[i];
+
+        if (template->envvars &&
+            (nm_empty(template->embedded_tmpl) || strstr(template->embedded_tmpl, text)))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if a hook can define the variable before the task starts. */
 static bool task_can_get_variable(const struct task_runner *task, const char *name)
 {
@@ -849,8 +862,9 @@ static bool task_can_get_variable(const struct task_runner *task, const char *na
         return spec->secrets.n > 0;
     if (!nm_empty(spec->kind) || spec->ingress_plugin)
         return true;
+    /* A computed name is most unlikely to look like one of the client's own. */
     if (!text_can_use_template(reference))
-        return false;
+        return task_templates_mention(spec, name) && hook_template_can_set(task, name);
     return spec->vault || (spec->resources && spec->resources->devices.n) ||
            hook_template_can_set(task, name);
 }
@@ -1580,6 +1594,16 @@ static void download_on_user(const struct nm_error *error, void *arg)
     download_finish(download);
 }
 
+/* Like download_fail(), for a check that has seen the staged artifacts. Their sources can
+ * get the missing file, so the next attempt downloads them again. */
+static void download_fail_for_file(struct alloc_prefetch_download *download,
+                                   const struct nm_error *error, bool is_known)
+{
+    download_fail(download, error, is_known);
+    if (error->code == -ENOENT && !download->is_faultless)
+        artifacts_expire_staged(download->task);
+}
+
 static void download_on_image(const struct nm_error *error, void *arg)
 {
     struct alloc_prefetch_download *download = arg;
@@ -1594,7 +1618,7 @@ static void download_on_image(const struct nm_error *error, void *arg)
         if (is_known && err.code == -EINVAL)
             prefetch_reject(task, &err);
         else
-            download_fail(download, &err, is_known || task_image_is_known(task));
+            download_fail_for_file(download, &err, is_known || task_image_is_known(task));
     } else if (download->is_partial && nm_value_get(task->task->config, "image") &&
                !task_image_is_known(task)) {
         download_call_driver(download, false); /* The present name can be right. */
@@ -1761,9 +1785,11 @@ static void download_start_image(struct alloc_prefetch_download *download)
         prefetch_reject(task, &error);
         return;
     }
-    if (task_check_template_sources(task, arena, &error) < 0 ||
-        (task_has_final_secrets(task) &&
-         task_check_secret_keys(task, task_runner_env(task, arena), arena, &error) < 0))
+    if (task_check_template_sources(task, arena, &error) < 0)
+        download_fail_for_file(download, &error, true);
+    else if (task_has_final_secrets(task) &&
+             task_check_secret_keys(task, task_runner_env(task, arena), arena, &error) <
+                 0)
         download_fail(download, &error, true);
     user = task_predict_user(task, arena);
     if (!nm_streq(user, UNKNOWN_VALUE))

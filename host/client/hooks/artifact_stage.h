@@ -28,6 +28,7 @@ struct artifact_slot {
      * alloc_dir. `target` is "" if the artifact has nothing to place. */
     const char *contents, *target;
     bool tree;
+    bool is_outdated;                 /* the download only waits for its removal */
     bool is_unpacked;                 /* the folder also has the files of the archive */
     char digest[TASK_DIGEST_LEN + 1]; /* only for refresh = "change" */
     /* The watch of the source. */
@@ -49,6 +50,8 @@ struct artifact_state {
 /* Returns the slot of an artifact, which lasts until hook_artifacts_stop(). */
 struct artifact_slot *artifact_slot_get(struct task_runner *task, uint32_t index);
 bool artifact_is_staged(const struct task_runner *task, uint32_t index);
+/* Makes the next prefetch or start download the staged artifacts again. */
+void artifacts_expire_staged(struct task_runner *task);
 /* Returns the paths, relative to alloc_dir, at or below which the staged downloads of the
  * task will have files. Of large downloads, it names only the upper folders. All
  * artifacts must be staged. */

@@ -41,7 +41,16 @@ bool artifact_is_staged(const struct task_runner *task, uint32_t index)
 {
     const struct artifact_state *state = task->changes.artifact_state;
 
-    return state && index < state->n && state->v[index].arena;
+    return state && index < state->n && state->v[index].arena &&
+           !state->v[index].is_outdated;
+}
+
+void artifacts_expire_staged(struct task_runner *task)
+{
+    struct artifact_state *state = task->changes.artifact_state;
+
+    for (uint32_t i = 0; state && i < state->n; i++)
+        state->v[i].is_outdated = true;
 }
 
 static const struct nm_task_artifact *slot_spec(const struct artifact_slot *slot)

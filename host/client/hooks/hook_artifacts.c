@@ -539,6 +539,7 @@ static void artifact_stage(struct client_artifact *artifact)
                                                  : artifact_get_target(artifact));
     alloc_memory_record(artifact->task->alloc, slot->arena);
     slot->tree = artifact->tree;
+    slot->is_outdated = false;
     slot->is_unpacked = artifact->is_unpacked;
     memcpy(slot->digest, artifact->digest, sizeof slot->digest);
     artifact_finish(artifact);
@@ -915,13 +916,15 @@ static bool artifact_use_staged(struct client_artifact *artifact)
     struct artifact_slot *slot;
     const char *folder;
 
-    if (!artifact_is_staged(artifact->task, artifact->index))
+    if (!artifact->task->changes.artifact_state)
         return false;
     slot = artifact_slot_get(artifact->task, artifact->index);
+    if (!slot->arena)
+        return false;
     staged = nm_take(&slot->arena);
     folder = nm_arena_str(artifact->arena, slot->folder);
     if (artifact->all->purpose == FOR_START &&
-        !nm_streq(slot->request, artifact->request)) {
+        (slot->is_outdated || !nm_streq(slot->request, artifact->request))) {
         launcher_remove(artifact_launcher(artifact), folder, artifact_on_prepared,
                         artifact);
         return true;

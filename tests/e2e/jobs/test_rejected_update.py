@@ -1612,6 +1612,10 @@ def test_program_that_an_archive_lacks_keeps_the_old_allocation(driver):
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     for command in 'local/current/bin/run', 'local/app-2/lib/many/run', 'app-2/bin/run':
         agent.wait_for_log(submit(command), 'up')
+    waiting = submit('local/app-3/bin/run')
+    wait_for_event(agent, waiting, 'Prefetch Failed')
+    subprocess.run('mv app-2 app-3 && tar czf new.tgz app-3 && mv new.tgz app.tgz', shell=True, cwd='/srv/files', check=True)
+    agent.wait_for_log(waiting, 'up')
 
 
 def test_service_of_a_replacement_gets_only_variables_that_can_appear():
@@ -1620,10 +1624,10 @@ def test_service_of_a_replacement_gets_only_variables_that_can_appear():
     def submit(address):
         service = {'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http', 'Address': address}
         return update_submit(agent, {'Services': [service], 'Env': {'CHANGE': address.strip('${}')},
-                                     'Templates': [TEMPLATE | {'EmbeddedTmpl': 'PLACE=10.1.1.1'}]},
+                                     'Templates': [TEMPLATE | {'EmbeddedTmpl': 'PLACE=10.1.1.1\nNOMAD_VIP=10.1.1.2'}]},
                              Networks=[{'Mode': 'bridge', 'DynamicPorts': [{'Label': 'http'}]}])
 
-    for address in '${PLACE}', '${NOMAD_ALLOC_IP_http}':
+    for address in '${PLACE}', '${NOMAD_VIP}', '${NOMAD_ALLOC_IP_http}':
         old = submit(address)
         agent.until(lambda: [item['AllocID'] for item in agent.get('/v1/service/web')] == [old], 'the instance')
     for name in 'PLAZE', 'NOMAD_ALLOC_IP_htp', 'attr.nope':
