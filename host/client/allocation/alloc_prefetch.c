@@ -99,6 +99,7 @@ struct alloc_prefetch_download {
     bool needs_credentials;  /* decided before the first attempt has read any */
     bool awaits_credentials; /* counts as one running download */
     bool has_new_files;      /* the checks have not seen the staged artifacts yet */
+    char *last_failure;      /* the reason of the latest failed attempt, or NULL */
     bool is_faultless;       /* the last attempt has not failed for this task */
 };
 
@@ -852,14 +853,29 @@ static bool task_templates_mention(const struct nm_task *spec, const char *text)
     return false;
 }
 
+static bool task_has_final_secrets(struct task_runner *task);
+
+/* Returns true if `name` is BLOCK.KEY for a secret block of the task. */
+static bool task_has_secret_block(const struct nm_task *spec, const char *name)
+{
+    for (uint32_t i = 0; i < spec->secrets.n; i++) {
+        const char *block = nm_s(NM_AT(nm_secret, spec->secrets, i)->name);
+
+        if (nm_has_prefix(name, block) && name[strlen(block)] == '.')
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if a hook can define the variable before the task starts. */
-static bool task_can_get_variable(const struct task_runner *task, const char *name)
+static bool task_can_get_variable(struct task_runner *task, const char *name)
 {
     _cleanup_free_ char *reference = nm_asprintf("${%s}", name);
     const struct nm_task *spec = task->task;
 
     if (nm_has_prefix(name, "secret."))
-        return spec->secrets.n > 0;
+        return !task_has_final_secrets(task) &&
+               task_has_secret_block(spec, name + strlen("secret."));
     if (!nm_empty(spec->kind) || spec->ingress_plugin)
         return true;
     /* A computed name is most unlikely to look like one of the client's own. */
@@ -1141,6 +1157,8 @@ static void download_fail(struct alloc_prefetch_download *download,
     }
     task->alloc->prefetch->must_repeat = true;
     download->is_faultless = false;
+    free(download->last_failure);
+    download->last_failure = nm_strdup(error->what);
     text = nm_asprintf(NM_EVENT_UPDATE_WAITS_PREFIX "%s", error->what);
     task_runner_message(task, "Prefetch Failed", text);
 }
@@ -1247,25 +1265,7 @@ bool alloc_prefetch_awaits_share(const struct alloc_runner *alloc)
     return false;
 }
 
-/* Returns true if a download can be the program of the task. */
-static bool task_can_run_download(const struct task_runner *task, struct plugin *driver)
-{
-    static const char *const options[] = { "command", "entrypoint" };
-    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
-
-    if (plugin_driver_isolation(driver) != NOMAD_FS_IMAGE)
-        return true;
-    for (size_t i = 0; i < NM_COUNT(options); i++) {
-        const struct nm_value *value = nm_value_get(task->task->config, options[i]);
-
-        if (value)
-            nm_value_to_json(value, &text);
-    }
-    return !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE) &&
-           (strstr(nm_buf_cstr(&text), "local/") || strstr(nm_buf_cstr(&text), "${"));
-}
-
-/* Repeats the checks of programs, which now know the names of the staged files, and
+/* Repeats the checks of local tasks, which now know the names of the staged files, and
  * compares these files with the templates. No other check must be running. */
 static void prefetch_check_new_files(struct alloc_runner *alloc)
 {
@@ -1280,7 +1280,7 @@ static void prefetch_check_new_files(struct alloc_runner *alloc)
             task_check_collisions(download->task, &error) < 0)
             prefetch_reject(download->task, &error);
         if (driver && !alloc->prefetch->must_repeat &&
-            task_can_run_download(download->task, driver))
+            !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE))
             download_pace(download, download_start_image);
     }
 }
@@ -1296,8 +1296,10 @@ static void prefetch_continue(struct alloc_runner *alloc)
         return;
     prefetch_release_credentials(alloc);
     for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (prefetch->v[i].is_faultless)
+        if (prefetch->v[i].is_faultless) {
             task_revoke_failure(alloc->tasks[i]);
+            free(nm_take(&prefetch->v[i].last_failure));
+        }
     if (prefetch->validated)
         validation_end(alloc);
     else if (prefetch->must_repeat)
@@ -1939,15 +1941,20 @@ static void prefetch_on_deadline(void *arg)
 {
     struct alloc_runner *alloc = arg;
     struct alloc_prefetch *prefetch = alloc->prefetch;
-    struct nm_error error = { 0 };
 
-    nm_fail(&error, -ETIMEDOUT, "the download has not ended by healthy_deadline");
     env_timer_cancel(alloc->client->env, &prefetch->retry);
     prefetch->running++; /* keeps the attempt from ending inside the loop */
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct alloc_prefetch_download *download = &prefetch->v[i];
+        struct nm_error error = { 0 };
         size_t check_count;
 
+        if (download->last_failure)
+            nm_fail(&error, -ETIMEDOUT,
+                    "%.400s (a further attempt has not ended by healthy_deadline)",
+                    download->last_failure);
+        else
+            nm_fail(&error, -ETIMEDOUT, "the download has not ended by healthy_deadline");
         download->has_new_files = false;
         if (download->awaits_credentials)
             download_on_credentials(&error, download);
@@ -1980,7 +1987,7 @@ static void prefetch_attempt(struct alloc_runner *alloc)
     int64_t deadline_ns = alloc->tg->update ? alloc->tg->update->healthy_deadline.ns : 0;
 
     if (prefetch->is_rejected)
-        prefetch_set_unhealthy(alloc, "The driver rejects the new configuration");
+        prefetch_set_unhealthy(alloc, "The node rejects the new configuration");
     prefetch->is_rejected = false;
     /* An unhealthy allocation waits until an update resets its health. */
     prefetch->must_repeat = alloc->has_health && !alloc->healthy;
@@ -2106,6 +2113,7 @@ void alloc_prefetch_cancel(struct alloc_runner *alloc)
             driver_task_free(alloc->prefetch->v[i].handle);
         if (alloc->prefetch->v[i].artifacts)
             artifacts_abandon(alloc->prefetch->v[i].artifacts);
+        free(alloc->prefetch->v[i].last_failure);
     }
     prefetch_release_credentials(alloc);
     env_timer_cancel(alloc->client->env, &alloc->prefetch->retry);

@@ -17,7 +17,7 @@
 #include "client/task/task_run.h"
 
 /* For each unknown variable, the prediction reads all templates of the task. */
-#define PREDICTED_VARIABLES_MAX 8
+#define PREDICTED_VARIABLES_MAX 16
 #define VARIABLE_BYTES_MAX 128u
 
 bool service_task_is_elsewhere(const struct task_runner *task)
@@ -254,17 +254,46 @@ static const struct task_env *services_predict_env(struct alloc_runner *alloc,
     return env;
 }
 
-/* Returns a variable in an interpolated text that nothing can define, or NULL. */
-static const char *text_find_undefined(const char *text, const struct task_runner *task,
-                                       task_variable_fn *can_get, size_t *budget,
-                                       struct nm_arena *arena)
-{
-    for (; *budget && (text = strstr(text, "${")) != NULL; --*budget) {
-        size_t length = strcspn(text += 2, "}$");
-        const char *name = nm_arena_strn(arena, text, NM_MIN(length, VARIABLE_BYTES_MAX));
+struct variable_search {
+    const struct task_env *env;
+    struct task_runner *task; /* NULL for the services of the group */
+    task_variable_fn *can_get;
+    struct nm_arena *arena;
+    size_t budget; /* references that the search can still examine */
+};
 
-        if (!task || !can_get(task, name))
-            return name;
+/* Returns the name in the next reference of a text, or NULL, and advances *text. */
+static const char *search_next_name(struct variable_search *search, const char **text)
+{
+    size_t length;
+
+    if (!search->budget || !(*text = strstr(*text, "${")))
+        return NULL;
+    search->budget--;
+    length = strcspn(*text += 2, "}$");
+    return nm_arena_strn(search->arena, *text, NM_MIN(length, VARIABLE_BYTES_MAX));
+}
+
+static bool search_can_get(const struct variable_search *search, const char *name)
+{
+    return search->task && search->can_get(search->task, name);
+}
+
+/* Returns a variable of the text that nothing can define, or NULL. The value of a
+ * variable can have references, too, but of the later variables only secrets reach them.
+ */
+static const char *search_find_undefined(struct variable_search *search, const char *text)
+{
+    for (const char *name; (name = search_next_name(search, &text));) {
+        const char *value = task_env_replace(
+            search->env, search->arena, nm_arena_printf(search->arena, "${%s}", name));
+
+        if (!strstr(value, "${") || strlen(name) == VARIABLE_BYTES_MAX ||
+            search_can_get(search, name))
+            continue;
+        for (const char *inner; (inner = search_next_name(search, &value));)
+            if (!nm_has_prefix(inner, "secret.") || !search_can_get(search, inner))
+                return inner;
     }
     return NULL;
 }
@@ -276,11 +305,17 @@ int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
     const nm_list *services = task ? &task->task->services : &alloc->tg->services;
     const struct nm_network_resource *network =
         alloc->tg->networks.n ? alloc->tg->networks.v[0] : NULL;
-    bool has_own_network =
-        network && !nm_empty(network->mode) && !nm_streq(network->mode, "host");
-    const struct task_env *env =
-        services->n ? services_predict_env(alloc, task, has_own_network, arena) : NULL;
-    size_t budget = PREDICTED_VARIABLES_MAX;
+    bool has_own_network = network && !nm_empty(network->mode) &&
+                           !nm_streq(network->mode, "host") &&
+                           !nm_streq(network->mode, "none");
+    struct variable_search search = {
+        .env = services->n ? services_predict_env(alloc, task, has_own_network, arena)
+                           : NULL,
+        .task = task,
+        .can_get = can_get,
+        .arena = arena,
+        .budget = PREDICTED_VARIABLES_MAX,
+    };
 
     for (uint32_t i = 0; i < services->n; i++) {
         const struct nm_service *service = services->v[i];
@@ -288,12 +323,11 @@ int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
 
         if (!has_own_network && service_needs_own_address(service))
             return nm_fail(reterr, NM_EINVALID,
-                           "service \"%.64s\": in the network of the node, an allocation "
+                           "service \"%.64s\": in this network mode, an allocation "
                            "has no address of its own; remove address_mode",
                            texts[0]);
         for (size_t k = 0; k < NM_COUNT(texts); k++) {
-            name = text_find_undefined(task_env_replace(env, arena, texts[k]), task,
-                                       can_get, &budget, arena);
+            name = search_find_undefined(&search, texts[k]);
             if (name)
                 return nm_fail(reterr, NM_EINVALID,
                                "service \"%.64s\": the variable ${%s} is undefined: "

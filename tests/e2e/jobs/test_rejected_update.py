@@ -992,6 +992,8 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     subprocess.run('chmod +x app-2/run && tar czf app.tgz app-2', shell=True, cwd='/srv/files', check=True)
     archive = {'Artifacts': [{'GetterSource': folder_serve('/srv/files') + '/app.tgz'}]}
     check_contains(wait_for_event(agent, submit(archive, command='/local/app-1/run'), 'Prefetch Failed'), 'no template or artifact provides')
+    sourced = {'Templates': [{'SourcePath': 'local/app-1/conf', 'DestPath': 'local/conf'}]}
+    check_contains(wait_for_event(agent, submit(archive | sourced, command='/bin/sh'), 'Prefetch Failed'), 'local/app-1/conf')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit(archive, command='/local/app-2/run'), 'up')
     agent.wait_for_log(submit(command='/local/run'), 'up')
@@ -1623,15 +1625,17 @@ def test_service_of_a_replacement_gets_only_variables_that_can_appear():
 
     def submit(address):
         service = {'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'http', 'Address': address}
-        return update_submit(agent, {'Services': [service], 'Env': {'CHANGE': address.strip('${}')},
+        return update_submit(agent, {'Services': [service], 'Env': {'CHANGE': address.strip('${}'), 'PLACE': '${meta.nope}', 'CHAIN': '${NOMAD_VIP}'},
+                                     'Secrets': [{'Name': 's', 'Provider': 'nomad', 'Path': 'nomad/jobs'}],
                                      'Templates': [TEMPLATE | {'EmbeddedTmpl': 'PLACE=10.1.1.1\nNOMAD_VIP=10.1.1.2'}]},
                              Networks=[{'Mode': 'bridge', 'DynamicPorts': [{'Label': 'http'}]}])
 
-    for address in '${PLACE}', '${NOMAD_VIP}', '${NOMAD_ALLOC_IP_http}':
+    agent.cli('var', 'put', 'nomad/jobs', 'ip=10.1.1.3')
+    for address in '${PLACE}', '${NOMAD_VIP}', '${secret.s.ip}', '${PLACE}', '${NOMAD_ALLOC_IP_http}':
         old = submit(address)
         agent.until(lambda: [item['AllocID'] for item in agent.get('/v1/service/web')] == [old], 'the instance')
-    for name in 'PLAZE', 'NOMAD_ALLOC_IP_htp', 'attr.nope':
-        check_contains(wait_for_event(agent, submit('${%s}' % name), 'Failed Validation'), name)
+    for name in 'PLAZE', 'NOMAD_ALLOC_IP_htp', 'attr.nope', 'secret.x.ip', 'secret.s.ipp', 'CHAIN':
+        check_contains(wait_for_event(agent, submit('${%s}' % name), 'Failed Validation'), name.replace('CHAIN', 'NOMAD_VIP'))
         assert [item['AllocID'] for item in agent.get('/v1/service/web')] == [old]
 
 
