@@ -54,6 +54,7 @@ struct executor_root {
     int task_folder;             /* the folder of the new "/", without the mounts in it */
     nomad_strings private_paths; /* real paths of the host that the task must not see */
     char *mount_points;          /* of the host, if the task gets views; else NULL */
+    int empty_layer;             /* for views */
 };
 
 /* ---- mounts by descriptor ---------------------------------------------------------- */
@@ -342,6 +343,24 @@ static int chroot_create_own_folder(const struct executor_root *root, const char
     return folder < 0 ? -errno : folder;
 }
 
+static int file_try_read(void *source)
+{
+    _cleanup_free_ char *path = nm_asprintf("/proc/self/fd/%d", *(const int *)source);
+    _cleanup_close_ int file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    _cleanup_close_ int inside = file < 0 ? -1 : openat(file, ".", O_PATH | O_CLOEXEC);
+
+    return file >= 0 && (inside >= 0 || errno == ENOTDIR);
+}
+
+/* Returns true if the user of a task with views can read the file, or can list and enter
+ * the folder. */
+static bool chroot_user_can_read(const struct executor_root *root, const char *from)
+{
+    _cleanup_close_ int source = root->mount_points ? path_open(from, true) : -1;
+
+    return source >= 0 && child_run_as_file_user(root->child, file_try_read, &source);
+}
+
 static void chroot_split_folder(const struct executor_root *root, const char *from,
                                 const char *to, int depth)
 {
@@ -350,7 +369,7 @@ static void chroot_split_folder(const struct executor_root *root, const char *fr
 
     /* The mode of the copy would not protect the entries of a closed folder: an agent
      * without root can change that mode, and a task can replace the copy. */
-    if (dir && !layer_folder_is_open(dirfd(dir)))
+    if (dir && !layer_folder_is_open(dirfd(dir)) && !chroot_user_can_read(root, from))
         child_fail(root->child, EACCES, "cannot mount into the closed folder '%s'", to);
     if (here < 0 || !dir || chroot_copy_owner_and_mode(here, from) < 0)
         child_fail(root->child, here < 0 ? here : errno,
@@ -426,65 +445,26 @@ static bool spec_needs_views(const struct exec_spec *spec)
            geteuid() == 0;
 }
 
-static int file_try_read(void *source)
-{
-    char path[32];
-    _cleanup_close_ int file = -1;
-
-    snprintf(path, sizeof path, "/proc/self/fd/%d", *(const int *)source);
-    file = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    return file < 0 ? -errno : 0;
-}
-
 static int view_create(void *layers)
 {
     return layer_mount_view(((const int *)layers)[0], ((const int *)layers)[1]);
 }
 
-/* Returns a detached view of the open folder `source`, for the place `to`. Returns
- * -EOPNOTSUPP if the kernel or the file system allows no overlay. */
-static int chroot_create_view(const struct executor_root *root, int source,
-                              const char *to)
-{
-    static const char *const options[] = { "size=4k", "mode=0555", NULL };
-    _cleanup_close_ int empty =
-        root_new_filesystem(root, "tmpfs", options, MOUNT_ATTR_RDONLY);
-    int tree;
-
-    if (empty < 0)
-        return empty;
-    (void)root_place_and_keep(root, empty, "a tmpfs", to, NM_MOUNT_SAFE);
-    tree = child_run_as_file_user(root->child, view_create, (int[]){ source, empty });
-    return tree == -ENODEV || tree == -EINVAL ? -EOPNOTSUPP : tree;
-}
-
-/* Returns a detached mount of an entry of the chroot map, or -errno. Returns -EACCES if a
- * view would show nothing of it. */
+/* Returns a detached mount of an entry of the chroot map, or -errno. Only the kernel and
+ * the file system of the entry decide whether a view is possible, and never the job. */
 static int chroot_clone_entry(const struct executor_root *root, const char *from,
-                              const char *to, bool is_folder)
+                              bool is_folder)
 {
-    int source = path_open(from, true), tree = -EOPNOTSUPP;
+    int source = path_open(from, true), tree;
 
-    if (source >= 0 && root->mount_points && is_folder)
-        tree = chroot_create_view(root, source, to);
-    else if (source >= 0 && root->mount_points &&
-             child_run_as_file_user(root->child, file_try_read, &source) == -EACCES)
-        tree = -EACCES;
-    if (tree == -EOPNOTSUPP)
+    if (source < 0 || !root->mount_points || !is_folder)
+        return mount_clone_opened(source);
+    tree = child_run_as_file_user(root->child, view_create,
+                                  (int[]){ source, root->empty_layer });
+    if (tree == -ENODEV || tree == -EINVAL)
         return mount_clone_opened(source);
     close(source);
     return tree;
-}
-
-/* Returns true if a view would omit mounts that the task's user could enter. */
-static bool chroot_has_inner_mounts(const struct executor_root *root, const char *from)
-{
-    _cleanup_close_ int folder = -1;
-
-    if (!root->mount_points || !layer_has_mounts(root->mount_points, from))
-        return false;
-    folder = open(from, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    return folder >= 0 && layer_folder_is_open(folder);
 }
 
 static void chroot_map_entry(const struct executor_root *root, const char *from,
@@ -492,6 +472,7 @@ static void chroot_map_entry(const struct executor_root *root, const char *from,
 {
     mode_t covered = chroot_get_covered_type(root, to);
     struct stat st;
+    bool has_mounts;
     int tree, code;
 
     if (stat(from, &st) < 0)
@@ -499,16 +480,20 @@ static void chroot_map_entry(const struct executor_root *root, const char *from,
     if (covered == S_IFREG || (covered == S_IFLNK && depth > 0) ||
         (covered == S_IFDIR && !S_ISDIR(st.st_mode)))
         return; /* the job's own entry replaces that of the host */
+    /* A view omits inner mounts, and shows the files that they cover. */
+    has_mounts = root->mount_points && S_ISDIR(st.st_mode) &&
+                 layer_has_mounts(root->mount_points, from);
+    if (root->mount_points && (has_mounts || S_ISREG(st.st_mode)) &&
+        !chroot_user_can_read(root, from))
+        return;
     if (S_ISDIR(st.st_mode) && depth < SPLIT_DEPTH_MAX &&
-        (chroot_must_split(root, from, to) || chroot_has_inner_mounts(root, from))) {
+        (has_mounts || chroot_must_split(root, from, to))) {
         chroot_split_folder(root, from, to, depth);
         return;
     }
     if (!S_ISDIR(st.st_mode) && !S_ISREG(st.st_mode))
         return;
-    tree = chroot_clone_entry(root, from, to, S_ISDIR(st.st_mode));
-    if (tree == -EACCES && root->mount_points)
-        return;
+    tree = chroot_clone_entry(root, from, S_ISDIR(st.st_mode));
     if (tree < 0)
         child_fail(root->child, tree, "cannot mount '%s' in the task's root: %s", from,
                    nm_code_text(tree));
@@ -537,6 +522,29 @@ static void chroot_map_all(const struct executor_root *root)
         else if (realpath(map->k[i], real))
             chroot_map_entry(root, real, map->v[i], 0);
     }
+}
+
+/* The empty layer of the views must be attached, at a place that no job can remove. */
+static void chroot_map_views(struct executor_root *root)
+{
+    static const char *const options[] = { "size=4k", "mode=0555", NULL };
+    static const char place[] = "/proc/fs";
+    _cleanup_free_ char *mount_points = layer_list_mount_points();
+    _cleanup_close_ int target = path_open(place, true);
+    _cleanup_close_ int empty =
+        root_new_filesystem(root, "tmpfs", options, MOUNT_ATTR_RDONLY);
+    int code = mount_points ? NM_MIN(target, empty) : -ENOENT;
+
+    if (code >= 0)
+        code = nm_mount_attach(empty, target, NM_MOUNT_SAFE);
+    if (code < 0)
+        child_fail(root->child, code, "cannot prepare the folders of chroot_env: %s",
+                   nm_code_text(code));
+    root->mount_points = mount_points;
+    root->empty_layer = empty;
+    chroot_map_all(root);
+    root->mount_points = NULL;
+    (void)umount2(place, MNT_DETACH);
 }
 
 /* ---- mounts of the task ------------------------------------------------------------ */
@@ -940,11 +948,11 @@ void root_enter(const struct executor_child *child)
         child_fail(child, errno, "cannot make the mounts private: %s", strerror(errno));
     if (!nm_empty(spec->root)) {
         root.private_paths = hide_resolve_paths(spec);
-        if (spec_needs_views(spec) && !(root.mount_points = layer_list_mount_points()))
-            child_fail(child, errno, "cannot read the mounts: %s", strerror(errno));
         root_mount(&root, spec->root);
-        chroot_map_all(&root);
-        free(root.mount_points);
+        if (spec_needs_views(spec))
+            chroot_map_views(&root);
+        else
+            chroot_map_all(&root);
         close(root.task_folder);
         if (spec->flags & NOMAD_DEV) {
             root_build_dev(&root);

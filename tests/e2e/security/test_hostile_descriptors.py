@@ -214,3 +214,24 @@ def test_container_gains_nothing_from_the_root_of_a_task(as_root, layout):
                          'the output')
     assert output == ['0\npublic-markthe end\n']
     assert os.stat('/proc/self/net/dev').st_mode == mode
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+def test_partly_closed_folders_stop_no_task(as_root):
+    """The executor hides a file in the first folder, and the second one has a mount that covers a file."""
+    for path in '/etc/containers/networks', '/usr/local/outer/inner', '/usr/local/shared/inner':
+        os.makedirs(path, exist_ok=True)
+        pathlib.Path(path, 'file').write_text('covered' if 'inner' in path else 'visible')
+    pathlib.Path('/etc/containers/networks/netavark.lock').write_text('hidden')
+    for name in 'outer', 'shared':
+        subprocess.run(f'cd /usr/local/{name} && mount -t tmpfs -o mode=755 none inner && printf {name} > inner/file', shell=True, check=True)
+    for path in '/etc/containers', '/etc/containers/networks', '/usr/local/outer':
+        os.chmod(path, 0o711)
+    os.chown('/usr/local/shared', 0, 65534)
+    os.chmod('/usr/local/shared', 0o750)
+    agent = agent_create(as_root).start()
+    script = 'cd /etc/containers/networks; cat file netavark.lock /usr/local/outer/inner/file /usr/local/shared/inner/file; echo the end; sleep 600'
+    agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", script)}}}\n')
+    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
+                         'the output')
+    assert output == ['visiblesharedthe end\n']
