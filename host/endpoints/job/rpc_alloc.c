@@ -598,18 +598,6 @@ group_find_service_identity(const struct nm_task_group *group, const char *servi
     return id;
 }
 
-/* Returns true if `name` can result from the replacement of the variables in `pattern`.
- * Only the node knows their values, so this function compares the text around them. */
-static bool service_name_fits(const char *pattern, const char *name)
-{
-    const char *first = strstr(pattern, "${"), *last = strrchr(pattern, '}');
-
-    if (!first || !last || last < first)
-        return nm_streq(pattern, name);
-    return !strncmp(pattern, name, (size_t)(first - pattern)) &&
-           nm_has_suffix(name + (first - pattern), last + 1);
-}
-
 static void signing_add(struct endpoint_call *call, struct alloc_sign_request *request,
                         const struct nm_workload_identity_request *identity_request,
                         const struct nm_alloc *alloc,
@@ -656,8 +644,8 @@ signing_add_or_reject(struct endpoint_call *call, struct alloc_sign_request *req
     }
     if (identity_request->workload_type == WORKLOAD_SERVICE &&
         !nm_empty(identity_request->interpolated_workload_identifier) &&
-        !service_name_fits(identity_request->workload_identifier,
-                           identity_request->interpolated_workload_identifier)) {
+        !jobspec_service_name_fits(identity_request->workload_identifier,
+                                   identity_request->interpolated_workload_identifier)) {
         signing_reject(call, identity_request,
                        "the name of the service differs from that in the job");
         return;

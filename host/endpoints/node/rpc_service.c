@@ -6,6 +6,7 @@
 #include "base/text/strings.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
+#include "endpoints/node/declared_service.h"
 #include "endpoints/node/service_journal.h"
 
 /* A longer key of `choose` is hashed once, and not again for each registration. */
@@ -443,15 +444,25 @@ static void service_upsert(struct endpoint_call *call)
     entry->services = (nm_list){ 0 };
     for (uint32_t i = 0; i < in->services.n; i++) {
         const struct nm_service_registration *registration = in->services.v[i];
+        const struct nm_alloc *alloc =
+            store_alloc(endpoint_store(call), registration->alloc_id);
 
         if (nm_empty(registration->id) || nm_empty(registration->service_name)) {
             endpoint_fail_http(call, 0, "invalid service registration");
             return;
         }
         /* Nothing would remove a late registration. A refusal would cause retries. */
-        if (!endpoint_alloc_has_finished(
-                store_alloc(endpoint_store(call), registration->alloc_id)))
-            nm_list_push(call->arena, &entry->services, in->services.v[i]);
+        if (endpoint_alloc_has_finished(alloc))
+            continue;
+        /* A node that has not seen an update yet tries again. */
+        if (call->caller.node && !alloc_declares_service(alloc, registration)) {
+            endpoint_fail_http(
+                call, 409,
+                "the current version of the job has no such service \"%.100s\"",
+                registration->service_name);
+            return;
+        }
+        nm_list_push(call->arena, &entry->services, in->services.v[i]);
     }
     if (services_check_size(call, &entry->services, &error) < 0) {
         endpoint_fail(call, &error);

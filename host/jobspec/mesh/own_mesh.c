@@ -153,3 +153,13 @@ const char *jobspec_spiffe_task(struct nm_arena *arena, const char *trust_domain
     spiffe_add_segment(&buffer, task);
     return nm_arena_str(arena, nm_buf_cstr(&buffer));
 }
+
+bool jobspec_service_name_fits(const char *pattern, const char *name)
+{
+    const char *first = strstr(pattern, "${"), *last = strrchr(pattern, '}');
+
+    if (!first || !last || last < first)
+        return nm_streq(pattern, name);
+    return !strncmp(pattern, name, (size_t)(first - pattern)) &&
+           nm_has_suffix(name + (first - pattern), last + 1);
+}

@@ -43,6 +43,9 @@ void jobspec_task_list_certified_services(const struct nm_task_group *tg,
                                           struct nm_arena *arena, nm_list *ret);
 /* Returns true if the text is a service name without variables (RFC 1123). */
 bool jobspec_service_name_is_literal(const char *name);
+/* Returns true if `name` can result from the replacement of the variables in `pattern`.
+ * Only the node knows their values, so this function compares the text around them. */
+bool jobspec_service_name_fits(const char *pattern, const char *name);
 
 /* Returns the SPIFFE ID of a service. If `service` is "*", or both `ns` and `service` are
  * "*", returns the prefix of all matching IDs, which ends with a slash. */

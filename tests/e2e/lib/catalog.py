@@ -3,6 +3,7 @@
 from lib.wire_node import Node
 
 CONFIG = 'server {\n  heartbeat_grace = "1h"\n}\n'  # The node sends no heartbeats.
+ANY_SERVICE = [{'Name': '${meta.name}', 'Provider': 'nomad'}]  # The node chooses the name.
 GET_SERVICE = 'ServiceRegistration.GetService'
 
 
@@ -16,7 +17,7 @@ class Catalog:
     def __init__(self, server, address=None):
         self.node = Node(address or server, heartbeats=False, Datacenter='catalog')
         server.put('/v1/jobs', {'Job': {'ID': 'web', 'Type': 'batch', 'Datacenters': ['catalog'], 'TaskGroups': [
-            {'Name': 'g', 'Count': 2, 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}]}]}})
+            {'Name': 'g', 'Count': 2, 'Services': ANY_SERVICE, 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}]}]}})
         server.until(lambda: len(server.allocs('web')) == 2, 'two allocations')
         # Instance 0 has an allocation of its own, because a write measures all registrations of its allocation.
         self.allocs = [alloc['ID'] for alloc in server.allocs('web')]

@@ -267,7 +267,7 @@ class Node:
         self.asked, self.replies, self.context, self.heartbeats = [], {}, context, heartbeats
         self.node = {
             'ID': str(uuid.uuid4()), 'SecretID': str(uuid.uuid4()), 'Datacenter': 'dc1', 'Name': name,
-            'HTTPAddr': '127.0.0.1:9', 'Attributes': {'kernel.name': 'linux', 'driver.mock_driver': '1',
+            'HTTPAddr': '127.0.0.1:9', 'Attributes': {'kernel.name': 'linux', 'nomad.service_discovery': 'true', 'driver.mock_driver': '1',
                                                       'driver.raw_exec': '1', 'driver.docker': '1',
                                                       'driver.exec': '1', 'nomad.version': '2.0.5'},
             'NodeResources': {'Cpu': {'CpuShares': 8000, 'TotalCpuCores': 4, 'ReservableCpuCores': [0, 1, 2, 3]},

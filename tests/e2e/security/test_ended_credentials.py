@@ -680,6 +680,33 @@ def test_regions():
     west.until(lambda: west.get('/v1/namespaces?region=east'), 'a new connection between the regions')
 
 
+def test_node_registers_only_services_of_its_jobs():
+    agent = Agent().start()
+    attributes = agent.get(f'/v1/node/{agent.get("/v1/nodes")[0]["ID"]}')['Attributes']
+    node = Node(agent, Datacenter='edge', Attributes=attributes)
+    node.node['NodeResources']['NodeNetworks'] = [{'Mode': 'host', 'Addresses': [{'Alias': 'default', 'Address': '127.0.0.1'}]}]
+    node.call('Node.Register', Node=node.node)
+    rule = {'Hosts': ['logs.example.com']}
+    agent.put('/v1/jobs', {'Job': {'ID': 'logs', 'Datacenters': ['edge'], 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}],
+        'Services': [{'Name': 'logs-${node.datacenter}', 'Provider': 'nomad', 'PortLabel': 'p', 'Ingress': [rule]}]}]}})
+    alloc = agent.until(lambda: agent.allocs('logs'), 'the allocation')[0]['ID']
+    rule, = agent.get('/v1/job/logs')['TaskGroups'][0]['Services'][0]['Ingress']
+
+    def register(name='logs-edge', role='backend', rule=rule, **members):
+        node.call('ServiceRegistration.Upsert', Services=[{
+            'ID': alloc, 'ServiceName': name, 'Namespace': 'default', 'NodeID': node.id, 'JobID': 'logs', 'AllocID': alloc,
+            'Address': '10.6.6.6', 'Port': 80, 'IngressRole': role, 'Ingress': {'Health': 'passing', 'Rules': [rule]}, **members}])
+
+    for forgery in ({'name': 'bank'}, {'role': 'https'}, {'rule': rule | {'Hosts': ['bank.example.com']}},
+                    {'rule': rule | {'TLS': 'own', 'Certificate': 'pay'}}, {'Proxy': {'Port': 1}}):
+        with pytest.raises(RuntimeError, match='no such service'):
+            register(**forgery)
+    check_equal(agent.get('/v1/services'), [])
+    register()
+    check_equal([item['AllocID'] for item in agent.get('/v1/service/logs-edge')], [alloc])
+
+
 def test_gossip_key_has_one_form():
     agent = Agent().start(node=False)
     keyring = 'operator', 'gossip', 'keyring'

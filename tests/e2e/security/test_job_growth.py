@@ -122,7 +122,7 @@ def test_routes_of_restarted_jobs():
 def test_tags_of_services():
     agent = Agent(jobs=False, config='server {\n heartbeat_grace = "10m"\n}').start(node=False)
     node = Node(agent)
-    agent.put('/v1/jobs', {'Job': job_create()})
+    agent.put('/v1/jobs', {'Job': job_create({'Services': [{'Name': name, 'Provider': 'nomad'} for name in ('web', 'db')]})})
     alloc = agent.until(lambda: agent.allocs('web'), 'the allocation')[0]
     for number in range(21):
         node.call('ServiceRegistration.Upsert', Services=[{

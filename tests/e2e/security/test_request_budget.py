@@ -167,7 +167,7 @@ def services_register():
     agent = Agent().start(node=False)
     node = Node(agent)
     agent.put('/v1/jobs', {'Job': {'ID': 'web', 'Constraints': [{'LTarget': '${node.unique.id}', 'Operand': '=', 'RTarget': node.id}], 'TaskGroups': [
-        {'Name': 'g', 'Count': 16, 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}})
+        {'Name': 'g', 'Count': 16, 'Services': [{'Name': 'web', 'Provider': 'nomad'}], 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}})
     agent.until(lambda: len(agent.get('/v1/job/web/allocations')) == 16, 'the allocations')
     allocs = agent.get('/v1/job/web/allocations')
     for first in range(0, 2000, 500):  # A simulated node cannot send more than 256 KiB at once.

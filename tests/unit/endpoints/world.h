@@ -17,8 +17,19 @@
 #include "base/logging/log.h"
 #include "rpc/rpc.h"
 #include "endpoints/endpoints.h"
+#include "endpoints/node/declared_service.h"
 #include "server/internal.h"
 #include "jobspec/jobspec.h"
+
+/* Replaces declared_service.c: the toy clients invent their services. The end-to-end test
+ * test_node_registers_only_services_of_its_jobs covers the real function. */
+bool alloc_declares_service(const struct nm_alloc *alloc,
+                            const struct nm_service_registration *registration)
+{
+    (void)alloc;
+    (void)registration;
+    return true;
+}
 
 #define NODES_MAX 4
 #define KEPT_MAX 4096
