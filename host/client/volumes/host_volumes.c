@@ -346,6 +346,26 @@ static const struct alloc_runner *host_volume_find_user(const struct client *cli
     return NULL;
 }
 
+/* Answers the call and returns false if it would open a registered folder for writing,
+ * but could not register this folder. */
+static bool host_volume_check_update(struct client *client,
+                                     const struct client_volume *volume,
+                                     struct rpc_call *call)
+{
+    const struct nm_client_host_volume_request *rq = call->req;
+
+    if (volume->made || rq->read_only || !volume->v.read_only ||
+        (call->method->id == RPC_client_host_volume_register &&
+         client_allows_node_files(client, nm_s(rq->namespace))))
+        return true;
+    call_refuse(call, 403,
+                "the folder of the volume \"%s\" is registered as read-only: to change "
+                "this, use 'nomad volume register' in a namespace of the client's option "
+                "\"node_files.namespaces\"",
+                rq->name);
+    return false;
+}
+
 /* Servers that have lost a volume can register it in another namespace. */
 static void host_volume_update(struct client *client, struct client_volume *volume,
                                struct rpc_call *call)
@@ -378,8 +398,10 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     }
     volume = nm_map_get(client->volumes, rq->id);
     if (volume && nm_streq(volume->v.name, rq->name)) {
-        host_volume_update(client, volume, call);
-        host_volume_reply(call, volume->v.path, volume->bytes);
+        if (host_volume_check_update(client, volume, call)) {
+            host_volume_update(client, volume, call);
+            host_volume_reply(call, volume->v.path, volume->bytes);
+        }
         return false;
     }
     other = host_volumes_find(client, rq->name);

@@ -2,7 +2,9 @@
 """Servers ask nodes to create dynamic host volumes."""
 import pathlib
 
-from lib import Agent
+import pytest
+
+from lib import Agent, Failure, launcher_allow
 
 
 def test_large_request_reaches_the_node_of_a_server():
@@ -29,3 +31,21 @@ def test_update_of_the_access_mode_reaches_the_node():
     agent.put('/v1/jobs', {'Job': {'ID': 'writer', 'Type': 'batch', 'TaskGroups': [
         {'Name': 'g', 'Tasks': [task], 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'data'}}}]}})
     agent.until(pathlib.Path(volume['HostPath'], 'written').exists, 'the file')
+
+
+def test_only_a_registration_opens_a_registered_folder():
+    pathlib.Path('/srv/reference').mkdir()
+    launcher_allow(writable='/srv/reference')
+    agent = Agent().start()
+    node = agent.get('/v1/nodes')[0]['ID']
+    volume = {'Name': 'reference', 'NodeID': node, 'HostPath': '/srv/reference', 'PluginID': 'mkdir'}
+
+    def send(way, mode):
+        capability = {'AccessMode': f'single-node-{mode}', 'AttachmentMode': 'file-system'}
+        return agent.put(f'/v1/volume/host/{way}', {'Volume': volume | {'RequestedCapabilities': [capability]}})['Volume']['ID']
+
+    volume['ID'] = send('register', 'reader-only')
+    with pytest.raises(Failure, match='registered as read-only'):
+        send('create', 'writer')
+    send('register', 'writer')
+    agent.until(lambda: not agent.get(f'/v1/node/{node}')['HostVolumes']['reference']['ReadOnly'], 'the writable volume')
