@@ -41,14 +41,16 @@ static const struct nm_job *job_find_source(struct endpoint_call *call,
                                                                               : NULL;
 }
 
-/* Keeps the first coauthor, who has written most of the job, and the latest ones. */
+/* Keeps the first coauthor, who has written most of the job, and the latest ones. The
+ * first one stays even while it is the author again. */
 static void job_add_coauthor(struct endpoint_call *call, struct nm_job *job,
                              const struct nm_acl_token *token)
 {
     nm_list *all = &job->coauthors;
 
-    if (nm_streq(token->accessor_id, job->nomad_token_id))
-        return;
+    for (uint32_t i = 0; i < all->n; i++)
+        if (nm_streq(token->accessor_id, NM_AT(nm_acl_token, *all, i)->accessor_id))
+            return;
     if (all->n == COAUTHORS_MAX)
         memmove(all->v + 1, all->v + 2, (--all->n - 1) * sizeof *all->v);
     nm_list_push(call->arena, all, NM_COPY(call->arena, nm_acl_token, token));
@@ -72,7 +74,8 @@ static void job_set_coauthors(struct endpoint_call *call, struct nm_job *job,
         unknown->accessor_id = nm_s(source->nomad_token_id);
         author = unknown;
     }
-    job_add_coauthor(call, job, author);
+    if (!nm_streq(author->accessor_id, job->nomad_token_id))
+        job_add_coauthor(call, job, author);
 }
 
 void job_set_author(struct endpoint_call *call, struct nm_job *job,
