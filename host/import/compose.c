@@ -297,14 +297,16 @@ static bool service_is_work(struct compose_service *service)
 }
 
 /* Adds the dependencies of the dependencies. Compose follows the whole chain in each
- * update, but here an unchanged service meets its condition from the last version. */
+ * update, but here an unchanged service meets its condition from the last version. A mere
+ * start promises nothing that the chain could lose. */
 static void service_inherit_dependencies(struct compose_service *service)
 {
     for (uint32_t i = 0, direct_count = service->dependencies.n; i < direct_count; i++) {
         const struct compose_dependency *direct = service->dependencies.v[i];
 
         IMPORT_EACH (struct compose_dependency, next, direct->target->dependencies)
-            if (next->target != service) /* a cycle is already rejected */
+            if (next->target != service && /* a cycle is already rejected */
+                !nm_streq(next->condition, "started"))
                 service_merge_dependency(service, next);
     }
 }
@@ -341,7 +343,8 @@ static void service_write_dependencies(struct compose_service *service)
             output_text(block, "job", target->job->name);
         output_text(block, "group", target->name);
         output_text(block, "condition", dependency->condition);
-        if (!dependency->is_required)
+        /* For Compose, it is enough that the service has started once. */
+        if (!dependency->is_required || nm_streq(dependency->condition, "started"))
             output_text(block, "on_failure", "start");
     }
 }

@@ -184,6 +184,11 @@ static const char *env_parse_quoted(struct compose_expansion *expansion, const c
             nm_buf_put(&out, text - 1, 2);
     }
     *at = text + 1;
+    /* Compose reads the rest as a name, which the job file would show. */
+    if (!strchr(" \t\r\n#", **at))
+        input_reject(expansion->origin,
+                     "A value of an env file continues after its closing quote. Put the "
+                     "whole value in quotes, and write \\ before a quote inside it.");
     if (quote == '"')
         return expansion_run(expansion, nm_buf_cstr(&out));
     return nm_arena_str(expansion->compose->import->arena, nm_buf_cstr(&out));

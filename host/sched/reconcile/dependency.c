@@ -15,6 +15,7 @@ struct group_progress {
     int64_t live, running, healthy, complete;
     int64_t failing;       /* the part of `running` that has a failed task */
     int64_t exited;        /* services that have ended with the code 0, and stay so */
+    int64_t failed_earlier; /* services that have failed for good in an earlier version */
     int64_t stopping;      /* stopped batch work whose tasks still run */
     int64_t finishing;     /* the part of `complete` that is stopping */
     int64_t unplaced;      /* sysbatch work that waits for capacity */
@@ -262,6 +263,18 @@ bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc)
            !sched_node_is_absent(sched, alloc->node_id);
 }
 
+static void group_count_ended_service(struct group_progress *group,
+                                      const struct nm_alloc *alloc,
+                                      const struct nm_job *job)
+{
+    if (!alloc_has_exited_cleanly(alloc)) {
+        group->failed_earlier += alloc->job->version != job->version;
+        return;
+    }
+    group->exited++;
+    group->healthy += alloc->deployment_status && alloc->deployment_status->healthy;
+}
+
 static void progress_count_alloc(struct sched_context *context,
                                  struct job_progress *progress,
                                  const struct nm_alloc *alloc)
@@ -297,11 +310,8 @@ static void progress_count_alloc(struct sched_context *context,
     group_progress->stopping +=
         progress->batch && jobspec_alloc_stopping_until(alloc) == INT64_MAX;
     if (current && !progress->batch && !progress->system &&
-        alloc_has_failed_permanently(alloc) && alloc_has_exited_cleanly(alloc)) {
-        group_progress->exited++;
-        group_progress->healthy +=
-            alloc->deployment_status && alloc->deployment_status->healthy;
-    }
+        alloc_has_failed_permanently(alloc))
+        group_count_ended_service(group_progress, alloc, progress->job);
     if (!sched_alloc_terminal(alloc)) {
         bool running = nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
         bool is_failing = running && alloc_has_failed_task(alloc);
@@ -321,7 +331,7 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->healthy +=
             running && !is_failing &&
             !sched_node_is_absent(context->sched, alloc->node_id) &&
-            (progress->batch || sched_alloc_is_healthy_now(alloc));
+            (progress->batch ? !alloc->unready : sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */
         if (!sysbatch && nm_map_put(progress->succeeded, alloc->name, group_progress))
@@ -611,7 +621,8 @@ static int64_t group_count_due(const struct job_progress *job,
 
 static void verdict_add_group(const struct job_progress *progress,
                               const struct group_progress *group_progress,
-                              const char *condition, struct dependency_verdict *verdict)
+                              const char *condition, bool accepts_failure,
+                              struct dependency_verdict *verdict)
 {
     int64_t wanted = group_progress->tg->count, reached = group_progress->complete;
 
@@ -636,6 +647,9 @@ static void verdict_add_group(const struct job_progress *progress,
         reached = NM_MIN(
             reached - group_progress->finishing,
             NM_MAX(wanted - group_progress->running - group_progress->stopping, 0));
+    /* Such a failure fails nothing, because the new version can still replace it. */
+    if (accepts_failure)
+        reached += group_progress->failed_earlier;
     verdict->is_working |= group_progress->live || group_progress->stopping ||
                            (group_progress->failed && !group_progress->obstacle &&
                             group_progress->complete + group_progress->failed < wanted);
@@ -721,7 +735,8 @@ struct nm_dependency_status *dependency_check(struct sched_context *context,
     if (!groups.n)
         return status_set(status, NM_DEPENDENCY_WAITING, "the job has no such group");
     for (uint32_t i = 0; i < groups.n; i++)
-        verdict_add_group(progress, groups.v[i], status->condition, &verdict);
+        verdict_add_group(progress, groups.v[i], status->condition,
+                          nm_streq(dependency->on_failure, "start"), &verdict);
     counts =
         nm_arena_printf(context->arena, "%lld of %lld %s", (long long)verdict.reached,
                         (long long)verdict.wanted, status->condition);

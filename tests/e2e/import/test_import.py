@@ -276,6 +276,43 @@ def test_indirect_dependencies_do_not_block_a_start():
     agent.close()
 
 
+@pytest.mark.timeout(480)
+def test_conditions_mean_the_same_as_in_compose():
+    """A service that has failed has started. Batch work is healthy only when its check passes."""
+    ethernet_create()
+    engine = engine_start()
+    agent = agent_start('same-port')
+    checkout = Checkout('same-port', engine.env | agent.cli_env)
+    checkout.file.write_text(HEAD + """services:
+      once: {image: "busybox:1", command: sh -c 'until test -e /tmp/end; do sleep 0.2; done; exit 1'}
+      app: {<<: *idle, depends_on: [once]}
+      load: {image: "busybox:1", command: sh -c 'sleep 8; touch /data/ready; sleep 900', volumes: [data:/data],
+             healthcheck: {test: test -e /data/ready, interval: 1s, retries: 90}}
+      early: {<<: *idle, environment: {}, command: sh -c 'ls /data > /tmp/seen; echo end >> /tmp/seen; exec sleep 900',
+              volumes: ["data:/data:ro"], depends_on: {load: {condition: service_healthy}}}
+      late: {<<: *idle, environment: {}, depends_on: {load: {condition: service_completed_successfully}}}\nvolumes: {data: }""")
+    for release in '12':
+        (checkout.dir / '.env').write_text(f'RELEASE={release}')
+        output = checkout.run('nomad job import -force -accept-risks=work-beside-service,shared-data compose.yaml')
+        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
+            checkout.run(command.replace('job run', 'job run -detach'))
+        wait_until(lambda: checkout.ask('name=^{}-', 'app', 'echo $PAGE') == release, f'release {release}', poll=0.5)
+        if release == '1':
+            agent.until(lambda: agent.get('/v1/job/same-port/deployment')['Status'] == 'successful', 'the deployment')
+            checkout.ask('name=^{}-', 'once', 'touch /tmp/end')
+            agent.until(lambda: agent.allocs('same-port', 'failed'), 'the failure')
+    check_equal(wait_until(lambda: re.match('.*end$', checkout.ask('name=^{}-', 'early', 'cat /tmp/seen')), 'the start', poll=0.5)[0], 'ready end')
+    agent.close()
+
+
+def test_rest_of_a_quoted_value_becomes_no_name():
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: a:1, env_file: a.env}}')
+    (checkout.dir / 'a.env').write_text('A="ab"hunter2=="')
+    output = checkout.run('! nomad job import -stdout compose.yaml')
+    assert 'closing quote' in output and 'hunter' not in output
+
+
 def test_setting_of_compose_in_the_env_file_is_reported():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {a: {image: a:1}}')

@@ -1005,7 +1005,7 @@ static const struct {
       { "exit code 0", "stop at the same time", "do not swap" } },
     { SERVICE("links: [b], depends_on: {b: {required: false}}}, b: {image: b"),
       IMPORT_CHANGED,
-      { "!on_failure", "!optional dependency" } },
+      { "on_failure", "!optional dependency" } },
     { SERVICE("depends_on: {b: {condition: service_healthy, required: false}}},"
               " b: {image: b, healthcheck: {test: x}"),
       IMPORT_CHANGED,
