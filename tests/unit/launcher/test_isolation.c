@@ -381,7 +381,8 @@ static void prepared_overlay_opens_no_closed_folder(void **state)
 }
 
 /* The API reads files in the allocation's folder with the rights of the agent. In an
- * overlay, a chown() that changes nothing would copy the file. */
+ * overlay, a chown() that changes nothing would copy the file. A closed file with an
+ * entry of its own in the map is omitted. */
 static void closed_files_are_not_copied(void **state)
 {
     struct fixture *fixture = *state;
@@ -390,7 +391,9 @@ static void closed_files_are_not_copied(void **state)
     struct case_ case_;
 
     NEED_ROOT;
-    spec = closed_folder_spec(fixture, &case_, "chown '' /first/key; stat -c %s /second");
+    spec = closed_folder_spec(
+        fixture, &case_,
+        "chown '' /first/key; stat -c %s /first/key && test ! -e /second");
     REQUEST_OK(fixture, write, "first/key", "closed-text", 11, 0600, "");
     snprintf(key, sizeof key, "%s/first/key", fixture->alloc);
     const char *from[] = { "/bin", "/lib", "/lib64", "/usr", spec->chroot.k[4], key };
