@@ -454,8 +454,11 @@ static void service_upsert(struct endpoint_call *call)
         /* Nothing would remove a late registration. A refusal would cause retries. */
         if (endpoint_alloc_has_finished(alloc))
             continue;
-        /* A node that has not seen an update yet tries again. */
         if (call->caller.node && !alloc_declares_service(alloc, registration)) {
+            /* The node may not have seen an update yet. Our client tries again, but that
+             * of Nomad would stop the allocation. */
+            if (sched_node_client(call->caller.node) != SCHED_CLIENT_OWN)
+                continue;
             endpoint_fail_http(
                 call, 409,
                 "the current version of the job has no such service \"%.100s\"",

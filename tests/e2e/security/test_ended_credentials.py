@@ -702,6 +702,9 @@ def test_node_registers_only_services_of_its_jobs():
                     {'rule': rule | {'TLS': 'own', 'Certificate': 'pay'}}, {'Proxy': {'Port': 1}}):
         with pytest.raises(RuntimeError, match='no such service'):
             register(**forgery)
+    # After an error, Nomad's client would stop the allocation.
+    node.call('Node.Register', Node=node.node | {'Attributes': {'nomad.version': '1.11.3', 'nomad.service_discovery': 'true'}})
+    register(name='bank')
     check_equal(agent.get('/v1/services'), [])
     register()
     check_equal([item['AllocID'] for item in agent.get('/v1/service/logs-edge')], [alloc])
