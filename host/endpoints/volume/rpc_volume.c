@@ -856,11 +856,13 @@ static void host_volume_register(struct endpoint_call *call)
     /* the capacity is not measured, so the caller's value is used */
     if (in->volume->capacity_bytes)
         volume->capacity_bytes = in->volume->capacity_bytes;
-    if (old && !nm_empty(old->plugin_id)) { /* Only its plugin changes the storage. */
-        volume->plugin_id = nm_arena_str(call->arena, old->plugin_id);
-        if (store_volume_bytes(volume) < store_volume_bytes(old))
-            volume->capacity_bytes = store_volume_bytes(old);
-    }
+    /* A plugin could delete the folder, so an update can neither add nor change it. */
+    if (old)
+        volume->plugin_id = nm_arena_str(call->arena, nm_s(old->plugin_id));
+    /* Only its plugin changes the storage. */
+    if (old && !nm_empty(old->plugin_id) &&
+        store_volume_bytes(volume) < store_volume_bytes(old))
+        volume->capacity_bytes = store_volume_bytes(old);
     if (nm_empty(volume->node_id))
         endpoint_fail_http(call, 500, "cannot register volume: node ID is required");
     else if (nm_empty(volume->host_path))

@@ -49,3 +49,13 @@ def test_only_a_registration_opens_a_registered_folder():
         send('create', 'writer')
     send('register', 'writer')
     agent.until(lambda: not agent.get(f'/v1/node/{node}')['HostVolumes']['reference']['ReadOnly'], 'the writable volume')
+
+
+def test_registered_folder_gets_no_plugin_later():
+    """A node that has lost its list of volumes would let this plugin delete the folder."""
+    pathlib.Path('/srv/reference').mkdir()
+    agent = Agent().start()
+    volume = {'Name': 'reference', 'NodeID': agent.get('/v1/nodes')[0]['ID'], 'HostPath': '/srv/reference'}
+    volume['ID'] = agent.put('/v1/volume/host/register', {'Volume': volume})['Volume']['ID']
+    agent.put('/v1/volume/host/register', {'Volume': volume | {'PluginID': 'mkdir'}})
+    assert agent.get(f'/v1/volume/host/{volume["ID"]}')['PluginID'] == ''
