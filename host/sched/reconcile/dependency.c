@@ -331,7 +331,8 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->healthy +=
             running && !is_failing &&
             !sched_node_is_absent(context->sched, alloc->node_id) &&
-            (progress->batch ? !alloc->unready : sched_alloc_is_healthy_now(alloc));
+            (progress->batch ? nm_empty(alloc->service_fault)
+                             : sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */
         if (!sysbatch && nm_map_put(progress->succeeded, alloc->name, group_progress))
@@ -647,9 +648,6 @@ static void verdict_add_group(const struct job_progress *progress,
         reached = NM_MIN(
             reached - group_progress->finishing,
             NM_MAX(wanted - group_progress->running - group_progress->stopping, 0));
-    /* Such a failure fails nothing, because the new version can still replace it. */
-    if (accepts_failure)
-        reached += group_progress->failed_earlier;
     verdict->is_working |= group_progress->live || group_progress->stopping ||
                            (group_progress->failed && !group_progress->obstacle &&
                             group_progress->complete + group_progress->failed < wanted);
@@ -662,7 +660,9 @@ static void verdict_add_group(const struct job_progress *progress,
         verdict->skipped_waits = true;
     else if (reached >= wanted)
         return;
-    verdict->failed += group_progress->failed;
+    /* An earlier failure fails no dependent, because the new version can replace it. */
+    verdict->failed +=
+        group_progress->failed + (accepts_failure ? group_progress->failed_earlier : 0);
     if (group_progress->obstacle)
         verdict->obstacle = group_progress->obstacle;
 }

@@ -158,6 +158,30 @@ def test_collection_keeps_a_recent_failure():
     health_wait(agent, 'loop', 'degraded')
 
 
+def test_dependencies_agree_with_the_health():
+    agent = Agent().start()
+
+    def group(name, *scripts, **members):
+        tasks = [{'Name': f't{index}', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sh', 'args': ['-c', script]}}
+                 for index, script in enumerate(scripts)]
+        return {'Name': name, 'Tasks': tasks, 'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'},
+                'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False}, **members}
+
+    def submit(name, kind, *groups):
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Type': kind, 'TaskGroups': groups}})
+
+    submit('work', 'batch', group('db', 'exec sleep 900', 'true'))
+    agent.until(lambda: agent.allocs('work')[0]['TaskStates']['t1']['State'] == 'dead', 'the end of one task')
+    submit('user', 'service', group('app', 'exec sleep 900', DependsOn=[{'Job': 'work', 'Condition': 'healthy'}]))
+    agent.wait_for_alloc('user')
+    for seconds in 901, 902:
+        submit('web', 'service', group('db', 'exit 1', Update={'MaxParallel': 0}),
+               group('app', f'touch /tmp/{seconds}; exec sleep 900', DependsOn=[{'Group': 'db', 'Condition': 'started', 'OnFailure': 'start'},
+                                                                                 {'Group': 'db', 'Condition': 'healthy', 'OnFailure': 'start'}]))
+        agent.until(lambda: os.path.exists(f'/tmp/{seconds}'), 'the start')
+        check_contains(agent.cli('job', 'status', 'web'), '0 of 1 healthy, 1 failed')
+
+
 def test_checks_continue_without_the_driver():
     agent = Agent().start()
     agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{
