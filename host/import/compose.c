@@ -297,16 +297,14 @@ static bool service_is_work(struct compose_service *service)
 }
 
 /* Adds the dependencies of the dependencies. Compose follows the whole chain in each
- * update, but here an unchanged service meets its condition from the last version. A mere
- * start promises nothing that the chain could lose. */
+ * update, but here an unchanged service meets its condition from the last version. */
 static void service_inherit_dependencies(struct compose_service *service)
 {
     for (uint32_t i = 0, direct_count = service->dependencies.n; i < direct_count; i++) {
         const struct compose_dependency *direct = service->dependencies.v[i];
 
         IMPORT_EACH (struct compose_dependency, next, direct->target->dependencies)
-            if (next->target != service && /* a cycle is already rejected */
-                !nm_streq(next->condition, "started"))
+            if (next->target != service) /* a cycle is already rejected */
                 service_merge_dependency(service, next);
     }
 }
@@ -338,14 +336,19 @@ static void service_write_dependencies(struct compose_service *service)
     IMPORT_EACH (struct compose_dependency, dependency, service->dependencies) {
         struct output *block = output_add_block(group->block, "depends_on", NULL);
         const struct import_group *target = dependency->target->task->group;
+        bool is_start = nm_streq(dependency->condition, "started");
 
         if (target->job != group->job)
             output_text(block, "job", target->job->name);
         output_text(block, "group", target->name);
         output_text(block, "condition", dependency->condition);
         /* For Compose, it is enough that the service has started once. */
-        if (!dependency->is_required || nm_streq(dependency->condition, "started"))
+        if (!dependency->is_required || is_start)
             output_text(block, "on_failure", "start");
+        if (is_start)
+            input_report(service->node, DIFFERENCE_STARTED);
+        if (dependency->target->is_batch && nm_streq(dependency->condition, "healthy"))
+            input_report(service->node, DIFFERENCE_HEALTH_OF_WORK);
     }
 }
 

@@ -185,7 +185,7 @@ static const char *env_parse_quoted(struct compose_expansion *expansion, const c
     }
     *at = text + 1;
     /* Compose reads the rest as a name, which the job file would show. */
-    if (!strchr(" \t\r\n#", **at))
+    if (!strchr("\r\n#", (*at)[strspn(*at, " \t")]))
         input_reject(expansion->origin,
                      "A value of an env file continues after its closing quote. Put the "
                      "whole value in quotes, and write \\ before a quote inside it.");

@@ -294,6 +294,7 @@ def test_conditions_mean_the_same_as_in_compose():
     for release in '12':
         (checkout.dir / '.env').write_text(f'RELEASE={release}')
         output = checkout.run('nomad job import -force -accept-risks=work-beside-service,shared-data compose.yaml')
+        check_contains(' '.join(output.split()), 'succeeds before its check has passed')
         for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
             checkout.run(command.replace('job run', 'job run -detach'))
         wait_until(lambda: checkout.ask('name=^{}-', 'app', 'echo $PAGE') == release, f'release {release}', poll=0.5)
@@ -305,10 +306,11 @@ def test_conditions_mean_the_same_as_in_compose():
     agent.close()
 
 
-def test_rest_of_a_quoted_value_becomes_no_name():
+@pytest.mark.parametrize('line', ['A="ab"hunter2=="', 'A="ab" hunter2=="'])
+def test_rest_of_a_quoted_value_becomes_no_name(line):
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {a: {image: a:1, env_file: a.env}}')
-    (checkout.dir / 'a.env').write_text('A="ab"hunter2=="')
+    (checkout.dir / 'a.env').write_text(line)
     output = checkout.run('! nomad job import -stdout compose.yaml')
     assert 'closing quote' in output and 'hunter' not in output
 

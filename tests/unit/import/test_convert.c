@@ -706,7 +706,8 @@ static const struct {
       { "services.b.links" } },
     { "services: {a: {image: a, restart: 'no'}, b: {image: b, depends_on: [a]}}",
       IMPORT_CHANGED,
-      { "still wait then do not start", "service_completed_successfully" } },
+      { "still wait for their health then do not start",
+        "service_completed_successfully" } },
     { POD("", "livenessProbe: {httpGet: {port: 1}}"),
       IMPORT_CHANGED,
       { "redirect to another host" } },
@@ -1005,7 +1006,7 @@ static const struct {
       { "exit code 0", "stop at the same time", "do not swap" } },
     { SERVICE("links: [b], depends_on: {b: {required: false}}}, b: {image: b"),
       IMPORT_CHANGED,
-      { "on_failure", "!optional dependency" } },
+      { "on_failure", "cannot start at all", "!optional dependency" } },
     { SERVICE("depends_on: {b: {condition: service_healthy, required: false}}},"
               " b: {image: b, healthcheck: {test: x}"),
       IMPORT_CHANGED,
