@@ -222,23 +222,22 @@ static int hide_copy_rights(int original, int copy)
     return layer_copy_acl(from, to);
 }
 
-/* Covers a folder with a copy that lacks the entry `omitted`, and returns the copy.
- * `source` is the folder of the host that `top` shows. A view cannot list a folder that
- * its user can only enter. */
-static int hide_rebuild_folder(int top, const char *source, const char *path,
-                               const char *omitted)
+/* Covers a folder with a copy that lacks the entry `omitted`, and returns the copy. The
+ * copy is empty if a view cannot list the folder: its mode would not keep the names from
+ * root in a container. */
+static int hide_rebuild_folder(int top, const char *path, const char *omitted)
 {
-    _cleanup_free_ char *of_host = nm_asprintf("%s/%s", source, path);
-    _cleanup_close_ int original = hide_open(top, path, O_PATH | O_DIRECTORY);
-    int listed = original < 0 ? original : hide_open(top, path, O_RDONLY | O_DIRECTORY);
-    DIR *entries = listed == -EACCES ? opendir(of_host)
-                   : listed < 0      ? NULL
-                                     : fdopendir(listed);
-    int copy, code = 0;
+    int original = hide_open(top, path, O_RDONLY | O_DIRECTORY), copy, code = 0;
+    DIR *entries = original < 0 ? NULL : fdopendir(original);
 
+    if (original == -EACCES) {
+        _cleanup_close_ int closed = hide_open(top, path, O_PATH | O_DIRECTORY);
+
+        return closed < 0 ? closed : hide_cover_folder(closed);
+    }
     if (!entries)
-        return listed < 0 ? listed : -errno;
-    copy = original < 0 ? original : hide_cover_folder(original);
+        return original < 0 ? original : -errno;
+    copy = hide_cover_folder(original);
     for (struct dirent *entry; copy >= 0 && code == 0 && (entry = readdir(entries));)
         if (!nm_streq(entry->d_name, ".") && !nm_streq(entry->d_name, "..") &&
             !nm_streq(entry->d_name, omitted))
@@ -251,7 +250,7 @@ static int hide_rebuild_folder(int top, const char *source, const char *path,
 
 /* Hides one path of the mount `top`. If the function covers this whole mount, the
  * descriptor `top` then refers to the cover. */
-static int hide_path(int top, const char *source, const char *path, bool rebuild)
+static int hide_path(int top, const char *path, bool rebuild)
 {
     _cleanup_close_ int fd = hide_open(top, path, O_PATH), cover = -1;
     _cleanup_free_ char *parent = nm_strdup(path);
@@ -273,9 +272,9 @@ static int hide_path(int top, const char *source, const char *path, bool rebuild
         return hide_cover_file(fd);
     } else if (slash) {
         *slash = 0;
-        cover = hide_rebuild_folder(top, source, parent, slash + 1);
+        cover = hide_rebuild_folder(top, parent, slash + 1);
     } else {
-        cover = hide_rebuild_folder(top, source, "", path);
+        cover = hide_rebuild_folder(top, "", path);
         if (cover >= 0 && dup3(cover, top, O_CLOEXEC) < 0)
             return -errno;
     }
@@ -294,7 +293,7 @@ int hide_below(const nomad_strings *paths, const char *source, int tree, bool re
         const char *below = path_skip_folder(paths->v[i], real);
 
         if (below)
-            code = hide_path(top, real, below, rebuild);
+            code = hide_path(top, below, rebuild);
     }
     return code;
 }

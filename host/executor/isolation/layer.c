@@ -28,7 +28,17 @@ char *layer_list_mount_points(void)
     while (file && fgets(line, sizeof line, file))
         if (sscanf(line, "%*s %*s %*s %*s %4095s", at) == 1)
             nm_buf_printf(&points, "\n%s", at);
-    return file ? nm_buf_steal(&points) : NULL;
+    if (!file)
+        return NULL;
+    nm_buf_putc(&points, '\n');
+    return nm_buf_steal(&points);
+}
+
+bool layer_is_mount_point(const char *mount_points, const char *path)
+{
+    _cleanup_free_ char *line = nm_asprintf("\n%s\n", path);
+
+    return strstr(mount_points, line);
 }
 
 bool layer_has_mounts(const char *mount_points, const char *folder)

@@ -17,9 +17,10 @@ int layer_mount_folder(const char *from, int home, const char *store);
  * through this mount than the caller can now, whatever its own rights are (Linux,
  * Documentation/filesystems/overlayfs.rst, "Permission model"). */
 int layer_mount_view(int folder, int empty);
-/* Returns the mount points of this process, each after a line break, or NULL. The caller
+/* Returns the mount points of this process, each between line breaks, or NULL. The caller
  * frees the text. */
 char *layer_list_mount_points(void);
+bool layer_is_mount_point(const char *mount_points, const char *path);
 /* Returns true if something can be mounted inside a folder. No overlay would show it. */
 bool layer_has_mounts(const char *mount_points, const char *folder);
 /* Copies a file to the path `to` below root. Keeps an existing file. Returns 0 or -errno.

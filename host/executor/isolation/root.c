@@ -48,13 +48,22 @@
 #define AT_RECURSIVE 0x8000
 #endif
 
+/* Views need attached mounts, at a place that no job can remove. */
+#define VIEWS_PLACE "/proc/fs"
+
+struct root_views {
+    const char *mount_points; /* of the host */
+    int empty;                /* the second layer of each view */
+    int folder;               /* the view from which single files are cloned, or -1 */
+    char *folder_path;
+};
+
 struct executor_root {
     const struct executor_child *child;
     int fd;                      /* the new "/" */
     int task_folder;             /* the folder of the new "/", without the mounts in it */
     nomad_strings private_paths; /* real paths of the host that the task must not see */
-    char *mount_points;          /* of the host, if the task gets views; else NULL */
-    int empty_layer;             /* for views */
+    struct root_views *views;    /* NULL unless the chroot map needs views now */
 };
 
 /* ---- mounts by descriptor ---------------------------------------------------------- */
@@ -356,7 +365,7 @@ static int file_try_read(void *source)
  * the folder. */
 static bool chroot_user_can_read(const struct executor_root *root, const char *from)
 {
-    _cleanup_close_ int source = root->mount_points ? path_open(from, true) : -1;
+    _cleanup_close_ int source = root->views ? path_open(from, true) : -1;
 
     return source >= 0 && child_run_as_file_user(root->child, file_try_read, &source);
 }
@@ -450,21 +459,67 @@ static int view_create(void *layers)
     return layer_mount_view(((const int *)layers)[0], ((const int *)layers)[1]);
 }
 
-/* Returns a detached mount of an entry of the chroot map, or -errno. Only the kernel and
- * the file system of the entry decide whether a view is possible, and never the job. */
+/* Returns a detached view of a folder of the host, or -errno. The result is -EOPNOTSUPP
+ * if the kernel or the file system allows none; the job has no influence on this. */
+static int chroot_create_view(const struct executor_root *root, const char *folder)
+{
+    _cleanup_close_ int source = path_open(folder, true);
+    int tree = source < 0 ? source
+                          : child_run_as_file_user(root->child, view_create,
+                                                   (int[]){ source, root->views->empty });
+
+    return tree == -ENODEV || tree == -EINVAL ? -EOPNOTSUPP : tree;
+}
+
+static void views_close_folder(struct root_views *views)
+{
+    if (views->folder >= 0)
+        (void)umount2(VIEWS_PLACE, MNT_DETACH);
+    nm_closep(&views->folder);
+    views->folder = -1;
+    free(nm_take(&views->folder_path));
+}
+
+/* Returns a detached mount of a file in a view of its folder, or -errno. With the host's
+ * own file, root in a container could take a lease, which blocks each open(2) on the
+ * node. Before Linux 6.15, the view must be attached. */
+static int chroot_clone_viewed_file(const struct executor_root *root, const char *path)
+{
+    struct root_views *views = root->views;
+    const char *name = strrchr(path, '/') + 1;
+    _cleanup_free_ char *folder =
+        nm_asprintf("%.*s", (int)NM_MAX(name - path - 1, 1), path);
+    int tree;
+
+    if (!views->folder_path || !nm_streq(views->folder_path, folder)) {
+        _cleanup_close_ int view = chroot_create_view(root, folder);
+        int code;
+
+        views_close_folder(views);
+        code = view < 0 ? view : nm_mount_attach(view, views->empty, NM_MOUNT_SAFE);
+        if (code < 0)
+            return code;
+        views->folder = view;
+        view = -1;
+        views->folder_path = nm_take(&folder);
+    }
+    tree = open_tree(views->folder, name,
+                     OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_SYMLINK_NOFOLLOW);
+    /* The operator can list a single file of a closed folder. */
+    return tree >= 0 ? tree : errno == EACCES ? -EOPNOTSUPP : -errno;
+}
+
+/* Returns a detached mount of an entry of the chroot map, or -errno. */
 static int chroot_clone_entry(const struct executor_root *root, const char *from,
                               bool is_folder)
 {
-    int source = path_open(from, true), tree;
+    int tree = -EOPNOTSUPP;
 
-    if (source < 0 || !root->mount_points || !is_folder)
-        return mount_clone_opened(source);
-    tree = child_run_as_file_user(root->child, view_create,
-                                  (int[]){ source, root->empty_layer });
-    if (tree == -ENODEV || tree == -EINVAL)
-        return mount_clone_opened(source);
-    close(source);
-    return tree;
+    if (root->views && is_folder)
+        tree = chroot_create_view(root, from);
+    else if (root->views && !layer_is_mount_point(root->views->mount_points, from))
+        tree = chroot_clone_viewed_file(root, from);
+    return tree == -EOPNOTSUPP ? mount_clone_opened(path_open(from, true)) : tree;
 }
 
 static void chroot_map_entry(const struct executor_root *root, const char *from,
@@ -481,9 +536,9 @@ static void chroot_map_entry(const struct executor_root *root, const char *from,
         (covered == S_IFDIR && !S_ISDIR(st.st_mode)))
         return; /* the job's own entry replaces that of the host */
     /* A view omits inner mounts, and shows the files that they cover. */
-    has_mounts = root->mount_points && S_ISDIR(st.st_mode) &&
-                 layer_has_mounts(root->mount_points, from);
-    if (root->mount_points && (has_mounts || S_ISREG(st.st_mode)) &&
+    has_mounts = root->views && S_ISDIR(st.st_mode) &&
+                 layer_has_mounts(root->views->mount_points, from);
+    if (root->views && (has_mounts || S_ISREG(st.st_mode)) &&
         !chroot_user_can_read(root, from))
         return;
     if (S_ISDIR(st.st_mode) && depth < SPLIT_DEPTH_MAX &&
@@ -524,15 +579,16 @@ static void chroot_map_all(const struct executor_root *root)
     }
 }
 
-/* The empty layer of the views must be attached, at a place that no job can remove. */
 static void chroot_map_views(struct executor_root *root)
 {
     static const char *const options[] = { "size=4k", "mode=0555", NULL };
-    static const char place[] = "/proc/fs";
     _cleanup_free_ char *mount_points = layer_list_mount_points();
-    _cleanup_close_ int target = path_open(place, true);
+    _cleanup_close_ int target = path_open(VIEWS_PLACE, true);
     _cleanup_close_ int empty =
         root_new_filesystem(root, "tmpfs", options, MOUNT_ATTR_RDONLY);
+    struct root_views views = { .mount_points = mount_points,
+                                .empty = empty,
+                                .folder = -1 };
     int code = mount_points ? NM_MIN(target, empty) : -ENOENT;
 
     if (code >= 0)
@@ -540,11 +596,11 @@ static void chroot_map_views(struct executor_root *root)
     if (code < 0)
         child_fail(root->child, code, "cannot prepare the folders of chroot_env: %s",
                    nm_code_text(code));
-    root->mount_points = mount_points;
-    root->empty_layer = empty;
+    root->views = &views;
     chroot_map_all(root);
-    root->mount_points = NULL;
-    (void)umount2(place, MNT_DETACH);
+    root->views = NULL;
+    views_close_folder(&views);
+    (void)umount2(VIEWS_PLACE, MNT_DETACH);
 }
 
 /* ---- mounts of the task ------------------------------------------------------------ */

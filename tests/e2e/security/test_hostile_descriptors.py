@@ -160,6 +160,9 @@ signal.pause()
 
 
 RECEIVER = r"""
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <signal.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -173,7 +176,10 @@ int main(int count, char **arguments) {
     umask(0);
     if (bind(listener, (void *)&address, sizeof address) || recvmsg(listener, &message, 0) < 0) return 1;
     memcpy(&folder, CMSG_DATA(CMSG_FIRSTHDR(&message)), sizeof folder);
-    return fchdir(folder) || execv(arguments[1], arguments + 1);
+    if (fchdir(folder)) return 1;
+    signal(SIGIO, SIG_IGN);
+    if (fcntl(open("etc/leased", O_RDONLY), F_SETLEASE, F_WRLCK)) return 1;
+    return execv(arguments[1], arguments + 1);
 }"""
 SENDER = """
 import os, socket, time
@@ -200,11 +206,12 @@ def test_container_gains_nothing_from_the_root_of_a_task(as_root, layout):
         pathlib.Path('/', path).write_text('secret-mark')
         os.chmod(f'/{path}', 0o644 if 'closed' in path else 0o600)
     pathlib.Path('/etc/inner/open').write_text('public-mark')
+    pathlib.Path('/etc/leased').write_text('text')
     mode = os.stat('/proc/self/net/dev').st_mode
     engine_start('docker')
     agent = agent_create(as_root).start()
     agent.put('/v1/namespace/team', {'Name': 'team'})
-    probe = f'id -u; cat etc/inner/open {" ".join(marks)}; busybox chmod 400 proc/1/net/dev; echo the end'
+    probe = f'id -u; cat etc/inner/open {" ".join(marks)}; busybox chmod 400 proc/1/net/dev; echo the end; sleep 600'
     template = 'template {\n data = "a"\n destination = "etc/own"\n}\n' * (layout == 'own file')
     sender = f'task "s" {{\n driver = "exec"\n config {{\n command = "/usr/bin/python3"\n args = ["-c", {json.dumps(SENDER)}]\n}}\n{template}}}\n'
     receiver = task_text('t', 'docker', 'until test -e /alloc/data/receive; do sleep 0.1; done; /alloc/data/receive /bin/sh -c "$PROBE"; sleep 600',
@@ -214,11 +221,12 @@ def test_container_gains_nothing_from_the_root_of_a_task(as_root, layout):
                          'the output')
     assert output == ['0\npublic-markthe end\n']
     assert os.stat('/proc/self/net/dev').st_mode == mode
+    os.close(os.open('/etc/leased', os.O_RDONLY | os.O_NONBLOCK))  # This fails if the lease is on the node's own file.
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
 def test_partly_closed_folders_stop_no_task(as_root):
-    """The executor hides a file in the first folder, and the second one has a mount that covers a file."""
+    """The executor hides a file in the first folder, and the others have a mount that covers a file."""
     for path in '/etc/containers/networks', '/usr/local/outer/inner', '/usr/local/shared/inner':
         os.makedirs(path, exist_ok=True)
         pathlib.Path(path, 'file').write_text('covered' if 'inner' in path else 'visible')
@@ -234,4 +242,4 @@ def test_partly_closed_folders_stop_no_task(as_root):
     agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", script)}}}\n')
     output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
                          'the output')
-    assert output == ['visiblesharedthe end\n']
+    assert output == ['sharedthe end\n']
