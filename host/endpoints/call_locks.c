@@ -3,7 +3,16 @@
  * (call_locks.tbl.h). server/object_lock.h explains why. */
 #include "endpoints/internal.h"
 
-enum kind { JOB = 1, DISPATCH, DEPLOYMENT, KEYRING, ACCESS, ONCE, NAMESPACES };
+enum kind {
+    JOB = 1,
+    DISPATCH,
+    DEPLOYMENT,
+    HOST_VOLUME,
+    KEYRING,
+    ACCESS,
+    ONCE,
+    NAMESPACES
+};
 
 static const struct call_locks_row {
     enum kind kind;
@@ -53,6 +62,22 @@ static char *turn_key_of_dispatch(const struct endpoint_call *call, const char *
                : nm_asprintf("%d\n%s\n%s\n%s", DISPATCH, endpoint_ns(call), id, token);
 }
 
+/* A new volume needs no lock, because nobody knows its ID yet. */
+static char *turn_key_of_host_volume(const struct endpoint_call *call, const char *id)
+{
+    const char *namespace = endpoint_ns(call);
+
+    if (call->rpc->method->req == &nm_host_volume_create_request_schema) {
+        const struct nm_host_volume *volume =
+            ((const struct nm_host_volume_create_request *)call->req)->volume;
+
+        id = volume ? volume->id : "";
+        if (volume && !nm_empty(volume->namespace))
+        namespace = volume->namespace;
+    }
+    return nm_empty(id) ? NULL : nm_asprintf("%d\n%s\n%s", HOST_VOLUME, namespace, id);
+}
+
 /* Returns the key of the object that the call must lock, or NULL if the call needs no
  * lock. */
 static char *turn_key_of_call(const struct endpoint_call *call)
@@ -76,6 +101,8 @@ static char *turn_key_of_call(const struct endpoint_call *call)
         return turn_key_of_dispatch(call, id);
     case DEPLOYMENT:
         return turn_key_of_deployment(call, id);
+    case HOST_VOLUME:
+        return turn_key_of_host_volume(call, id);
     default:
         return nm_asprintf("%d\n%s", row->kind, id);
     }

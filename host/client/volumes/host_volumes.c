@@ -524,7 +524,14 @@ void serve_host_volume_create(struct rpc_call *call, void *arg)
         return;
     }
     if (!folder) { /* for an existing volume, "create" updates it */
-        if (nm_map_get(client->volumes, rq->id) || host_volume_check_new(client, call))
+        const struct client_volume *volume = nm_map_get(client->volumes, rq->id);
+
+        if (volume && !volume->made)
+            call_refuse(call, 400,
+                        "no plugin has created the volume \"%s\": update it with 'nomad "
+                        "volume register'",
+                        rq->name);
+        else if (volume || host_volume_check_new(client, call))
             volume_plugin_run(client, "create", rq, host_volume_on_program_created,
                               work_new(client, call, ""));
         return;

@@ -824,8 +824,9 @@ static void host_volume_create(struct endpoint_call *call)
 }
 
 /* Takes over the ID of a volume that the node has with this name and path, if the state
- * lacks it. The node has then created it for another cluster, or after a snapshot. */
-static void host_volume_adopt(struct endpoint_call *call, struct nm_host_volume *volume)
+ * lacks it. The node has then created it for another cluster, or after a snapshot.
+ * Returns true in this case. */
+static bool host_volume_adopt(struct endpoint_call *call, struct nm_host_volume *volume)
 {
     const struct nm_node *node = store_node(endpoint_store(call), nm_s(volume->node_id));
     const struct nm_client_host_volume_config *own =
@@ -834,13 +835,14 @@ static void host_volume_adopt(struct endpoint_call *call, struct nm_host_volume 
     struct store_iter it;
 
     if (!own || !nm_is_uuid(nm_s(own->id)) || !nm_streq(own->path, volume->host_path))
-        return;
+        return false;
     /* Search the volumes of all nodes, because a node can report any ID. */
     it = store_scan(endpoint_store(call), STORE_BY_HOST_VOLUMES, 0, NULL, NULL, NULL);
     while ((other = store_next(&it)) != NULL)
         if (nm_streq(other->id, own->id))
-            return;
+            return false;
     volume->id = nm_arena_str(call->arena, own->id);
+    return true;
 }
 
 static void host_volume_register(struct endpoint_call *call)
@@ -851,8 +853,12 @@ static void host_volume_register(struct endpoint_call *call)
 
     if (!volume)
         return;
-    if (!old)
-        host_volume_adopt(call, volume);
+    if (!old && !host_volume_adopt(call, volume) && !nm_empty(volume->plugin_id) &&
+        !nm_streq(volume->plugin_id, "mkdir")) {
+        volume->plugin_id = "";
+        nm_strings_push(call->arena, &call->warnings,
+                        "plugin_id is ignored, because no plugin has created the folder");
+    }
     /* the capacity is not measured, so the caller's value is used */
     if (in->volume->capacity_bytes)
         volume->capacity_bytes = in->volume->capacity_bytes;

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Servers ask nodes to create dynamic host volumes."""
 import pathlib
+from concurrent import futures
 
 import pytest
 
@@ -59,3 +60,50 @@ def test_registered_folder_gets_no_plugin_later():
     volume['ID'] = agent.put('/v1/volume/host/register', {'Volume': volume})['Volume']['ID']
     agent.put('/v1/volume/host/register', {'Volume': volume | {'PluginID': 'mkdir'}})
     assert agent.get(f'/v1/volume/host/{volume["ID"]}')['PluginID'] == ''
+
+
+PLUGIN = """#!/bin/sh
+case $1 in
+fingerprint) echo '{"version": "1.0.0"}';;
+create)
+    echo "$DHV_CAPACITY_MIN_BYTES" > /srv/gate/entered
+    while [ -e /srv/gate/closed ]; do sleep 0.05; done
+    mkdir -p "$DHV_VOLUMES_DIR/$DHV_VOLUME_ID"
+    echo "{\\"path\\": \\"$DHV_VOLUMES_DIR/$DHV_VOLUME_ID\\", \\"bytes\\": $DHV_CAPACITY_MIN_BYTES}";;
+esac
+"""
+
+
+def plugin_agent_start():
+    for path in '/srv/gate', '/etc/volume-plugins':
+        pathlib.Path(path).mkdir()
+    pathlib.Path('/srv/gate').chmod(0o777)
+    pathlib.Path('/etc/volume-plugins/slow').write_text(PLUGIN)
+    pathlib.Path('/etc/volume-plugins/slow').chmod(0o755)
+    return Agent(config='client { host_volume_plugin_dir = "/etc/volume-plugins" }').start()
+
+
+def test_registration_gives_no_folder_to_a_plugin():
+    agent = plugin_agent_start()
+    volume = {'Name': 'reference', 'NodeID': agent.get('/v1/nodes')[0]['ID'], 'HostPath': '/srv/gate', 'PluginID': 'slow'}
+    answer = agent.put('/v1/volume/host/register', {'Volume': volume})
+    assert answer['Volume']['PluginID'] == '' and 'plugin_id is ignored' in answer['Warnings']
+    with pytest.raises(Failure):
+        agent.put('/v1/volume/host/create', {'Volume': volume | {'ID': answer['Volume']['ID'], 'HostPath': ''}})
+    assert not pathlib.Path('/srv/gate/entered').exists()
+
+
+def test_slow_update_brings_no_deleted_volume_back():
+    agent = plugin_agent_start()
+    volume = {'Name': 'data', 'PluginID': 'slow', 'RequestedCapacityMinBytes': 1000, 'RequestedCapacityMaxBytes': 3000}
+    volume['ID'] = agent.put('/v1/volume/host/create', {'Volume': volume})['Volume']['ID']
+    pathlib.Path('/srv/gate/closed').touch()
+    with futures.ThreadPoolExecutor() as pool:
+        update = pool.submit(agent.put, '/v1/volume/host/create', {'Volume': volume | {'RequestedCapacityMinBytes': 2000}})
+        agent.until(lambda: '2000' in pathlib.Path('/srv/gate/entered').read_text(), 'the update')
+        deletion = pool.submit(agent.call, 'DELETE', f'/v1/volume/host/{volume["ID"]}')
+        futures.wait([deletion], timeout=2)  # Without the lock, the deletion ends in this time.
+        pathlib.Path('/srv/gate/closed').unlink()
+        update.result()
+        deletion.result()
+    assert agent.get('/v1/volumes?type=host') == []
