@@ -59,8 +59,8 @@ static enum verdict alloc_health_of_task(const struct task_runner *task)
         return WELL;
     if (config && nm_streq(config->hook, "prestart") && !config->sidecar)
         return NOT_YET;
-    if (dead)
-        return BAD;
+    if (dead) /* A task of batch work can end before the others. */
+        return nm_has_suffix(task->alloc->alloc->job->type, "batch") ? WELL : BAD;
     return task->st == TASK_RUNNING || task->st == TASK_PAUSED ? WELL : NOT_YET;
 }
 

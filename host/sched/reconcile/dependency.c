@@ -331,7 +331,7 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->healthy +=
             running && !is_failing &&
             !sched_node_is_absent(context->sched, alloc->node_id) &&
-            (progress->batch ? nm_empty(alloc->service_fault)
+            (progress->batch ? !alloc->unready && nm_empty(alloc->service_fault)
                              : sched_alloc_is_healthy_now(alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */

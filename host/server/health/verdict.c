@@ -1310,7 +1310,8 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     abandoned = alloc_find_abandoned_service(tally, alloc);
     if (abandoned)
         return alloc_judge_abandoned(tally, alloc, abandoned);
-    /* A pause, or the end of the first batch task, also makes an allocation unready. */
+    /* A pause also makes an allocation unready. For older clients, so does the end of the
+     * first batch task. */
     if (!tasks.reason && (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
                           (!tally->is_batch && alloc_is_known_unready(tally, alloc)) ||
                           alloc_awaits_check(tally, alloc)))

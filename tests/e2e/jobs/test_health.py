@@ -174,6 +174,20 @@ def test_dependencies_agree_with_the_health():
     agent.until(lambda: agent.allocs('work')[0]['TaskStates']['t1']['State'] == 'dead', 'the end of one task')
     submit('user', 'service', group('app', 'exec sleep 900', DependsOn=[{'Job': 'work', 'Condition': 'healthy'}]))
     agent.wait_for_alloc('user')
+    preparing = group('db', 'exec sleep 900', 'until test -e /tmp/prepared; do sleep 0.1; done')
+    preparing['Tasks'][1]['Lifecycle'] = {'Hook': 'prestart'}
+    looping = group('db', 'exec sleep 900', 'test -e /tmp/prepared && exec sleep 900',
+                    RestartPolicy={'Attempts': 300, 'Delay': 10**9, 'Interval': 3600 * 10**9, 'Mode': 'delay'})
+    for name, work, state in ('preparing', preparing, 'progressing'), ('looping', looping, 'down'):
+        submit(name, 'batch', work)
+        agent.wait_for_alloc(name)
+        health_wait(agent, name, state)
+        submit(f'after-{name}', 'service', group('app', 'exec sleep 900', DependsOn=[{'Job': name, 'Condition': 'healthy'}]))
+        agent.until(lambda: re.search('waiting +0 of 1 healthy', agent.cli('job', 'status', f'after-{name}')), 'the wait')
+        assert not agent.allocs(f'after-{name}')
+    pathlib.Path('/tmp/prepared').touch()
+    for name in 'preparing', 'looping':
+        agent.wait_for_alloc(f'after-{name}')
     for seconds in 901, 902:
         submit('web', 'service', group('db', 'exit 1', Update={'MaxParallel': 0}),
                group('app', f'touch /tmp/{seconds}; exec sleep 900', DependsOn=[{'Group': 'db', 'Condition': 'started', 'OnFailure': 'start'},
