@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Probes the operating system: kernel, distribution, memory, disk, and control groups. */
+#include <mntent.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/utsname.h>
@@ -127,23 +128,23 @@ void fp_memory(struct client *client, struct nm_node *node)
  * the path. */
 static void path_find_device(const char *path, char *out, size_t cap)
 {
-    _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mounts", "re");
-    char line[4096], dev[1024], dir[2048];
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    struct mntent entry;
+    char line[2 * PATH_MAX];
     size_t best = 0;
 
     snprintf(out, cap, "unknown");
-    while (file && fgets(line, sizeof line, file)) {
-        size_t n;
+    while (table && getmntent_r(table, &entry, line, sizeof line)) {
+        size_t n = strlen(entry.mnt_dir);
 
-        if (sscanf(line, "%1023s %2047s", dev, dir) != 2)
-            continue;
-        n = strlen(dir);
-        if (n < best || strncmp(path, dir, n) != 0 ||
+        if (n < best || strncmp(path, entry.mnt_dir, n) != 0 ||
             (n > 1 && path[n] != '/' && path[n] != 0))
             continue;
         best = n;
-        snprintf(out, cap, "%s", dev);
+        snprintf(out, cap, "%s", entry.mnt_fsname);
     }
+    if (table)
+        endmntent(table);
 }
 
 void fp_storage(struct client *client, struct nm_node *node)

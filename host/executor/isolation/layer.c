@@ -19,33 +19,52 @@
 #define COPY_BYTES_MAX (64 << 20)
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
+/* Jobs choose the names of mounted folders. Only a space separates the fields, and lines
+ * have any length (proc_pid_mountinfo(5)). The result keeps the escapes of the kernel. */
 char *layer_list_mount_points(void)
 {
+    enum { FIELD_POINT = 4 };
     _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mountinfo", "re");
+    _cleanup_free_ char *line = NULL;
     struct nm_buf points = { 0 };
-    char line[8192], at[4096];
 
-    while (file && fgets(line, sizeof line, file))
-        if (sscanf(line, "%*s %*s %*s %*s %4095s", at) == 1)
-            nm_buf_printf(&points, "\n%s", at);
     if (!file)
         return NULL;
+    for (size_t size = 0; getline(&line, &size, file) > 0;) {
+        char *rest = line, *field = NULL;
+
+        for (int i = 0; i <= FIELD_POINT; i++)
+            field = strsep(&rest, " ");
+        if (rest)
+            nm_buf_printf(&points, "\n%s", field);
+    }
     nm_buf_putc(&points, '\n');
     return nm_buf_steal(&points);
 }
 
+/* Returns true if a mount point begins with the path and the character `next`. */
+static bool mount_points_have(const char *mount_points, const char *path, char next)
+{
+    _cleanup_(nm_buf_done) struct nm_buf start = { 0 };
+
+    nm_buf_putc(&start, '\n');
+    for (; *path; path++)
+        if (strchr(" \t\n\\", *path))
+            nm_buf_printf(&start, "\\%03o", (unsigned)*path);
+        else
+            nm_buf_putc(&start, *path);
+    nm_buf_putc(&start, next);
+    return strstr(mount_points, nm_buf_cstr(&start));
+}
+
 bool layer_is_mount_point(const char *mount_points, const char *path)
 {
-    _cleanup_free_ char *line = nm_asprintf("\n%s\n", path);
-
-    return strstr(mount_points, line);
+    return mount_points_have(mount_points, path, '\n');
 }
 
 bool layer_has_mounts(const char *mount_points, const char *folder)
 {
-    _cleanup_free_ char *start = nm_asprintf("\n%s/", folder);
-
-    return !mount_points || strstr(mount_points, start);
+    return !mount_points || mount_points_have(mount_points, folder, '/');
 }
 
 static int layer_set_option(int fs, const char *key, const char *value)

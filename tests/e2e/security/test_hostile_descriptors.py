@@ -243,3 +243,21 @@ def test_partly_closed_folders_stop_no_task(as_root):
     output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
                          'the output')
     assert output == ['sharedthe end\n']
+
+
+def test_names_of_mounted_folders_forge_no_mount_point():
+    """Jobs choose these names. A forged mount below /usr/share would make the executor mount each of its entries."""
+    for name in 'a\v/usr/share/x', 'b\r/usr/share/x', 'c\f/usr/share/x':
+        os.makedirs(f'/srv/{name}')
+        os.makedirs(f'/srv/to-{name[0]}')
+        subprocess.run(['mount', '--bind', f'/srv/{name}', f'/srv/to-{name[0]}'], check=True)
+    os.makedirs('/etc/a b/inner')
+    pathlib.Path('/etc/a b/inner/file').write_text('covered')
+    subprocess.run(['mount', '-t', 'tmpfs', '-o', 'mode=755', 'none', '/etc/a b/inner'], check=True)
+    pathlib.Path('/etc/a b/inner/file').write_text('mounted ')
+    agent = agent_create(False).start()
+    script = "cat '/etc/a b/inner/file'; grep -c ' /usr/share/' /proc/mounts; echo the end; sleep 600"
+    agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", script)}}}\n')
+    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
+                         'the output')
+    assert output == ['mounted 0\nthe end\n']
