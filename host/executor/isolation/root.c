@@ -352,6 +352,21 @@ static int chroot_create_own_folder(const struct executor_root *root, const char
     return folder < 0 ? -errno : folder;
 }
 
+/* Opens the folder in which a split places its links and mount points, or returns -errno.
+ * In the task's own folder, they would outlast a restart and hide changes of the host. So
+ * a task with views gets a new file system, unless the job has files there. */
+static int chroot_create_split(const struct executor_root *root, const char *to)
+{
+    static const char *const options[] = { "mode=0755", "size=16m", NULL };
+    int tree;
+
+    if (!root->views || chroot_covers_entries(root, to))
+        return chroot_create_own_folder(root, to);
+    tree = root_new_filesystem(root, "tmpfs", options, 0);
+    return tree < 0 ? tree
+                    : root_place_and_keep(root, tree, "a tmpfs", to, NM_MOUNT_SAFE);
+}
+
 static int file_try_read(void *source)
 {
     _cleanup_free_ char *path = nm_asprintf("/proc/self/fd/%d", *(const int *)source);
@@ -373,7 +388,7 @@ static bool chroot_user_can_read(const struct executor_root *root, const char *f
 static void chroot_split_folder(const struct executor_root *root, const char *from,
                                 const char *to, int depth)
 {
-    int here = chroot_create_own_folder(root, to);
+    int here = chroot_create_split(root, to);
     DIR *dir = opendir(from);
 
     /* The mode of the copy would not protect the entries of a closed folder: an agent

@@ -261,3 +261,16 @@ def test_names_of_mounted_folders_forge_no_mount_point():
     output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
                          'the output')
     assert output == ['mounted 0\nthe end\n']
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+def test_restart_shows_the_present_links_beside_a_mount(as_root):
+    subprocess.run('mkdir -p /usr/local/app/inner && cd /usr/local/app && mount -t tmpfs none inner && echo one > one && ln -s one tool',
+                   shell=True, check=True)
+    agent = agent_create(as_root).start()
+    agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", "cat /usr/local/app/tool; sleep 600")}}}\n')
+    alloc = agent.wait_for_alloc('j')['ID']
+    agent.wait_for_log(alloc, 'one')
+    subprocess.run('cd /usr/local/app && rm one tool && echo two > two && ln -s two tool', shell=True, check=True)
+    agent.cli('alloc', 'restart', alloc)
+    agent.wait_for_log(alloc, 'two')
