@@ -775,22 +775,27 @@ void alloc_volumes_save(const struct alloc_runner *alloc, struct nm_saved_alloc 
  * special characters as octal escapes. */
 static bool path_is_mounted(const char *path)
 {
+    enum { FIELD_POINT = 4 };
     _cleanup_(nm_buf_done) struct nm_buf want = { 0 };
     FILE *file = fopen("/proc/self/mountinfo", "re");
     char *line = NULL;
     size_t cap = 0;
     bool found = false;
 
-    nm_buf_putc(&want, ' ');
     for (const char *text = path; *text; text++) {
         if (strchr(" \t\n\\", *text))
             nm_buf_printf(&want, "\\%03o", (unsigned)*text);
         else
             nm_buf_putc(&want, *text);
     }
-    nm_buf_putc(&want, ' ');
-    while (!found && file && getline(&line, &cap, file) > 0)
-        found = strstr(line, nm_buf_cstr(&want)) != NULL;
+    while (!found && file && getline(&line, &cap, file) > 0) {
+        char *rest = line, *field = NULL;
+
+        /* Jobs choose the field before that of the mount point. */
+        for (int i = 0; i <= FIELD_POINT; i++)
+            field = strsep(&rest, " ");
+        found = rest && nm_streq(field, nm_buf_cstr(&want));
+    }
     free(line);
     if (file)
         fclose(file);

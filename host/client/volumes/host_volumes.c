@@ -399,6 +399,10 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     volume = nm_map_get(client->volumes, rq->id);
     if (volume && nm_streq(volume->v.name, rq->name)) {
         if (host_volume_check_update(client, volume, call)) {
+            struct nm_client_host_volume_response *response = call->resp;
+
+            response->plugin_id =
+                volume->rq ? nm_arena_str(call->arena, volume->rq->plugin_id) : "";
             host_volume_update(client, volume, call);
             host_volume_reply(call, volume->v.path, volume->bytes);
         }
@@ -586,7 +590,8 @@ static void host_volume_on_probed(bool has_answered, void *arg)
     struct rpc_call *call = work->call;
     const struct nm_client_host_volume_request *rq = call->req;
     struct client *client = work->client;
-    bool has_program = nm_map_value(&client->volume_plugins, nm_s(rq->plugin_id)) != NULL;
+    /* Only a returned volume names its plugin, which the node may not have found yet. */
+    bool has_program = !nm_empty(rq->plugin_id) && !nm_streq(rq->plugin_id, "mkdir");
     bool is_made =
         nm_streq(rq->plugin_id, "mkdir") &&
         nm_has_suffix(rq->host_path, nm_arena_printf(call->arena, "/%s", rq->id));

@@ -642,12 +642,20 @@ static void host_volume_on_node_registered(const struct nm_error *error, void *r
                                            void *arg)
 {
     struct endpoint_call *call = arg;
+    struct nm_host_volume *volume = call->state;
+    const struct nm_client_host_volume_response *response = resp;
 
-    (void)resp;
-    if (error)
+    if (error) {
         endpoint_fail(call, error);
-    else
-        host_volume_propose(call, host_volume_on_registered);
+        return;
+    }
+    /* Only the node knows the origin and the size of a volume that the state has lost. */
+    if (!host_volume_find(endpoint_store(call), volume->namespace, volume->id)) {
+        if (!nm_empty(response->plugin_id) || !nm_streq(volume->plugin_id, "mkdir"))
+            volume->plugin_id = nm_arena_str(call->arena, nm_s(response->plugin_id));
+        volume->capacity_bytes = NM_MAX(volume->capacity_bytes, response->capacity_bytes);
+    }
+    host_volume_propose(call, host_volume_on_registered);
 }
 
 /* ---- writes ------------------------------------------------------------------------ */

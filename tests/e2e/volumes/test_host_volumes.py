@@ -70,6 +70,7 @@ create)
     while [ -e /srv/gate/closed ]; do sleep 0.05; done
     mkdir -p "$DHV_VOLUMES_DIR/$DHV_VOLUME_ID"
     echo "{\\"path\\": \\"$DHV_VOLUMES_DIR/$DHV_VOLUME_ID\\", \\"bytes\\": $DHV_CAPACITY_MIN_BYTES}";;
+delete) test ! -e /srv/gate/stuck;;
 esac
 """
 
@@ -107,3 +108,15 @@ def test_slow_update_brings_no_deleted_volume_back():
         update.result()
         deletion.result()
     assert agent.get('/v1/volumes?type=host') == []
+
+
+def test_registration_of_a_lost_volume_takes_the_facts_of_the_node():
+    agent = plugin_agent_start()
+    created = agent.put('/v1/volume/host/create', {'Volume': {
+        'Name': 'data', 'PluginID': 'slow', 'RequestedCapacityMinBytes': 2000, 'RequestedCapacityMaxBytes': 3000}})['Volume']
+    agent.until(lambda: agent.get(f'/v1/node/{created["NodeID"]}')['HostVolumes']['data'], 'the report of the node')
+    pathlib.Path('/srv/gate/stuck').touch()
+    agent.call('DELETE', f'/v1/volume/host/{created["ID"]}?force=true')
+    volume = agent.put('/v1/volume/host/register', {'Volume': {
+        key: created[key] for key in ('Name', 'NodeID', 'HostPath')} | {'CapacityBytes': 1, 'PluginID': 'other'}})['Volume']
+    assert (volume['ID'], volume['PluginID'], volume['CapacityBytes']) == (created['ID'], 'slow', 2000)
