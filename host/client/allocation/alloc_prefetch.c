@@ -416,6 +416,35 @@ static const char *artifact_predict_entry(struct task_runner *task,
     return nm_arena_printf(arena, "%s/", path);
 }
 
+/* Fails if the file of an identity and that of a template would contain each other.
+ * `files` has the path of each template or NULL, and `places` finds them. */
+static int task_check_identity_files(struct task_runner *task, const struct task_env *env,
+                                     const char *const *files, struct nm_places *places,
+                                     struct nm_arena *arena, struct nm_error *reterr)
+{
+    _cleanup_(nm_places_done) struct nm_places identities = { 0 };
+    nomad_strings texts = task_list_identity_paths(task->task, arena);
+    uint32_t found = NM_NOWHERE, count = task->task->templates.n;
+
+    for (uint32_t i = 0; count && found == NM_NOWHERE && i < texts.n; i++) {
+        const char *path = hook_path(task, env, arena, texts.v[i], true, NM_UNREAD);
+
+        if (!path || !value_is_known(task, env, arena, nm_value_str(arena, texts.v[i])))
+            continue;
+        nm_places_put(&identities, path, i);
+        if (places_find_parent(places, path, arena) != NM_NOWHERE)
+            found = i;
+    }
+    for (uint32_t i = 0; texts.n && found == NM_NOWHERE && i < count; i++)
+        found = places_find_parent(&identities, nm_s(files[i]), arena);
+    if (found == NM_NOWHERE)
+        return 0;
+    return nm_fail(reterr, NM_EINVALID,
+                   "the filepath '%.200s' of an identity is above or below the file of a "
+                   "template: change one of the paths",
+                   texts.v[found]);
+}
+
 /* Checks the destinations of templates whose variables are known. */
 static int task_check_destinations(struct task_runner *task, const struct task_env *env,
                                    struct nm_arena *arena, struct nm_error *reterr)
@@ -440,6 +469,8 @@ static int task_check_destinations(struct task_runner *task, const struct task_e
                            "the destination '%.200s' of a template is below the file "
                            "of another template: change one of the destinations",
                            NM_AT(nm_template, *templates, i)->dest_path);
+    if (task_check_identity_files(task, env, files, &places, arena, reterr) < 0)
+        return reterr->code;
     for (uint32_t i = 0; templates->n && i < task->task->artifacts.n; i++) {
         const char *entry =
             artifact_predict_entry(task, task->task->artifacts.v[i], env, arena);

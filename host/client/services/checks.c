@@ -1076,11 +1076,25 @@ bool alloc_has_paused_task(const struct alloc_runner *alloc)
     return false;
 }
 
+/* Returns true if the check belongs to a task of batch work that has succeeded. */
+static bool check_has_finished_task(const struct services_check *check)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    const char *name = nm_empty(check->spec->task_name)
+                           ? check->registration->service->task_name
+                           : check->spec->task_name;
+    const struct task_runner *task = alloc_runner_task(alloc, nm_s(name));
+
+    return task && task_runner_is_dead(task) && !task->failed &&
+           nm_has_suffix(alloc->alloc->job->type, "batch");
+}
+
 /* Returns true if the health of the allocation waits for the check. A pause excuses only
  * a check whose task does not run. */
 static bool check_decides_health(const struct services_check *check)
 {
     return !nm_streq(check->spec->on_update, "ignore") &&
+           !check_has_finished_task(check) &&
            !(alloc_has_paused_task(check->registration->services->alloc) &&
              check_lacks_task(check));
 }

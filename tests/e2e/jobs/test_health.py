@@ -170,7 +170,8 @@ def test_dependencies_agree_with_the_health():
     def submit(name, kind, *groups):
         agent.put('/v1/jobs', {'Job': {'ID': name, 'Type': kind, 'TaskGroups': groups}})
 
-    submit('work', 'batch', group('db', 'exec sleep 900', 'true'))
+    service = {'Name': 'seed', 'Provider': 'nomad', 'PortLabel': 'p', 'TaskName': 't1', 'Checks': [{'Type': 'tcp', 'Interval': 10**9, 'Timeout': 10**9}]}
+    submit('work', 'batch', group('db', 'exec sleep 900', 'true', Networks=[{'DynamicPorts': [{'Label': 'p'}]}], Services=[service]))
     agent.until(lambda: agent.allocs('work')[0]['TaskStates']['t1']['State'] == 'dead', 'the end of one task')
     submit('user', 'service', group('app', 'exec sleep 900', DependsOn=[{'Job': 'work', 'Condition': 'healthy'}]))
     agent.wait_for_alloc('user')

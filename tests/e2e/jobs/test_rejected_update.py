@@ -802,6 +802,8 @@ def test_node_checks_archives_and_destinations_before_the_stop():
                                 (artifact('all.tgz', GetterMode='file'), 'Prefetch Failed', 'cannot unpack'),
                                 (artifact('one', GetterMode='file', RelativeDest='local/'), 'Prefetch Failed', 'is a folder'),
                                 ({'Identities': [identity]}, 'Failed Validation', 'is a folder'),
+                                *(({'Identities': [identity | {'Filepath': own}]} | written(other), 'Failed Validation', 'above or below')
+                                  for own, other in (('local/f', 'local/f/x'), ('local/f/x', 'local/f'))),
                                 (artifact('one', RelativeDest='local/env') | templated, 'Failed Validation', 'folder of an artifact'),
                                 (artifact('one', GetterMode='file', RelativeDest='local/env/a') | templated, 'Failed Validation',
                                  'folder of an artifact'),
