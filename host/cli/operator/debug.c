@@ -183,8 +183,9 @@ static void debug_stream(struct debug_capture *capture, const char *name,
 
 static void end_streams(struct debug_capture *capture)
 {
+    /* A child that has not run yet still has the parent's handler for SIGTERM. */
     for (size_t i = 0; i < capture->streams_n; i++)
-        kill(capture->streams[i], SIGTERM);
+        kill(capture->streams[i], SIGKILL);
     for (size_t i = 0; i < capture->streams_n; i++) {
         int status = 0;
 
