@@ -60,8 +60,11 @@ class Checkout:
         output = self.run(f'nomad job import -force -accept-risks={risks} compose.yaml')
         for text in output, *(path.read_text() for path in self.dir.glob('*.nomad.hcl')):
             fail_unless('hunter' not in text, f'a secret is visible:\n{text}')
+        self.run_printed_commands(output, is_first)
+
+    def run_printed_commands(self, output, is_first, detach=False):
         for command in re.findall(r'^  (\w.*)', output if is_first else output.partition('after this import')[2], re.M):
-            self.run(command)
+            self.run(command.replace('job run', 'job run -detach') if detach else command)
 
     def ask(self, container_filter, service, command):
         prefix = [] if service == 'node' else ['docker', 'exec', self.run(f'docker ps -q -f {container_filter.format(service)}').strip()]
@@ -235,8 +238,7 @@ def test_update_waits_behind_an_unchanged_step():
     for release in '12':
         (checkout.dir / '.env').write_text(f'RELEASE={release}')
         output = checkout.run('nomad job import -force -accept-risks=work-beside-service,shared-data compose.yaml')
-        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
-            checkout.run(command.replace('job run', 'job run -detach'))
+        checkout.run_printed_commands(output, is_first=release == '1', detach=True)
         seen = wait_until(lambda: re.match(f'{release}.*', checkout.ask('name=^{}-', 'web', 'cat /tmp/seen')), 'the start', poll=0.5)
         check_equal(seen[0], f'{release} {release}')
     agent.close()
@@ -264,8 +266,7 @@ def test_indirect_dependencies_do_not_block_a_start():
     for release in '12':
         (checkout.dir / '.env').write_text(f'RELEASE={release}')
         output = checkout.run('nomad job import -force compose.yaml')
-        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
-            checkout.run(command.replace('job run', 'job run -detach'))
+        checkout.run_printed_commands(output, is_first=release == '1', detach=True)
         if release == '1':
             touch('db', 'started')
             touch('setup', 'end')
@@ -295,8 +296,7 @@ def test_conditions_mean_the_same_as_in_compose():
         (checkout.dir / '.env').write_text(f'RELEASE={release}')
         output = checkout.run('nomad job import -force -accept-risks=work-beside-service,shared-data compose.yaml')
         check_contains(' '.join(output.split()), 'succeeds before its check has passed')
-        for command in re.findall(r'^  (\w.*)', output if release == '1' else output.partition('after this import')[2], re.M):
-            checkout.run(command.replace('job run', 'job run -detach'))
+        checkout.run_printed_commands(output, is_first=release == '1', detach=True)
         wait_until(lambda: checkout.ask('name=^{}-', 'app', 'echo $PAGE') == release, f'release {release}', poll=0.5)
         if release == '1':
             agent.until(lambda: agent.get('/v1/job/same-port/deployment')['Status'] == 'successful', 'the deployment')

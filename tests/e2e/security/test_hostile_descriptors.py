@@ -70,6 +70,12 @@ def job_stop(agent, job):
     agent.wait_for_alloc(job, 'complete')
 
 
+def output_wait(agent):
+    """Returns the output of each task `t` that has printed `the end`."""
+    return agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
+                       'the output')
+
+
 def test_output_of_check_does_not_block_the_agent():
     agent = Agent().start()
     check_run(agent, 'os.fork() or lock_output()\nwhile not os.path.exists("/local/locking"): time.sleep(0.01)')
@@ -217,9 +223,7 @@ def test_container_gains_nothing_from_the_root_of_a_task(as_root, layout):
     receiver = task_text('t', 'docker', 'until test -e /alloc/data/receive; do sleep 0.1; done; /alloc/data/receive /bin/sh -c "$PROBE"; sleep 600',
                          IMAGE, f'env {{\n PROBE = "{probe}"\n}}')
     agent.cli('job', 'run', '-detach', '-', stdin=f'job "pair" {{\n namespace = "team"\n group "g" {{\n{sender}{receiver}}}\n}}\n')
-    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
-                         'the output')
-    assert output == ['0\npublic-markthe end\n']
+    assert output_wait(agent) == ['0\npublic-markthe end\n']
     assert os.stat('/proc/self/net/dev').st_mode == mode
     os.close(os.open('/etc/leased', os.O_RDONLY | os.O_NONBLOCK))  # This fails if the lease is on the node's own file.
 
@@ -240,9 +244,7 @@ def test_partly_closed_folders_stop_no_task(as_root):
     agent = agent_create(as_root).start()
     script = 'cd /etc/containers/networks; cat file netavark.lock /usr/local/outer/inner/file /usr/local/shared/inner/file; echo the end; sleep 600'
     agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", script)}}}\n')
-    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
-                         'the output')
-    assert output == ['sharedthe end\n']
+    assert output_wait(agent) == ['sharedthe end\n']
 
 
 def test_names_of_mounted_folders_forge_no_mount_point():
@@ -258,9 +260,7 @@ def test_names_of_mounted_folders_forge_no_mount_point():
     agent = agent_create(False).start()
     script = "cat '/etc/a b/inner/file'; grep -c ' /usr/share/' /proc/mounts; echo the end; sleep 600"
     agent.cli('job', 'run', '-detach', '-', stdin=f'job "j" {{\n{task_text("t", "exec", script)}}}\n')
-    output = agent.until(lambda: [text for path in agent.data.glob('alloc/*/alloc/logs/t.stdout.0') if 'the end' in (text := path.read_text())],
-                         'the output')
-    assert output == ['mounted 0\nthe end\n']
+    assert output_wait(agent) == ['mounted 0\nthe end\n']
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
