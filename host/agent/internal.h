@@ -133,6 +133,7 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
 int64_t metrics_get_interval_start(struct agent_metrics *metrics);
 /* Removes the health of all jobs from the current interval. */
 void metrics_remove_job_health(struct agent_metrics *metrics);
+/* Returns true if the current interval has a health gauge with these labels. */
 bool metrics_has_job_health(const struct agent_metrics *metrics,
                             const char *const *labels);
 /* An immutable answer of /v1/metrics, which several requests can share. */

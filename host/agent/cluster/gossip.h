@@ -84,8 +84,12 @@ struct gossip_regions_finder *finder_new(struct agent *ag, const struct gossip *
                                          const char *self);
 void finder_update_regions(
     struct gossip_regions_finder *finder); /* call it when members have changed */
+/* Returns the name of a saved region that is not among the present ones, or NULL. The
+ * text is valid as long as `arena`. */
 const char *finder_find_absent_region(const struct gossip_regions_finder *finder,
                                       struct nm_arena *arena);
+/* Removes the region of `member_name` ("node.region") from the saved ones, unless it is
+ * present. */
 void finder_forget_region(struct gossip_regions_finder *finder, const char *member_name);
 void finder_leave(struct gossip_regions_finder *finder);
 void finder_free(struct gossip_regions_finder *finder);

@@ -217,10 +217,10 @@ int service_address(const struct client_services *services,
                     const struct nm_service *service, const char *mode, const char *label,
                     const char **ret_ip, int64_t *ret_port, struct nm_error *reterr);
 bool check_uses_address(const struct nm_service_check *check); /* false for a command */
+typedef bool task_variable_fn(struct task_runner *task, const char *name);
 /* Fails if it is certain before the start of the allocation that a service of the task,
  * or of the group if `task` is NULL, cannot be registered. `can_get` returns true if a
  * hook of the task can still define a variable. (service_address.c) */
-typedef bool task_variable_fn(struct task_runner *task, const char *name);
 int services_predict_fault(struct alloc_runner *alloc, struct task_runner *task,
                            task_variable_fn *can_get, struct nm_error *reterr);
 /* These functions return true if the task, or the task that provides the service, runs on

@@ -31,6 +31,7 @@ void path_probe_start(struct client *client, const char *path, path_probe_cb *do
  * links below the folders in `remote`, which can be NULL. */
 void guarded_paths_add(struct client *client, const char *key, const char *path,
                        bool is_writable_volume, const nomad_strings *remote);
+/* Records whether tasks can write to the volume. Ignores an unknown `key`. */
 void guarded_paths_set_writable(struct client *client, const char *key, bool is_writable);
 void guarded_paths_remove(struct client *client, const char *key);
 void guarded_paths_done(struct client *client);

@@ -20,6 +20,7 @@ int layer_mount_view(int folder, int empty);
 /* Returns the mount points of this process, each between line breaks, or NULL. The caller
  * frees the text. */
 char *layer_list_mount_points(void);
+/* `mount_points` is a result of layer_list_mount_points(). */
 bool layer_is_mount_point(const char *mount_points, const char *path);
 /* Returns true if something can be mounted inside a folder. No overlay would show it. */
 bool layer_has_mounts(const char *mount_points, const char *folder);
