@@ -13,6 +13,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "base/mount_table.h"
 #include "base/clock.h"
 #include "base/mounts.h"
 #include "launcher/serve.h"
@@ -30,25 +31,6 @@ struct covered_folder {
     int64_t changed_ns;
     unsigned char handle[sizeof(struct file_handle) + HANDLE_BYTES_MAX];
 };
-
-/* The first fields of a line; see proc_pid_mountinfo(5). */
-enum { FIELD_ID, FIELD_PARENT, FIELD_DEVICE, FIELD_ROOT, FIELD_PATH, FIELD_COUNT };
-
-/* Replaces octal escapes such as \040. */
-static void mount_path_unescape(char *path)
-{
-    char *out = path;
-
-    while (*path) {
-        if (path[0] == '\\' && path[1] && path[2] && path[3]) {
-            *out++ = (char)((path[1] & 3) << 6 | (path[2] & 7) << 3 | (path[3] & 7));
-            path += 4;
-        } else {
-            *out++ = *path++;
-        }
-    }
-    *out = '\0';
-}
 
 bool mount_path_is_long(const char *path)
 {
@@ -107,48 +89,41 @@ static void tmpfs_remove_if_moved(int alloc_dir, const char *task_path, const ch
     (void)umount2(link, MNT_DETACH);
 }
 
-static void mount_remove_if_stray(int alloc_dir, const char *alloc_path, char *line)
+static void mount_remove_if_stray(int alloc_dir, const char *alloc_path,
+                                  const struct nm_mount_row *mount)
 {
-    char *fields[FIELD_COUNT], *path, *source;
+    char *path = mount->point;
     const char *top;
     bool is_long;
 
-    for (size_t i = 0; i < FIELD_COUNT; i++)
-        fields[i] = strsep(&line, " ");
-    if (!line)
-        return;
-    path = fields[FIELD_PATH];
-    mount_path_unescape(path);
     if (!nm_has_prefix(path, alloc_path) || path[strlen(alloc_path)] != '/')
         return;
     path += strlen(alloc_path) + 1;
-    mount_path_unescape(fields[FIELD_ROOT]);
-    is_long = mount_path_is_long(path) || mount_path_is_long(fields[FIELD_ROOT]);
+    is_long = mount_path_is_long(path) || mount_path_is_long(mount->root);
     top = strsep(&path, "/");
-    source = strstr(line, " - tmpfs " SOURCE_PREFIX);
     if (nm_has_suffix(top, ".mounts")) {
         /* Running containers keep their own copies of the mounts. A file in the place of
          * the folder denies the allocation new mount points. */
         if (is_long && tree_remove(alloc_dir, top, true) == 0)
             (void)mknodat(alloc_dir, top, S_IFREG, 0);
-    } else if (path && source) {
+    } else if (path && nm_streq(mount->type, "tmpfs") &&
+               nm_has_prefix(mount->source, SOURCE_PREFIX)) {
         _cleanup_free_ char *task_path = nm_asprintf("%s/%s", top, strsep(&path, "/"));
 
-        source += strlen(" - tmpfs " SOURCE_PREFIX);
-        tmpfs_remove_if_moved(alloc_dir, task_path, strsep(&source, " "), is_long);
+        tmpfs_remove_if_moved(alloc_dir, task_path, mount->source + strlen(SOURCE_PREFIX),
+                              is_long);
     }
 }
 
 void mounts_remove_strays(const struct launcher_state *launcher)
 {
-    _cleanup_(nm_fclosep) FILE *table = fopen("/proc/self/mountinfo", "re");
-    _cleanup_free_ char *line = NULL;
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
     char alloc_path[PATH_MAX];
-    size_t capacity = 0;
+    struct nm_mount_row mount;
 
     host_path_read_current(launcher->alloc_dir, alloc_path);
-    while (table && *alloc_path && getline(&line, &capacity, table) > 0)
-        mount_remove_if_stray(launcher->alloc_dir, alloc_path, line);
+    while (*alloc_path && nm_mount_table_next(&table, &mount))
+        mount_remove_if_stray(launcher->alloc_dir, alloc_path, &mount);
 }
 
 void mounts_remove_strays_if_due(struct launcher_state *launcher)

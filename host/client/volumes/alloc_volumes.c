@@ -15,6 +15,7 @@
  * would wait with a thread each, and their deadlines would restart the worker. */
 #include <sys/stat.h>
 
+#include "base/mount_table.h"
 #include "base/backoff.h"
 #include "client/node/node.h"
 #include "client/task/task.h"
@@ -771,35 +772,14 @@ void alloc_volumes_save(const struct alloc_runner *alloc, struct nm_saved_alloc 
     }
 }
 
-/* Returns true if /proc/self/mountinfo lists the path. That file writes spaces and other
- * special characters as octal escapes. */
 static bool path_is_mounted(const char *path)
 {
-    enum { FIELD_POINT = 4 };
-    _cleanup_(nm_buf_done) struct nm_buf want = { 0 };
-    FILE *file = fopen("/proc/self/mountinfo", "re");
-    char *line = NULL;
-    size_t cap = 0;
-    bool found = false;
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
 
-    for (const char *text = path; *text; text++) {
-        if (strchr(" \t\n\\", *text))
-            nm_buf_printf(&want, "\\%03o", (unsigned)*text);
-        else
-            nm_buf_putc(&want, *text);
-    }
-    while (!found && file && getline(&line, &cap, file) > 0) {
-        char *rest = line, *field = NULL;
-
-        /* Jobs choose the field before that of the mount point. */
-        for (int i = 0; i <= FIELD_POINT; i++)
-            field = strsep(&rest, " ");
-        found = rest && nm_streq(field, nm_buf_cstr(&want));
-    }
-    free(line);
-    if (file)
-        fclose(file);
-    return found;
+    for (struct nm_mount_row mount; nm_mount_table_next(&table, &mount);)
+        if (nm_streq(mount.point, path))
+            return true;
+    return false;
 }
 
 /* Loads volumes that may be mounted. A volume without a record was never mounted [V1]. */

@@ -18,6 +18,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/mount_table.h"
 #include "base/clock.h"
 #include "base/remote_paths.h"
 #include "base/text/strings.h"
@@ -211,49 +212,25 @@ struct mount_entry {
     const char *point;
 };
 
-/* Replaces octal escapes such as \040, and removes a final "/". */
-static const char *mount_field_decode(char *field)
+static const char *path_copy_without_final_slash(const char *path, struct nm_arena *arena)
 {
-    char *out = field;
-
-    for (const char *in = field; *in; in++) {
-        if (in[0] == '\\' && in[1] && in[2] && in[3]) {
-            *out++ = (char)((in[1] & 3) << 6 | (in[2] & 7) << 3 | (in[3] & 7));
-            in += 3;
-        } else if (in[0] != '/' || in[1]) {
-            *out++ = *in;
-        }
-    }
-    *out = '\0';
-    return field;
+    return nm_arena_strn(arena, path, strlen(path) - nm_has_suffix(path, "/"));
 }
 
-/* Reads the mount table (proc_pid_mountinfo(5)), which enters no file system. */
 static nm_list mounts_list(struct nm_arena *arena)
 {
-    enum { FIELD_DEVICE = 2, FIELD_ROOT, FIELD_POINT, FIELD_COUNT };
-    _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mountinfo", "re");
-    _cleanup_free_ char *line = NULL;
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
     nm_list mounts = { 0 };
 
-    for (size_t size = 0; file && getline(&line, &size, file) > 0;) {
-        char *type = strstr(line, " - "), *rest = line, *fields[FIELD_COUNT], *origin;
+    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
         struct mount_entry *mount = NM_GET(arena, struct mount_entry);
-
-        for (size_t i = 0; i < FIELD_COUNT; i++)
-            fields[i] = strsep(&rest, " ");
-        if (!type || !rest)
-            continue;
-        origin = nm_arena_printf(arena, "%s%s", fields[FIELD_DEVICE], fields[FIELD_ROOT]);
         /* Mounts of NFS can share a device, and all show the root "/". */
-        if (nm_has_prefix(type, " - nfs ") || nm_has_prefix(type, " - nfs4 ")) {
-            const char *source = strchr(type + strlen(" - "), ' ') + 1;
+        bool is_nfs = nm_streq(row.type, "nfs") || nm_streq(row.type, "nfs4");
 
-            origin = nm_arena_printf(arena, "%.*s", (int)strcspn(source, " "), source);
-        }
-        mount->origin = mount_field_decode(origin);
-        mount->point =
-            mount_field_decode(nm_arena_printf(arena, "%s", fields[FIELD_POINT]));
+        mount->origin = path_copy_without_final_slash(
+            is_nfs ? row.source : nm_arena_printf(arena, "%s%s", row.device, row.root),
+            arena);
+        mount->point = path_copy_without_final_slash(row.point, arena);
         nm_list_push(arena, &mounts, mount);
     }
     return mounts;

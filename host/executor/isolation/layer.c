@@ -12,6 +12,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/mount_table.h"
 #include "base/mounts.h"
 #include "executor/isolation/layer.h"
 #include "executor/isolation/root.h"
@@ -19,47 +20,30 @@
 #define COPY_BYTES_MAX (64 << 20)
 #define ACL_ATTRIBUTE "system.posix_acl_access"
 
-/* Jobs choose the names of mounted folders. Only a space separates the fields, and lines
- * have any length (proc_pid_mountinfo(5)). The result keeps the escapes of the kernel. */
 char *layer_list_mount_points(void)
 {
-    enum { FIELD_POINT = 4 };
-    _cleanup_(nm_fclosep) FILE *file = fopen("/proc/self/mountinfo", "re");
-    _cleanup_free_ char *line = NULL;
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
     struct nm_buf points = { 0 };
 
-    if (!file)
+    if (!table.file)
         return NULL;
-    for (size_t size = 0; getline(&line, &size, file) > 0;) {
-        char *rest = line, *field = NULL;
-
-        for (int i = 0; i <= FIELD_POINT; i++)
-            field = strsep(&rest, " ");
-        if (rest)
-            nm_buf_printf(&points, "\n%s", field);
-    }
-    nm_buf_putc(&points, '\n');
+    for (struct nm_mount_row mount; nm_mount_table_next(&table, &mount);)
+        nm_buf_put(&points, mount.point, strlen(mount.point) + 1);
     return nm_buf_steal(&points);
 }
 
 /* Returns true if a mount point begins with the path and the character `next`. */
 static bool mount_points_have(const char *mount_points, const char *path, char next)
 {
-    _cleanup_(nm_buf_done) struct nm_buf start = { 0 };
-
-    nm_buf_putc(&start, '\n');
-    for (; *path; path++)
-        if (strchr(" \t\n\\", *path))
-            nm_buf_printf(&start, "\\%03o", (unsigned)*path);
-        else
-            nm_buf_putc(&start, *path);
-    nm_buf_putc(&start, next);
-    return strstr(mount_points, nm_buf_cstr(&start));
+    for (const char *point = mount_points; *point; point += strlen(point) + 1)
+        if (nm_has_prefix(point, path) && point[strlen(path)] == next)
+            return true;
+    return false;
 }
 
 bool layer_is_mount_point(const char *mount_points, const char *path)
 {
-    return mount_points_have(mount_points, path, '\n');
+    return mount_points_have(mount_points, path, '\0');
 }
 
 bool layer_has_mounts(const char *mount_points, const char *folder)

@@ -17,8 +17,8 @@ int layer_mount_folder(const char *from, int home, const char *store);
  * through this mount than the caller can now, whatever its own rights are (Linux,
  * Documentation/filesystems/overlayfs.rst, "Permission model"). */
 int layer_mount_view(int folder, int empty);
-/* Returns the mount points of this process, each between line breaks, or NULL. The caller
- * frees the text. */
+/* Returns the mount points of this process, or NULL. A null character follows each of
+ * them, and another one ends the list. The caller frees it. */
 char *layer_list_mount_points(void);
 /* `mount_points` is a result of layer_list_mount_points(). */
 bool layer_is_mount_point(const char *mount_points, const char *path);
