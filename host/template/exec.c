@@ -7,9 +7,11 @@
  * Functions that evaluate return a value, or NULL after template_run_fail(). Each node
  * counts as one step. Steps differ in their cost, so the CPU time is limited, too. It is
  * checked after each function call, and whenever WORK_PER_CHECK bytes were read. */
+#include "base/text/re2.h"
 #include "template/internal.h"
 
 #define NEST_MAX (10 * NM_DEPTH_MAX)
+#define CHECKED_PATTERN_BYTES_MAX 256
 #define OUT_OF_TIME "too much CPU time"
 #define WORK_PER_CHECK (64u << 10)
 #define WORK_PER_ITERATION 64
@@ -905,6 +907,47 @@ static bool term_calculates_with_text(struct template_node *const *words, size_t
     return piped && term_is_text(piped);
 }
 
+/* Returns true if words[0] compares a string with a literal of another type. `eq` stops
+ * at its first match, so only the first pair is certain. */
+static bool term_compares_other_types(struct template_node *const *words, size_t count,
+                                      const struct template_node *piped)
+{
+    static const char *const comparisons[] = { "eq", "ne", "lt", "le", "gt", "ge", NULL };
+    const struct template_node *pair[] = { count > 1 ? words[1] : NULL,
+                                           count > 2 ? words[2] : piped };
+
+    if (!pair[0] || !pair[1] || !term_calls_one_of(words[0], comparisons))
+        return false;
+    for (size_t i = 0; i < 2; i++)
+        if (term_is_text(pair[i]) &&
+            (pair[!i]->type == NODE_NUMBER || pair[!i]->type == NODE_BOOL))
+            return true;
+    return false;
+}
+
+/* Checks the syntax of a literal regular expression. A compilation could take too long.
+ * sprig_regexMatch is missing because it returns false for an invalid pattern. */
+static bool term_check_pattern(struct template_execution *run,
+                               struct template_node *const *words, size_t count)
+{
+    const char *name = words[0]->func->name;
+    bool takes_pattern =
+        nm_has_prefix(name, "regex") || nm_has_prefix(name, "sprig_mustRegex") ||
+        (nm_has_prefix(name, "sprig_regex") && !nm_has_suffix(name, "Match") &&
+         !nm_has_suffix(name, "QuoteMeta"));
+    _cleanup_(nm_buf_done) struct nm_buf translated = { 0 };
+    struct nm_error error = { 0 };
+    int64_t folded;
+
+    if (!takes_pattern || count < 2 || words[1]->type != NODE_STRING ||
+        words[1]->text_n > CHECKED_PATTERN_BYTES_MAX ||
+        nm_re2_to_pcre2(words[1]->text, &translated, &folded, &error))
+        return true;
+    return template_run_fail(
+        run, "error calling %s: %s; correct the pattern, which has the syntax of RE2",
+        name, error.what);
+}
+
 /* Checks the variadic functions that reject some numbers of arguments themselves. */
 static bool call_check_variadic_count(struct template_execution *run,
                                       const struct template_func *func, size_t count)
@@ -973,6 +1016,14 @@ static bool term_check_calls(struct template_execution *run,
                                  "error calling %s: an argument is a text; convert it "
                                  "with parseInt or parseFloat",
                                  func->name);
+    if (term_compares_other_types(words, count, piped))
+        return template_run_fail(run,
+                                 "error calling %s: only one argument is a text; put the "
+                                 "other one in quotes, or convert the text with parseInt "
+                                 "or parseBool",
+                                 func->name);
+    if (!term_check_pattern(run, words, count))
+        return false;
     if (count > 1 && words[1]->type == NODE_STRING)
         code = check(func, words[1]->text, term->ctx, &error);
     if (code < 0)
