@@ -36,15 +36,15 @@ struct endpoints_methods {
     struct nm_map *node_epochs;     /* owned by node_epoch.c */
     struct nm_map *login_budgets;   /* owned by rpc_acl_login.c */
     int64_t login_prune_ns; /* monotonic time at which full budgets are removed next */
-    struct nm_map *memory_queues;   /* owned by call_memory.c */
-    struct node_losses *losses;     /* owned by rpc_external.c */
-    struct clock_survey *clocks;    /* owned by clocks.c */
-    struct access_state *access;    /* owned by access.c */
-    struct nm_list snapshots;       /* snapshots in progress (rpc_snapshot.c) */
-    struct nm_list uploads;         /* archives that are being received (rpc_restore.c) */
-    struct nm_list flights;         /* requests to nodes in progress (rpc_volume.c) */
-    struct nm_list sign_ins;        /* logins in progress (login.c) */
-    struct endpoints_auth auth;     /* zeroed if the server has no plugins (login.c) */
+    struct nm_map *memory_queues; /* owned by call_memory.c */
+    struct node_losses *losses;   /* owned by rpc_external.c */
+    struct clock_survey *clocks;  /* owned by clocks.c */
+    struct access_state *access;  /* owned by access.c */
+    struct nm_list snapshots;     /* snapshots in progress (rpc_snapshot.c) */
+    struct nm_list uploads;       /* archives that are being received (rpc_restore.c) */
+    struct nm_list flights;       /* requests to nodes in progress (rpc_volume.c) */
+    struct nm_list sign_ins;      /* logins in progress (login.c) */
+    struct endpoints_auth auth;   /* zeroed if the server has no plugins (login.c) */
     uint8_t *oidc_key;     /* authenticates started logins, or NULL (rpc_acl_oidc.c) */
     struct nm_list calls;  /* unanswered calls, struct endpoint_call */
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */
@@ -134,7 +134,7 @@ struct endpoint_call {
     struct policy_asked *policy; /* set while the policy decides */
     bool was_asked;
     nm_list admitted; /* the jobs and volumes that the call can propose (admit.c) */
-    struct job_admission *job_admission; /* owned by job_admit.c */
+    struct job_admission *job_admission;   /* owned by job_admit.c */
     const struct nm_job *reverted_version; /* the version that Job.Revert restores */
     struct rpc_local *inner; /* another method that this one has called, or NULL */
     /* set while the configuration of gateways is written (job_gateways.c) */
@@ -431,6 +431,11 @@ int64_t endpoint_get_variables_limit(const struct endpoint_call *call, const cha
 /* Returns the node pool of the node that holds the volume. */
 const char *endpoint_volume_pool(const struct server *server,
                                  const struct nm_host_volume *volume);
+/* Fails if the caller would free a part of a quota by deleting only the record of a
+ * volume, whose storage stays on its node. */
+int endpoint_check_volume_abandonment(const struct endpoint_call *call,
+                                      const struct nm_host_volume *volume,
+                                      struct nm_error *error);
 /* Fails if the quota of the volume's namespace has no capacity for `more` bytes of host
  * volumes, in the region or in the volume's node pool. `coming` returns the bytes of
  * volumes that nodes are creating, in a namespace and a node pool (NULL: in any). */

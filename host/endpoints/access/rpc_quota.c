@@ -372,6 +372,28 @@ int64_t endpoint_get_variables_limit(const struct endpoint_call *call, const cha
     return limit ? quota_variables_limit(limit) : 0;
 }
 
+int endpoint_check_volume_abandonment(const struct endpoint_call *call,
+                                      const struct nm_host_volume *volume,
+                                      struct nm_error *error)
+{
+    const char *name, *pool = endpoint_volume_pool(call->server, volume);
+    const struct nm_quota_limit *limit =
+        namespace_get_quota_limit(call, volume->namespace, &name);
+
+    if (!limit || nm_empty(volume->plugin_id) ||
+        !store_node(endpoint_store(call), volume->node_id) ||
+        !(quota_host_volumes_limit(limit, NULL) ||
+          quota_host_volumes_limit(limit, pool)) ||
+        acl_allows_area(call->caller.acl, ACL_QUOTA, ACL_WRITE))
+        return 0;
+    return nm_fail_http(
+        error, 400,
+        "the node has not deleted volume \"%s\", so it still counts toward "
+        "quota \"%s\"; try again when the node and its plugin work, or "
+        "use -force with a token that can write quotas",
+        volume->name, name);
+}
+
 /* Returns true if a plugin would choose the size after the quota has been checked. */
 static bool volume_has_open_size(const struct endpoint_call *call,
                                  const struct nm_host_volume *volume)

@@ -909,7 +909,12 @@ static void host_volume_propose_deletion(struct endpoint_call *call,
 {
     struct nm_host_volume_delete_request *req =
         NM_NEW(call->arena, nm_host_volume_delete_request);
+    struct nm_error error = { 0 };
 
+    if (left && endpoint_check_volume_abandonment(call, volume, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     req->volume_id = volume->id;
     req->opt.namespace = volume->namespace;
     req->force = left;

@@ -120,3 +120,18 @@ def test_registration_of_a_lost_volume_takes_the_facts_of_the_node():
     volume = agent.put('/v1/volume/host/register', {'Volume': {
         key: created[key] for key in ('Name', 'NodeID', 'HostPath')} | {'CapacityBytes': 1, 'PluginID': 'other'}})['Volume']
     assert (volume['ID'], volume['PluginID'], volume['CapacityBytes']) == (created['ID'], 'slow', 2000)
+
+
+def test_forced_deletion_frees_no_quota():
+    agent = plugin_agent_start()
+    agent.put('/v1/quota/disks', {'Name': 'disks', 'Limits': [{'Region': 'global', 'RegionLimit': {'Storage': {'HostVolumesMB': 3}}}]})
+    agent.put('/v1/namespace/dev', {'Name': 'dev', 'Quota': 'disks'})
+    agent.put('/v1/acl/policy/dev', {'Name': 'dev', 'Rules': 'namespace "dev" { capabilities = ["host-volume-write"] }'})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['dev']})['SecretID']
+    volume = agent.put('/v1/volume/host/create?namespace=dev', {'Volume': {
+        'Name': 'data', 'PluginID': 'slow', 'RequestedCapacityMinBytes': 2 << 20, 'RequestedCapacityMaxBytes': 2 << 20}})['Volume']
+    pathlib.Path('/srv/gate/stuck').touch()
+    deletion = 'volume', 'delete', '-namespace', 'dev', '-type', 'host', '-force', volume['ID']
+    assert 'still counts toward quota "disks"' in agent.cli(*deletion, NOMAD_TOKEN=token, code=1)
+    assert agent.get('/v1/volumes?type=host&namespace=dev')
+    agent.cli(*deletion)
