@@ -190,6 +190,8 @@ static int driver_run_exec(struct worker_job *job, const struct nomad_driver *op
         .exit = response,
     };
 
+    if (!job->task->running)
+        return reason_set(-ESRCH, "the task is not running");
     if (!ops->exec || !(ops->flags & NOMAD_CAN_EXEC))
         return reason_set(-ENOTSUP, "the driver cannot run commands in tasks");
     *response = (struct nomad_exit){ .size = sizeof *response };

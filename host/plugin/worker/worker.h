@@ -36,11 +36,11 @@ struct worker_stream {
     pthread_mutex_t lock;
     pthread_cond_t more;
     struct nm_buf in; /* bytes that were not read yet */
-    size_t consumed; /* bytes at the front of `in` that stream_read() has returned */
+    size_t consumed;  /* bytes at the front of `in` that stream_read() has returned */
     size_t read_bytes, written_bytes; /* bytes that are not confirmed yet */
     bool eof, eof_taken, cancelled, resized;
     bool overflowed; /* streams_limit_input() has canceled the stream */
-    bool done; /* exec_run: the result has arrived */
+    bool done;       /* exec_run: the result has arrived */
     uint16_t rows, cols;
     int event_fd;             /* readable while there is something to read */
     struct worker_task *task; /* task of an exec */
@@ -58,10 +58,10 @@ struct worker_task {
     struct worker *worker;
     struct nm_arena *arena;
     struct strand *strand;
-    unsigned refs;  /* protected by w->lock */
-    unsigned execs; /* number of running execs; protected by w->lock */
-    bool running;   /* started or recovered; used by its strand only */
-    bool unwanted;  /* a stop or destroy is waiting; atomic */
+    unsigned refs;        /* protected by w->lock */
+    unsigned execs;       /* number of running execs; protected by w->lock */
+    _Atomic bool running; /* started or recovered; only its strand changes this */
+    bool unwanted;        /* a stop or destroy is waiting; atomic */
     char *log_dir;
     bool log_disabled;
     int64_t log_files_max, log_file_bytes;

@@ -466,6 +466,22 @@ static int64_t request_get_deadline(const struct pw_header *header)
     return ns ? nm_mono_ns() + ns - NM_MIN(ns / 10, 2 * NM_SECOND) : 0;
 }
 
+static void job_move_to_own_strand(struct strand_job *queued)
+{
+    struct worker_job *job = NM_CONTAINER(queued, struct worker_job, j);
+
+    job->j.run = job_run;
+    strand_post(job->own, &job->j);
+}
+
+/* Returns true if a command must wait for the start or recovery of its task. It must not
+ * wait behind a destroy, which waits for all commands. */
+static bool job_awaits_task(const struct worker_job *job)
+{
+    return job->task && job->own && !job->task->running &&
+           !__atomic_load_n(&job->task->unwanted, __ATOMIC_RELAXED);
+}
+
 static void worker_handle_request(struct worker *worker, const struct worker_route *route,
                                   const struct pw_header *header, const uint8_t *body)
 {
@@ -490,6 +506,10 @@ static void worker_handle_request(struct worker *worker, const struct worker_rou
         job_add_stream(job, route);
         if (job->task)
             task_set_unwanted(worker, route, job->task);
+    }
+    if (job_awaits_task(job)) {
+        job->j.run = job_move_to_own_strand;
+        st = job->task->strand;
     }
     strand_post(st, &job->j);
 }

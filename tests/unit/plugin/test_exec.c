@@ -359,6 +359,32 @@ static void queue_to_the_next_worker_is_limited(void **state)
     unread_done(&test, "waits for plugin 'hello'");
 }
 
+static void command_waits_for_the_recovery_of_its_task(void **state)
+{
+    nomad_strings command = { 1, (const char *[]){ "/bin/true" } };
+    _cleanup_(nm_buf_done) struct nm_buf config = { 0 };
+    struct task_record started = { 0 }, record = { 0 };
+    struct driver_exec_events events = { on_output, on_end, &record };
+    struct driver_task *task;
+    struct world world;
+
+    (void)state;
+    /* The next worker needs some time to decode these arguments. */
+    nm_buf_puts(&config,
+                "{\"command\": \"/bin/sh\", \"args\": [\"-c\", \"exec sleep 600\"");
+    for (int i = 0; i < 20000; i++)
+        nm_buf_puts(&config, ", \"a\"");
+    nm_buf_puts(&config, "]}");
+    world_init_hello(&world);
+    task = task_start(&started, &world, nm_buf_cstr(&config));
+    plugin_restart(task->plugin, "test");
+    (void)driver_task_exec(task, &command, false, 0, &events);
+    world_until(&world, &record.end);
+    assert_string_equal(record.e.what, "");
+    task_destroy(&started, task);
+    world_done(&world);
+}
+
 static void streams_of_a_worker_share_a_limit(void **state)
 {
     struct worker_stream *small = stream_new(NULL, 1), *large = stream_new(NULL, 2);
@@ -646,6 +672,7 @@ int main(void)
         cmocka_unit_test(short_inputs_count_with_their_overhead),
         cmocka_unit_test(queue_to_a_stalled_worker_is_limited),
         cmocka_unit_test(queue_to_the_next_worker_is_limited),
+        cmocka_unit_test(command_waits_for_the_recovery_of_its_task),
         cmocka_unit_test(streams_of_a_worker_share_a_limit),
         cmocka_unit_test(paused_command_loses_no_data),
         cmocka_unit_test(output_after_the_exit_arrives),
