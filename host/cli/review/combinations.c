@@ -494,17 +494,32 @@ static void port_check_use(struct job_review *review, const struct job_setting *
                       nm_s(port->label));
 }
 
+static bool group_has_network_mode(const struct nm_task_group *group, const char *mode)
+{
+    return group->networks.n && group->networks.v[0] &&
+           nm_streq(NM_AT(nm_network_resource, group->networks, 0)->mode, mode);
+}
+
 static void address_mode_check(struct job_review *review, const struct job_setting *mode)
 {
     bool is_unused = review_pattern_matches("^(script|command)$",
                                             block_get_text(mode->parent, "type"));
 
     if (!mode->task && nm_has_prefix(mode->text, "alloc") &&
-        group_uses_host_network(mode->group))
+        (group_uses_host_network(mode->group) ||
+         group_has_network_mode(mode->group, "none")))
         review_report(review, is_unused ? HCL_WARNING : HCL_ERROR, mode,
-                      "In the network of the node, an allocation has no address of its "
+                      "In this network mode, an allocation has no address of its "
                       "own. Write mode = \"bridge\" in the network block, or remove "
                       "address_mode.");
+    else if (nm_streq(mode->text, "driver") && mode->task && !is_unused &&
+             nm_streq(mode->task->driver, "docker") &&
+             group_has_network_mode(mode->group, "bridge") &&
+             !*nm_value_get_str(mode->task->config, "network_mode", ""))
+        review_report(review, HCL_WARNING, mode,
+                      "The container uses the network of the group, and has no address "
+                      "of its own. Move the service to the group, and write "
+                      "address_mode = \"alloc\".");
     else if (nm_streq(mode->text, "driver") && mode->task &&
              nm_streq(mode->parent->name, "service") &&
              review_pattern_matches("^(exec|raw_exec|java)$", mode->task->driver))

@@ -413,6 +413,8 @@ V(WARNING, "task.config.network_mode", CONTAINER, "^(Host|HOST|Bridge|BRIDGE|Non
   "The engine searches a user-defined network with this name. Write the mode in lower case.")
 V(WARNING, "task.config.network_mode", CONTAINER, "^service:", ALWAYS,
   "Only Compose knows this mode. Remove it, and put both tasks into one group with network { mode = \"bridge\" }.")
+V(WARNING, "network.dns.servers", ANY, "!^(\\d{1,3}\\.){3}\\d{1,3}$|:.*:|[${]", ALWAYS,
+  "This is no IP address. Write one address without a port in each item, such as \"10.0.0.1\".")
 V(WARNING, "task.config.dns_servers", "^docker$", "^[\\d.]+:\\d+$", ALWAYS,
   "A name server of a container cannot have a port. Write only the address of a server that listens on port 53.")
 V(WARNING, "task.config.dns_servers", "^docker$", "!^(\\d{1,3}\\.){3}\\d{1,3}$|[:$]",
