@@ -21,8 +21,8 @@ struct admit_call {
     struct admit_request request;
     const void *object;
     const char *namespace;
-    const char *operation; /* name of the write for policy plugins */
-    const char *scope;     /* scope of the stored policies */
+    const char *operation;            /* name of the write for policy plugins */
+    const char *scope;                /* scope of the stored policies */
     const struct nm_acl_token *token; /* from policy_view_token() */
     uint32_t coauthors_left; /* of the job, about which the policies are still asked */
     bool override, asks_plugins;
@@ -314,10 +314,11 @@ static int admit_check_author(const struct admit_call *admit, const char *access
 
         if (!nm_streq(policy->enforcement_level, "advisory") &&
             strstr(nm_s(policy->policy), "nomad_acl_token"))
-            return nm_fail_http(reterr, 403,
-                                "the policy \"%s\" examines the token that has submitted "
-                                "the job, which no longer exists: submit the job again",
-                                policy->name);
+            return nm_fail_http(
+                reterr, 403,
+                "the policy \"%s\" examines the token that has submitted "
+                "the job, which no longer exists: submit a changed version of the job",
+                policy->name);
     }
     return 0;
 }

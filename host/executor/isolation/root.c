@@ -497,7 +497,7 @@ static void views_close_folder(struct root_views *views)
 
 /* Returns a detached mount of a file in a view of its folder, or -errno. With the host's
  * own file, root in a container could take a lease, which blocks each open(2) on the
- * node. Before Linux 6.15, the view must be attached. */
+ * node. Older kernels cannot clone a detached mount, so the view is attached. */
 static int chroot_clone_viewed_file(const struct executor_root *root, const char *path)
 {
     struct root_views *views = root->views;
