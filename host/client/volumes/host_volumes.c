@@ -399,10 +399,6 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     volume = nm_map_get(client->volumes, rq->id);
     if (volume && nm_streq(volume->v.name, rq->name)) {
         if (host_volume_check_update(client, volume, call)) {
-            struct nm_client_host_volume_response *response = call->resp;
-
-            response->plugin_id =
-                volume->rq ? nm_arena_str(call->arena, volume->rq->plugin_id) : "";
             host_volume_update(client, volume, call);
             host_volume_reply(call, volume->v.path, volume->bytes);
         }
@@ -628,10 +624,32 @@ static bool host_volume_is_known(struct client *client,
             nm_streq(volume->namespace, request->namespace));
 }
 
+static void host_volume_describe(struct client *client, struct rpc_call *call)
+{
+    const struct nm_client_host_volume_request *request = call->req;
+    struct nm_client_host_volume_response *response = call->resp;
+    const struct client_volume *volume;
+    int64_t bytes;
+
+    host_volumes_load(client);
+    volume = nm_map_get(client->volumes, nm_s(request->id));
+    bytes = volume ? volume->bytes : 0;
+    if (volume && volume->rq) {
+        response->plugin_id = nm_arena_str(call->arena, volume->rq->plugin_id);
+        if (bytes <= 0) /* The plugin reports no size. */
+            bytes = NM_MAX(volume->rq->capacity_min, volume->rq->capacity_max);
+    }
+    host_volume_reply(call, volume ? volume->v.path : "", bytes);
+}
+
 void serve_host_volume_register(struct rpc_call *call, void *arg)
 {
     const struct nm_client_host_volume_request *rq = call->req;
 
+    if (rq->only_describes) {
+        host_volume_describe(arg, call);
+        return;
+    }
     if (!client_allows_node_files(arg, nm_s(rq->namespace)) &&
         !host_volume_is_known(arg, rq)) {
         call_refuse(call, 403,

@@ -14,6 +14,8 @@
 #include "endpoints/access/author.h"
 #include "endpoints/access/policy.h"
 
+#define VOLUME_BYTES_MAX (4u << 20)
+
 struct admit_call {
     struct server *server;
     struct endpoint_call *call;
@@ -553,6 +555,23 @@ static void admit_find_policies(struct admit_call *admit)
     }
 }
 
+/* A node or a plugin acts before the log entry of a volume is written. The size of this
+ * entry must not make it fail afterward. `volume` can be NULL. */
+static int volume_check_form(const struct nomad_schema *schema, const void *volume,
+                             struct nm_error *reterr)
+{
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+
+    if (volume)
+        nm_msgpack_encode(schema, volume, &encoded);
+    if (encoded.n > VOLUME_BYTES_MAX)
+        return nm_fail_http(reterr, 413,
+                            "the volume's definition has %zu bytes, but the limit is %u: "
+                            "shorten its parameters or constraints",
+                            encoded.n, VOLUME_BYTES_MAX);
+    return volume_check_keys(schema, volume, reterr);
+}
+
 static void admit_start(struct admit_call *admit)
 {
     const struct endpoints_policy *plugins = &endpoint_methods(admit->server)->policy;
@@ -561,9 +580,9 @@ static void admit_start(struct admit_call *admit)
     admit_set_object(admit);
     if (admit_check_rights(admit, &error) < 0 ||
         admit_check_namespace(admit, &error) < 0 ||
-        volume_check_keys(&nm_host_volume_schema, admit->request.host_volume, &error) <
+        volume_check_form(&nm_host_volume_schema, admit->request.host_volume, &error) <
             0 ||
-        volume_check_keys(&nm_csi_volume_schema, admit->request.csi_volume, &error) < 0) {
+        volume_check_form(&nm_csi_volume_schema, admit->request.csi_volume, &error) < 0) {
         admit_fail(admit, &error);
         return;
     }

@@ -622,6 +622,19 @@ static void host_volume_propose(struct endpoint_call *call,
     endpoint_propose(call, FSM_host_volume_put, req, next);
 }
 
+/* Keeps the size with which a volume counts toward a quota. Storage does not shrink, but
+ * a plugin can report no size or the requested one. */
+static void host_volume_keep_size(const struct store *store,
+                                  struct nm_host_volume *volume)
+{
+    const struct nm_host_volume *old =
+        host_volume_find(store, volume->namespace, volume->id);
+
+    if (old && !nm_empty(old->plugin_id) &&
+        store_volume_bytes(volume) < store_volume_bytes(old))
+        volume->capacity_bytes = store_volume_bytes(old);
+}
+
 static void host_volume_on_node_created(const struct nm_error *error, void *resp,
                                         void *arg)
 {
@@ -635,27 +648,19 @@ static void host_volume_on_node_created(const struct nm_error *error, void *resp
     }
     volume->host_path = nm_arena_str(call->arena, response->host_path);
     volume->capacity_bytes = response->capacity_bytes;
+    if (!nm_streq(volume->plugin_id, "mkdir")) /* Its size is only a statement. */
+        host_volume_keep_size(endpoint_store(call), volume);
     host_volume_propose(call, host_volume_on_created);
 }
 
 static void host_volume_on_node_registered(const struct nm_error *error, void *resp,
                                            void *arg)
 {
-    struct endpoint_call *call = arg;
-    struct nm_host_volume *volume = call->state;
-    const struct nm_client_host_volume_response *response = resp;
-
-    if (error) {
-        endpoint_fail(call, error);
-        return;
-    }
-    /* Only the node knows the origin and the size of a volume that the state has lost. */
-    if (!host_volume_find(endpoint_store(call), volume->namespace, volume->id)) {
-        if (!nm_empty(response->plugin_id) || !nm_streq(volume->plugin_id, "mkdir"))
-            volume->plugin_id = nm_arena_str(call->arena, nm_s(response->plugin_id));
-        volume->capacity_bytes = NM_MAX(volume->capacity_bytes, response->capacity_bytes);
-    }
-    host_volume_propose(call, host_volume_on_registered);
+    (void)resp;
+    if (error)
+        endpoint_fail(arg, error);
+    else
+        host_volume_propose(arg, host_volume_on_registered);
 }
 
 /* ---- writes ------------------------------------------------------------------------ */
@@ -853,30 +858,53 @@ static bool host_volume_adopt(struct endpoint_call *call, struct nm_host_volume 
     return true;
 }
 
-static void host_volume_register(struct endpoint_call *call)
+static rpc_local_cb host_volume_on_described;
+
+/* Only the node knows the plugin and the size of a volume that the state has lost. Asks
+ * for them, so that the admission judges them. Returns false if the node cannot tell. */
+static bool host_volume_ask_node(struct endpoint_call *call,
+                                 const struct nm_host_volume *volume)
+{
+    struct nm_client_host_volume_request *request =
+        host_volume_make_node_request(call->arena, volume);
+
+    if (sched_node_client(store_node(endpoint_store(call), volume->node_id)) !=
+        SCHED_CLIENT_OWN)
+        return false;
+    request->only_describes = true;
+    if (!node_request_send(call->server, RPC_client_host_volume_register, request,
+                           host_volume_on_described, call))
+        endpoint_fail_http(call, 404, "%s", nm_code_text(NM_ENONODE));
+    return true;
+}
+
+/* `facts` is the answer to host_volume_ask_node(), or NULL. */
+static void host_volume_register_with(struct endpoint_call *call,
+                                      const struct nm_client_host_volume_response *facts)
 {
     const struct nm_host_volume_create_request *in = call->req;
     const struct nm_host_volume *old = NULL;
     struct nm_host_volume *volume = host_volume_prepare(call, &old);
+    bool is_adopted = volume && !old && host_volume_adopt(call, volume);
 
-    if (!volume)
+    if (!volume || (is_adopted && !facts && host_volume_ask_node(call, volume)))
         return;
-    if (!old && !host_volume_adopt(call, volume) && !nm_empty(volume->plugin_id) &&
-        !nm_streq(volume->plugin_id, "mkdir")) {
+    /* the capacity is not measured, so the caller's value is used */
+    if (in->volume->capacity_bytes)
+        volume->capacity_bytes = in->volume->capacity_bytes;
+    if (is_adopted && facts && facts->capacity_bytes > 0)
+        volume->capacity_bytes = NM_MAX(volume->capacity_bytes, facts->capacity_bytes);
+    /* A plugin could delete the folder, so the caller cannot choose it. */
+    if (old) {
+        volume->plugin_id = nm_arena_str(call->arena, nm_s(old->plugin_id));
+    } else if (is_adopted && facts && !nm_empty(facts->plugin_id)) {
+        volume->plugin_id = nm_arena_str(call->arena, facts->plugin_id);
+    } else if (!nm_empty(volume->plugin_id) && !nm_streq(volume->plugin_id, "mkdir")) {
         volume->plugin_id = "";
         nm_strings_push(call->arena, &call->warnings,
                         "plugin_id is ignored, because no plugin has created the folder");
     }
-    /* the capacity is not measured, so the caller's value is used */
-    if (in->volume->capacity_bytes)
-        volume->capacity_bytes = in->volume->capacity_bytes;
-    /* A plugin could delete the folder, so an update can neither add nor change it. */
-    if (old)
-        volume->plugin_id = nm_arena_str(call->arena, nm_s(old->plugin_id));
-    /* Only its plugin changes the storage. */
-    if (old && !nm_empty(old->plugin_id) &&
-        store_volume_bytes(volume) < store_volume_bytes(old))
-        volume->capacity_bytes = store_volume_bytes(old);
+    host_volume_keep_size(endpoint_store(call), volume);
     if (nm_empty(volume->node_id))
         endpoint_fail_http(call, 500, "cannot register volume: node ID is required");
     else if (nm_empty(volume->host_path))
@@ -888,6 +916,19 @@ static void host_volume_register(struct endpoint_call *call)
             volume->id, volume->node_id);
     else
         host_volume_admit(call, volume);
+}
+
+static void host_volume_on_described(const struct nm_error *error, void *resp, void *arg)
+{
+    if (error)
+        endpoint_fail(arg, error);
+    else
+        host_volume_register_with(arg, resp);
+}
+
+static void host_volume_register(struct endpoint_call *call)
+{
+    host_volume_register_with(call, NULL);
 }
 
 /* ---- delete ------------------------------------------------------------------------ */

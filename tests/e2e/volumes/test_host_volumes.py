@@ -122,14 +122,50 @@ def test_registration_of_a_lost_volume_takes_the_facts_of_the_node():
     assert (volume['ID'], volume['PluginID'], volume['CapacityBytes']) == (created['ID'], 'slow', 2000)
 
 
-def test_forced_deletion_frees_no_quota():
+def quota_agent_start():
+    """The namespace "dev" can have 3 MiB of host volumes."""
     agent = plugin_agent_start()
     agent.put('/v1/quota/disks', {'Name': 'disks', 'Limits': [{'Region': 'global', 'RegionLimit': {'Storage': {'HostVolumesMB': 3}}}]})
     agent.put('/v1/namespace/dev', {'Name': 'dev', 'Quota': 'disks'})
+    return agent
+
+
+def volume_create(agent, name, size, **members):
+    return agent.put('/v1/volume/host/create?namespace=dev', {'Volume': {
+        'Name': name, 'PluginID': 'slow', 'RequestedCapacityMinBytes': size, 'RequestedCapacityMaxBytes': 2 << 20, **members}})['Volume']
+
+
+def test_volume_that_does_not_fit_into_the_log_reaches_no_plugin():
+    agent = quota_agent_start()
+    with pytest.raises(Failure, match='shorten its parameters'):
+        volume_create(agent, 'data', 1, NodeID=agent.get('/v1/nodes')[0]['ID'],
+                      Constraints=[{'LTarget': 'a', 'Operand': '!=', 'RTarget': 'x' * (33 << 20)}])
+    assert not pathlib.Path('/srv/gate/entered').exists()
+
+
+def test_update_frees_no_quota():
+    agent = quota_agent_start()
+    volume_create(agent, 'data', 1, ID=volume_create(agent, 'data', 2 << 20)['ID'])
+    with pytest.raises(Failure, match='quota "disks"'):
+        volume_create(agent, 'more', 2 << 20)
+
+
+def test_admission_judges_the_size_of_a_lost_volume():
+    agent = quota_agent_start()
+    lost = volume_create(agent, 'data', 2 << 20)
+    pathlib.Path('/srv/gate/stuck').touch()
+    agent.call('DELETE', f'/v1/volume/host/{lost["ID"]}?force=true&namespace=dev')
+    volume_create(agent, 'more', 2 << 20)
+    agent.until(lambda: agent.get(f'/v1/node/{lost["NodeID"]}')['HostVolumes']['data'], 'the report of the node')
+    with pytest.raises(Failure, match='quota "disks"'):
+        agent.put('/v1/volume/host/register?namespace=dev', {'Volume': {key: lost[key] for key in ('Name', 'NodeID', 'HostPath')}})
+
+
+def test_forced_deletion_frees_no_quota():
+    agent = quota_agent_start()
     agent.put('/v1/acl/policy/dev', {'Name': 'dev', 'Rules': 'namespace "dev" { capabilities = ["host-volume-write"] }'})
     token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['dev']})['SecretID']
-    volume = agent.put('/v1/volume/host/create?namespace=dev', {'Volume': {
-        'Name': 'data', 'PluginID': 'slow', 'RequestedCapacityMinBytes': 2 << 20, 'RequestedCapacityMaxBytes': 2 << 20}})['Volume']
+    volume = volume_create(agent, 'data', 2 << 20)
     pathlib.Path('/srv/gate/stuck').touch()
     deletion = 'volume', 'delete', '-namespace', 'dev', '-type', 'host', '-force', volume['ID']
     assert 'still counts toward quota "disks"' in agent.cli(*deletion, NOMAD_TOKEN=token, code=1)
