@@ -51,7 +51,7 @@ target_sources(module_base PRIVATE ${path_walk})
 set_source_files_properties(agent/backup_command.c ${snapshot_name}
   client/hooks/hook_task_dir.c client/hooks/hook_user.c jobspec/validate/validate_ingress.c
   launcher/users.c ${task_user}
-  base/remote_paths.c client/volumes/guarded_paths.c plugin/program_search.c ${path_walk}
+  base/node_mounts.c client/volumes/guarded_paths.c plugin/program_search.c ${path_walk}
   executor/start.c executor/state.c executor/tree.c ${proc_stat}
   cli/review/check.c executor/isolation/privileges.c ${linux_options}
   PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins)

@@ -55,3 +55,8 @@ void nm_mount_table_done(struct nm_mount_table *table)
         fclose(table->file);
     free(table->line);
 }
+
+bool nm_mount_table_is_complete(const struct nm_mount_table *table)
+{
+    return table->file && feof(table->file) && !ferror(table->file);
+}

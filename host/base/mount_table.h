@@ -3,12 +3,16 @@
  * so a mount that hangs cannot block the caller. A reader belongs to one thread.
  *
  * Jobs choose the names of mounted folders. A path can therefore have any length, and
- * contain any character. */
+ * contain any character. The agent uses base/node_mounts.h, which limits the wait. */
 #ifndef NM_MOUNT_TABLE_H
 #define NM_MOUNT_TABLE_H
 
 #include <stdbool.h>
 #include <stdio.h>
+
+#define NM_MOUNT_PATH_BYTES_MAX                                                          \
+    1024 /* Only a job creates a mount with a longer path.                               \
+          */
 
 /* The texts have no escapes. They belong to the reader, until its next call; the caller
  * can change them. */
@@ -28,6 +32,8 @@ struct nm_mount_table {
 struct nm_mount_table nm_mount_table_open(void);
 /* Reads the next mount. Returns false after the last one. */
 bool nm_mount_table_next(struct nm_mount_table *table, struct nm_mount_row *ret);
+/* Returns true if the reader has reached the end of the table without an error. */
+bool nm_mount_table_is_complete(const struct nm_mount_table *table);
 void nm_mount_table_done(struct nm_mount_table *table);
 
 #endif

@@ -17,6 +17,7 @@ struct executor_child {
     bool by_path;               /* argv[0] becomes the path of the program */
     const char *const *env;     /* terminated by NULL */
     const char *cwd;
+    const char *mount_points; /* of the node, for a task with a root; see layer.h */
     int stdio[3];
     bool tty; /* stdio becomes the controlling terminal */
     /* pipes: a byte on `go` lets the process continue; errors are written to `why` */

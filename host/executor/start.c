@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "common/task/proc_stat.h"
+#include "executor/isolation/layer.h"
 #include "executor/isolation/metadata.h"
 #include "executor/isolation/root.h"
 #include "executor/supervisor.h"
@@ -247,10 +248,13 @@ static int super_spawn_task(struct executor_supervisor *supervisor,
                             struct nm_error *reterr)
 {
     _cleanup_(streams_done) struct child_streams streams = { 0 };
+    _cleanup_free_ char *mount_points =
+        nm_empty(supervisor->spec.root) ? NULL : layer_list_mount_points();
     int go[2] = { -1, -1 }, why[2] = { -1, -1 }, code;
     bool grouped;
     int64_t pid;
 
+    child->mount_points = mount_points;
     child->stdio[0] = supervisor->null;
     child->stdio[1] = write_ends[0];
     child->stdio[2] = write_ends[1];

@@ -376,6 +376,7 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
         return nm_fail(error, -EINVAL, "'%s' is not a valid name for a supervisor", id);
     if (request->f.repeated && executor_was_started(launcher, request))
         return 0;
+    mounts_remove_strays_if_due(launcher); /* The executor reads the mount table. */
     code = spec_read(request, &exec_spec, error);
     if (code == 0)
         code = spec_complete(launcher, &exec_spec, request->arena, error);

@@ -20,7 +20,6 @@
 
 /* Engines read the table many times for each start, and tasks can have thousands of
  * mounts. Paths far below the limit of runc would delay each start by minutes. */
-#define PATH_BYTES_MAX 1024
 #define PATH_DEPTH_MAX 40
 #define SEARCH_PAUSE_NS NM_SECOND
 #define SOURCE_PREFIX "nomad-"
@@ -36,11 +35,11 @@ bool mount_path_is_long(const char *path)
 {
     size_t bytes = 0, depth = 0;
 
-    for (; *path && bytes <= PATH_BYTES_MAX; path++) {
+    for (; *path && bytes <= NM_MOUNT_PATH_BYTES_MAX; path++) {
         bytes += strchr(" \t\n\\", *path) ? strlen("\\040") : 1;
         depth += *path == '/';
     }
-    return bytes > PATH_BYTES_MAX || depth > PATH_DEPTH_MAX;
+    return bytes > NM_MOUNT_PATH_BYTES_MAX || depth > PATH_DEPTH_MAX;
 }
 
 static int64_t folder_get_change_time(int folder)

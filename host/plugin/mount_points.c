@@ -7,10 +7,11 @@
 #include "plugin/supervise.h"
 
 /* All programs of the node share one table of mounts (fs.mount-max, 100,000 by default).
- * Each start can have MOUNT_POINTS_ASSURED mount points. It gets further ones only while
- * all tasks of its driver have fewer than MOUNT_POINTS_OF_DRIVER_MAX. */
+ * Each start and each namespace can have an assured number of mount points. Further ones
+ * come from a pool that all tasks of the driver share. */
 #define MOUNT_POINTS_MAX 256
 #define MOUNT_POINTS_ASSURED 8
+#define MOUNT_POINTS_OF_NAMESPACE_ASSURED 1024
 #define MOUNT_POINTS_OF_DRIVER_MAX 8192
 
 /* A request that waits for the launcher. */
@@ -74,14 +75,20 @@ static bool source_parse(const struct driver_task *task, const char *source,
     return true;
 }
 
-static size_t mount_points_count(const struct plugin *plugin)
+static bool task_can_get_mount_point(const struct driver_task *task)
 {
-    size_t count = 0;
+    size_t total = 0, of_namespace = 0;
 
-    NM_LIST_EACH (it, &plugin->tasks) {
-        count += NM_CONTAINER(it, struct driver_task, item)->mount_count;
+    if (task->mount_count < MOUNT_POINTS_ASSURED)
+        return true;
+    NM_LIST_EACH (it, &task->plugin->tasks) {
+        const struct driver_task *other = NM_CONTAINER(it, struct driver_task, item);
+
+        total += other->mount_count;
+        of_namespace += nm_streq(other->m.ns, task->m.ns) ? other->mount_count : 0;
     }
-    return count;
+    return of_namespace < MOUNT_POINTS_OF_NAMESPACE_ASSURED ||
+           total < MOUNT_POINTS_OF_DRIVER_MAX;
 }
 
 void mount_point_request(struct plugin *plugin, uint64_t id,
@@ -108,8 +115,7 @@ void mount_point_request(struct plugin *plugin, uint64_t id,
                                        MOUNT_POINTS_MAX));
         return;
     }
-    if (task->mount_count >= MOUNT_POINTS_ASSURED &&
-        mount_points_count(plugin) >= MOUNT_POINTS_OF_DRIVER_MAX) {
+    if (!task_can_get_mount_point(task)) {
         supervise_fail(plugin, id, -ENOSPC,
                        "the tasks of this node mount too many files and folders: mount a "
                        "folder that contains them");

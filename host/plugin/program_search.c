@@ -7,7 +7,7 @@
 
 #include <sys/stat.h>
 
-#include "base/remote_paths.h"
+#include "base/node_mounts.h"
 #include "base/text/strings.h"
 #include "common/task/path_walk.h"
 #include "executor/executor.h"

@@ -11,12 +11,11 @@
 
 #include <arpa/inet.h>
 #include <ifaddrs.h>
-#include <mntent.h>
 #include <sys/statvfs.h>
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "base/remote_paths.h"
+#include "base/node_mounts.h"
 #include "plugin/kind_properties.h"
 
 #define DISKS_MAX 64
@@ -124,16 +123,16 @@ static void disks_add(struct nm_arena *arena, nm_dict *to, const char *where)
 static void host_get_disks(struct nm_arena *arena, nm_dict *to)
 {
     _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
-    FILE *file = setmntent("/proc/self/mounts", "re");
-    struct mntent *mntent;
+    struct nm_mounts mounts = nm_node_mounts_list(arena);
 
     disks_add(arena, to, "/");
-    while (file && to->n < DISKS_MAX && (mntent = getmntent(file)))
-        if (nm_mount_is_local_disk(mntent) &&
-            !nm_map_put(seen, mntent->mnt_fsname, seen) && strcmp(mntent->mnt_dir, "/"))
-            disks_add(arena, to, mntent->mnt_dir);
-    if (file)
-        endmntent(file);
+    for (uint32_t i = 0; i < mounts.n && to->n < DISKS_MAX; i++) {
+        const struct nm_mount_row *mount = &mounts.v[i];
+
+        if (nm_mount_is_local_disk(mount) && !nm_map_put(seen, mount->source, seen) &&
+            strcmp(mount->point, "/"))
+            disks_add(arena, to, mount->point);
+    }
 }
 
 struct nm_host_data *host_profile_on_host_call(struct nm_arena *arena)

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Probes the operating system: kernel, distribution, memory, disk, and control groups. */
-#include <mntent.h>
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/utsname.h>
@@ -8,6 +7,7 @@
 
 #include "base/node_attributes.h"
 #include "base/signal_names.h"
+#include "base/node_mounts.h"
 #include "client/node/node.h"
 
 #define MIB (INT64_C(1) << 20)
@@ -128,23 +128,21 @@ void fp_memory(struct client *client, struct nm_node *node)
  * the path. */
 static void path_find_device(const char *path, char *out, size_t cap)
 {
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    struct mntent entry;
-    char line[2 * PATH_MAX];
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_mounts mounts = nm_node_mounts_list(arena);
     size_t best = 0;
 
     snprintf(out, cap, "unknown");
-    while (table && getmntent_r(table, &entry, line, sizeof line)) {
-        size_t n = strlen(entry.mnt_dir);
+    for (uint32_t i = 0; i < mounts.n; i++) {
+        const struct nm_mount_row *mount = &mounts.v[i];
+        size_t n = strlen(mount->point);
 
-        if (n < best || strncmp(path, entry.mnt_dir, n) != 0 ||
+        if (n < best || strncmp(path, mount->point, n) != 0 ||
             (n > 1 && path[n] != '/' && path[n] != 0))
             continue;
         best = n;
-        snprintf(out, cap, "%s", entry.mnt_fsname);
+        snprintf(out, cap, "%s", mount->source);
     }
-    if (table)
-        endmntent(table);
 }
 
 void fp_storage(struct client *client, struct nm_node *node)

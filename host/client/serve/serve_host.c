@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Returns the usage of the machine, and reads and changes the node's dynamic metadata. */
-#include <mntent.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 
-#include "base/remote_paths.h"
+#include "base/node_mounts.h"
 #include "client/fingerprint/fingerprint.h"
 #include "client/serve/serve.h"
 
@@ -132,21 +131,16 @@ static void host_add_disks(struct client *client, struct nm_arena *arena,
                            struct nm_host_stats *stats)
 {
     _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
-    FILE *file = setmntent("/proc/self/mounts", "re");
-    struct mntent *mntent;
+    struct nm_mounts mounts = nm_node_mounts_list(arena);
 
-    while (file && stats->disk_stats.n < DISKS_MAX &&
-           (mntent = getmntent(file)) != NULL) {
-        if (!nm_mount_is_local_disk(mntent))
-            continue;
-        if (nm_map_get(seen, mntent->mnt_fsname))
-            continue; /* the first mount of a device counts */
-        nm_map_put(seen, mntent->mnt_fsname, client);
-        nm_list_push(arena, &stats->disk_stats,
-                     disk_stats_new(arena, mntent->mnt_fsname, mntent->mnt_dir));
+    for (uint32_t i = 0; i < mounts.n && stats->disk_stats.n < DISKS_MAX; i++) {
+        const struct nm_mount_row *mount = &mounts.v[i];
+
+        /* The first mount of a device counts. */
+        if (nm_mount_is_local_disk(mount) && !nm_map_put(seen, mount->source, client))
+            nm_list_push(arena, &stats->disk_stats,
+                         disk_stats_new(arena, mount->source, mount->point));
     }
-    if (file)
-        endmntent(file);
     stats->alloc_dir_stats = disk_stats_new(arena, "", client->o.alloc_dir);
     stats->alloc_dir_stats->mountpoint = "";
 }

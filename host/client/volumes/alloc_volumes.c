@@ -15,7 +15,7 @@
  * would wait with a thread each, and their deadlines would restart the worker. */
 #include <sys/stat.h>
 
-#include "base/mount_table.h"
+#include "base/node_mounts.h"
 #include "base/backoff.h"
 #include "client/node/node.h"
 #include "client/task/task.h"
@@ -774,10 +774,11 @@ void alloc_volumes_save(const struct alloc_runner *alloc, struct nm_saved_alloc 
 
 static bool path_is_mounted(const char *path)
 {
-    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_mounts mounts = nm_node_mounts_list(arena);
 
-    for (struct nm_mount_row mount; nm_mount_table_next(&table, &mount);)
-        if (nm_streq(mount.point, path))
+    for (uint32_t i = 0; i < mounts.n; i++)
+        if (nm_streq(mounts.v[i].point, path))
             return true;
     return false;
 }

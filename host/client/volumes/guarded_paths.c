@@ -18,9 +18,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/mount_table.h"
 #include "base/clock.h"
-#include "base/remote_paths.h"
+#include "base/node_mounts.h"
 #include "base/text/strings.h"
 #include "client/client.h"
 #include "client/volumes/host_volumes.h"
@@ -169,11 +168,13 @@ static void probe_on_readable(void *arg)
 void path_probe_start(struct client *client, const char *path, path_probe_cb *done,
                       void *arg)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings remote = nm_remote_mounts_list(arena);
     struct path_probe *probe = nm_alloc(sizeof *probe);
 
     *probe =
         (struct path_probe){ .env = client->env, .fd = -1, .done = done, .arg = arg };
-    probe->has_answered = !path_can_hang(path, NULL);
+    probe->has_answered = !path_can_hang(path, &remote);
     if (!probe->has_answered)
         probe->fd = probes_start(&(nomad_strings){ 1, &path });
     if (probe->fd >= 0)
@@ -219,18 +220,19 @@ static const char *path_copy_without_final_slash(const char *path, struct nm_are
 
 static nm_list mounts_list(struct nm_arena *arena)
 {
-    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
+    struct nm_mounts rows = nm_node_mounts_list(arena);
     nm_list mounts = { 0 };
 
-    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
+    for (uint32_t i = 0; i < rows.n; i++) {
+        const struct nm_mount_row *row = &rows.v[i];
         struct mount_entry *mount = NM_GET(arena, struct mount_entry);
         /* Mounts of NFS can share a device, and all show the root "/". */
-        bool is_nfs = nm_streq(row.type, "nfs") || nm_streq(row.type, "nfs4");
+        bool is_nfs = nm_streq(row->type, "nfs") || nm_streq(row->type, "nfs4");
 
         mount->origin = path_copy_without_final_slash(
-            is_nfs ? row.source : nm_arena_printf(arena, "%s%s", row.device, row.root),
+            is_nfs ? row->source : nm_arena_printf(arena, "%s%s", row->device, row->root),
             arena);
-        mount->point = path_copy_without_final_slash(row.point, arena);
+        mount->point = path_copy_without_final_slash(row->point, arena);
         nm_list_push(arena, &mounts, mount);
     }
     return mounts;

@@ -7,7 +7,7 @@
  * in the file "host_volumes". */
 #include <sys/stat.h>
 
-#include "base/remote_paths.h"
+#include "base/node_mounts.h"
 #include "base/logging/log.h"
 #include "base/text/strings.h"
 #include "client/node/node.h"

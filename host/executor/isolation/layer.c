@@ -23,13 +23,12 @@
 char *layer_list_mount_points(void)
 {
     _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
-    struct nm_buf points = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf points = { 0 };
 
-    if (!table.file)
-        return NULL;
     for (struct nm_mount_row mount; nm_mount_table_next(&table, &mount);)
-        nm_buf_put(&points, mount.point, strlen(mount.point) + 1);
-    return nm_buf_steal(&points);
+        if (strlen(mount.point) <= NM_MOUNT_PATH_BYTES_MAX)
+            nm_buf_put(&points, mount.point, strlen(mount.point) + 1);
+    return nm_mount_table_is_complete(&table) ? nm_buf_steal(&points) : NULL;
 }
 
 /* Returns true if a mount point begins with the path and the character `next`. */
@@ -109,10 +108,10 @@ static int layer_copy_owner_and_mode(const char *from, const char *upper)
                : layer_copy_acl(from, upper);
 }
 
-int layer_mount_folder(const char *from, int home, const char *store)
+int layer_mount_folder(const char *mount_points, const char *from, int home,
+                       const char *store)
 {
     _cleanup_close_ int fs = -1, up = -1, at_work = -1;
-    _cleanup_free_ char *mount_points = layer_list_mount_points();
     char upper[32], work[32];
     int r;
 

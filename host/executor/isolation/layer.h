@@ -11,14 +11,16 @@
  * -errno: -EXDEV if something is mounted inside the folder, other errors if the file
  * system of `store` does not support overlays. The folder can then only be shown
  * read-only. */
-int layer_mount_folder(const char *from, int home, const char *store);
+int layer_mount_folder(const char *mount_points, const char *from, int home,
+                       const char *store);
 /* Creates a read-only overlay mount of the open `folder`, and returns it or -errno. The
  * kernel demands a second layer: `empty`, an attached mount. No process can read more
  * through this mount than the caller can now, whatever its own rights are (Linux,
  * Documentation/filesystems/overlayfs.rst, "Permission model"). */
 int layer_mount_view(int folder, int empty);
 /* Returns the mount points of this process, or NULL. A null character follows each of
- * them, and another one ends the list. The caller frees it. */
+ * them, and another one ends the list. The caller frees it. Other jobs decide how much
+ * memory this function needs, so it must not run in the control group of a task. */
 char *layer_list_mount_points(void);
 /* `mount_points` is a result of layer_list_mount_points(). */
 bool layer_is_mount_point(const char *mount_points, const char *path);

@@ -457,7 +457,9 @@ static bool chroot_map_writable(const struct executor_root *root, const char *fr
     if (chroot_covers_entries(root, to))
         return false;
     (void)mkdirat(home, hidden, 0700);
-    tree = S_ISDIR(st.st_mode) ? layer_mount_folder(from, home, store) : -ENOTDIR;
+    tree = S_ISDIR(st.st_mode)
+               ? layer_mount_folder(root->child->mount_points, from, home, store)
+               : -ENOTDIR;
     if (tree >= 0)
         root_place_host_path(root, tree, from, to, true, true);
     return tree >= 0;
@@ -597,7 +599,7 @@ static void chroot_map_all(const struct executor_root *root)
 static void chroot_map_views(struct executor_root *root)
 {
     static const char *const options[] = { "size=4k", "mode=0555", NULL };
-    _cleanup_free_ char *mount_points = layer_list_mount_points();
+    const char *mount_points = root->child->mount_points;
     _cleanup_close_ int target = path_open(VIEWS_PLACE, true);
     _cleanup_close_ int empty =
         root_new_filesystem(root, "tmpfs", options, MOUNT_ATTR_RDONLY);

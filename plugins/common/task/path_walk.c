@@ -17,19 +17,19 @@ static void *memory_require(void *memory)
     return memory;
 }
 
-bool mount_is_remote(const struct mntent *entry)
+bool mount_type_is_remote(const char *type)
 {
     static const char *const types[] = { "9p",   "afs",  "autofs",  "beegfs", "ceph",
                                          "cifs", "fuse", "gpfs",    "lustre", "nfs",
                                          "nfs4", "smb3", "virtiofs" };
 
     for (size_t i = 0; i < sizeof types / sizeof *types; i++)
-        if (!strcmp(entry->mnt_type, types[i]))
+        if (!strcmp(type, types[i]))
             return true;
-    return !strncmp(entry->mnt_type, "fuse.", strlen("fuse."));
+    return !strncmp(type, "fuse.", strlen("fuse."));
 }
 
-nomad_strings remote_mounts_read(void)
+static nomad_strings remote_mounts_read(void)
 {
     FILE *file = setmntent("/proc/self/mounts", "re");
     nomad_strings remote = { 0 };
@@ -37,7 +37,7 @@ nomad_strings remote_mounts_read(void)
     char line[3 * PATH_MAX];
 
     while (file && getmntent_r(file, &entry, line, sizeof line)) {
-        if (!mount_is_remote(&entry))
+        if (!mount_type_is_remote(entry.mnt_type))
             continue;
         remote.v = memory_require(reallocarray(remote.v, remote.n + 1, sizeof *remote.v));
         remote.v[remote.n++] = memory_require(strdup(entry.mnt_dir));
@@ -47,7 +47,7 @@ nomad_strings remote_mounts_read(void)
     return remote;
 }
 
-void remote_mounts_done(nomad_strings *remote)
+static void remote_mounts_done(nomad_strings *remote)
 {
     for (uint32_t i = 0; i < remote->n; i++)
         free((void *)(uintptr_t)remote->v[i]);

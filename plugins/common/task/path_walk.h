@@ -9,8 +9,6 @@
 
 #include "nomad/schema.h"
 
-struct mntent;
-
 struct path_walk {
     const nomad_strings *remote; /* links below these folders stay unread; can be NULL */
     /* Receives the real path of each link on the way, and of each folder that ".."
@@ -29,12 +27,10 @@ struct path_walk {
  * that the process cannot reach, counts as a folder. */
 void path_walk_run(struct path_walk *walk, const char *path);
 /* Returns true if a lookup of `path` can enter a remote mount. `remote` lists these
- * mounts; if it is NULL, this function reads the mount table. */
+ * mounts; if it is NULL, this function reads the mount table, which the agent must not
+ * do (base/node_mounts.h). */
 bool path_can_hang(const char *path, const nomad_strings *remote);
 
-bool mount_is_remote(const struct mntent *entry);
-/* Returns the remote mount points. The caller frees them with remote_mounts_done(). */
-nomad_strings remote_mounts_read(void);
-void remote_mounts_done(nomad_strings *remote);
+bool mount_type_is_remote(const char *type);
 
 #endif

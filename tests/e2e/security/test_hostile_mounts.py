@@ -116,6 +116,53 @@ def test_moved_secrets_are_unmounted(returns):
     agent.until(next_job_cleans, 'the removal of only the moved mount')
 
 
+def test_huge_mount_table_harms_neither_agent_nor_task():
+    """The launcher cannot remove this mount, as if a task moved it back in time."""
+    agent = agent_create(False).start()
+    agent.put('/v1/jobs', {'Job': {'ID': 'small', 'TaskGroups': [{'Name': 'g', 'Tasks': [{
+        'Name': 't', 'Driver': 'exec', 'Resources': {'MemoryMB': 32}, 'KillTimeout': 10**8,
+        'Config': {'command': '/bin/sh', 'args': ['-c', 'echo >> local/starts; exec sleep 600']}}]}]}})
+    alloc = agent.wait_for_alloc('small')['ID']
+    starts = agent.data / 'alloc' / alloc / 't/local/starts'
+    agent.until(starts.exists, 'the first start')
+    subprocess.run('mkdir /tmp/deep && mount -t tmpfs none /tmp/deep && mkdir -p /tmp/deep/a/m && mount -t tmpfs none /tmp/deep/a/m',
+                   shell=True, check=True)
+    os.chdir('/tmp/deep')
+    for _ in range(40000):
+        os.mkdir(' ' * 255)
+        os.chdir(' ' * 255)
+    os.rename('/tmp/deep/a', 'a')
+    os.chdir('/')
+
+    def count_read_bytes():  # of the event loop
+        return int(pathlib.Path(f'/proc/{agent.proc.pid}/task/{agent.proc.pid}/io').read_text().split()[1])
+    before = count_read_bytes()
+    assert agent.get('/v1/client/stats')['AllocDirStats']
+    agent.cli('alloc', 'restart', alloc)
+    agent.until(lambda: starts.read_text() == '\n\n', 'the second start')
+    assert count_read_bytes() - before < 10 << 20
+
+
+@pytest.mark.full
+def test_namespace_keeps_its_mount_points():
+    engine_start('docker')
+    agent = agent_create(False).start()
+    agent.put('/v1/namespace/greedy', {'Name': 'greedy'})
+
+    def submit(namespace, count):
+        config = {'image': 'localhost/busybox:1', 'network_mode': 'none', 'command': '/bin/sh', 'args': ['-c', 'exec sleep 600'],
+                  'volumes': [f'local:/m/{i}' for i in range(253)]}
+        tasks = [{'Name': f't{i}', 'Driver': 'docker', 'Config': config, 'Resources': {'CPU': 20, 'MemoryMB': 32},
+                  'LogConfig': {'MaxFiles': 1, 'MaxFileSizeMB': 1}} for i in range(count)]
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': namespace, 'TaskGroups': [{'Name': 'g', 'Tasks': tasks}]}})
+
+        def list_states():
+            return [task['State'] for task in agent.get(f'/v1/job/j/allocations?namespace={namespace}')[0]['TaskStates'].values()]
+        agent.until(lambda: list_states() == ['running'] * count, f'the tasks of {namespace}', 240)
+    submit('greedy', 32)
+    submit('default', 1)
+
+
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_mounts_below_read_only_volume(driver):
     engine_start(driver)
