@@ -32,7 +32,7 @@ struct secrets_probe {
     const char *url, *method, *body; /* of the current request */
     unsigned hops;
     bool omits_host; /* an absolute redirect has ended the job's Host header */
-    bool is_postponed;
+    bool is_postponed, is_refused;
     int64_t remaining_ns; /* of the timeout, for the current request */
     /* Monotonic time at which this request has tried its first address, or 0. The time
      * before it can be a wait for other lookups, which must not fail the check. */
@@ -56,8 +56,10 @@ void probe_cancel(struct secrets_probe *probe)
 static void probe_finish(struct secrets_probe *probe, bool ok, int64_t code,
                          const char *output)
 {
-    probe->fn(&(struct probe_result){ .ok = ok, .code = code, .output = output },
-              probe->arg);
+    probe->fn(
+        &(struct probe_result){
+            .ok = ok, .is_refused = probe->is_refused, .code = code, .output = output },
+        probe->arg);
     probe_cancel(probe);
 }
 
@@ -212,6 +214,7 @@ static void probe_on_response(const struct net_response *response, void *arg)
     int code = response->status;
 
     probe->transfer = NULL;
+    probe->is_refused = response->error && response->error->code == -ECONNREFUSED;
     if (response->error && response->error->code == -EAGAIN)
         probe_postpone(probe, response->error);
     else if (response->error)

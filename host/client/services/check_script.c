@@ -33,8 +33,10 @@ static struct services_check *script_take_check(struct check_script *script)
 static void script_report(struct check_script *script, bool lenient, int64_t code,
                           const char *text)
 {
-    struct probe_result result = { code == 0 || (code == 1 && lenient), code == 1, code,
-                                   text };
+    struct probe_result result = { .ok = code == 0 || (code == 1 && lenient),
+                                   .warns = code == 1,
+                                   .code = code,
+                                   .output = text };
     struct services_check *check = script_take_check(script);
 
     if (check)

@@ -13,6 +13,7 @@
  * A program rarely answers as soon as its task has started. So each start, also the
  * first, adds early probes between the regular ones, until the check passes. Their pauses
  * grow to the interval. Only regular probes count for check_restart. */
+#include "base/destination.h"
 #include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
@@ -21,6 +22,7 @@
 #include "client/state/redact.h"
 #include "model/model.h"
 #include "model/service_fault.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 /* Saves the results of all checks of an allocation. */
@@ -35,7 +37,8 @@ struct check_results {
 
 #define OUTPUT_MAX 3072
 /* Each new text of a failure is a log entry of the servers, and an answer can contain a
- * time. So only the first texts are reported at once, and later ones after a pause. */
+ * time. So only the first texts are reported at once, and later ones after a pause. Twice
+ * as many are reported at once if the status code changes. */
 #define FAULT_PROMPT_COUNT 4
 #define FAULT_PAUSE_NS (5 * NM_MINUTE)
 /* Templates can change the variables of a running task. */
@@ -250,7 +253,8 @@ static bool check_update_fault(struct services_check *check)
         check->fault_count = 0;
         return had_fault;
     }
-    if (check->fault_count >= FAULT_PROMPT_COUNT &&
+    if (check->fault_count >=
+            FAULT_PROMPT_COUNT * (check->status_code == check->fault_code ? 1 : 2) &&
         check->at_ns - check->fault_ns < FAULT_PAUSE_NS)
         return false;
     arena = nm_arena_new();
@@ -261,6 +265,7 @@ static bool check_update_fault(struct services_check *check)
         return false;
     free(check->fault);
     check->fault = nm_strdup(text);
+    check->fault_code = check->status_code;
     check->fault_ns = check->at_ns;
     check->fault_count++;
     return true;
@@ -365,7 +370,7 @@ void check_set_result(const struct probe_result *result, void *arg)
     int64_t now = env_now(alloc->client->env);
     enum check_status was = check->status;
     int64_t failures = check->failures;
-    bool warned = check->warns;
+    bool warned = check->warns, was_inherited = check->is_inherited;
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
@@ -376,6 +381,7 @@ void check_set_result(const struct probe_result *result, void *arg)
         return;
     }
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
+    check->is_inherited = false;
     check->warns = result->warns;
     check->status_code = result->code;
     check->at_ns = now;
@@ -393,7 +399,8 @@ void check_set_result(const struct probe_result *result, void *arg)
             check->since_ns = now;
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
-    if (check_update_fault(check) || check->status != was || check->warns != warned)
+    if (check_update_fault(check) || check->status != was || check->warns != warned ||
+        was_inherited)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
@@ -467,13 +474,17 @@ static void check_set_result_as_catalog(const struct probe_result *probed, void 
     check_set_result(&result, check);
 }
 
+static const char *check_get_port_label(const struct services_check *check)
+{
+    return nm_empty(check->spec->port_label) ? check->registration->service->port_label
+                                             : check->spec->port_label;
+}
+
 int check_address(struct services_check *check, const char **ret_ip, int64_t *ret_port,
                   struct nm_error *reterr)
 {
     struct client_services *services = check->registration->services;
-    const char *label = nm_empty(check->spec->port_label)
-                            ? check->registration->service->port_label
-                            : check->spec->port_label;
+    const char *label = check_get_port_label(check);
     const char *mode = check->spec->address_mode;
     int r;
 
@@ -638,6 +649,57 @@ static void check_run_external(struct services_check *check)
     } /* Otherwise check_set_catalog_result() runs the check again. */
 }
 
+static probe_cb *check_get_result_handler(const struct services_check *check)
+{
+    return check->registration->outside && catalog_is_denied_check(check)
+               ? check_set_result_as_catalog
+               : check_set_result;
+}
+
+/* Other errors prove nothing, because the node cannot reach a rootless container. */
+static void check_on_container_probe(const struct probe_result *result, void *check)
+{
+    static const struct probe_result success = { .ok = true, .output = "nomad: tcp ok" };
+
+    check_get_result_handler(check)(result->is_refused ? result : &success, check);
+}
+
+/* On the loopback interface, a proxy of the container engine accepts the connections of a
+ * published port, even if the container does not listen. So the container must confirm
+ * the success of a TCP check. */
+static void check_on_loopback_probe(const struct probe_result *result, void *arg)
+{
+    struct services_check *check = arg;
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    const char *label = check_get_port_label(check);
+    const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
+
+    for (size_t i = 0; result->ok && mapping && i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+        int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
+
+        if (!task->has_network || nm_empty(task->network.ip) ||
+            task->st != TASK_RUNNING || task_runs_elsewhere(task) ||
+            !jobspec_task_lists_port(task->task, label))
+            continue;
+        (void)nm_parse_i64(nm_s(nm_map_value(&task->network.ports, label)), &port);
+        check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
+                                   port, check_on_container_probe, check);
+        return;
+    }
+    check_get_result_handler(check)(result, check);
+}
+
+static bool check_connects_to_loopback(const struct services_check *check,
+                                       const char *text)
+{
+    struct nm_ip ip;
+
+    return nm_streq(check->spec->type, "tcp") &&
+           nm_empty(check->registration->service->address) &&
+           nm_ip_parse(nm_s(text), &ip) == 0 && nm_destination_is_loopback(&ip);
+}
+
 static void check_run(void *arg)
 {
     struct services_check *check = arg;
@@ -663,12 +725,11 @@ static void check_run(void *arg)
     env_timer(client->env, &check->timer,
               NM_MIN(check->spec->timeout.ns, NM_HOUR) + PROBE_OVERDUE_NS,
               check_on_overdue, check);
-    check->probe =
-        probe_start(client, check->registration->services->alloc, check->spec, ip, port,
-                    check->registration->outside && catalog_is_denied_check(check)
-                        ? check_set_result_as_catalog
-                        : check_set_result,
-                    check);
+    check->probe = probe_start(
+        client, check->registration->services->alloc, check->spec, ip, port,
+        check_connects_to_loopback(check, ip) ? check_on_loopback_probe
+                                              : check_get_result_handler(check),
+        check);
 }
 
 /* Each interval counts the catalog's last result, however old it is. So only a result
@@ -854,6 +915,8 @@ void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old)
 {
     _cleanup_(nm_places_done) struct nm_places ids = { 0 };
+    bool has_same_address =
+        nm_streq(registration->address, old->address) && registration->port == old->port;
 
     if (registration->outside != old->outside)
         return;
@@ -873,10 +936,13 @@ void checks_keep_results(struct services_registration *registration,
             check->start_ns = previous->start_ns;
             check->interval_start_ns = previous->interval_start_ns;
         }
-        if (!previous->fault ||
-            !nm_equal(&nm_service_check_schema, check->spec, previous->spec))
+        if (!nm_equal(&nm_service_check_schema, check->spec, previous->spec))
             continue;
-        check->status = CHECK_FAILURE;
+        /* The instance still serves, but a deployment must wait for a new result. */
+        check->is_inherited = previous->status == CHECK_SUCCESS && has_same_address;
+        if (!check->is_inherited && !previous->fault)
+            continue;
+        check->status = previous->status;
         check->warns = previous->warns;
         check->status_code = previous->status_code;
         check->at_ns = previous->at_ns;
@@ -1103,7 +1169,8 @@ static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if ((check->obstacle || (check_is_external(check) && !check->catalog_confirms)) &&
+    if ((check->obstacle || check->is_inherited ||
+         (check_is_external(check) && !check->catalog_confirms)) &&
         check_decides_health(check) && (!*found || check->status == CHECK_FAILURE))
         *found = check;
 }

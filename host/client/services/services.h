@@ -38,14 +38,16 @@ struct services_check {
     bool warns;                  /* only with CHECK_FAILURE */
     enum check_status
         catalog_status; /* the result of a catalog that runs the check itself */
+    bool is_inherited;  /* the success is older than an update of the job */
     bool catalog_warns;
-    bool catalog_confirms; /* the latest request for a list has returned a success */
+    bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
     char *catalog_output;
     /* monotonic time since which the catalog reports a failure without output, or 0 */
     int64_t catalog_silent_ns;
     int64_t contrary_count; /* successive results that differ from `status` */
     char *fault;            /* the failure as the servers get it, or NULL */
+    int64_t fault_code;     /* the status code that `fault` quotes */
     int64_t fault_ns;       /* wall clock, when `fault` was set */
     unsigned fault_count;   /* texts that `fault` has had since the check last passed */
     char *obstacle;         /* why the client cannot execute the check, or NULL */
@@ -260,6 +262,7 @@ struct probe_result {
     bool ok, warns; /* warns: failed, but only a warning */
     int64_t code;
     const char *output;
+    bool is_refused; /* nothing listens at the address */
 };
 typedef void probe_cb(const struct probe_result *result, void *arg);
 struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,

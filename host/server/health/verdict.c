@@ -1201,6 +1201,37 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
+/* Returns the Unix time of the last report after which a registration can follow. A
+ * template that often signals its task must not excuse a missing instance forever. */
+static int64_t alloc_get_change_time(const struct nm_alloc *alloc)
+{
+    static const char *const routine[] = { "Signaling", "Template", "Task hook message" };
+    int64_t last_ns[2] = { 0,
+                           0 }; /* of other events, and of routine ones; node's clock */
+
+    /* An update in place causes no event. */
+    if (!nm_empty(alloc->deployment_id) &&
+        !(alloc->deployment_status &&
+          NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy)))
+        return alloc->modify_time;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        for (uint32_t k = 0; task && k < task->events.n; k++) {
+            const struct nm_task_event *event = task->events.v[k];
+            bool is_routine =
+                event && nm_is_one_of(nm_s(event->type), routine, NM_COUNT(routine));
+
+            last_ns[is_routine] = NM_MAX(last_ns[is_routine], event ? event->time : 0);
+        }
+        last_ns[0] = NM_MAX(last_ns[0], task ? nm_time_to_ns(task->started_at) : 0);
+    }
+    if (last_ns[1] <= last_ns[0] ||
+        last_ns[1] <= alloc->modify_time - REGISTRATION_GRACE_NS)
+        return alloc->modify_time;
+    return NM_MAX(alloc->modify_time - (last_ns[1] - last_ns[0]), 0);
+}
+
 /* Returns true, and records the fault as excused, while the node can still report the
  * missing instance or its cause. */
 static bool alloc_excuse_instance(struct health_tally *tally,
@@ -1210,8 +1241,8 @@ static bool alloc_excuse_instance(struct health_tally *tally,
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     const int64_t *removal_ns =
         tally->removals ? nm_map_get(tally->removals, alloc->id) : NULL;
-    int64_t age_ns =
-        tally->now_ns - NM_MAX(alloc->modify_time, removal_ns ? *removal_ns : 0);
+    int64_t age_ns = tally->now_ns -
+                     NM_MAX(alloc_get_change_time(alloc), removal_ns ? *removal_ns : 0);
 
     /* Nomad's client reports a restart only after this time without the services. */
     if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)

@@ -1,0 +1,105 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The health of a job follows what its instances really answer."""
+import pathlib
+
+from lib import Agent
+from lib.engine import Engine
+
+SECOND = 10**9
+# Answers with the text in /tmp/answer.INDEX, and waits while that file is missing.
+SERVER = '''
+import http.server, os, time
+path = "/tmp/answer." + os.environ["NOMAD_ALLOC_INDEX"]
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        while not os.path.exists(path):
+            time.sleep(0.05)
+        text = open(path).read()
+        self.send_response(int(text[:3]))
+        self.end_headers()
+        self.wfile.write(f"{text} at {time.time()}".encode())
+http.server.ThreadingHTTPServer(("", int(os.environ["NOMAD_PORT_p"])), Handler).serve_forever()
+'''
+TASK = {'Driver': 'raw_exec', 'Config': {'command': '/usr/bin/python3', 'args': ['-c', SERVER]}}
+CHECK = {'Name': 'c', 'Type': 'http', 'Path': '/', 'Interval': SECOND, 'Timeout': 120 * SECOND}
+
+
+def answer_set(index, text):
+    pathlib.Path('/tmp/next').write_text(text)
+    pathlib.Path('/tmp/next').rename(f'/tmp/answer.{index}')
+
+
+def web_submit(agent, task=TASK, count=1, to=0, **service):
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
+        'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': SECOND // 10, 'MaxParallel': count},
+        'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': to}]}], 'Tasks': [{'Name': 't', **task}],
+        'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', **service}]}]}})
+
+
+def health_get(agent):
+    health, = agent.get('/v1/jobs/health')
+    return f'{health["State"]}: {health["Reason"]}'
+
+
+def wait_for_health(agent, text):
+    agent.until(lambda: text in health_get(agent), f'the health "{text}"')
+
+
+def test_new_tag_keeps_a_working_instance():
+    agent = Agent().start()
+    for index in 0, 1:
+        answer_set(index, '200')
+    web_submit(agent, count=2, Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    answer_set(0, '503')
+    wait_for_health(agent, 'degraded')
+    pathlib.Path('/tmp/answer.1').unlink()
+    web_submit(agent, count=2, Checks=[CHECK], Tags=['new'])
+    agent.until(lambda: [service['Tags'] for service in agent.get('/v1/service/web')] == [['new']] * 2, 'the new tag')
+    answer_set(0, '500 later')
+    wait_for_health(agent, 'later')
+    assert health_get(agent).startswith('degraded')
+    assert not agent.get('/v1/job/web/deployment')['TaskGroups']['g']['HealthyAllocs']
+    for index in 0, 1:
+        answer_set(index, '200')
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['Status'] == 'successful', 'the end of the update')
+
+
+def test_reason_follows_the_status_code():
+    agent = Agent().start()
+    answer_set(0, '200')
+    web_submit(agent, Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    answer_set(0, '503')
+    wait_for_health(agent, '503')
+    checks, outputs = f'/v1/client/allocation/{agent.allocs("web")[0]["ID"]}/checks', set()
+    agent.until(lambda: outputs.update(check['Output'] for check in agent.get(checks).values()) or len(outputs) > 4, 'five answers')
+    answer_set(0, '500 disk full')
+    wait_for_health(agent, 'disk full')
+
+
+def test_signals_do_not_excuse_a_missing_instance():
+    agent = Agent().start()
+    agent.put('/v1/var/nomad/jobs/web', {'Items': {'a': ''}})
+    template = {'EmbeddedTmpl': '{{ with nomadVar "nomad/jobs/web" }}{{ .a }}{{ end }}', 'DestPath': 'local/a', 'ChangeMode': 'signal',
+                'ChangeSignal': 'SIGCONT', 'Splay': 0, 'Wait': {'Min': SECOND // 10, 'Max': SECOND}}
+    web_submit(agent, TASK | {'Templates': [template]})
+    wait_for_health(agent, 'healthy')
+    agent.cli('service', 'delete', 'web', agent.get('/v1/service/web')[0]['ID'])
+    numbers = iter(range(1 << 30))
+
+    def signal_and_check():
+        agent.put('/v1/var/nomad/jobs/web', {'Items': {'a': str(next(numbers))}})
+        return health_get(agent).startswith('down')
+    agent.until(signal_and_check, 'the outage')
+
+
+def test_proxy_of_the_engine_does_not_pass_a_tcp_check():
+    Engine(bridge=True, firewall=True).start().create_image('web:1')
+    agent = Agent().start()
+    script = 'until test -e /local/listen; do sleep 0.1; done; exec busybox httpd -f'
+    task = {'Driver': 'docker', 'Config': {'image': 'web:1', 'ports': ['p'], 'command': '/bin/sh', 'args': ['-c', script]}}
+    web_submit(agent, task, to=80, Checks=[{'Type': 'tcp', 'Interval': SECOND, 'Timeout': 30 * SECOND}])
+    wait_for_health(agent, ':80: connect: connection refused')
+    (agent.data / 'alloc' / agent.allocs('web')[0]['ID'] / 't/local/listen').touch()
+    wait_for_health(agent, 'healthy')
