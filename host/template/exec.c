@@ -978,6 +978,27 @@ static bool call_check_variadic_count(struct template_execution *run,
     return true;
 }
 
+/* Converts the literal arguments of a call as a rendering does. */
+static bool call_check_literals(struct template_execution *run,
+                                struct template_node *const *words, size_t count)
+{
+    const struct template_func *func = words[0]->func;
+    bool is_variadic = nm_has_suffix(func->params, "*");
+    size_t fixed = strlen(func->params) - (is_variadic ? 2 : 0);
+
+    for (size_t i = 1; i < count && !function_is_and_or(func); i++) {
+        enum template_node_type type = words[i]->type;
+
+        run->at = words[i];
+        if ((type == NODE_STRING || type == NODE_NUMBER || type == NODE_BOOL) &&
+            !template_arg_from_literal(
+                run, function_param_type(func, fixed, is_variadic, i - 1), words[i]))
+            return false;
+    }
+    run->at = words[0];
+    return true;
+}
+
 static bool terms_are_strings(struct template_node *const *terms, size_t count)
 {
     for (size_t i = 0; i < count; i++)
@@ -1022,7 +1043,7 @@ static bool term_check_calls(struct template_execution *run,
                                  "other one in quotes, or convert the text with parseInt "
                                  "or parseBool",
                                  func->name);
-    if (!term_check_pattern(run, words, count))
+    if (!call_check_literals(run, words, count) || !term_check_pattern(run, words, count))
         return false;
     if (count > 1 && words[1]->type == NODE_STRING)
         code = check(func, words[1]->text, term->ctx, &error);

@@ -244,9 +244,9 @@ int template_parse(const char *text, size_t length,
 typedef int template_literal_check(const struct template_func *func, const char *text,
                                    void *ctx, struct nm_error *reterr);
 /* Checks the calls that every rendering reaches, without rendering. Fails for a wrong
- * number of arguments, a disabled function, arithmetic with a string, its comparison with
- * another type, an invalid regular expression, an undefined template, or an error of
- * `check`. */
+ * number of arguments, a literal of the wrong type, a disabled function, arithmetic with
+ * a string, its comparison with another type, an invalid regular expression, an undefined
+ * template, or an error of `check`. */
 int template_check_calls(const struct template_set *set, template_literal_check *check,
                          struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in

@@ -536,6 +536,24 @@ static bool image_lacks_program(struct nomad_task *task, const json_t *image,
     return is_missing;
 }
 
+/* With volume_driver, a relative source in `volumes` is the name of a volume. */
+static json_t *task_list_binds(const struct nomad_task *task)
+{
+    const struct config *config = task->config;
+    json_t *binds = binds_new(task, *config->volume_driver ? &(nomad_strings){ 0 }
+                                                           : &config->volumes);
+
+    for (uint32_t i = 0; i < config->mount.n + config->mounts.n; i++) {
+        const struct mount *mount = i < config->mount.n
+                                        ? config->mount.v[i]
+                                        : config->mounts.v[i - config->mount.n];
+
+        if (!strcmp(mount->type, "bind"))
+            binds_add(binds, mount->source, mount->target);
+    }
+    return binds;
+}
+
 /* Fails if the container has no command, or if the image certainly lacks its program. */
 static int image_check_command(struct nomad_task *task, const json_t *image,
                                const json_t *request, json_t *targets)
@@ -545,8 +563,10 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
                                     json_object_get(request, "Cmd"),
                                     json_text(request, "WorkingDir"), &program);
     bool is_missing = program.paths && container_has_plain_root(task);
+    json_auto_t *binds = task_list_binds(task);
 
-    if (is_missing && (code = process_check_task_files(task, &program, targets)) < 0)
+    if (is_missing &&
+        (code = process_check_task_files(task, &program, targets, binds)) < 0)
         is_missing = false;
     for (size_t i = 0; is_missing && i < json_array_size(program.paths); i++)
         is_missing =
@@ -562,21 +582,14 @@ static int image_check_mounts(struct nomad_task *task, const json_t *image,
 {
     const struct config *config = task->config;
     json_auto_t *substitutes = json_object();
+    json_auto_t *binds = task_list_binds(task);
     struct http_answer answer = { 0 };
     json_t *host, *is_folder;
     const char *target;
     int code;
 
-    substitutes_add_volumes(task, substitutes, targets, &config->volumes);
+    substitutes_add_binds(task, substitutes, targets, binds);
     substitutes_add_tmpfs(substitutes, targets);
-    for (uint32_t i = 0; i < config->mount.n + config->mounts.n; i++) {
-        const struct mount *mount = i < config->mount.n
-                                        ? config->mount.v[i]
-                                        : config->mounts.v[i - config->mount.n];
-
-        if (!strcmp(mount->type, "bind"))
-            substitutes_add(task, substitutes, targets, mount->source, mount->target);
-    }
     if (!json_object_size(substitutes))
         return 0;
     host = helper_host_config(request);

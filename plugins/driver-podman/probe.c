@@ -99,9 +99,10 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
                                     json_object_get(request, "command"),
                                     json_text(request, "work_dir"), &program);
     bool is_missing = program.paths && !container_can_get_programs(request, image);
+    json_auto_t *binds = binds_new(task, &config->volumes);
 
     if (is_missing)
-        code = process_check_task_files(task, &program, targets);
+        code = process_check_task_files(task, &program, targets, binds);
     /* The first probe also searches the user. */
     for (size_t i = 0; code == 0 && (needs_account ||
                                      (is_missing && i < json_array_size(program.paths)));
@@ -128,10 +129,11 @@ static int image_check_mounts(struct nomad_task *task, const json_t *request,
 {
     const struct config *config = task->config;
     json_auto_t *substitutes = json_object();
+    json_auto_t *binds = binds_new(task, &config->volumes);
     struct http_answer answer = { 0 };
     int code;
 
-    substitutes_add_volumes(task, substitutes, targets, &config->volumes);
+    substitutes_add_binds(task, substitutes, targets, binds);
     substitutes_add_tmpfs(substitutes, targets);
     if (!json_object_size(substitutes))
         return 0;

@@ -17,10 +17,12 @@ static void source_that_can_hang_is_not_looked_up(void **state)
     const struct nomad_task task = { .alloc_id = "allocation" };
     json_auto_t *substitutes = json_object();
     json_auto_t *targets = json_object();
+    json_auto_t *binds = json_object();
 
     (void)state;
-    substitutes_add(&task, substitutes, targets, "/dev", "/local");
-    substitutes_add(&task, substitutes, targets, "/proc/self/root/dev", "/remote");
+    binds_add(binds, "/dev", "/local");
+    binds_add(binds, "/proc/self/root/dev", "/remote");
+    substitutes_add_binds(&task, substitutes, targets, binds);
     assert_true(json_is_true(json_object_get(substitutes, "/local")));
     assert_null(json_object_get(substitutes, "/remote"));
 }

@@ -85,6 +85,8 @@ R(": invalid filter: ", "",
   "Correct the call; the filters are any, passing, warning, critical and maintenance.")
 R("wrong number of args", "", "Correct the call; a value before | is its last argument. docs/reference/template-functions.md lists the functions.")
 R("an argument is a text", "", "Write for example {{ env \"NOMAD_ALLOC_INDEX\" | parseInt | add 1 }}.")
+R("expected string; found", "", "Put this argument in quotes.")
+R("expected integer; found", "", "Write this number without quotes.")
 R("function \"default\" not defined", "", "Write sprig_default, or envOrDefault \"NAME\" \"value\". If these braces are meant for another program, set left_delimiter and right_delimiter.")
 R("function is disabled", "", "A template cannot run programs or write other files. Use a prestart task.")
 R("unexpected EOF", "", "Close each if, range and with by {{ end }}.")

@@ -21,7 +21,8 @@
  * store, and the secret blocks. Provider programs run only for a download.
  *
  * A template that would wait for a denied variable or an absent catalog counts as a
- * failed download (template/template_probe.c).
+ * failed download (template/template_probe.c). A template whose first rendering fails is
+ * a rejection (template/template_trial.c).
  *
  * The state of the downloads is not saved: after a restart of the agent the successor
  * starts its downloads again.
@@ -81,6 +82,7 @@ struct alloc_prefetch_download {
     struct policy_request *delegation_request;
     struct plugin_request *device_request;
     struct template_probe *probe;
+    struct template_trial *trial;
     struct share_ticket ticket; /* counts as one running download while it waits */
     void (*paced_step)(struct alloc_prefetch_download *download);
     nomad_map device_env;    /* valid only during download_on_container_device() */
@@ -461,6 +463,10 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
     share_release(&download->ticket);
     if (download->connect_request) {
         plugin_request_cancel(nm_take(&download->connect_request));
+        count++;
+    }
+    if (download->trial) {
+        template_trial_cancel(nm_take(&download->trial));
         count++;
     }
     if (download->probe) {
@@ -985,11 +991,35 @@ static void download_probe_templates(struct alloc_prefetch_download *download)
         task->alloc->prefetch->running++;
 }
 
+static void download_on_trial(const struct nm_error *error, void *arg)
+{
+    struct alloc_prefetch_download *download = arg;
+
+    download->trial = NULL;
+    if (error)
+        prefetch_reject(download->task, error);
+    download_finish(download);
+}
+
+static void download_try_templates(struct alloc_prefetch_download *download)
+{
+    struct task_runner *task = download->task;
+
+    if (!task->plugin || task->alloc->prefetch->is_rejected ||
+        !(task->alloc->prefetch->validated || alloc_can_keep_predecessor(task->alloc)))
+        return;
+    download->trial = template_trial_start(task, task_template_can_get_variable,
+                                           download_on_trial, download);
+    if (download->trial)
+        task->alloc->prefetch->running++;
+}
+
 static void download_start(struct alloc_prefetch_download *download)
 {
     download->next_device = 0;
     download_start_image(download);
     download_check_metadata(download);
+    download_try_templates(download);
     download_probe_templates(download);
     download_start_artifacts(download);
 }
@@ -1198,6 +1228,7 @@ static void validation_check_task(struct alloc_prefetch_download *download)
         return;
     download_start_image(download);
     download_check_metadata(download);
+    download_try_templates(download);
 }
 
 void alloc_prefetch_validate(struct alloc_runner *alloc, alloc_validated_cb *done,

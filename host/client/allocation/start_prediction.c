@@ -96,13 +96,16 @@ bool task_is_local_container(const struct task_runner *task)
            !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE);
 }
 
+static bool task_gets_plugin_variables(const struct nm_task *spec)
+{
+    return !nm_empty(spec->kind) || spec->vault || spec->ingress_plugin ||
+           (spec->resources && spec->resources->devices.n);
+}
+
 /* Returns true if a template or a plugin can define variables with any name. */
 static bool task_can_get_any_variable(const struct task_runner *task)
 {
-    const struct nm_task *spec = task->task;
-
-    return task_lacks_template_env(task) || !nm_empty(spec->kind) || spec->vault ||
-           spec->ingress_plugin || (spec->resources && spec->resources->devices.n);
+    return task_lacks_template_env(task) || task_gets_plugin_variables(task->task);
 }
 
 /* Returns true if a template or a plugin can change PATH. A secret store sets only the
@@ -149,8 +152,9 @@ nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
     struct nomad_mount mount = { .size = sizeof mount, .task_path = UNKNOWN_VALUE };
     const struct nm_task *spec = task->task;
     const struct task_env *env =
-        spec->volume_mounts.n ? task_runner_env(task, arena) : NULL;
+        spec->volume_mounts.n || spec->templates.n ? task_runner_env(task, arena) : NULL;
     nm_list mounts = { 0 };
+    uint32_t count;
 
     mount.host_path = mount.propagation = mount.selinux_label = "";
     hook_storage_add_mounts(task, arena, &mounts);
@@ -169,6 +173,17 @@ nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
         mount.host_path =
             resolved && task_is_local_container(task) ? resolved->host_path : "";
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
+    }
+    count = mounts.n;
+    template_mounts_add(task, env, arena, &mounts);
+    for (uint32_t i = count; i < mounts.n; i++) {
+        struct nomad_mount *file = mounts.v[i];
+
+        file->selinux_label = "";
+        if (strstr(file->task_path, "${"))
+            file->task_path = UNKNOWN_VALUE;
+        if (!task_is_local_container(task))
+            file->host_path = "";
     }
     return mounts;
 }
@@ -279,10 +294,14 @@ static bool template_is_executable(const struct nm_template *template)
     return *end || mode & 0111;
 }
 
-/* Returns the files of templates that the task cannot execute, as "/secrets/NAME" or
- * "/local/NAME". */
-static nomad_strings task_list_noexec_files(struct task_runner *task,
-                                            struct nm_arena *arena)
+/* The files that templates write to the task's folder, as paths such as "/local/NAME". */
+struct template_files {
+    nomad_strings all;
+    nomad_strings noexec; /* those that the task cannot execute */
+};
+
+static struct template_files task_list_template_files(struct task_runner *task,
+                                                      struct nm_arena *arena)
 {
     _cleanup_(nm_places_done) struct nm_places executable = { 0 };
     const char *folder =
@@ -291,7 +310,7 @@ static nomad_strings task_list_noexec_files(struct task_runner *task,
     const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
     bool has_noexec_secrets =
         templates->n && alloc_dir_has_noexec_secrets(task->alloc->client);
-    nomad_strings candidates = { 0 }, files = { 0 };
+    struct template_files files = { 0 };
 
     for (uint32_t i = 0; i < templates->n; i++) {
         const struct nm_template *template = templates->v[i];
@@ -301,17 +320,14 @@ static nomad_strings task_list_noexec_files(struct task_runner *task,
         if (!path || !nm_has_prefix(path, folder))
             continue;
         path += strlen(folder) - 1;
-        if (!template_is_executable(template) ||
-            (has_noexec_secrets && nm_has_prefix(path, "/secrets/")))
-            nm_strings_push(arena, &candidates, path);
-        else
+        nm_strings_push(arena, &files.all, path);
+        if (template_is_executable(template) &&
+            !(has_noexec_secrets && nm_has_prefix(path, "/secrets/")))
             nm_places_put(&executable, path, i);
     }
-    for (uint32_t i = 0; i < candidates.n; i++)
-        if ((nm_has_prefix(candidates.v[i], "/secrets/") ||
-             nm_has_prefix(candidates.v[i], "/local/")) &&
-            nm_places_get(&executable, candidates.v[i]) == NM_NOWHERE)
-            nm_strings_push(arena, &files, candidates.v[i]);
+    for (uint32_t i = 0; i < files.all.n; i++)
+        if (nm_places_get(&executable, files.all.v[i]) == NM_NOWHERE)
+            nm_strings_push(arena, &files.noexec, files.all.v[i]);
     return files;
 }
 
@@ -336,13 +352,18 @@ const char *const *task_add_file_env(struct task_runner *task, const char *const
 {
     const char *provided =
         task_is_local_container(task) ? task_format_provided_paths(task, arena) : NULL;
-    nomad_strings files = task_list_noexec_files(task, arena), all = { 0 };
+    struct template_files files = task_list_template_files(task, arena);
+    nomad_strings all = { 0 };
 
     if (provided)
         nm_strings_push(arena, &all, provided);
-    for (uint32_t i = 0; i < files.n; i++)
+    for (uint32_t i = 0; i < files.noexec.n; i++)
+        nm_strings_push(
+            arena, &all,
+            nm_arena_printf(arena, "NOMAD_NOEXEC_FILE=%s", files.noexec.v[i]));
+    for (uint32_t i = 0; i < files.all.n; i++)
         nm_strings_push(arena, &all,
-                        nm_arena_printf(arena, "NOMAD_NOEXEC_FILE=%s", files.v[i]));
+                        nm_arena_printf(arena, "NOMAD_TEMPLATE_FILE=%s", files.all.v[i]));
     if (!all.n)
         return env;
     for (size_t i = 0; env && env[i]; i++)
@@ -371,7 +392,7 @@ void task_predict_scripts(struct task_runner *task, struct driver_task *handle,
     }
     if (scripts.n)
         program_set_scripts(handle, &scripts, !task_can_get_path(task),
-                            task_list_noexec_files(task, arena).n > 0);
+                            alloc_dir_has_noexec_secrets(task->alloc->client));
 }
 
 /* Returns true if a template with env = true has the text, or is not in the job. */
@@ -494,6 +515,11 @@ static bool variable_can_appear(const struct task_runner *task, const char *name
         return task_follows_another(task);
     return plugins_find_by_fact(task->alloc->client->plugins, NOMAD_DISCOVERY,
                                 FACT_CREDENTIAL_VARIABLES, name);
+}
+
+bool task_template_can_get_variable(struct task_runner *task, const char *name)
+{
+    return task_gets_plugin_variables(task->task) || variable_can_appear(task, name);
 }
 
 /* Searches only the values of a map, because its keys are not interpolated. */

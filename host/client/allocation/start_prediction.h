@@ -33,7 +33,7 @@ bool task_is_local_container(const struct task_runner *task);
  * appends an unknown PATH if the start can have a value that the result lacks. */
 const char *const *task_predict_env(struct task_runner *task, const char *const *env,
                                     struct nm_arena *arena);
-/* Returns the mounts of volumes. Only the host volumes of containers have a source. The
+/* Returns the mounts of volumes and templates. Only containers get their sources. The
  * target UNKNOWN_VALUE also represents mounts that hooks or unknown options can add. */
 nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena);
 /* Returns the paths that the job chooses for the files of a task's identities. */
@@ -75,5 +75,8 @@ bool task_uses_undefined_variable(struct task_runner *task, struct nm_arena *are
 /* Returns true if the artifacts lack no variable that can appear before the start. One
  * undefined variable is not enough, because a server can ignore that part of a URL. */
 bool task_artifacts_are_known(struct task_runner *task);
+/* Returns true if a hook can define the variable before templates read it. They do not
+ * see the variables that templates set. */
+bool task_template_can_get_variable(struct task_runner *task, const char *name);
 
 #endif

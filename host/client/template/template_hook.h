@@ -184,6 +184,9 @@ int64_t template_budget_get_pause_ns(const struct task_templates *templates);
  * outside the task's own folders. (template_mounts.c) */
 nm_list template_mounts(struct task_runner *task, const struct task_env *env,
                         struct nm_arena *arena);
+/* Appends only the mounts of the templates. The earlier `mounts` have precedence. */
+void template_mounts_add(struct task_runner *task, const struct task_env *env,
+                         struct nm_arena *arena, nm_list *mounts);
 
 /* Adds an event, once, if a template wrote "<no value>" although its source does not
  * contain this text. */
@@ -211,6 +214,18 @@ typedef void template_probe_cb(const struct nm_error *error, void *arg);
 struct template_probe *template_probe_start(struct task_runner *task, bool skips_catalogs,
                                             template_probe_cb *done, void *arg);
 void template_probe_cancel(struct template_probe *probe);
+
+/* ---- template_trial.c -------------------------------------------------------------- */
+struct template_trial;
+/* Returns true if a hook can set the variable before the templates are rendered. */
+typedef bool template_variable_fn(struct task_runner *task, const char *name);
+/* Reports an error if the first rendering of a task that has not started is certain to
+ * fail. Returns NULL and does not call `done` if the task has no templates. The result is
+ * valid until that call or its cancellation. */
+struct template_trial *template_trial_start(struct task_runner *task,
+                                            template_variable_fn *can_get,
+                                            template_probe_cb *done, void *arg);
+void template_trial_cancel(struct template_trial *trial);
 
 /* ---- template_source.c ------------------------------------------------------------- */
 /* Reads a file in the allocation's folder. `rel` is relative to alloc_dir. */

@@ -37,36 +37,34 @@ static bool mount_is_below(const char *path, const char *dir)
     return !strncmp(path, dir, n) && (path[n] == '/' || !path[n]);
 }
 
-static bool mount_path_is_used(const struct task_runner *task, const char *path)
+static bool mount_path_is_used(const struct task_runner *task, const nm_list *mounts,
+                               const char *path)
 {
     static const char *const own[] = { "/local", "/secrets", "/alloc" };
 
     for (size_t i = 0; i < NM_COUNT(own); i++)
         if (mount_is_below(path, own[i]))
             return true;
-    for (uint32_t i = 0; i < task->mounts.n; i++)
-        if (mount_is_below(path, NM_AT(nomad_mount, task->mounts, i)->task_path))
+    for (uint32_t i = 0; i < mounts->n; i++)
+        if (mount_is_below(path, NM_AT(nomad_mount, *mounts, i)->task_path))
             return true;
     return config_mounts_at(task->task->config, "", path);
 }
 
-nm_list template_mounts(struct task_runner *task, const struct task_env *env,
-                        struct nm_arena *arena)
+void template_mounts_add(struct task_runner *task, const struct task_env *env,
+                         struct nm_arena *arena, nm_list *mounts)
 {
-    nm_list all = task->mounts;
+    const nm_list others = *mounts;
 
     if (plugin_driver_flags(task->plugin) & NOMAD_NO_MOUNTS)
-        return all;
-    all = (nm_list){ 0 };
-    for (uint32_t i = 0; i < task->mounts.n; i++)
-        nm_list_push(arena, &all, task->mounts.v[i]);
+        return;
     for (uint32_t i = 0; i < task->task->templates.n; i++) {
         const struct nm_template *template = NM_AT(nm_template, task->task->templates, i);
         const char *path = task_env_replace(env, arena, nm_s(template->dest_path)), *rel;
         struct nomad_mount *mount;
 
         if (*path != '/' || !plugin_driver_hides(task->plugin, path) ||
-            mount_path_is_used(task, path))
+            mount_path_is_used(task, &others, path))
             continue;
         rel = hook_path(task, env, arena, template->dest_path, true, NM_UNREAD);
         if (!rel)
@@ -79,7 +77,17 @@ nm_list template_mounts(struct task_runner *task, const struct task_env *env,
             .task_path = path,
             .propagation = "private",
         };
-        nm_list_push(arena, &all, mount);
+        nm_list_push(arena, mounts, mount);
     }
+}
+
+nm_list template_mounts(struct task_runner *task, const struct task_env *env,
+                        struct nm_arena *arena)
+{
+    nm_list all = { 0 };
+
+    for (uint32_t i = 0; i < task->mounts.n; i++)
+        nm_list_push(arena, &all, task->mounts.v[i]);
+    template_mounts_add(task, env, arena, &all);
     return all;
 }

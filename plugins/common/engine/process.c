@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "common/engine/process.h"
 
+#include "common/engine/targets.h"
+
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 #define PATH_FOLDERS_MAX 16 /* each folder costs the start of a probe */
 
@@ -163,37 +165,29 @@ static bool list_provides_path(const char *list, const char *path)
 }
 
 int process_check_task_files(struct nomad_task *task,
-                             const struct process_program *program, json_t *targets)
+                             const struct process_program *program, json_t *targets,
+                             const json_t *binds)
 {
-    static const char noexec[] = "NOMAD_NOEXEC_FILE=",
-                      provided[] = "NOMAD_PROVIDED_PATHS=";
-    const char *target, *folder;
-    char path[PATH_MAX];
-    json_t *unused;
+    static const char provided[] = "NOMAD_PROVIDED_PATHS=";
+    char inside[PATH_MAX], path[PATH_MAX];
 
     if (json_array_size(program->paths) != 1 || !task->env)
         return 0;
-    snprintf(path, sizeof path, "%s",
+    snprintf(inside, sizeof inside, "%s",
              json_string_value(json_array_get(program->paths, 0)));
-    engine_normalize_path(path);
-    folder = strncmp(path, "/local/", strlen("/local/")) ? "/secrets/" : "/local/";
-    if (strncmp(path, folder, strlen(folder)))
+    engine_normalize_path(inside);
+    if (!binds_find_task_file(task, binds, targets, inside, path))
         return 0;
-    json_object_foreach (targets, target, unused)
-        if (!strncmp(target, folder, strlen(folder)) || strstr(target, "${"))
-            return 0;
-    for (const char *const *variable = task->env; *variable; variable++)
-        if (!strncmp(*variable, noexec, strlen(noexec)) &&
-            !strcmp(*variable + strlen(noexec), path))
-            return nomad_fail(
-                task, -ENOENT,
-                "the task cannot execute \"%s\", because %s, or pass it in args to its "
-                "interpreter, such as command = \"/bin/sh\"",
-                program->name,
-                folder[1] == 'l'
-                    ? "its template has no execute bit; add perms = \"755\""
-                    : "secrets/ is mounted with noexec; write the file to local/");
-    if (folder[1] == 'l' && *task->env &&
+    if (task_has_variable(task, "NOMAD_NOEXEC_FILE", path))
+        return nomad_fail(
+            task, -ENOENT,
+            "the task cannot execute \"%s\", because %s, or pass it in args to its "
+            "interpreter, such as command = \"/bin/sh\"",
+            program->name,
+            strncmp(path, "/secrets/", strlen("/secrets/"))
+                ? "its template has no execute bit; add perms = \"755\""
+                : "secrets/ is mounted with noexec; write the file to local/");
+    if (!strncmp(path, "/local/", strlen("/local/")) && *task->env &&
         !strncmp(*task->env, provided, strlen(provided)) &&
         !list_provides_path(*task->env + strlen(provided), path))
         return nomad_fail(task, -ENOENT,

@@ -27,10 +27,11 @@ bool targets_cover_accounts(const json_t *targets);
 int process_find_program(struct nomad_task *task, const json_t *image,
                          const json_t *entrypoint, const json_t *command,
                          const char *work_dir, struct process_program *ret);
-/* Fails if the program is in the task's folder, no mount can cover it, and the host has
+/* Fails if the program is in the task's folder, also through `binds`, and the host has
  * named it in NOMAD_NOEXEC_FILE or omitted it from NOMAD_PROVIDED_PATHS. */
 int process_check_task_files(struct nomad_task *task,
-                             const struct process_program *program, json_t *targets);
+                             const struct process_program *program, json_t *targets,
+                             const json_t *binds);
 /* Returns true if the error of a probe that ran "PROGRAM/." reports a missing file or a
  * folder. */
 bool probe_found_no_file(const char *message);

@@ -81,37 +81,26 @@ static bool source_is_task_folder(const char *source)
             !strcmp(path, "/alloc/alloc"));
 }
 
-void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t *targets,
-                     const char *source, const char *target)
+void binds_add(json_t *binds, const char *source, const char *target)
 {
     char path[PATH_MAX];
-    struct stat status;
 
     if (*target != '/')
         return;
     snprintf(path, sizeof path, "%s", target);
     engine_normalize_path(path);
-    if (targets_hide_path(targets, path))
-        return;
-    /* Below /proc, runc accepts only a few targets, and all of them are files. */
-    if (!strncmp(path, "/proc/", strlen("/proc/")))
-        json_object_set_new(substitutes, path, json_false());
-    else if (source_is_task_folder(source))
-        json_object_set_new(substitutes, path, json_true());
-    else if (*source == '/' && !strstr(source, task->alloc_id) &&
-             !path_can_hang(source, NULL) && stat(source, &status) == 0)
-        json_object_set_new(substitutes, path, json_boolean(S_ISDIR(status.st_mode)));
+    json_object_set_new(binds, path, json_string(source));
 }
 
-void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
-                             json_t *targets, const nomad_strings *volumes)
+json_t *binds_new(const struct nomad_task *task, const nomad_strings *volumes)
 {
+    json_t *binds = json_object();
+
     for (uint32_t i = 0; i < task->mounts.n; i++) {
         const struct nomad_mount *mount = task->mounts.v[i];
 
         if (mount->host_path)
-            substitutes_add(task, substitutes, targets, mount->host_path,
-                            mount->task_path);
+            binds_add(binds, mount->host_path, mount->task_path);
     }
     for (uint32_t i = 0; i < volumes->n; i++) {
         char text[PATH_MAX], *rest = text;
@@ -120,7 +109,95 @@ void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
         snprintf(text, sizeof text, "%s", volumes->v[i]);
         source = strsep(&rest, ":");
         if (rest)
-            substitutes_add(task, substitutes, targets, source, strsep(&rest, ":"));
+            binds_add(binds, source, strsep(&rest, ":"));
+    }
+    return binds;
+}
+
+/* Writes the path of `rest` below a source, as seen from the task's folder. Returns false
+ * if the source can be elsewhere. */
+static bool source_find_task_file(const struct nomad_task *task, const char *source,
+                                  const char *rest, char ret[PATH_MAX])
+{
+    if (*source == '/') {
+        /* A prefetch has no task_dir. */
+        snprintf(ret, PATH_MAX, "/%s/%s/", task->alloc_id, task->name ? task->name : "");
+        source = strstr(source, ret);
+        if (!source)
+            return false;
+        source += strlen(ret);
+    }
+    if (!*source || strstr(source, ".."))
+        return false;
+    snprintf(ret, PATH_MAX, "/%s/%s", source, rest);
+    engine_normalize_path(ret);
+    return true;
+}
+
+bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
+                          json_t *targets, const char *path, char ret[PATH_MAX])
+{
+    const char *target, *inner = "", *source;
+    json_t *unused;
+
+    json_object_foreach (targets, target, unused) {
+        size_t length = strlen(target);
+
+        if (strstr(target, "${"))
+            return false;
+        if (length > strlen(inner) && !strncmp(path, target, length) &&
+            (!path[length] || path[length] == '/'))
+            inner = target;
+    }
+    source = json_string_value(json_object_get(binds, inner));
+    if (source)
+        return source_find_task_file(task, source, path + strlen(inner), ret);
+    snprintf(ret, PATH_MAX, "%s", path);
+    return (!*inner || !strcmp(inner, "/local") || !strcmp(inner, "/secrets")) &&
+           (!strncmp(path, "/local/", strlen("/local/")) ||
+            !strncmp(path, "/secrets/", strlen("/secrets/")));
+}
+
+bool task_has_variable(const struct nomad_task *task, const char *name, const char *value)
+{
+    size_t length = strlen(name);
+
+    for (const char *const *variable = task->env; variable && *variable; variable++)
+        if (!strncmp(*variable, name, length) && (*variable)[length] == '=' &&
+            !strcmp(*variable + length + 1, value))
+            return true;
+    return false;
+}
+
+static bool source_is_template(const struct nomad_task *task, const char *source)
+{
+    char path[PATH_MAX];
+
+    return source_find_task_file(task, source, "", path) &&
+           task_has_variable(task, "NOMAD_TEMPLATE_FILE", path);
+}
+
+void substitutes_add_binds(const struct nomad_task *task, json_t *substitutes,
+                           json_t *targets, json_t *binds)
+{
+    const char *path;
+    json_t *value;
+
+    json_object_foreach (binds, path, value) {
+        const char *source = json_string_value(value);
+        struct stat status;
+
+        if (targets_hide_path(targets, path))
+            continue;
+        /* Below /proc, runc accepts only a few targets, and all of them are files. */
+        if (!strncmp(path, "/proc/", strlen("/proc/")) ||
+            source_is_template(task, source))
+            json_object_set_new(substitutes, path, json_false());
+        else if (source_is_task_folder(source))
+            json_object_set_new(substitutes, path, json_true());
+        else if (*source == '/' && !strstr(source, task->alloc_id) &&
+                 !path_can_hang(source, NULL) && stat(source, &status) == 0)
+            json_object_set_new(substitutes, path, json_boolean(S_ISDIR(status.st_mode)));
     }
 }
 

@@ -16,17 +16,29 @@ int targets_add(struct nomad_task *task, json_t *targets, const char *type,
 int targets_check_dev(struct nomad_task *task, const json_t *targets, const json_t *image,
                       bool allows_node_paths);
 
+/* `binds` maps the normalized target of each bind mount to its source, as the job or the
+ * host has written it. These functions run in the thread of the task. */
+
+/* Returns the binds of the host, and those of the entries SOURCE:TARGET[:MODES]. The
+ * caller frees the result. */
+json_t *binds_new(const struct nomad_task *task, const nomad_strings *volumes);
+void binds_add(json_t *binds, const char *source, const char *target);
+/* Writes the path, such as "/local/run", that the task's folder has for a normalized path
+ * of the container. Returns false if another mount or the image provides the path. */
+bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
+                          json_t *targets, const char *path, char ret[PATH_MAX]);
+/* Returns true if the host has passed the variable NAME=value to the prefetch. */
+bool task_has_variable(const struct nomad_task *task, const char *name,
+                       const char *value);
+
 /* A probe tests the targets with substitutes, because it must not get the job's files.
  * `substitutes` maps each target to true for a folder, or to false for a file. These
  * functions run in the thread of the task, and the caller owns all arguments. */
 
-/* Adds a bind mount, unless the type of its source is uncertain, or another of `targets`
- * hides its target. `source` is written as in the job. */
-void substitutes_add(const struct nomad_task *task, json_t *substitutes, json_t *targets,
-                     const char *source, const char *target);
-/* Adds the volumes of the group, and each entry of the form SOURCE:TARGET[:MODES]. */
-void substitutes_add_volumes(const struct nomad_task *task, json_t *substitutes,
-                             json_t *targets, const nomad_strings *volumes);
+/* Adds each bind mount, unless the type of its source is uncertain, or another of
+ * `targets` hides its target. */
+void substitutes_add_binds(const struct nomad_task *task, json_t *substitutes,
+                           json_t *targets, json_t *binds);
 /* Adds each tmpfs of `targets` that no other target hides. */
 void substitutes_add_tmpfs(json_t *substitutes, json_t *targets);
 /* Fails if the error of a probe with substitutes also applies to the task. An error

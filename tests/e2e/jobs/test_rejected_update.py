@@ -569,7 +569,10 @@ def test_template_that_cannot_render_keeps_the_old_task():
                          ('{{ 1', 'unclosed action'), ('{{ template "x" }}', 'not defined'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
                          ('{{ executeTemplate "a" }}', 'is disabled'), ('{{ secrets "valt:a" }}', 'no secret store'),
                          ('{{ env "NOMAD_ALLOC_INDEX" | add 1 }}', 'parseInt'),
-                         ('{{ with secret "kv/a" }}{{ end }}', 'vault block')]:
+                         ('{{ with secret "kv/a" }}{{ end }}', 'vault block'),
+                         ('{{ envOrDefault "PORT" 8080 }}', 'expected string'), ('{{ range env "A" }}{{ end }}', "can't iterate"),
+                         ('{{ $p := env "A" }}{{ add $p 1 }}', 'error calling add'), ('{{ mustEnv "MISSING" }}', 'MISSING is empty'),
+                         ('{{ with nomadVar "nomad/jobs/j" }}{{ else }}{{ "a" "b" }}{{ end }}', 'non-function')]:
         check_contains(wait_for_event(agent, submit(text), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     for text in 'A=b\nB: c', 'A={{ 1 }}\nB="c\n':
@@ -593,6 +596,10 @@ def test_template_that_cannot_render_keeps_the_old_task():
     new = update_submit(agent, {'Identities': [identity], 'Templates': [{'SourcePath': 'local/jwt', 'DestPath': 'local/a'}]})
     wait_for_event(agent, new, 'Started')
     wait_for_event(agent, submit('a', 'local/tmp/'), 'Started')
+    templates = [{'EmbeddedTmpl': text, 'DestPath': f'local/{i}'} for i, text in enumerate(
+        ['{{ file "local/db" | parseJSON }}', '{{ mustEnv "NOMAD_ALLOC_IP_p" }}'])]
+    network = {'Mode': 'bridge', 'DynamicPorts': [{'Label': 'p'}]}
+    wait_for_event(agent, update_submit(agent, {'Artifacts': [artifact], 'Templates': templates}, Networks=[network]), 'Started')
     templates = [{'EmbeddedTmpl': 'a', 'DestPath': path} for path in ('local/a', 'local/a.d/a', 'secrets/a/b')]
     wait_for_event(agent, update_submit(agent, {'Templates': templates}), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
@@ -989,6 +996,12 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     check_contains(wait_for_event(agent, submit(plain, command='/local/run'), 'Prefetch Failed'), 'perms = "755"')
     for path in '/local/start', 'local/run2':
         check_contains(wait_for_event(agent, submit(command=path), 'Prefetch Failed'), 'no template or artifact provides')
+    for task, volume, command in (plain, 'local/run:/run.sh', '/run.sh'), (plain, 'local:/app', '/app/run'), ({}, 'secrets/run:/run.sh', '/run.sh'):
+        check_contains(wait_for_event(agent, submit(task, command=command, volumes=[volume]), 'Prefetch Failed'), 'cannot execute')
+    check_contains(wait_for_event(agent, submit(command='/local/run', volumes=['local/run:/bin']), 'Prefetch Failed'), '/bin')
+    for template, reason in ({'DestPath': '/run.sh', 'Perms': '644'}, 'cannot execute'), ({'DestPath': '/bin'}, '/bin'):
+        new = submit({'Templates': [scripts[1] | template, scripts[1] | {'DestPath': '/other.sh'}]}, command='/run.sh' if 'Perms' in template else '/other.sh')
+        check_contains(wait_for_event(agent, new, 'Prefetch Failed'), reason)
     os.makedirs('/srv/files/app-2')
     pathlib.Path('/srv/files/app-2/run').write_text(scripts[0]['EmbeddedTmpl'])
     subprocess.run('chmod +x app-2/run && tar czf app.tgz app-2', shell=True, cwd='/srv/files', check=True)
@@ -999,6 +1012,8 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit(archive, command='/local/app-2/run'), 'up')
     agent.wait_for_log(submit(command='/local/run'), 'up')
+    agent.wait_for_log(submit({'Templates': [scripts[1] | {'DestPath': '/run.sh'}]}, command='/run.sh'), 'up')
+    agent.wait_for_log(submit(command='/app/run', volumes=['local:/app']), 'up')
     agent.wait_for_log(submit(plain, command='/local/run', entrypoint=['/bin/sh']), 'up')
     agent.wait_for_log(submit(command='/secrets/run', volumes=['local/run:/secrets/run']), 'up')
     if driver == 'docker':  # The prefetch does not follow "..".
