@@ -274,6 +274,9 @@ struct output *task_add_template(struct import_task *task, const char *destinati
     /* The folder of secrets has the option noexec, which a recursive mount keeps. */
     if (is_secret && (mode & 0111))
         input_report(task->origin, DIFFERENCE_SECRET_PROGRAM);
+    if (strstr(destination, "${"))
+        input_reject(task->origin, "The node would replace ${...} in the name of a "
+                                   "mounted file. Rename the file.");
     output_text(template, "destination", destination);
     output_text(template, "perms",
                 nm_arena_printf(task->import->arena, "%04o", (unsigned)mode & 0777));

@@ -214,12 +214,17 @@ static void mount_check_target(struct job_review *review, struct nm_map *targets
                       path);
 }
 
-/* The node mounts the file of a template into the container, but not into a volume. */
+/* The node mounts the file of a template into the task, but not into a volume. */
 static void volume_check_templates(struct job_review *review,
                                    const struct job_setting *task, const char *target)
 {
     struct nm_arena *arena = review->cli->arena;
     const char *folder = nm_arena_printf(arena, "%s/", path_simplify(arena, target));
+    const char *remedy =
+        review_pattern_matches("^(docker|podman)$", task->task->driver)
+            ? nm_arena_printf(arena, "mount it with volumes = [\"local/FILE:%sFILE\"]",
+                              folder)
+            : "let the program read it there";
 
     for (uint32_t i = 0; i < task->children.n; i++) {
         const struct job_setting *block = task->children.v[i];
@@ -229,9 +234,8 @@ static void volume_check_templates(struct job_review *review,
             nm_has_prefix(block_get_text(block, "destination"), folder))
             review_report(review, HCL_WARNING, setting_find_child(block, "destination"),
                           "The file is written to the folder of the task, not into the "
-                          "volume. Write it to local/, and mount it with volumes = "
-                          "[\"local/FILE:%sFILE\"].",
-                          folder);
+                          "volume. Write it to local/, and %s.",
+                          remedy);
     }
 }
 
@@ -261,18 +265,21 @@ static void config_check_mounts(struct job_review *review,
         "(^|:)\\w:[/\\\\]|\\$\\{[^}]*:|^[^:]*\\$\\{[^:]*:[^/:]*$";
     _cleanup_(nm_map_freep) struct nm_map *targets = nm_map_new();
     const struct job_setting *task = config->parent;
+    bool is_container = review_pattern_matches("^(docker|podman)$", config->task->driver);
 
-    if (!review_pattern_matches("^(docker|podman)$", config->task->driver))
-        return;
     for (uint32_t i = 0; i < task->children.n; i++) {
         const struct job_setting *block = task->children.v[i];
         const struct job_setting *target = setting_find_child(block, "destination");
 
-        if (nm_streq(block->name, "volume_mount") && target) {
+        if (!nm_streq(block->name, "volume_mount") || !target)
+            continue;
+        if (is_container)
             mount_check_target(review, targets, target, target->text);
+        if (is_container || review_pattern_matches("^(exec|java)$", config->task->driver))
             volume_check_templates(review, task, target->text);
-        }
     }
+    if (!is_container)
+        return;
     for (uint32_t i = 0; i < config->children.n; i++) {
         const struct job_setting *entry = config->children.v[i];
         const struct job_setting *target = setting_find_child(entry, "target");

@@ -110,6 +110,8 @@ V(WARNING, "task.config.command", PROGRAM, "^(~|\\$PWD|\\$HOME)/", ALWAYS,
   "No shell expands this path. Write an absolute path, or one that begins with local/.")
 V(WARNING, "task.config.jvm_options", "^java$", "^-X\\S+ -", ALWAYS,
   "These options arrive as one argument. Write one item for each option.")
+V(WARNING, "task.env.NVIDIA_VISIBLE_DEVICES", CONTAINER, "!^(void|none|)$", ALWAYS,
+  "A hardened node replaces this value, unless its operator allows all GPUs. Request a GPU with device \"nvidia/gpu\" {} in resources.")
 V(WARNING, "*task.env", ANY, "^\\$PATH:|:\\$PATH$", ALWAYS,
   "No shell expands $PATH here. Write the whole list of folders.")
 V(WARNING, "task.config.args", ANY, "^--?[A-Za-z][\\w.-]* [^ ]+$", ALWAYS,

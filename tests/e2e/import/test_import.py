@@ -610,6 +610,12 @@ def test_folder_behind_a_link_is_not_replaced(target, other):
     check_contains(checkout.run(f'mkdir disk && ln -s {target} link && ! nomad job import compose.yaml'), '[shared-data]')
 
 
+def test_file_whose_name_looks_like_a_variable_is_refused():
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: a, volumes: ["./d:/opt:ro"]}}')
+    check_contains(checkout.run("mkdir -m 755 d && echo a > 'd/${NOMAD_DC}' && ! nomad job import compose.yaml"), 'Rename the file')
+
+
 def test_folder_with_a_program_is_not_copied():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {a: {image: a, volumes: ["./bin:/opt:ro"]}}')
