@@ -8,7 +8,12 @@
 #include "common/task/path_walk.h"
 
 #define WAIT_NS NM_SECOND
-#define PAUSE_NS (10 * NM_SECOND) /* after a slow read */
+#define AWAITED_CPU_NS                                                                   \
+    (50 * NM_MILLISECOND) /* Nobody waits for a more expensive read.                     \
+                           */
+#define ROWS_PER_CLOCK_READ 64
+#define PAUSE_PER_CPU_TIME 9
+#define PAUSE_MAX_NS (10 * NM_SECOND)
 
 /* The result of the last complete read, and the state of the next one. */
 static struct {
@@ -28,22 +33,46 @@ static void cache_end_waits(void)
     pthread_mutex_unlock(&cache.lock);
 }
 
+static int64_t thread_get_cpu_ns(void)
+{
+    struct timespec used = { 0 };
+
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return used.tv_sec * NM_SECOND + used.tv_nsec;
+}
+
+/* Returns true for the mounts that the launcher creates for containers. Jobs choose their
+ * number, and their sources are folders of tasks, so no caller needs them. */
+static bool point_serves_container(const char *point)
+{
+    enum { UUID_LENGTH = 36 };
+    const char *suffix = strstr(point, NM_MOUNTS_SUFFIX "/");
+    char id[UUID_LENGTH + 1] = "";
+
+    if (suffix && suffix - point > UUID_LENGTH)
+        memcpy(id, suffix - UUID_LENGTH, UUID_LENGTH);
+    return nm_is_uuid(id);
+}
+
 /* Returns false if the table is incomplete. */
 static bool rows_read(struct nm_buf *rows, size_t *ret_count)
 {
     _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
+    size_t read_count = 0;
 
     for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
         const char *texts[] = { row.device, row.root, row.point, row.type, row.source };
+        bool is_long = strlen(row.point) > NM_MOUNT_PATH_BYTES_MAX;
 
         if (strlen(row.root) > NM_MOUNT_PATH_BYTES_MAX) {
             row.root[NM_MOUNT_PATH_BYTES_MAX] = '\0';
             cache_end_waits();
-        }
-        if (strlen(row.point) > NM_MOUNT_PATH_BYTES_MAX) {
+        } else if (is_long || (++read_count % ROWS_PER_CLOCK_READ == 0 &&
+                               thread_get_cpu_ns() > AWAITED_CPU_NS)) {
             cache_end_waits();
-            continue;
         }
+        if (is_long || point_serves_container(row.point))
+            continue;
         ++*ret_count;
         for (size_t i = 0; i < NM_COUNT(texts); i++)
             nm_buf_put(rows, texts[i], strlen(texts[i]) + 1);
@@ -63,8 +92,8 @@ static void *cache_refresh(void *unused)
         cache.rows = rows;
         cache.count = count;
     }
-    if (nm_mono_ns() > cache.wait_end_ns)
-        cache.next_read_ns = nm_mono_ns() + PAUSE_NS;
+    cache.next_read_ns =
+        nm_mono_ns() + NM_MIN(thread_get_cpu_ns() * PAUSE_PER_CPU_TIME, PAUSE_MAX_NS);
     cache.has_result = true;
     cache.is_reading = false;
     pthread_cond_broadcast(&cache.changed);

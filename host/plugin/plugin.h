@@ -14,6 +14,7 @@
 #ifndef NM_PLUGIN_H
 #define NM_PLUGIN_H
 
+#include "base/node_mounts.h"
 #include "base/base.h"
 #include "launcher/launcher.h"
 #include "model/model.h"
@@ -215,7 +216,7 @@ struct driver_task_events {
 };
 /* The folder with the mount points of an allocation's containers has the name of the
  * allocation's folder and this suffix. Remove it with launcher_unbind(). */
-#define PLUGIN_MOUNTS_SUFFIX ".mounts"
+#define PLUGIN_MOUNTS_SUFFIX NM_MOUNTS_SUFFIX
 struct driver_task *driver_task_new(struct plugin *plugin,
                                     const struct driver_task_options *options,
                                     const struct driver_task_events *ev);

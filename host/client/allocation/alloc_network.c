@@ -21,6 +21,8 @@
 #include "client/task/task_run.h"
 #include "plugin/facts.h"
 
+#define DNS_BYTES_MAX (64u << 10) /* Each report to the servers contains this block. */
+
 /* Returns the plugin that the mode names, or NULL. */
 static struct plugin *alloc_network_find_plugin(const struct alloc_runner *alloc)
 {
@@ -40,6 +42,16 @@ alloc_network_interpolate(struct alloc_runner *alloc, struct nm_arena *arena)
                                    alloc_network_config(alloc));
 }
 
+/* The servers have limited the text only before its variables were replaced. */
+static bool dns_is_too_large(const struct nm_dns_config *dns)
+{
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+
+    if (dns)
+        nm_msgpack_encode(&nm_dns_config_schema, dns, &encoded);
+    return encoded.n > DNS_BYTES_MAX;
+}
+
 /* ---- addresses --------------------------------------------------------------------- */
 void alloc_network_add_address(struct alloc_runner *alloc, const char *ip)
 {
@@ -55,7 +67,7 @@ void alloc_network_add_address(struct alloc_runner *alloc, const char *ip)
         network = alloc_network_interpolate(alloc, arena);
         status = alloc->network = NM_MAKE(nm_alloc_network_status);
         status->interface_name = "eth0";
-        if (network->dns)
+        if (network->dns && !dns_is_too_large(network->dns))
             status->dns = NM_COPY(nm_arena_of(status), nm_dns_config, network->dns);
     }
     *(strchr(ip, ':') ? &status->address_ipv6 : &status->address) =
@@ -537,8 +549,16 @@ static int alloc_network_check_arguments(struct alloc_runner *alloc,
 
 int alloc_network_check(struct alloc_runner *alloc, struct nm_error *reterr)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct nm_network_resource *network = alloc_network_config(alloc);
     int code = 0;
 
+    if (network && network->dns &&
+        dns_is_too_large(alloc_network_interpolate(alloc, arena)->dns))
+        return nm_fail(reterr, NM_EINVALID,
+                       "with the values of its variables, the dns block has more than %u "
+                       "bytes; shorten it",
+                       DNS_BYTES_MAX);
     /* Container engines also forward ports in the node's network. */
     if (alloc_has_own_network(alloc) || client_is_hardened(alloc->client))
         code = alloc_network_check_ports(alloc, reterr);

@@ -135,7 +135,9 @@ int statedb_check_readable(const struct statedb *db, struct nm_error *reterr);
 /* Saves a copy of `size` bytes; `size` = 0 deletes the name. Names are "node",
  * "<alloc>.alloc" and
  * "<alloc>.<n>.task", for example. A crash of the agent loses only values of the last
- * moment, a crash of the machine those of the last second. */
+ * moment, a crash of the machine those of the last second. A value above 64 MiB is
+ * logged and not saved, so no name may collect the data of several jobs without a limit.
+ */
 void statedb_put(struct statedb *db, const char *name, const void *data, size_t size);
 /* Returns 0 and the bytes, -ENOENT, or -NM_ECORRUPT. Damage is logged. */
 int statedb_get(struct statedb *db, const char *name, struct nm_buf *ret);

@@ -380,7 +380,7 @@ static void statedb_add_waiting(struct statedb *db, const char *name, const void
 {
     struct statedb_put *put = nm_alloc(sizeof *put);
 
-    assert(size <= VALUE_MAX && !strchr(name, '/'));
+    assert(!strchr(name, '/'));
     put->name = nm_strdup(name);
     put->p = nm_alloc(size + 1);
     if (size)
@@ -392,6 +392,13 @@ static void statedb_add_waiting(struct statedb *db, const char *name, const void
 
 void statedb_put(struct statedb *db, const char *name, const void *data, size_t size)
 {
+    /* Jobs influence the sizes. One of them must not stop the agent. */
+    if (size > VALUE_MAX) {
+        log_error(CLIENT_LOG,
+                  "a record of the client's state is too large, and is not saved", "name",
+                  name, "bytes", LOG_INT(size), NULL);
+        return;
+    }
     statedb_add_waiting(db, name, data, size);
     statedb_schedule_write(db);
 }

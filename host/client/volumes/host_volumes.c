@@ -10,10 +10,12 @@
 #include "base/node_mounts.h"
 #include "base/logging/log.h"
 #include "base/text/strings.h"
+#include "client/state/record.h"
 #include "client/node/node.h"
 #include "client/volumes/host_volumes.h"
 #include "client/volumes/volumes.h"
 
+#define RECORD_SUFFIX ".volume"
 #define MKDIR_VERSION "0.0.1"
 #define MODE_DEFAULT 0700
 /* Tasks reach their volumes through mounts, so other users need no path to them. */
@@ -70,35 +72,23 @@ static void host_volumes_put(struct client *client, struct client_volume *volume
     volume_free(nm_map_put(client->volumes, volume->v.id, volume));
 }
 
-static void host_volumes_save(struct client *client)
+static void host_volume_save(struct client *client, const struct client_volume *volume)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
-    struct nm_value *all = nm_value_map(arena);
+    _cleanup_unref_ struct nm_saved_host_volume *saved = NM_MAKE(nm_saved_host_volume);
+    _cleanup_free_ char *name = nm_asprintf("%s" RECORD_SUFFIX, volume->v.id);
+    _cleanup_(nm_buf_done) struct nm_buf request = { 0 };
 
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->volumes, &iter);) {
-        const struct client_volume *volume = iter.val;
-        struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
-
-        saved->name = volume->v.name;
-        saved->namespace = nm_s(volume->namespace);
-        saved->path = volume->v.path;
-        saved->read_only = volume->v.read_only;
-        saved->made = volume->made;
-        saved->bytes = volume->bytes;
-        if (volume->rq) {
-            _cleanup_(nm_buf_done) struct nm_buf rq = { 0 };
-
-            nm_json_encode(&nm_client_host_volume_request_schema, volume->rq,
-                           NM_JSON_FULL, &rq);
-            saved->request = nm_arena_str(arena, nm_buf_cstr(&rq));
-        }
-        nm_value_put(
-            arena, all, volume->v.id,
-            nm_value_encode(&nm_saved_host_volume_schema, saved, NM_NAMES_API, arena));
-    }
-    nm_value_to_json(all, &buffer);
-    statedb_put(client->db, VOLUMES_FOLDER, buffer.p, buffer.n);
+    saved->name = volume->v.name;
+    saved->namespace = nm_s(volume->namespace);
+    saved->path = volume->v.path;
+    saved->read_only = volume->v.read_only;
+    saved->made = volume->made;
+    saved->bytes = volume->bytes;
+    if (volume->rq)
+        nm_json_encode(&nm_client_host_volume_request_schema, volume->rq, NM_JSON_FULL,
+                       &request);
+    saved->request = nm_buf_cstr(&request);
+    record_write(client->db, name, RECORD_MSGPACK, &nm_saved_host_volume_schema, saved);
 }
 
 struct host_volumes_work {
@@ -153,43 +143,73 @@ static void host_volumes_prepare_folder(struct client *client, struct nm_arena *
                        client_agent_owner(arena), NULL, NULL);
 }
 
-/* Loads the saved volumes, once. */
-static void host_volumes_load(struct client *client)
+/* Converts the single record in which earlier builds have saved all volumes. */
+static void host_volumes_split_record(struct client *client)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
-    _cleanup_(nm_buf_done) struct nm_buf entry = { 0 };
     struct nm_value *all;
+
+    if (statedb_get(client->db, VOLUMES_FOLDER, &buffer) < 0 ||
+        nm_value_from_json(arena, (char *)buffer.p, buffer.n, &all, NM_UNREAD) < 0 ||
+        all->type != NM_MAP)
+        return;
+    for (size_t i = 0; i < all->n; i++) {
+        struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
+
+        nm_buf_clear(&buffer);
+        nm_value_to_json(all->v[i], &buffer);
+        if (nm_is_uuid(all->k[i]) &&
+            nm_json_decode(&nm_saved_host_volume_schema, saved, (char *)buffer.p,
+                           buffer.n, NM_JSON_FULL, arena, NM_UNREAD) == 0)
+            record_write(client->db,
+                         nm_arena_printf(arena, "%s" RECORD_SUFFIX, all->k[i]),
+                         RECORD_MSGPACK, &nm_saved_host_volume_schema, saved);
+    }
+    statedb_put(client->db, VOLUMES_FOLDER, NULL, 0);
+}
+
+struct volumes_loader {
+    struct client *client;
+    struct nm_arena *arena;
     nomad_strings remote;
-    struct nm_error error = { 0 };
+};
+
+static void host_volume_load(const char *name, void *arg)
+{
+    struct volumes_loader *loader = arg;
+    struct client *client = loader->client;
+    const char *id =
+        nm_arena_strn(loader->arena, name, strlen(name) - strlen(RECORD_SUFFIX));
+    _cleanup_unref_ struct nm_saved_host_volume *saved =
+        record_read(client->db, name, RECORD_MSGPACK, &nm_saved_host_volume_schema);
+    struct client_volume *volume;
+
+    if (!saved || !nm_is_uuid(id))
+        return;
+    if (!nm_map_count(client->volumes)) {
+        host_volumes_prepare_folder(client, loader->arena);
+        loader->remote = nm_remote_mounts_list(loader->arena);
+    }
+    volume = volume_new(id, saved->name, saved->path, saved->read_only, saved->made);
+    volume_set_namespace(volume, saved->namespace);
+    volume->bytes = saved->bytes;
+    host_volumes_put(client, volume, &loader->remote);
+    host_volume_load_request(client, volume, saved->request);
+}
+
+/* Loads the saved volumes, once. */
+static void host_volumes_load(struct client *client)
+{
+    struct volumes_loader loader = { .client = client };
 
     if (client->volumes)
         return;
     client->volumes = nm_map_new();
-    if (statedb_get(client->db, VOLUMES_FOLDER, &buffer) < 0 ||
-        nm_value_from_json(arena, (char *)buffer.p, buffer.n, &all, &error) < 0 ||
-        all->type != NM_MAP)
-        return;
-    host_volumes_prepare_folder(client, arena);
-    remote = nm_remote_mounts_list(arena);
-    for (size_t i = 0; i < all->n; i++) {
-        struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
-        struct client_volume *to;
-
-        /* Unlike nm_value_decode(), the JSON decoder ignores keys of newer releases. */
-        nm_buf_clear(&entry);
-        nm_value_to_json(all->v[i], &entry);
-        if (!nm_is_uuid(all->k[i]) ||
-            nm_json_decode(&nm_saved_host_volume_schema, saved, (char *)entry.p, entry.n,
-                           NM_JSON_FULL, arena, NM_UNREAD) < 0)
-            continue;
-        to = volume_new(all->k[i], saved->name, saved->path, saved->read_only,
-                        saved->made);
-        volume_set_namespace(to, saved->namespace);
-        to->bytes = saved->bytes;
-        host_volumes_put(client, to, &remote);
-        host_volume_load_request(client, to, saved->request);
-    }
+    loader.arena = nm_arena_new();
+    host_volumes_split_record(client);
+    statedb_list(client->db, RECORD_SUFFIX, host_volume_load, &loader);
+    nm_arena_free(loader.arena);
 }
 
 void host_volumes_done(struct client *client)
@@ -286,7 +306,19 @@ int client_check_volumes(const nm_list *volumes, struct nm_error *reterr)
 
 /* ---- requests of the servers ------------------------------------------------------- */
 
-static void host_volume_reply(struct rpc_call *call, const char *path, int64_t bytes)
+static void host_volume_on_saved(int code, void *arg)
+{
+    struct host_volumes_work *work = arg;
+
+    (void)code; /* The change has happened, and a failed write is repeated. */
+    rpc_reply(work->call);
+    work_end(work);
+}
+
+/* Answers when the saved volumes are on the disk, because the servers then rely on them.
+ */
+static void host_volume_reply(struct client *client, struct rpc_call *call,
+                              const char *path, int64_t bytes)
 {
     const struct nm_client_host_volume_request *rq = call->req;
     struct nm_client_host_volume_response *rs = call->resp;
@@ -295,7 +327,7 @@ static void host_volume_reply(struct rpc_call *call, const char *path, int64_t b
     rs->name = rq->name;
     rs->host_path = nm_arena_str(call->arena, nm_s(path));
     rs->capacity_bytes = bytes;
-    rpc_reply(call);
+    statedb_sync(client->db, host_volume_on_saved, work_new(client, call, ""));
 }
 
 static void host_volume_add(struct client *client, struct rpc_call *call,
@@ -312,11 +344,11 @@ static void host_volume_add(struct client *client, struct rpc_call *call,
     volume->rq = program ? NM_COPY(NULL, nm_client_host_volume_request, rq) : NULL;
     /* The client has just reached a folder that is only registered. */
     host_volumes_put(client, volume, made ? &remote : NULL);
-    host_volumes_save(client);
+    host_volume_save(client, volume);
     node_schedule_register(client);
     log_info(CLIENT_LOG, "a host volume was added", "volume", rq->name, "path", path,
              NULL);
-    host_volume_reply(call, path, bytes);
+    host_volume_reply(client, call, path, bytes);
 }
 
 /* Returns an allocation whose tasks can still use the volume, or NULL. If
@@ -378,7 +410,7 @@ static void host_volume_update(struct client *client, struct client_volume *volu
     volume_set_namespace(volume, rq->namespace);
     volume->v.read_only = rq->read_only;
     guarded_paths_set_writable(client, volume->v.id, !rq->read_only);
-    host_volumes_save(client);
+    host_volume_save(client, volume);
     node_schedule_register(client);
 }
 
@@ -400,7 +432,7 @@ static bool host_volume_check_new(struct client *client, struct rpc_call *call)
     if (volume && nm_streq(volume->v.name, rq->name)) {
         if (host_volume_check_update(client, volume, call)) {
             host_volume_update(client, volume, call);
-            host_volume_reply(call, volume->v.path, volume->bytes);
+            host_volume_reply(client, call, volume->v.path, volume->bytes);
         }
         return false;
     }
@@ -639,7 +671,7 @@ static void host_volume_describe(struct client *client, struct rpc_call *call)
         if (bytes <= 0) /* The plugin reports no size. */
             bytes = NM_MAX(volume->rq->capacity_min, volume->rq->capacity_max);
     }
-    host_volume_reply(call, volume ? volume->v.path : "", bytes);
+    host_volume_reply(client, call, volume ? volume->v.path : "", bytes);
 }
 
 void serve_host_volume_register(struct rpc_call *call, void *arg)
@@ -668,10 +700,11 @@ static void host_volume_remove(struct client *client, struct rpc_call *call)
 
     guarded_paths_remove(client, rq->id);
     volume_free(nm_map_del(client->volumes, rq->id));
-    host_volumes_save(client);
+    statedb_put(client->db, nm_arena_printf(call->arena, "%s" RECORD_SUFFIX, rq->id),
+                NULL, 0);
     node_schedule_register(client);
     log_info(CLIENT_LOG, "a host volume was removed", "volume", rq->name, NULL);
-    host_volume_reply(call, "", 0);
+    host_volume_reply(client, call, "", 0);
 }
 
 static void host_volume_on_folder_removed(const struct launcher_answer *answer, void *arg)
@@ -726,7 +759,7 @@ static void host_volume_delete(struct client *client, struct rpc_call *call)
     host_volumes_load(client);
     volume = nm_map_get(client->volumes, rq->id);
     if (!volume) {
-        host_volume_reply(call, "", 0);
+        host_volume_reply(client, call, "", 0);
     } else if (volume->rq &&
                !nm_map_value(&client->volume_plugins, volume->rq->plugin_id)) {
         call_refuse(call, 500, "no such plugin: \"%s\"", volume->rq->plugin_id);

@@ -827,6 +827,8 @@ static void host_volume_create(struct endpoint_call *call)
      * its data, outside of the quota. */
     if (old)
         volume->plugin_id = nm_arena_str(call->arena, old->plugin_id);
+    else
+        volume->host_path = ""; /* The node chooses the path. */
     if (nm_empty(volume->node_id))
         host_volume_place(call, volume);
     else if (!old && !store_node(endpoint_store(call), volume->node_id))

@@ -143,6 +143,23 @@ def test_huge_mount_table_harms_neither_agent_nor_task():
     assert count_read_bytes() - before < 10 << 20
 
 
+def test_many_mounts_do_not_delay_each_request():
+    agent = agent_create(False).start()
+    pathlib.Path('/tmp/many').mkdir()
+    subprocess.run(['mount', '--make-private', '-t', 'tmpfs', 'none', '/tmp/many'], check=True)
+    for i in range(12):  # Each step doubles the number of mounts.
+        target = pathlib.Path(f'/tmp/many/{i}{" " * 60}')
+        target.mkdir()
+        subprocess.run(['mount', '--rbind', '/tmp/many', target], check=True)
+
+    def count_read_bytes():
+        return int(pathlib.Path(f'/proc/{agent.proc.pid}/io').read_text().split()[1])
+    before = count_read_bytes()
+    for _ in range(50):
+        agent.get('/v1/client/stats')
+    assert count_read_bytes() - before < 20 * len(pathlib.Path('/proc/self/mountinfo').read_bytes())
+
+
 @pytest.mark.full
 def test_namespace_keeps_its_mount_points():
     engine_start('docker')

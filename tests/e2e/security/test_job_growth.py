@@ -155,3 +155,13 @@ def test_unknown_regions():
     del job['Multiregion']['Regions'][2000:]  # Session has no flow control for large requests.
     with budget(agent), pytest.raises(RuntimeError, match='regions: the limit is'):
         Session(agent, None).call('Job.Register', {'Region': 'global', 'Namespace': 'default', 'AuthToken': agent.token, 'Job': job})
+
+
+def test_variables_in_dns_block():
+    """The client saves and reports this block."""
+    agent = Agent().start()
+    network = {'Mode': 'bridge', 'DNS': {'Servers': ['192.0.2.1'], 'Options': ['${NOMAD_META_x}'] * 400}}
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'system', 'TaskGroups': [
+        {'Name': 'g', 'Meta': {'x': '\x01' * 30000}, 'Networks': [network], 'Tasks': [task]}]}})
+    check_contains(json.dumps(agent.wait_for_alloc('j', 'failed')), 'the dns block has more than')

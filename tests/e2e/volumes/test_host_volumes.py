@@ -171,3 +171,16 @@ def test_forced_deletion_frees_no_quota():
     assert 'still counts toward quota "disks"' in agent.cli(*deletion, NOMAD_TOKEN=token, code=1)
     assert agent.get('/v1/volumes?type=host&namespace=dev')
     agent.cli(*deletion)
+
+
+def test_large_volumes_survive_a_restart():
+    """Together, their requests are larger than a record of the client's state can be."""
+    agent = plugin_agent_start()
+    for i in range(200):
+        volume = agent.put('/v1/volume/host/create', {'Volume': {
+            'Name': f'v{i}', 'PluginID': 'slow', 'HostPath': '\x01' * 60000, 'Parameters': {'a': '"' * 60000}}})['Volume']
+    agent.stop()
+    pathlib.Path('/srv/gate/entered').unlink()
+    agent.start()
+    agent.until(pathlib.Path('/srv/gate/entered').exists, 'the plugin, which the client calls for its saved volumes')
+    agent.call('DELETE', f'/v1/volume/host/{volume["ID"]}')
