@@ -18,11 +18,12 @@ bool catalog_is_denied_check(const struct services_check *check)
         ((check_type_features(check->spec->type) & CHECK_CONNECTS) &&
          !nm_empty(check->registration->service->address));
 
-    return (plugin_driver_flags(check->registration->outside->plugin) &
-            NOMAD_RUNS_CHECKS) &&
-           can_reach_any_host &&
-           !client_allows_metadata(alloc->client, alloc->alloc->namespace) &&
-           (alloc->client->cloud != CLOUD_NONE || alloc_has_confined_checks(alloc));
+    if (!(plugin_driver_flags(check->registration->outside->plugin) & NOMAD_RUNS_CHECKS))
+        return false;
+    return check_find_proxied_task(check) ||
+           (can_reach_any_host &&
+            !client_allows_metadata(alloc->client, alloc->alloc->namespace) &&
+            (alloc->client->cloud != CLOUD_NONE || alloc_has_confined_checks(alloc)));
 }
 
 bool catalog_runs_check(const struct services_check *check)

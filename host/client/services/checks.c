@@ -14,6 +14,7 @@
  * first, adds early probes between the regular ones, until the check passes. Their pauses
  * grow to the interval. Only regular probes count for check_restart. */
 #include "base/destination.h"
+#include "client/network/network.h"
 #include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
@@ -68,6 +69,13 @@ static const char *check_status_text(enum check_status status)
 static bool check_is_external(const struct services_check *check)
 {
     return check->registration->outside && catalog_runs_check(check);
+}
+
+/* After an update in place, an instance keeps serving until its new checks have results.
+ */
+static bool check_counts_as_passing(const struct services_check *check)
+{
+    return check->status == CHECK_SUCCESS || check->is_inherited;
 }
 
 static void check_set_id(struct services_check *check)
@@ -294,8 +302,9 @@ static void check_set_pending(struct services_check *check)
 {
     struct alloc_runner *alloc = check->registration->services->alloc;
 
-    if (check->status == CHECK_PENDING)
+    if (check->status == CHECK_PENDING && !check->is_inherited)
         return;
+    check->is_inherited = false;
     check->status = CHECK_PENDING;
     check->status_code = check->since_ns = check->kept_status = 0;
     free(check->output);
@@ -376,7 +385,7 @@ void check_set_result(const struct probe_result *result, void *arg)
     check->probe = NULL;
     check_clear_obstacle(check);
     if (kind == PROBE_PREMATURE) {
-        if (was == CHECK_SUCCESS)
+        if (was == CHECK_SUCCESS || was_inherited)
             check_set_pending(check);
         return;
     }
@@ -664,40 +673,57 @@ static void check_on_container_probe(const struct probe_result *result, void *ch
     check_get_result_handler(check)(result->is_refused ? result : &success, check);
 }
 
-/* On the loopback interface, a proxy of the container engine accepts the connections of a
- * published port, even if the container does not listen. So the container must confirm
- * the success of a TCP check. */
-static void check_on_loopback_probe(const struct probe_result *result, void *arg)
-{
-    struct services_check *check = arg;
-    struct alloc_runner *alloc = check->registration->services->alloc;
-    const char *label = check_get_port_label(check);
-    const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
-
-    for (size_t i = 0; result->ok && mapping && i < alloc->tasks_n; i++) {
-        const struct task_runner *task = alloc->tasks[i];
-        int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
-
-        if (!task->has_network || nm_empty(task->network.ip) ||
-            task->st != TASK_RUNNING || task_runs_elsewhere(task) ||
-            !jobspec_task_lists_port(task->task, label))
-            continue;
-        (void)nm_parse_i64(nm_s(nm_map_value(&task->network.ports, label)), &port);
-        check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
-                                   port, check_on_container_probe, check);
-        return;
-    }
-    check_get_result_handler(check)(result, check);
-}
-
-static bool check_connects_to_loopback(const struct services_check *check,
-                                       const char *text)
+static bool text_is_loopback(const char *text)
 {
     struct nm_ip ip;
 
-    return nm_streq(check->spec->type, "tcp") &&
-           nm_empty(check->registration->service->address) &&
-           nm_ip_parse(nm_s(text), &ip) == 0 && nm_destination_is_loopback(&ip);
+    return nm_ip_parse(nm_s(text), &ip) == 0 && nm_destination_is_loopback(&ip);
+}
+
+const struct task_runner *check_find_proxied_task(const struct services_check *check)
+{
+    const struct client_services *services = check->registration->services;
+    const struct alloc_runner *alloc = services->alloc;
+    const char *label = check_get_port_label(check);
+    const struct nm_network_resource *network = alloc_network_config(alloc);
+    const struct nm_allocated_port_mapping *mapping =
+        nm_streq(check->spec->type, "tcp") ? alloc_find_port(alloc, label) : NULL;
+
+    if (!mapping || !text_is_loopback(mapping->host_ip) ||
+        (network && !nm_empty(network->mode) && !nm_streq(network->mode, "host")))
+        return NULL;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (jobspec_task_lists_port(alloc->tasks[i]->task, label) &&
+            !service_task_is_elsewhere(alloc->tasks[i]))
+            return alloc->tasks[i];
+    return NULL;
+}
+
+/* The container must confirm a success that can come from the proxy of its engine. */
+static void check_on_proxy_probe(const struct probe_result *result, void *arg)
+{
+    struct services_check *check = arg;
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct task_runner *task = check_find_proxied_task(check);
+    const char *label = check_get_port_label(check);
+    const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
+
+    if (result->ok && task && task->st == TASK_RECOVERING) {
+        check->probe = NULL;
+        if (env_now(alloc->client->env) - alloc->check_results->loaded_ns <
+            SLOW_RECOVERY_NS)
+            check_keep_result(check, RECOVERY_POLL_NS);
+        else
+            check_set_obstacle(check, "the driver has not recovered the task");
+    } else if (result->ok && task && task->has_network && !nm_empty(task->network.ip)) {
+        int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
+
+        (void)nm_parse_i64(nm_map_value(&task->network.ports, label), &port);
+        check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
+                                   port, check_on_container_probe, check);
+    } else {
+        check_get_result_handler(check)(result, check);
+    }
 }
 
 static void check_run(void *arg)
@@ -725,11 +751,12 @@ static void check_run(void *arg)
     env_timer(client->env, &check->timer,
               NM_MIN(check->spec->timeout.ns, NM_HOUR) + PROBE_OVERDUE_NS,
               check_on_overdue, check);
-    check->probe = probe_start(
-        client, check->registration->services->alloc, check->spec, ip, port,
-        check_connects_to_loopback(check, ip) ? check_on_loopback_probe
-                                              : check_get_result_handler(check),
-        check);
+    check->probe =
+        probe_start(client, check->registration->services->alloc, check->spec, ip, port,
+                    text_is_loopback(ip) && check_find_proxied_task(check)
+                        ? check_on_proxy_probe
+                        : check_get_result_handler(check),
+                    check);
 }
 
 /* Each interval counts the catalog's last result, however old it is. So only a result
@@ -784,7 +811,8 @@ static void check_repeat_for_task(struct services_check *check,
     const struct task_runner *only = check_task(check);
     struct nm_env *env = task->alloc->client->env;
     bool is_external = check_is_external(check);
-    bool passes = (is_external ? check->catalog_status : check->status) == CHECK_SUCCESS;
+    bool passes = is_external ? check->catalog_status == CHECK_SUCCESS
+                              : check_counts_as_passing(check);
 
     if ((only && only != task) || (!passes && (is_external || check_lacks_task(check))))
         return;
@@ -911,44 +939,57 @@ void checks_start(struct services_registration *registration)
     }
 }
 
+/* Continues with the result of the same check before an update. */
+static void check_keep_state(struct services_check *check,
+                             const struct services_check *previous)
+{
+    const struct services_registration *registration = check->registration,
+                                       *old = previous->registration;
+    bool has_same_spec = nm_equal(&nm_service_check_schema, check->spec, previous->spec);
+    bool is_same = has_same_spec && registration->port == old->port &&
+                   nm_streq(registration->address, old->address);
+
+    if (old->outside && (!catalog_runs_check(check) || check->is_inherited))
+        check->kept_status = catalog_check_status(previous);
+    if (previous->status != CHECK_SUCCESS || check_is_external(check)) {
+        check->start_ns = previous->start_ns;
+        check->interval_start_ns = previous->interval_start_ns;
+    }
+    /* A catalog keeps the result for the ID of a check until it runs the new check. */
+    if (!is_same && check_is_external(check))
+        check->start_ns = env_mono(old->services->alloc->client->env);
+    if (previous->status == CHECK_SUCCESS ? !is_same : !has_same_spec || !previous->fault)
+        return;
+    check->is_inherited = previous->status == CHECK_SUCCESS;
+    check->status = previous->status;
+    check->warns = previous->warns;
+    check->status_code = previous->status_code;
+    check->at_ns = previous->at_ns;
+    free(check->output);
+    check->output = nm_strdup(previous->output);
+    check_update_fault(check);
+}
+
 void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old)
 {
     _cleanup_(nm_places_done) struct nm_places ids = { 0 };
-    bool has_same_address =
-        nm_streq(registration->address, old->address) && registration->port == old->port;
+    bool has_passed = true;
 
     if (registration->outside != old->outside)
         return;
-    for (uint32_t i = 0; i < old->checks_n; i++)
+    for (uint32_t i = 0; i < old->checks_n; i++) {
         nm_places_put(&ids, old->checks[i].id, i);
+        has_passed &= check_counts_as_passing(&old->checks[i]);
+    }
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
         uint32_t old_index = nm_places_get(&ids, check->id);
-        const struct services_check *previous;
 
-        if (old_index == NM_NOWHERE)
-            continue;
-        previous = &old->checks[old_index];
-        if (old->outside && !catalog_runs_check(check))
-            check->kept_status = catalog_check_status(previous);
-        if (previous->status != CHECK_SUCCESS && !check_is_external(check)) {
-            check->start_ns = previous->start_ns;
-            check->interval_start_ns = previous->interval_start_ns;
-        }
-        if (!nm_equal(&nm_service_check_schema, check->spec, previous->spec))
-            continue;
-        /* The instance still serves, but a deployment must wait for a new result. */
-        check->is_inherited = previous->status == CHECK_SUCCESS && has_same_address;
-        if (!check->is_inherited && !previous->fault)
-            continue;
-        check->status = previous->status;
-        check->warns = previous->warns;
-        check->status_code = previous->status_code;
-        check->at_ns = previous->at_ns;
-        free(check->output);
-        check->output = nm_strdup(previous->output);
-        check_update_fault(check);
+        /* A catalog omits the instance until a check with a new ID passes. */
+        check->is_inherited = has_passed && (!old->outside || old_index != NM_NOWHERE);
+        if (old_index != NM_NOWHERE)
+            check_keep_state(check, &old->checks[old_index]);
     }
 }
 
@@ -1122,7 +1163,7 @@ static void check_find_due(struct services_check *check, void *arg)
 {
     bool *is_due = arg;
 
-    if (!*is_due && check->status != CHECK_SUCCESS)
+    if (!*is_due && !check_counts_as_passing(check))
         *is_due = !nm_streq(check->spec->on_update, "ignore") && !check_lacks_task(check);
 }
 
@@ -1243,7 +1284,7 @@ static void check_add_result(struct services_check *check, void *arg)
 
     if (!check_decides_health(check))
         return;
-    pass_arg->pass &= check->status == CHECK_SUCCESS;
+    pass_arg->pass &= check_counts_as_passing(check);
     pass_arg->since_ns = NM_MAX(pass_arg->since_ns, check->since_ns);
 }
 

@@ -38,7 +38,8 @@ struct services_check {
     bool warns;                  /* only with CHECK_FAILURE */
     enum check_status
         catalog_status; /* the result of a catalog that runs the check itself */
-    bool is_inherited;  /* the success is older than an update of the job */
+    bool is_inherited;  /* it has passed before an update of the job, and has no result
+                           since */
     bool catalog_warns;
     bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
@@ -131,8 +132,12 @@ catalog_find_service(const struct services_registration *registration, catalog_c
 bool catalog_runs_check(const struct services_check *check);
 /* Returns true if the client runs a check that the catalog could run. The catalog would
  * follow the job's address or redirect to a metadata service or a service of the node,
- * and show the response. */
+ * and show the response. It would also take a proxy of an engine for the container. */
 bool catalog_is_denied_check(const struct services_check *check);
+/* Returns the task that publishes the port of a TCP check on the loopback interface, or
+ * NULL. There, a proxy of the container engine accepts connections, even if the container
+ * does not listen. */
+const struct task_runner *check_find_proxied_task(const struct services_check *check);
 
 /* Returns the service's mesh settings in the form for plugins, or NULL. `service` is the
  * service of the job, before its variables were replaced. (service_mesh.c) */

@@ -2,7 +2,10 @@
 """The health of a job follows what its instances really answer."""
 import pathlib
 
+import pytest
+
 from lib import Agent
+from lib.consul import Consul
 from lib.engine import Engine
 
 SECOND = 10**9
@@ -29,9 +32,9 @@ def answer_set(index, text):
     pathlib.Path('/tmp/next').rename(f'/tmp/answer.{index}')
 
 
-def web_submit(agent, task=TASK, count=1, to=0, **service):
+def web_submit(agent, task=TASK, count=1, to=0, deadline=300 * SECOND, **service):
     agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
-        'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': SECOND // 10, 'MaxParallel': count},
+        'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': SECOND // 10, 'MaxParallel': count, 'HealthyDeadline': deadline},
         'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': to}]}], 'Tasks': [{'Name': 't', **task}],
         'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', **service}]}]}})
 
@@ -45,7 +48,8 @@ def wait_for_health(agent, text):
     agent.until(lambda: text in health_get(agent), f'the health "{text}"')
 
 
-def test_new_tag_keeps_a_working_instance():
+@pytest.mark.parametrize('change', [{}, {'Timeout': 119 * SECOND}, {'Path': '/new'}], ids=['tag', 'timeout', 'path'])
+def test_update_in_place_keeps_a_working_instance(change):
     agent = Agent().start()
     for index in 0, 1:
         answer_set(index, '200')
@@ -54,7 +58,7 @@ def test_new_tag_keeps_a_working_instance():
     answer_set(0, '503')
     wait_for_health(agent, 'degraded')
     pathlib.Path('/tmp/answer.1').unlink()
-    web_submit(agent, count=2, Checks=[CHECK], Tags=['new'])
+    web_submit(agent, count=2, Checks=[CHECK | change], Tags=['new'])
     agent.until(lambda: [service['Tags'] for service in agent.get('/v1/service/web')] == [['new']] * 2, 'the new tag')
     answer_set(0, '500 later')
     wait_for_health(agent, 'later')
@@ -94,12 +98,36 @@ def test_signals_do_not_excuse_a_missing_instance():
     agent.until(signal_and_check, 'the outage')
 
 
-def test_proxy_of_the_engine_does_not_pass_a_tcp_check():
+def consul_agent_start():
+    return Agent(config='consul {\n address = "%s"\n}' % Consul().start().addr).start()
+
+
+def test_update_does_not_pass_with_the_old_result_of_consul():
+    agent = consul_agent_start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    check = CHECK | {'Interval': 3600 * SECOND, 'Timeout': 2 * SECOND}
+    web_submit(agent, Provider='consul', Checks=[check], Address='192.0.2.77', deadline=10 * SECOND)
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['JobVersion'] == 1, 'the update')
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['TaskGroups']['g']['UnhealthyAllocs'], 'the failure of the update')
+
+
+@pytest.mark.parametrize('service', [{}, {'Provider': 'consul'}, {'Address': '127.0.0.1'}], ids=['own', 'consul', 'address'])
+def test_proxy_of_the_engine_does_not_pass_a_tcp_check(service):
     Engine(bridge=True, firewall=True).start().create_image('web:1')
-    agent = Agent().start()
+    agent = consul_agent_start()
     script = 'until test -e /local/listen; do sleep 0.1; done; exec busybox httpd -f'
     task = {'Driver': 'docker', 'Config': {'image': 'web:1', 'ports': ['p'], 'command': '/bin/sh', 'args': ['-c', script]}}
-    web_submit(agent, task, to=80, Checks=[{'Type': 'tcp', 'Interval': SECOND, 'Timeout': 30 * SECOND}])
+    web_submit(agent, task, to=80, Checks=[{'Type': 'tcp', 'Interval': SECOND, 'Timeout': 30 * SECOND}], **service)
     wait_for_health(agent, ':80: connect: connection refused')
+    agent.stop()
+    agent.start()
+    checks = f'/v1/client/allocation/{agent.allocs("web")[0]["ID"]}/checks'
+
+    def has_new_result():
+        assert 'healthy' not in health_get(agent)
+        return service.get('Provider') or any('refused' in check['Output'] for check in agent.get(checks).values())
+    agent.until(has_new_result, 'a result of the restarted agent')
     (agent.data / 'alloc' / agent.allocs('web')[0]['ID'] / 't/local/listen').touch()
     wait_for_health(agent, 'healthy')
