@@ -95,13 +95,7 @@ static gtv index_map(struct template_call *call, gtv item, gtv key)
         return template_call_fail(call, "value has type %s; should be %s",
                                   key->type->name, type->name);
     value = template_map_get_key(item, key);
-    if (value)
-        return value;
-    if (!item->type->elem)
-        return &template_nil;
-    return item->type->elem->kind == TEMPLATE_STRING
-               ? &template_empty
-               : template_value_new(call->arena, item->type->elem);
+    return value ? value : template_zero_value(call->arena, item->type->elem);
 }
 
 static gtv builtin_index(struct template_call *call)

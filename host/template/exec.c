@@ -324,16 +324,6 @@ static gtv eval_call(struct template_execution *run, const struct template_func 
 
 /* ---- fields ------------------------------------------------------------------------ */
 
-static gtv type_zero_value(struct template_execution *run,
-                           const struct template_type *elem)
-{
-    if (!elem)
-        return &template_nil;
-    if (elem->kind == TEMPLATE_STRING)
-        return &template_empty;
-    return template_value_new(run->arena, elem);
-}
-
 static gtv eval_map_member(struct template_execution *run, gtv map, const char *name)
 {
     gtv value = template_map_get(map, name);
@@ -344,7 +334,7 @@ static gtv eval_map_member(struct template_execution *run, gtv map, const char *
     case TEMPLATE_MISSING_ERROR:
         return template_run_fail(run, "map has no entry for key \"%s\"", name);
     case TEMPLATE_MISSING_ZERO:
-        return type_zero_value(run, map->type->elem);
+        return template_zero_value(run->arena, map->type->elem);
     default:
         return &template_none;
     }

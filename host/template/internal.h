@@ -199,6 +199,8 @@ const char *template_param_type_name(char want);
 /* Converts a value for a parameter of the type `expected` (a letter, see struct
  * template_func; NULL: any type). Returns NULL after an error (arg.c). */
 gtv template_arg_convert(struct template_execution *run, gtv value, const char *expected);
+/* Returns the value of a missing member of a map. `type` is NULL for any type. */
+gtv template_zero_value(struct nm_arena *arena, const struct template_type *type);
 gtv template_number_to_value(
     struct template_execution *run,
     const struct template_node *node); /* `node` must be a number */

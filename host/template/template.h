@@ -50,6 +50,9 @@ struct template_type {
     const struct template_func
         *methods; /* methods; the receiver is their first argument */
     size_t n;
+    /* names of the strings that the zero value of a struct has; ends with NULL. Can be
+     * NULL. */
+    const char *const *text_members;
     bool opaque; /* %v does not print the members of this struct */
     /* Writes the value for %v, for types that have a method String in Go. NULL: the
      * format depends on the kind. */

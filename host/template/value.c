@@ -365,3 +365,17 @@ const char *template_type_name(const struct template_value *value)
 {
     return value->type->name;
 }
+
+gtv template_zero_value(struct nm_arena *arena, const struct template_type *type)
+{
+    struct template_value *value;
+
+    if (!type)
+        return &template_nil;
+    if (type->kind == TEMPLATE_STRING)
+        return &template_empty;
+    value = template_value_new(arena, type);
+    for (const char *const *name = type->text_members; name && *name; name++)
+        template_map_put(arena, value, *name, &template_empty);
+    return value;
+}

@@ -246,6 +246,7 @@ static const struct template_type meta_type = {
 static const struct template_type item_type = {
     .name = "dependency.NomadVarItem",
     .kind = TEMPLATE_STRUCT,
+    .text_members = (const char *const[]){ "Key", "Value", NULL },
     .show = var_show_item,
 };
 static const struct template_type items_type = {

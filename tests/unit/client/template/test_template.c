@@ -249,7 +249,7 @@ static void typed_maps_keep_their_types(void **state)
     static const char *const cases[][3] = {
         { "nomadVar `x`", "sprig_dict `n` 1", "cannot use int as a value" },
         { "nomadVar `x`", "sprig_dict `n` (sprig_dict `Value` 1i)", "as a value" },
-        { "nomadVar `x`", "sprig_dict `n` (nomadVar `x`).absent", "as a value" },
+        { "nomadVar `x`", "sprig_dict `n` (nomadVar `x`).absent", "map[a:map[k:v n:]]" },
         { "splitToMap `,` `=` `a=b`", "sprig_dict `n` 1i", "as a value" },
         { "sprig_dict", "parseYAML `1: x`", "cannot use int as a key" },
         { "nomadVar `x`", "sprig_dict `n` (nomadVar `x`).k", "map[a:map[k:v n:v]]" },
