@@ -541,4 +541,7 @@ NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("private_variables", "DOCKER_CONFIG DOCKER_CERT_PATH");
 NOMAD_FACT("network", "own");
 NOMAD_FACT("root_options", "populate_volumes");
-NOMAD_FACT("unknown_options", "image load network_mode ports");
+NOMAD_FACT("unknown_options", "args image load network_mode ports");
+NOMAD_FACT("inert_options",
+           "args dns_options dns_search_domains dns_servers extra_hosts hostname "
+           "labels logging network_aliases");

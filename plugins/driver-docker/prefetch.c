@@ -490,14 +490,15 @@ static int image_check_accounts(struct nomad_task *task, const json_t *image,
 }
 
 /* Returns true if only the image and the mounts can provide the files of the container.
- * Other runtimes than runc, devices and the option init can add programs. */
+ * Other runtimes than runc, and devices, can add programs. */
 static bool container_has_plain_root(struct nomad_task *task)
 {
     const struct config *config = task->config;
     struct http_answer info = { 0 };
     bool is_plain;
 
-    if (*config->runtime || *config->pid_mode || config->devices.n || config->init)
+    if ((*config->runtime && strcmp(config->runtime, "runc")) || *config->pid_mode ||
+        config->devices.n)
         return false;
     is_plain = engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
                !strcmp(json_text(info.json, "DefaultRuntime"), "runc") &&
@@ -549,7 +550,7 @@ static json_t *task_list_binds(const struct nomad_task *task)
                                         : config->mounts.v[i - config->mount.n];
 
         if (!strcmp(mount->type, "bind"))
-            binds_add(binds, mount->source, mount->target);
+            binds_add(binds, mount->source, mount->target, mount->readonly);
     }
     return binds;
 }
@@ -565,9 +566,7 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
     bool is_missing = program.paths && container_has_plain_root(task);
     json_auto_t *binds = task_list_binds(task);
 
-    if (is_missing &&
-        (code = process_check_task_files(task, &program, targets, binds)) < 0)
-        is_missing = false;
+    process_drop_unusable_paths(task, &program, targets, binds);
     for (size_t i = 0; is_missing && i < json_array_size(program.paths); i++)
         is_missing =
             image_lacks_program(task, image, request, targets,
@@ -983,7 +982,8 @@ static int task_prefetch(struct nomad_task *task)
             code = image_check_devices(task, &rights, id);
         if (code == -EPERM)
             code = -EINVAL;
-        if (code == 0 && task_mounts_are_known(task)) /* Then all options are known. */
+        if (code == 0 &&
+            task_mounts_are_known(task)) /* Then only inert options are unknown. */
             code = image_check_process(task, id, request, targets);
         image_release(task->instance, id);
     }

@@ -859,4 +859,5 @@ NOMAD_PLUGIN(DRIVER, "podman", "1.0.0", &driver, .config = &settings_schema,
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("network", "own");
 NOMAD_FACT("publishes_ports", "always");
-NOMAD_FACT("unknown_options", "image network_mode");
+NOMAD_FACT("unknown_options", "args image network_mode");
+NOMAD_FACT("inert_options", "args extra_hosts hostname labels logging");

@@ -101,14 +101,14 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
     bool is_missing = program.paths && !container_can_get_programs(request, image);
     json_auto_t *binds = binds_new(task, &config->volumes);
 
-    if (is_missing)
-        code = process_check_task_files(task, &program, targets, binds);
+    process_drop_unusable_paths(task, &program, targets, binds);
     /* The first probe also searches the user. */
     for (size_t i = 0; code == 0 && (needs_account ||
                                      (is_missing && i < json_array_size(program.paths)));
          i++) {
+        bool seeks_program = is_missing && i < json_array_size(program.paths);
         const char *path =
-            is_missing ? json_string_value(json_array_get(program.paths, i)) : "";
+            seeks_program ? json_string_value(json_array_get(program.paths, i)) : "";
         struct http_answer answer = { 0 };
 
         probe_run(task, request, image, path, needs_account ? task->user : "0", targets,
@@ -116,7 +116,8 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
         if (needs_account)
             code = process_check_accounts(task, answer.message);
         needs_account = false;
-        is_missing &= probe_found_no_file(answer.message);
+        if (seeks_program)
+            is_missing = probe_found_no_file(answer.message);
         answer_done(&answer);
     }
     json_decref(program.paths);

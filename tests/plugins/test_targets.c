@@ -20,8 +20,8 @@ static void source_that_can_hang_is_not_looked_up(void **state)
     json_auto_t *binds = json_object();
 
     (void)state;
-    binds_add(binds, "/dev", "/local");
-    binds_add(binds, "/proc/self/root/dev", "/remote");
+    binds_add(binds, "/dev", "/local", false);
+    binds_add(binds, "/proc/self/root/dev", "/remote", false);
     substitutes_add_binds(&task, substitutes, targets, binds);
     assert_true(json_is_true(json_object_get(substitutes, "/local")));
     assert_null(json_object_get(substitutes, "/remote"));

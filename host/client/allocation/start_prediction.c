@@ -147,6 +147,21 @@ const char *const *task_predict_env(struct task_runner *task, const char *const 
     return kept;
 }
 
+/* Returns true if no hook can change an option that decides about the task's files. */
+static bool task_has_known_files(struct task_runner *task, struct nm_arena *arena)
+{
+    const struct nm_value *config = task->task->config;
+    const struct task_env *env = task_runner_env(task, arena);
+
+    if (!config || config->type != NM_MAP)
+        return value_is_known(task, env, arena, config);
+    for (size_t i = 0; i < config->n; i++)
+        if (!plugin_has_fact(task->plugin, FACT_INERT_OPTIONS, config->k[i]) &&
+            !value_is_known(task, env, arena, config->v[i]))
+            return false;
+    return true;
+}
+
 nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
 {
     struct nomad_mount mount = { .size = sizeof mount, .task_path = UNKNOWN_VALUE };
@@ -160,7 +175,7 @@ nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
     hook_storage_add_mounts(task, arena, &mounts);
     for (uint32_t i = 0; i < mounts.n; i++)
         ((struct nomad_mount *)mounts.v[i])->host_path = "";
-    if (!task_value_is_known(task, spec->config) ||
+    if (!task_has_known_files(task, arena) ||
         (spec->resources && spec->resources->devices.n))
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     for (uint32_t i = 0; i < spec->volume_mounts.n; i++) {

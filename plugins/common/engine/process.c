@@ -144,7 +144,7 @@ int process_find_program(struct nomad_task *task, const json_t *image,
                           "block");
     ret->name = json_string_value(json_array_get(command, 0));
     /* The entrypoint "" only removes the entrypoint of the image. */
-    if (ret->name && *ret->name &&
+    if (ret->name && *ret->name && !strstr(ret->name, "${") &&
         !json_object_size(json_object_get(defaults, "Volumes")))
         ret->paths = program_list_paths(task, defaults, work_dir, ret->name);
     return 0;
@@ -164,37 +164,46 @@ static bool list_provides_path(const char *list, const char *path)
     return false;
 }
 
-int process_check_task_files(struct nomad_task *task,
-                             const struct process_program *program, json_t *targets,
-                             const json_t *binds)
+enum file_fault { FILE_USABLE, FILE_MISSING, FILE_WITHOUT_BIT, FILE_AMONG_SECRETS };
+
+/* Returns FILE_USABLE unless the host has reported a fault of this path. */
+static enum file_fault path_find_fault(const struct nomad_task *task, const char *text,
+                                       json_t *targets, const json_t *binds)
 {
     static const char provided[] = "NOMAD_PROVIDED_PATHS=";
     char inside[PATH_MAX], path[PATH_MAX];
+    bool has_modes;
 
-    if (json_array_size(program->paths) != 1 || !task->env)
-        return 0;
-    snprintf(inside, sizeof inside, "%s",
-             json_string_value(json_array_get(program->paths, 0)));
+    snprintf(inside, sizeof inside, "%s", text);
     engine_normalize_path(inside);
-    if (!binds_find_task_file(task, binds, targets, inside, path))
-        return 0;
-    if (task_has_variable(task, "NOMAD_NOEXEC_FILE", path))
-        return nomad_fail(
-            task, -ENOENT,
-            "the task cannot execute \"%s\", because %s, or pass it in args to its "
-            "interpreter, such as command = \"/bin/sh\"",
-            program->name,
-            strncmp(path, "/secrets/", strlen("/secrets/"))
-                ? "its template has no execute bit; add perms = \"755\""
-                : "secrets/ is mounted with noexec; write the file to local/");
+    if (!task->env ||
+        !binds_find_task_file(task, binds, targets, inside, path, &has_modes))
+        return FILE_USABLE;
+    if (task_has_variable(task, "NOMAD_NOEXEC_FILE", path)) {
+        if (strncmp(path, "/secrets/", strlen("/secrets/")))
+            return FILE_WITHOUT_BIT;
+        return has_modes ? FILE_USABLE : FILE_AMONG_SECRETS;
+    }
     if (!strncmp(path, "/local/", strlen("/local/")) && *task->env &&
         !strncmp(*task->env, provided, strlen(provided)) &&
         !list_provides_path(*task->env + strlen(provided), path))
-        return nomad_fail(task, -ENOENT,
-                          "no template or artifact provides the program %s; correct "
-                          "command, entrypoint or the destination",
-                          program->name);
-    return 0;
+        return FILE_MISSING;
+    return FILE_USABLE;
+}
+
+void process_drop_unusable_paths(const struct nomad_task *task,
+                                 struct process_program *program, json_t *targets,
+                                 const json_t *binds)
+{
+    for (size_t i = json_array_size(program->paths); i-- > 0;) {
+        enum file_fault fault = path_find_fault(
+            task, json_string_value(json_array_get(program->paths, i)), targets, binds);
+
+        if (fault != FILE_USABLE)
+            json_array_remove(program->paths, i);
+        if ((int)fault > program->fault)
+            program->fault = (int)fault;
+    }
 }
 
 bool probe_found_no_file(const char *message)
@@ -210,6 +219,20 @@ int process_fail_program(struct nomad_task *task, const struct process_program *
 {
     const char *place = "";
 
+    if (program->fault == FILE_MISSING)
+        return nomad_fail(task, -ENOENT,
+                          "no template or artifact provides the program %s; correct "
+                          "command, entrypoint or the destination",
+                          program->name);
+    if (program->fault != FILE_USABLE)
+        return nomad_fail(
+            task, -ENOENT,
+            "the task cannot execute \"%s\", because %s, or pass it in args to its "
+            "interpreter, such as command = \"/bin/sh\"",
+            program->name,
+            program->fault == FILE_WITHOUT_BIT
+                ? "its template has no execute bit; add perms = \"755\""
+                : "secrets/ is mounted with noexec; write the file to local/");
     if (!strchr(program->name, '/'))
         place = " in a folder of PATH";
     else if (*program->name != '/')

@@ -11,6 +11,7 @@ struct process_program {
     /* The absolute paths at which the runtime searches the program, or NULL if probes
      * cannot find out whether it is missing. The caller frees the array. */
     json_t *paths;
+    int fault; /* why process_drop_unusable_paths() has removed a path, or 0 */
 };
 
 /* Returns true if a container or a volume can have this name. Runs in any thread. */
@@ -27,15 +28,16 @@ bool targets_cover_accounts(const json_t *targets);
 int process_find_program(struct nomad_task *task, const json_t *image,
                          const json_t *entrypoint, const json_t *command,
                          const char *work_dir, struct process_program *ret);
-/* Fails if the program is in the task's folder, also through `binds`, and the host has
- * named it in NOMAD_NOEXEC_FILE or omitted it from NOMAD_PROVIDED_PATHS. */
-int process_check_task_files(struct nomad_task *task,
-                             const struct process_program *program, json_t *targets,
-                             const json_t *binds);
+/* Removes each path of the program that leads to the task's folder, also through `binds`,
+ * and that the host has named in NOMAD_NOEXEC_FILE or omitted from NOMAD_PROVIDED_PATHS.
+ */
+void process_drop_unusable_paths(const struct nomad_task *task,
+                                 struct process_program *program, json_t *targets,
+                                 const json_t *binds);
 /* Returns true if the error of a probe that ran "PROGRAM/." reports a missing file or a
  * folder. */
 bool probe_found_no_file(const char *message);
-/* Reports that the image has none of the paths of the program. */
+/* Reports that none of the paths of the program can be executed. */
 int process_fail_program(struct nomad_task *task, const struct process_program *program);
 /* Fails if the error of a probe reports a missing user or group. */
 int process_check_accounts(struct nomad_task *task, const char *message);

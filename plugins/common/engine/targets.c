@@ -81,7 +81,7 @@ static bool source_is_task_folder(const char *source)
             !strcmp(path, "/alloc/alloc"));
 }
 
-void binds_add(json_t *binds, const char *source, const char *target)
+void binds_add(json_t *binds, const char *source, const char *target, bool has_modes)
 {
     char path[PATH_MAX];
 
@@ -89,7 +89,7 @@ void binds_add(json_t *binds, const char *source, const char *target)
         return;
     snprintf(path, sizeof path, "%s", target);
     engine_normalize_path(path);
-    json_object_set_new(binds, path, json_string(source));
+    json_object_set_new(binds, path, json_pack("[s,b]", source, has_modes));
 }
 
 json_t *binds_new(const struct nomad_task *task, const nomad_strings *volumes)
@@ -100,16 +100,17 @@ json_t *binds_new(const struct nomad_task *task, const nomad_strings *volumes)
         const struct nomad_mount *mount = task->mounts.v[i];
 
         if (mount->host_path)
-            binds_add(binds, mount->host_path, mount->task_path);
+            binds_add(binds, mount->host_path, mount->task_path, mount->readonly);
     }
     for (uint32_t i = 0; i < volumes->n; i++) {
         char text[PATH_MAX], *rest = text;
-        const char *source;
+        const char *source, *target;
 
         snprintf(text, sizeof text, "%s", volumes->v[i]);
         source = strsep(&rest, ":");
-        if (rest)
-            binds_add(binds, source, strsep(&rest, ":"));
+        target = strsep(&rest, ":");
+        if (target)
+            binds_add(binds, source, target, rest != NULL);
     }
     return binds;
 }
@@ -135,7 +136,8 @@ static bool source_find_task_file(const struct nomad_task *task, const char *sou
 }
 
 bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
-                          json_t *targets, const char *path, char ret[PATH_MAX])
+                          json_t *targets, const char *path, char ret[PATH_MAX],
+                          bool *ret_has_modes)
 {
     const char *target, *inner = "", *source;
     json_t *unused;
@@ -149,7 +151,8 @@ bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
             (!path[length] || path[length] == '/'))
             inner = target;
     }
-    source = json_string_value(json_object_get(binds, inner));
+    source = json_string_value(json_array_get(json_object_get(binds, inner), 0));
+    *ret_has_modes = json_is_true(json_array_get(json_object_get(binds, inner), 1));
     if (source)
         return source_find_task_file(task, source, path + strlen(inner), ret);
     snprintf(ret, PATH_MAX, "%s", path);
@@ -184,7 +187,7 @@ void substitutes_add_binds(const struct nomad_task *task, json_t *substitutes,
     json_t *value;
 
     json_object_foreach (binds, path, value) {
-        const char *source = json_string_value(value);
+        const char *source = json_string_value(json_array_get(value, 0));
         struct stat status;
 
         if (targets_hide_path(targets, path))

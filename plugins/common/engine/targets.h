@@ -16,17 +16,20 @@ int targets_add(struct nomad_task *task, json_t *targets, const char *type,
 int targets_check_dev(struct nomad_task *task, const json_t *targets, const json_t *image,
                       bool allows_node_paths);
 
-/* `binds` maps the normalized target of each bind mount to its source, as the job or the
- * host has written it. These functions run in the thread of the task. */
+/* `binds` maps the normalized target of each bind mount to a pair: its source, as the job
+ * or the host has written it, and whether it has modes. These functions run in the thread
+ * of the task. */
 
 /* Returns the binds of the host, and those of the entries SOURCE:TARGET[:MODES]. The
  * caller frees the result. */
 json_t *binds_new(const struct nomad_task *task, const nomad_strings *volumes);
-void binds_add(json_t *binds, const char *source, const char *target);
+void binds_add(json_t *binds, const char *source, const char *target, bool has_modes);
 /* Writes the path, such as "/local/run", that the task's folder has for a normalized path
- * of the container. Returns false if another mount or the image provides the path. */
+ * of the container. Returns false if another mount or the image provides the path. With
+ * modes, some engines mount the source again, without its flags such as noexec. */
 bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
-                          json_t *targets, const char *path, char ret[PATH_MAX]);
+                          json_t *targets, const char *path, char ret[PATH_MAX],
+                          bool *ret_has_modes);
 /* Returns true if the host has passed the variable NAME=value to the prefetch. */
 bool task_has_variable(const struct nomad_task *task, const char *name,
                        const char *value);

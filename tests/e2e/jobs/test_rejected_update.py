@@ -596,6 +596,10 @@ def test_template_that_cannot_render_keeps_the_old_task():
     new = update_submit(agent, {'Identities': [identity], 'Templates': [{'SourcePath': 'local/jwt', 'DestPath': 'local/a'}]})
     wait_for_event(agent, new, 'Started')
     wait_for_event(agent, submit('a', 'local/tmp/'), 'Started')
+    agent.put('/v1/var/nomad/jobs/j', {'Items': {'port': '80'}})
+    new = submit('{{ $v := nomadVar "nomad/jobs/j" }}{{ $v.port.Value }}:{{ (index $v "absent").Value }}')
+    wait_for_event(agent, new, 'Started')
+    check_equal(agent.cli('alloc', 'fs', new, 't/local/a'), '80:')
     templates = [{'EmbeddedTmpl': text, 'DestPath': f'local/{i}'} for i, text in enumerate(
         ['{{ file "local/db" | parseJSON }}', '{{ mustEnv "NOMAD_ALLOC_IP_p" }}'])]
     network = {'Mode': 'bridge', 'DynamicPorts': [{'Label': 'p'}]}
@@ -1002,6 +1006,12 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     for template, reason in ({'DestPath': '/run.sh', 'Perms': '644'}, 'cannot execute'), ({'DestPath': '/bin'}, '/bin'):
         new = submit({'Templates': [scripts[1] | template, scripts[1] | {'DestPath': '/other.sh'}]}, command='/run.sh' if 'Perms' in template else '/other.sh')
         check_contains(wait_for_event(agent, new, 'Prefetch Failed'), reason)
+    unknown = {'Templates': [scripts[1] | {'Perms': '644'}, TEMPLATE]}
+    for config, reason in [({'command': '/bin/missing', 'labels': {'a': '${folder}'}, 'args': ['${folder}']}, 'does not have the program'),
+                           ({'command': '/local/run', 'init': True}, 'cannot execute'),
+                           ({'command': 'run', 'volumes': ['local/run:/bin/run']}, 'cannot execute')]:
+        new = submit(unknown | {'Env': {'PATH': '/bin:/usr/bin'}, 'Templates': unknown['Templates'][:1 + ('args' in config)]}, **config)
+        check_contains(wait_for_event(agent, new, 'Prefetch Failed'), reason)
     os.makedirs('/srv/files/app-2')
     pathlib.Path('/srv/files/app-2/run').write_text(scripts[0]['EmbeddedTmpl'])
     subprocess.run('chmod +x app-2/run && tar czf app.tgz app-2', shell=True, cwd='/srv/files', check=True)
@@ -1014,6 +1024,10 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     agent.wait_for_log(submit(command='/local/run'), 'up')
     agent.wait_for_log(submit({'Templates': [scripts[1] | {'DestPath': '/run.sh'}]}, command='/run.sh'), 'up')
     agent.wait_for_log(submit(command='/app/run', volumes=['local:/app']), 'up')
+    program = TEMPLATE | {'EmbeddedTmpl': 'program=/local/run'}
+    agent.wait_for_log(submit({'Templates': [*scripts, program]}, args=['${program}']), 'up')
+    if driver == 'podman':
+        agent.wait_for_log(submit(command='/run.sh', volumes=['secrets/run:/run.sh:exec']), 'up')
     agent.wait_for_log(submit(plain, command='/local/run', entrypoint=['/bin/sh']), 'up')
     agent.wait_for_log(submit(command='/secrets/run', volumes=['local/run:/secrets/run']), 'up')
     if driver == 'docker':  # The prefetch does not follow "..".
