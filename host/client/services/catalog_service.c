@@ -20,7 +20,7 @@ bool catalog_is_denied_check(const struct services_check *check)
 
     if (!(plugin_driver_flags(check->registration->outside->plugin) & NOMAD_RUNS_CHECKS))
         return false;
-    return check_find_proxied_task(check) ||
+    return check_is_proxied(check) ||
            (can_reach_any_host &&
             !client_allows_metadata(alloc->client, alloc->alloc->namespace) &&
             (alloc->client->cloud != CLOUD_NONE || alloc_has_confined_checks(alloc)));

@@ -71,9 +71,7 @@ static bool check_is_external(const struct services_check *check)
     return check->registration->outside && catalog_runs_check(check);
 }
 
-/* After an update in place, an instance keeps serving until its new checks have results.
- */
-static bool check_counts_as_passing(const struct services_check *check)
+bool check_counts_as_passing(const struct services_check *check)
 {
     return check->status == CHECK_SUCCESS || check->is_inherited;
 }
@@ -598,7 +596,9 @@ static void check_on_confirmation(const struct probe_result *result, void *arg)
         check->start_ns = 0;
     } else {
         pause_ns = check_get_retry_pause(check, env_mono(env));
-        check_set_pending(check);
+        /* After an update in place the task still runs, so only the deployment waits. */
+        if (!check->is_inherited)
+            check_set_pending(check);
     }
     env_timer(env, &check->timer, pause_ns, check_run, check);
 }
@@ -673,30 +673,47 @@ static void check_on_container_probe(const struct probe_result *result, void *ch
     check_get_result_handler(check)(result->is_refused ? result : &success, check);
 }
 
-static bool text_is_loopback(const char *text)
+static bool text_is_proxied_address(const char *text)
 {
     struct nm_ip ip;
 
-    return nm_ip_parse(nm_s(text), &ip) == 0 && nm_destination_is_loopback(&ip);
+    return nm_ip_parse(nm_s(text), &ip) == 0 &&
+           (nm_destination_is_loopback(&ip) || ip.width == 128);
 }
 
-const struct task_runner *check_find_proxied_task(const struct services_check *check)
+/* Returns a task that publishes the port of the check, and prefers one that runs. */
+static const struct task_runner *check_find_publisher(const struct services_check *check)
 {
-    const struct client_services *services = check->registration->services;
-    const struct alloc_runner *alloc = services->alloc;
-    const char *label = check_get_port_label(check);
-    const struct nm_network_resource *network = alloc_network_config(alloc);
-    const struct nm_allocated_port_mapping *mapping =
-        nm_streq(check->spec->type, "tcp") ? alloc_find_port(alloc, label) : NULL;
+    const struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct task_runner *found = NULL;
 
-    if (!mapping || !text_is_loopback(mapping->host_ip) ||
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (jobspec_task_lists_port(task->task, check_get_port_label(check)) &&
+            !service_task_is_elsewhere(task) &&
+            (!found || task_runner_accepts_requests(task)))
+            found = task;
+    }
+    return found;
+}
+
+bool check_is_proxied(const struct services_check *check)
+{
+    const struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct nm_network_resource *network = alloc_network_config(alloc);
+    const char *address = check->registration->service->address;
+    const struct nm_allocated_port_mapping *mapping =
+        nm_streq(check->spec->type, "tcp")
+            ? alloc_find_port(alloc, check_get_port_label(check))
+            : NULL;
+
+    if (!mapping || !text_is_proxied_address(mapping->host_ip) ||
         (network && !nm_empty(network->mode) && !nm_streq(network->mode, "host")))
-        return NULL;
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (jobspec_task_lists_port(alloc->tasks[i]->task, label) &&
-            !service_task_is_elsewhere(alloc->tasks[i]))
-            return alloc->tasks[i];
-    return NULL;
+        return false;
+    return (nm_empty(address) || nm_streq(address, mapping->host_ip) ||
+            nm_streq(address, "localhost")) &&
+           check_find_publisher(check);
 }
 
 /* The container must confirm a success that can come from the proxy of its engine. */
@@ -704,7 +721,7 @@ static void check_on_proxy_probe(const struct probe_result *result, void *arg)
 {
     struct services_check *check = arg;
     struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct task_runner *task = check_find_proxied_task(check);
+    const struct task_runner *task = check_find_publisher(check);
     const char *label = check_get_port_label(check);
     const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
 
@@ -715,7 +732,8 @@ static void check_on_proxy_probe(const struct probe_result *result, void *arg)
             check_keep_result(check, RECOVERY_POLL_NS);
         else
             check_set_obstacle(check, "the driver has not recovered the task");
-    } else if (result->ok && task && task->has_network && !nm_empty(task->network.ip)) {
+    } else if (result->ok && task && task_runner_accepts_requests(task) &&
+               task->has_network && !nm_empty(task->network.ip)) {
         int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
 
         (void)nm_parse_i64(nm_map_value(&task->network.ports, label), &port);
@@ -751,12 +769,10 @@ static void check_run(void *arg)
     env_timer(client->env, &check->timer,
               NM_MIN(check->spec->timeout.ns, NM_HOUR) + PROBE_OVERDUE_NS,
               check_on_overdue, check);
-    check->probe =
-        probe_start(client, check->registration->services->alloc, check->spec, ip, port,
-                    text_is_loopback(ip) && check_find_proxied_task(check)
-                        ? check_on_proxy_probe
-                        : check_get_result_handler(check),
-                    check);
+    check->probe = probe_start(
+        client, check->registration->services->alloc, check->spec, ip, port,
+        check_is_proxied(check) ? check_on_proxy_probe : check_get_result_handler(check),
+        check);
 }
 
 /* Each interval counts the catalog's last result, however old it is. So only a result
@@ -939,27 +955,9 @@ void checks_start(struct services_registration *registration)
     }
 }
 
-/* Continues with the result of the same check before an update. */
-static void check_keep_state(struct services_check *check,
-                             const struct services_check *previous)
+static void check_copy_result(struct services_check *check,
+                              const struct services_check *previous)
 {
-    const struct services_registration *registration = check->registration,
-                                       *old = previous->registration;
-    bool has_same_spec = nm_equal(&nm_service_check_schema, check->spec, previous->spec);
-    bool is_same = has_same_spec && registration->port == old->port &&
-                   nm_streq(registration->address, old->address);
-
-    if (old->outside && (!catalog_runs_check(check) || check->is_inherited))
-        check->kept_status = catalog_check_status(previous);
-    if (previous->status != CHECK_SUCCESS || check_is_external(check)) {
-        check->start_ns = previous->start_ns;
-        check->interval_start_ns = previous->interval_start_ns;
-    }
-    /* A catalog keeps the result for the ID of a check until it runs the new check. */
-    if (!is_same && check_is_external(check))
-        check->start_ns = env_mono(old->services->alloc->client->env);
-    if (previous->status == CHECK_SUCCESS ? !is_same : !has_same_spec || !previous->fault)
-        return;
     check->is_inherited = previous->status == CHECK_SUCCESS;
     check->status = previous->status;
     check->warns = previous->warns;
@@ -970,26 +968,59 @@ static void check_keep_state(struct services_check *check,
     check_update_fault(check);
 }
 
+/* Continues with the state of the check that this one replaces. A failure lasts until the
+ * new check has a result. A success stays one only for an unchanged check. */
+static void check_keep_state(struct services_check *check,
+                             const struct services_check *previous)
+{
+    const struct services_registration *registration = check->registration,
+                                       *old = previous->registration;
+    bool is_same = nm_equal(&nm_service_check_schema, check->spec, previous->spec) &&
+                   registration->port == old->port &&
+                   nm_streq(registration->address, old->address);
+
+    if (old->outside && (!catalog_runs_check(check) || check->is_inherited))
+        check->kept_status = catalog_check_status(previous);
+    if (previous->status != CHECK_SUCCESS || check_is_external(check)) {
+        check->start_ns = previous->start_ns;
+        check->interval_start_ns = previous->interval_start_ns;
+    }
+    /* The catalog lists the previous status until it runs the new check. */
+    if (!is_same && check_is_external(check))
+        check->start_ns = env_mono(old->services->alloc->client->env);
+    if (previous->status == CHECK_SUCCESS ? is_same : previous->fault != NULL)
+        check_copy_result(check, previous);
+}
+
 void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old)
 {
     _cleanup_(nm_places_done) struct nm_places ids = { 0 };
+    _cleanup_(nm_places_done) struct nm_places names = { 0 };
     bool has_passed = true;
 
     if (registration->outside != old->outside)
         return;
     for (uint32_t i = 0; i < old->checks_n; i++) {
         nm_places_put(&ids, old->checks[i].id, i);
+        nm_places_put(&names, nm_s(old->checks[i].spec->name), i);
         has_passed &= check_counts_as_passing(&old->checks[i]);
     }
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
         uint32_t old_index = nm_places_get(&ids, check->id);
 
-        /* A catalog omits the instance until a check with a new ID passes. */
-        check->is_inherited = has_passed && (!old->outside || old_index != NM_NOWHERE);
-        if (old_index != NM_NOWHERE)
+        if (old_index == NM_NOWHERE)
+            old_index = nm_places_get(&names, nm_s(check->spec->name));
+        check->is_inherited = has_passed;
+        if (old_index != NM_NOWHERE) {
             check_keep_state(check, &old->checks[old_index]);
+        } else if (has_passed && old->outside) {
+            /* Otherwise the catalog omits the instance for up to an interval. */
+            check->kept_status = NOMAD_PASSING;
+            if (check_is_external(check))
+                check->start_ns = env_mono(old->services->alloc->client->env);
+        }
     }
 }
 

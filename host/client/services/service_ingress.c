@@ -103,7 +103,7 @@ registration_get_ingress_health(const struct services_registration *registration
     for (size_t i = 0; i < checked->checks_n; i++) {
         if (checked->checks[i].status == CHECK_FAILURE)
             return "failing";
-        if (checked->checks[i].status == CHECK_PENDING)
+        if (!check_counts_as_passing(&checked->checks[i]))
             health = "pending";
     }
     /* A proxy that hangs is also outdated, but serves no routes, so this comes last. */

@@ -395,7 +395,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
     if (!jobspec_service_is_in_own_mesh(registration->service))
         return false;
     for (size_t i = 0; i < registration->checks_n; i++)
-        if (registration->checks[i].status != CHECK_SUCCESS)
+        if (!check_counts_as_passing(&registration->checks[i]))
             return false;
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];

@@ -134,10 +134,13 @@ bool catalog_runs_check(const struct services_check *check);
  * follow the job's address or redirect to a metadata service or a service of the node,
  * and show the response. It would also take a proxy of an engine for the container. */
 bool catalog_is_denied_check(const struct services_check *check);
-/* Returns the task that publishes the port of a TCP check on the loopback interface, or
- * NULL. There, a proxy of the container engine accepts connections, even if the container
- * does not listen. */
-const struct task_runner *check_find_proxied_task(const struct services_check *check);
+/* Returns true if the check passes, or if the instance has passed before an update in
+ * place and the check has no result since. All routes use this rule. */
+bool check_counts_as_passing(const struct services_check *check);
+/* Returns true for a TCP check of a port that a container publishes on the loopback
+ * interface or with IPv6. There, a proxy of the container engine accepts connections,
+ * even if the container does not listen. */
+bool check_is_proxied(const struct services_check *check);
 
 /* Returns the service's mesh settings in the form for plugins, or NULL. `service` is the
  * service of the job, before its variables were replaced. (service_mesh.c) */

@@ -113,7 +113,7 @@ def test_update_does_not_pass_with_the_old_result_of_consul():
     agent.until(lambda: agent.get('/v1/job/web/deployment')['TaskGroups']['g']['UnhealthyAllocs'], 'the failure of the update')
 
 
-@pytest.mark.parametrize('service', [{}, {'Provider': 'consul'}, {'Address': '127.0.0.1'}], ids=['own', 'consul', 'address'])
+@pytest.mark.parametrize('service', [{}, {'Provider': 'consul'}, {'Address': 'localhost'}], ids=['own', 'consul', 'address'])
 def test_proxy_of_the_engine_does_not_pass_a_tcp_check(service):
     Engine(bridge=True, firewall=True).start().create_image('web:1')
     agent = consul_agent_start()
@@ -130,4 +130,44 @@ def test_proxy_of_the_engine_does_not_pass_a_tcp_check(service):
         return service.get('Provider') or any('refused' in check['Output'] for check in agent.get(checks).values())
     agent.until(has_new_result, 'a result of the restarted agent')
     (agent.data / 'alloc' / agent.allocs('web')[0]['ID'] / 't/local/listen').touch()
+    wait_for_health(agent, 'healthy')
+
+
+def test_tcp_check_asks_the_container_that_runs():
+    Engine(bridge=True, firewall=True).start().create_image('web:1')
+    agent = Agent().start()
+    tasks = [{'Name': name, 'Driver': 'docker', 'Config': {'image': 'web:1', 'ports': ['p'], 'command': '/bin/sleep', 'args': [seconds]}, **members}
+             for name, seconds, members in [('before', '0', {'Lifecycle': {'Hook': 'prestart'}}), ('main', '600', {})]]
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': 80}]}], 'Tasks': tasks,
+        'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', 'Checks': [{'Type': 'tcp', 'Interval': SECOND, 'Timeout': 30 * SECOND}]}]}]}})
+    wait_for_health(agent, ':80: connect: connection refused')
+
+
+def test_consul_keeps_an_instance_whose_check_changes():
+    consul = Consul().start()
+    agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr).start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 3600 * SECOND}, CHECK | {'Name': 'added', 'Interval': 3600 * SECOND}])
+    agent.until(lambda: [agent.get('/v1/job/web/deployment')[key] for key in ('JobVersion', 'Status')] == [1, 'successful'], 'the update')
+    (_, checks), = consul.service_health('web')
+    assert 'critical' not in str(checks)
+
+
+@pytest.mark.parametrize('change', [{}, {'Path': '/new'}], ids=['timeout', 'path'])
+def test_failure_lasts_until_the_changed_check_has_a_result(change):
+    agent = Agent().start()
+    answer_set(0, '200')
+    web_submit(agent, Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    answer_set(0, '503 broken')
+    wait_for_health(agent, 'broken')
+    pathlib.Path('/tmp/answer.0').unlink()
+    web_submit(agent, Checks=[CHECK | {'Timeout': 119 * SECOND} | change], Tags=['new'])
+    agent.until(lambda: [service['Tags'] for service in agent.get('/v1/service/web')] == [['new']], 'the new tag')
+    check, = agent.get(f'/v1/client/allocation/{agent.allocs("web")[0]["ID"]}/checks').values()
+    assert check['Status'] == 'failure'
+    answer_set(0, '200')
     wait_for_health(agent, 'healthy')
