@@ -340,10 +340,20 @@ static gtv eval_map_member(struct template_execution *run, gtv map, const char *
     }
 }
 
+static gtv value_method_string(struct template_call *call)
+{
+    struct nm_buf text = { 0 };
+
+    call->arg[0]->type->show(call->arg[0], &text);
+    return template_call_return_text(call, &text);
+}
+
 static gtv eval_field(struct template_execution *run, gtv dot, const char *name,
                       const struct template_node *node, const struct exec_args *args,
                       gtv receiver)
 {
+    static const struct template_func string_method = { "String", "",
+                                                        value_method_string };
     bool has_args = args->n > 1 || args->final;
     gtv value;
 
@@ -358,6 +368,8 @@ static gtv eval_field(struct template_execution *run, gtv dot, const char *name,
         if (!strcmp(receiver->type->methods[i].name, name))
             return eval_call(run, &receiver->type->methods[i], receiver->own, node, dot,
                              args, receiver);
+    if (receiver->type->show && !strcmp(name, string_method.name))
+        return eval_call(run, &string_method, NULL, node, dot, args, receiver);
     if (receiver->type->kind == TEMPLATE_STRUCT &&
         (value = template_map_get(receiver, name)))
         return !has_args

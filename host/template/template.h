@@ -100,7 +100,7 @@ const struct template_value *template_bool(bool b);
 const struct template_value *template_str(struct nm_arena *arena, const char *text);
 const struct template_value *template_strn(struct nm_arena *arena, const char *text,
                                            size_t length);
-/* Creates a time.Time in UTC with the methods Format, Unix, UTC and Time. */
+/* Creates a time.Time in UTC with the methods in time.c. */
 const struct template_value *template_time(struct nm_arena *arena, int64_t unix_ns);
 /* template_value_new() creates an empty list, map or struct, to which the other functions
  * add members. After the last template_map_put(), call template_map_done(): it sorts the

@@ -226,11 +226,58 @@ static gtv time_method_format(struct template_call *call)
     return template_call_return_text(call, &buffer);
 }
 
+static void month_show(gtv value, struct nm_buf *out)
+{
+    nm_buf_puts(out,
+                value->i >= 1 && value->i <= 12 ? template_months[value->i - 1] : "");
+}
+
+static void weekday_show(gtv value, struct nm_buf *out)
+{
+    nm_buf_puts(out, value->i >= 0 && value->i <= 6 ? template_days[value->i] : "");
+}
+
+/* Returns the part of the time that the method names. */
+static gtv time_method_part(struct template_call *call)
+{
+    static const struct template_type month = { .name = "time.Month",
+                                                .kind = TEMPLATE_INT,
+                                                .show = month_show };
+    static const struct template_type weekday = { .name = "time.Weekday",
+                                                  .kind = TEMPLATE_INT,
+                                                  .show = weekday_show };
+    struct nm_civil civil = nm_civil_from_unix(template_time_get(call->arg[0]).sec);
+    const struct {
+        const char *name;
+        const struct template_type *type;
+        int number;
+    } members[] = {
+        { "Year", &template_t_int, civil.year },
+        { "Month", &month, civil.month },
+        { "Day", &template_t_int, civil.day },
+        { "Hour", &template_t_int, civil.hour },
+        { "Minute", &template_t_int, civil.minute },
+        { "Second", &template_t_int, civil.second },
+        { "Weekday", &weekday, civil.weekday },
+        { "YearDay", &template_t_int, civil.yearday },
+    };
+    struct template_value *value;
+    size_t i = 0;
+
+    while (strcmp(members[i].name, call->func->name) != 0)
+        i++;
+    value = template_value_new(call->arena, members[i].type);
+    value->i = members[i].number;
+    return value;
+}
+
 static const struct template_func methods[] = {
-    { "Format", "s", time_method_format },
-    { "Time", "", time_method_self },
-    { "UTC", "", time_method_self },
-    { "Unix", "", time_method_unix },
+    { "Format", "s", time_method_format }, { "Time", "", time_method_self },
+    { "UTC", "", time_method_self },       { "Unix", "", time_method_unix },
+    { "Year", "", time_method_part },      { "Month", "", time_method_part },
+    { "Day", "", time_method_part },       { "Hour", "", time_method_part },
+    { "Minute", "", time_method_part },    { "Second", "", time_method_part },
+    { "Weekday", "", time_method_part },   { "YearDay", "", time_method_part },
 };
 static const struct template_type time_type = { .name = "time.Time",
                                                 .kind = TEMPLATE_STRUCT,

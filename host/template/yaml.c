@@ -329,7 +329,11 @@ static void yaml_write_block(struct nm_buf *buffer, gtv value, int depth, int le
                 yaml_write_flat(buffer, x, depth + 2);
             continue;
         }
-        yaml_write_flat(buffer, value->k[i], depth + 2);
+        if (value->type->kind == TEMPLATE_STRUCT) /* Go writes members in lower case. */
+            for (const char *name = value->k[i]->s; *name; name++)
+                nm_buf_putc(buffer, (uint8_t)tolower((uint8_t)*name));
+        else
+            yaml_write_flat(buffer, value->k[i], depth + 2);
         nm_buf_putc(buffer, ':');
         if (value_is_block(x)) {
             int in = x->type->kind == TEMPLATE_LIST ? depth : depth + 2;

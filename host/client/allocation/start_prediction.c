@@ -53,6 +53,32 @@ static bool text_can_use_template(const char *text)
     return false;
 }
 
+/* Returns true if an env template seems to set a variable of `meta`. A name after a quote
+ * is only read. */
+static bool task_templates_set_meta(const struct nm_task *spec)
+{
+    for (uint32_t i = 0; i < spec->templates.n; i++) {
+        const struct nm_template *template = spec->templates.v[i];
+        const char *text = nm_s(template->embedded_tmpl);
+
+        if (!template->envvars)
+            continue;
+        if (!*text)
+            return true;
+        for (const char *at = text; (at = strstr(at, "NOMAD_META_")) != NULL; at++)
+            if (at == text || (at[-1] != '"' && at[-1] != '`'))
+                return true;
+    }
+    return false;
+}
+
+static bool text_awaits_template(const struct task_runner *task, const char *text)
+{
+    return task_lacks_template_env(task) &&
+           (text_can_use_template(text) ||
+            (strstr(text, "${NOMAD_META_") && task_templates_set_meta(task->task)));
+}
+
 bool value_is_known(const struct task_runner *task, const struct task_env *env,
                     struct nm_arena *arena, const struct nm_value *value)
 {
@@ -60,7 +86,7 @@ bool value_is_known(const struct task_runner *task, const struct task_env *env,
 
     if (value)
         nm_value_to_json(value, &text);
-    if (text_can_use_template(nm_buf_cstr(&text)) && task_lacks_template_env(task))
+    if (text_awaits_template(task, nm_buf_cstr(&text)))
         return false;
     return !strstr(task_env_replace(env, arena, nm_buf_cstr(&text)), "${");
 }
@@ -75,7 +101,7 @@ bool task_value_is_known(struct task_runner *task, const struct nm_value *value)
 const char *task_predict_text(const struct task_runner *task, const struct task_env *env,
                               const char *text, struct nm_arena *arena)
 {
-    if (text_can_use_template(nm_s(text)) && task_lacks_template_env(task))
+    if (text_awaits_template(task, nm_s(text)))
         return UNKNOWN_VALUE;
     text = task_env_replace(env, arena, text);
     return strstr(text, "${") ? UNKNOWN_VALUE : text;

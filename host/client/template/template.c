@@ -140,7 +140,7 @@ static const struct template_value *fn_sockaddr(struct template_call *call)
 
 /* ---- variables --------------------------------------------------------------------- */
 
-static const struct template_type meta_type, item_type, items_type, tuple_type;
+static const struct template_type meta_type, var_type, item_type, items_type, tuple_type;
 
 static void var_show_path(const struct template_value *value, struct nm_buf *out)
 {
@@ -157,13 +157,14 @@ static void var_show_item(const struct template_value *value, struct nm_buf *out
         nm_buf_put(out, template_value->s, template_value->len);
 }
 
-static const struct template_value *var_new_metadata(struct nm_arena *arena,
-                                                     const struct nm_value *value)
+static struct template_value *var_new_metadata(struct nm_arena *arena,
+                                               const struct template_type *type,
+                                               const struct nm_value *value)
 {
     static const char *const texts[] = { "Namespace", "Path" };
     static const char *const numbers[] = { "CreateIndex", "ModifyIndex" };
     static const char *const times[] = { "CreateTime", "ModifyTime" };
-    struct template_value *template_value = template_value_new(arena, &meta_type);
+    struct template_value *template_value = template_value_new(arena, type);
 
     for (size_t i = 0; i < NM_COUNT(texts); i++)
         template_map_put(arena, template_value, texts[i],
@@ -215,15 +216,22 @@ static const struct template_value *var_method_tuples(struct template_call *call
     return var_items_list(call, 't');
 }
 
-static const struct template_value *var_method_metadata(struct template_call *call)
+/* `own` of items is their variable, and `own` of a variable is its metadata. */
+static const struct template_value *var_method_owner(struct template_call *call)
 {
     return call->arg[0]->own ? call->arg[0]->own : &template_none;
 }
 
+static const struct template_value *var_method_metadata(struct template_call *call)
+{
+    const struct template_value *variable = call->arg[0]->own;
+
+    return variable ? variable->own : &template_none;
+}
+
 static const struct template_value *var_method_items_map(struct template_call *call)
 {
-    struct template_value *value =
-        template_value_new(call->arena, &template_t_string_map);
+    struct template_value *value = template_value_new(call->arena, &template_t_map);
 
     for (size_t i = 0; i < call->arg[0]->n; i++)
         template_map_put(call->arena, value, renderer_text(call->arg[0]->k[i]),
@@ -233,20 +241,34 @@ static const struct template_value *var_method_items_map(struct template_call *c
 }
 
 static const struct template_func items_methods[] = {
-    { "Keys", "", var_method_keys },       { "Values", "", var_method_values },
-    { "Tuples", "", var_method_tuples },   { "Metadata", "", var_method_metadata },
-    { "Parent", "", var_method_metadata }, { "ItemsMap", "", var_method_items_map },
+    { "Keys", "", var_method_keys },     { "Values", "", var_method_values },
+    { "Tuples", "", var_method_tuples }, { "Metadata", "", var_method_metadata },
+    { "Parent", "", var_method_owner },  { "ItemsMap", "", var_method_items_map },
 };
+static const struct template_func item_methods[] = {
+    { "Metadata", "", var_method_metadata },
+    { "Parent", "", var_method_owner },
+};
+static const struct template_func var_methods[] = { { "Metadata", "",
+                                                      var_method_owner } };
 
 static const struct template_type meta_type = {
     .name = "*dependency.NomadVarMeta",
     .kind = TEMPLATE_STRUCT,
     .show = var_show_path,
 };
+static const struct template_type var_type = {
+    .name = "*dependency.NomadVariable",
+    .kind = TEMPLATE_STRUCT,
+    .methods = var_methods,
+    .n = NM_COUNT(var_methods),
+};
 static const struct template_type item_type = {
     .name = "dependency.NomadVarItem",
     .kind = TEMPLATE_STRUCT,
     .text_members = (const char *const[]){ "Key", "Value", NULL },
+    .methods = item_methods,
+    .n = NM_COUNT(item_methods),
     .show = var_show_item,
 };
 static const struct template_type items_type = {
@@ -261,22 +283,34 @@ static const struct template_type tuple_type = {
     .kind = TEMPLATE_STRUCT,
 };
 
-static const char *var_plain_path(const char *text)
+/* Returns the path without the slashes around it. */
+static const char *var_plain_path(struct nm_arena *arena, const char *text)
 {
-    return text[0] == '/' ? text + 1 : text;
+    size_t length;
+
+    text += strspn(text, "/");
+    length = strlen(text);
+    while (length && text[length - 1] == '/')
+        length--;
+    return nm_arena_strn(arena, text, length);
 }
 
 static const struct template_value *fn_nomad_var(struct template_call *call)
 {
-    const char *path = var_plain_path(renderer_text(call->arg[0]));
+    const char *path = var_plain_path(call->arena, renderer_text(call->arg[0]));
     const struct nm_value *value =
                               *path ? renderer_request(call, RENDERER_VAR, path) : NULL,
                           *items;
     struct template_value *template_value = template_value_new(call->arena, &items_type);
 
     items = value ? nm_value_get(value, "Items") : NULL;
-    if (value)
-        template_value->own = (void *)var_new_metadata(call->arena, value);
+    if (value) {
+        struct template_value *variable = var_new_metadata(call->arena, &var_type, value);
+
+        variable->own = var_new_metadata(call->arena, &meta_type, value);
+        template_map_put(call->arena, variable, "Items", template_value);
+        template_value->own = variable;
+    }
     for (size_t i = 0; items && i < items->n; i++) {
         struct template_value *item = template_value_new(call->arena, &item_type);
 
@@ -284,7 +318,7 @@ static const struct template_value *fn_nomad_var(struct template_call *call)
                          template_str(call->arena, items->k[i]));
         template_map_put(call->arena, item, "Value",
                          template_strn(call->arena, items->v[i]->s, items->v[i]->len));
-        template_map_put(call->arena, item, "Metadata", template_value->own);
+        item->own = template_value->own;
         template_map_put(call->arena, template_value, items->k[i], item);
     }
     template_map_done(template_value);
@@ -295,7 +329,7 @@ static const struct template_value *fn_nomad_var(struct template_call *call)
  * waiting for its creation. */
 static const struct template_value *fn_nomad_var_exists(struct template_call *call)
 {
-    const char *path = var_plain_path(renderer_text(call->arg[0]));
+    const char *path = var_plain_path(call->arena, renderer_text(call->arg[0]));
     const struct nm_value *value =
         *path ? renderer_request(call, RENDERER_VAR_EXISTS, path) : NULL;
 
@@ -305,6 +339,7 @@ static const struct template_value *fn_nomad_var_exists(struct template_call *ca
 static const struct template_value *fn_nomad_var_list(struct template_call *call)
 {
     struct template_value *value = template_value_new(call->arena, &template_t_list);
+    const char *prefix = call->n ? renderer_text(call->arg[0]) : "";
     const struct nm_value *v;
 
     if (call->n > 1) {
@@ -322,10 +357,10 @@ static const struct template_value *fn_nomad_var_list(struct template_call *call
         nm_buf_done(&buffer);
         return NULL;
     }
-    v = renderer_request(call, RENDERER_VAR_LIST,
-                         call->n ? var_plain_path(renderer_text(call->arg[0])) : "");
+    v = renderer_request(call, RENDERER_VAR_LIST, prefix + (*prefix == '/'));
     for (size_t i = 0; v && i < v->n; i++)
-        template_list_add(call->arena, value, var_new_metadata(call->arena, v->v[i]));
+        template_list_add(call->arena, value,
+                          var_new_metadata(call->arena, &meta_type, v->v[i]));
     if (!value->n && nm_has_suffix(call->func->name, "Safe"))
         renderer_context(call)->missing = true; /* wait for the first variable */
     return value;
@@ -398,19 +433,25 @@ static const struct template_value *service_new_instance(struct nm_arena *arena,
                                                          const struct nm_value *value)
 {
     static const char *const names[][2] = {
-        { "ID", "ID" },           { "Name", "ServiceName" },      { "Node", "NodeID" },
-        { "Address", "Address" }, { "Datacenter", "Datacenter" }, { "JobID", "JobID" },
+        { "ID", "ID" },           { "Name", "ServiceName" },
+        { "Node", "NodeID" },     { "Address", "Address" },
+        { "Port", "Port" },       { "Datacenter", "Datacenter" },
+        { "Tags", "Tags" },       { "JobID", "JobID" },
         { "AllocID", "AllocID" },
     };
-    struct template_value *template_value = template_value_new(arena, &service_type);
+    struct template_value *instance = template_value_new(arena, &service_type);
 
-    for (size_t i = 0; i < NM_COUNT(names); i++)
-        template_map_put(arena, template_value, names[i][0],
-                         template_str(arena, nm_value_get_str(value, names[i][1], "")));
-    template_map_put(arena, template_value, "Port",
-                     template_int(arena, nm_value_get_int(value, "Port", 0)));
-    template_map_put(arena, template_value, "Tags", renderer_tags(arena, value));
-    return template_value;
+    for (size_t i = 0; i < NM_COUNT(names); i++) {
+        const char *name = names[i][1];
+        const struct template_value *member =
+            nm_streq(name, "Port") ? template_int(arena, nm_value_get_int(value, name, 0))
+            : nm_streq(name, "Tags")
+                ? renderer_tags(arena, value)
+                : template_str(arena, nm_value_get_str(value, name, ""));
+
+        template_map_put(arena, instance, names[i][0], member);
+    }
+    return instance;
 }
 
 static bool service_has_tag(const struct nm_value *value, const char *tag)
@@ -583,10 +624,11 @@ static void renderer_note_read(const struct renderer_io *io,
                                const struct template_func *func, const char *text)
 {
     _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *path = var_plain_path(arena, text);
 
-    if ((func->fn == fn_nomad_var || func->fn == fn_nomad_var_exists) &&
-        *var_plain_path(text))
-        io->note_read(io->arg, RENDERER_VAR, var_plain_path(text));
+    if ((func->fn == fn_nomad_var || func->fn == fn_nomad_var_exists) && *path)
+        io->note_read(io->arg, RENDERER_VAR, path);
     else if (renderer_make_probe_key(func, text, &key))
         io->note_read(io->arg, RENDERER_CATALOG, nm_buf_cstr(&key));
 }

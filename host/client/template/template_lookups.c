@@ -54,7 +54,7 @@ static bool question_parse(struct nm_arena *arena, const char *text, bool servic
         query->tag = s;
         query->name = dot + 1;
     }
-    return *query->name && text_has_only(query->dc, ".-") &&
+    return (*query->name || !service) && text_has_only(query->dc, ".-") &&
            text_has_only(query->near_node, ".-") && text_has_only(query->filter, ",") &&
            text_has_only(query->query, "-=&") &&
            (!service ||
@@ -155,16 +155,21 @@ static const struct template_value *kv_decode_value(struct nm_arena *arena,
 static bool kv_request(struct template_call *call, const char *who, bool is_list,
                        const struct nm_value **ret)
 {
+    static const struct nm_value no_pairs = { .type = NM_LIST };
     const char *text = call->arg[0]->s;
     struct service_query query;
     struct nm_buf buffer = { 0 };
 
-    if (!question_parse(call->arena, *text == '/' ? text + 1 : text, false, &query))
+    /* A path that is computed from other keys can be "/" until these have arrived. */
+    if (!question_parse(call->arena, *text == '/' ? text + 1 : text, false, &query) ||
+        (!*query.name && *text != '/'))
         return template_call_fail(call, "%s: invalid format: \"%s\"", who, text);
+    if (!*query.name && !is_list) {
+        *ret = &no_pairs;
+        return true;
+    }
     nm_buf_puts(&buffer, is_list ? "kv.list:" : "kv.block:");
     nm_url_put_path(&buffer, query.name);
-    while (is_list && buffer.n && buffer.p[buffer.n - 1] == '/')
-        buffer.n--;
     if (!question_add_parameters(call, &buffer, who, &query)) {
         nm_buf_done(&buffer);
         return false;
@@ -246,7 +251,7 @@ static const struct template_value *kv_list_pairs(struct template_call *call, bo
 
     prefix += *prefix == '/';
     n = strcspn(prefix, "?@");
-    if (n && !kv_request(call, "kv.list", true, &v))
+    if (call->arg[0]->len && !kv_request(call, "kv.list", true, &v))
         return NULL;
     for (size_t i = 0; v && v->type == NM_LIST && i < v->n; i++) {
         const char *path = nm_value_get_str(v->v[i], "Key", ""), *key = path;
@@ -392,25 +397,43 @@ static bool value_member_is_true(const struct nm_value *value, const char *name)
     return m && m->type == NM_BOOL && m->b;
 }
 
-/* Returns the worst status of all checks. Maintenance is worse than critical. */
+/* Returns the worse one of `worst` and the status of a check. Maintenance is worse than
+ * critical. */
+static const char *health_add_status(const char *worst, const char *id,
+                                     const char *status)
+{
+    static const char *const levels[] = { "maintenance", "critical", "warning" };
+
+    if (nm_streq(id, "_node_maintenance") || nm_has_prefix(id, "_service_maintenance:"))
+        status = "maintenance";
+    for (size_t i = 0; i < NM_COUNT(levels); i++)
+        if (nm_streq(levels[i], worst) || nm_streq(levels[i], status))
+            return levels[i];
+    return "passing";
+}
+
 static const char *health_worst_status(const struct nm_value *checks)
 {
-    static const char *const levels[] = { "passing", "warning", "critical",
-                                          "maintenance" };
-    size_t worst = 0;
+    const char *worst = "passing";
 
-    for (size_t i = 0; checks && checks->type == NM_LIST && i < checks->n; i++) {
-        const char *id = nm_value_get_str(checks->v[i], "CheckID", "");
-        const char *status = nm_value_get_str(checks->v[i], "Status", "");
+    for (size_t i = 0; checks && checks->type == NM_LIST && i < checks->n; i++)
+        worst = health_add_status(worst, nm_value_get_str(checks->v[i], "CheckID", ""),
+                                  nm_value_get_str(checks->v[i], "Status", ""));
+    return worst;
+}
 
-        if (nm_streq(id, "_node_maintenance") ||
-            nm_has_prefix(id, "_service_maintenance:"))
-            status = "maintenance";
-        for (size_t k = worst; k < NM_COUNT(levels); k++)
-            if (nm_streq(levels[k], status))
-                worst = k;
+static const struct template_value *checks_aggregate_status(struct template_call *call)
+{
+    const struct template_value *checks = call->arg[0];
+    const char *worst = "passing";
+
+    for (size_t i = 0; i < checks->n; i++) {
+        const struct template_value *id = template_map_get(checks->v[i], "CheckID"),
+                                    *status = template_map_get(checks->v[i], "Status");
+
+        worst = health_add_status(worst, id ? id->s : "", status ? status->s : "");
     }
-    return levels[worst];
+    return template_str(call->arena, worst);
 }
 
 static const struct template_value *service_weights(struct nm_arena *arena,
@@ -459,8 +482,13 @@ static const struct template_value *health_checks(struct nm_arena *arena,
                                          "Type",  "Namespace", "Partition", "PeerName" };
     static const struct template_type one = { .name = "*api.HealthCheck",
                                               .kind = TEMPLATE_STRUCT };
+    static const struct template_func methods[] = {
+        { "AggregatedStatus", "", checks_aggregate_status },
+    };
     static const struct template_type all = { .name = "api.HealthChecks",
                                               .kind = TEMPLATE_LIST,
+                                              .methods = methods,
+                                              .n = NM_COUNT(methods),
                                               .elem = &one };
     struct template_value *l = template_value_new(arena, &all);
 
@@ -880,7 +908,7 @@ bool renderer_make_probe_key(const struct template_func *func, const char *text,
     struct service_query query;
 
     if ((!is_service && !nm_is_one_of(func->name, key_readers, NM_COUNT(key_readers))) ||
-        !question_parse(arena, text + (*text == '/'), is_service, &query))
+        !question_parse(arena, text + (*text == '/'), is_service, &query) || !*query.name)
         return false;
     nm_buf_puts(out, is_service ? "health.service:" : "kv.block:");
     nm_url_put_path(out, query.name);

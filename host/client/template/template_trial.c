@@ -92,13 +92,20 @@ static int trial_read_file(void *arg, const char *path, struct nm_buf *out,
     return nm_fail(reterr, -ENOENT, "the task has no files yet");
 }
 
-/* The callback for random bytes has no argument. */
+/* The callbacks for random bytes and addresses have no argument. */
 static _Thread_local struct template_trial *current_trial;
 
 static void trial_fill_random(void *data, size_t size)
 {
     current_trial->must_stop = true;
     nm_entropy(data, size);
+}
+
+/* The network of the allocation can still add an interface. */
+static void trial_read_addresses(struct nm_arena *arena, struct nm_ifaces *ret)
+{
+    current_trial->must_stop = true;
+    nm_ifaces_read(arena, ret);
 }
 
 static void trial_render(struct template_trial *trial, const struct nm_template *template)
@@ -113,7 +120,7 @@ static void trial_render(struct template_trial *trial, const struct nm_template 
                                               .usage = &trial->usage };
     const struct renderer_io io = { .env = trial_get_env,
                                     .file = trial_read_file,
-                                    .addresses = nm_ifaces_read,
+                                    .addresses = trial_read_addresses,
                                     .random = trial_fill_random,
                                     .now_ns = trial->now_ns,
                                     .arg = trial };

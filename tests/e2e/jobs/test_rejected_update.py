@@ -1717,3 +1717,11 @@ def test_service_that_cannot_be_registered_replaces_no_instance():
     # The agent of a client answers these through its connection to the server.
     for command in ('alloc', 'status'), ('alloc', 'checks'), ('alloc', 'fs'), ('alloc', 'signal', '-s', 'SIGCONT'), ('alloc', 'restart'):
         server.cli(*command, alloc)
+
+
+def test_template_can_replace_a_default_in_meta():
+    agent = Agent().start()
+    for text in 'old', 'new':
+        task = {'Meta': {'shell': '/missing'}, 'Templates': [TEMPLATE | {'EmbeddedTmpl': 'NOMAD_META_shell={{ "/bin/sh" }}'}],
+                'Config': {'command': '${NOMAD_META_shell}', 'args': ['-c', f'echo {text}; exec sleep 600']}}
+        agent.wait_for_log(update_submit(agent, task), text)
