@@ -151,6 +151,10 @@ def archive_bombs():
         check_condition(run.returncode and 'too many files' in run.stdout, f'many files: {run.stdout}')
         check_condition(len(os.listdir(folder)) == 10, 'more files than allowed were created')
     with temporary_folders() as (archive, folder):
+        create_tar(archive, ('d/' * 20 + 'f', REG, b'', 0o644))
+        run = archive_unpack(archive, folder, 'tar.gz', 10, most)
+        check_condition('too many files' in run.stdout and not os.listdir(folder), f'many folders: {run.stdout}')
+    with temporary_folders() as (archive, folder):
         with zipfile.ZipFile(archive, 'w', zipfile.ZIP_DEFLATED) as z:
             z.writestr('large', large)
         run = archive_unpack(archive, folder, 'zip', 10, most)

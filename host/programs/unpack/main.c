@@ -389,13 +389,29 @@ static bool entry_is_in_folder(struct archive_entry *entry, const char *sub)
     return is_inside;
 }
 
+/* Returns the number of folders that the extraction creates for the path. */
+static int64_t path_count_missing_parents(const char *path)
+{
+    char *parent = strdup(path), *slash;
+    int64_t count = 0;
+
+    while (parent && (slash = strrchr(parent, '/')) != NULL) {
+        *slash = '\0';
+        if (access(parent, F_OK) == 0)
+            break;
+        count++;
+    }
+    free(parent);
+    return count;
+}
+
 /* Extracts the entries of an archive. If `one` is not NULL, the archive must contain a
  * single file, which gets this name. */
 static int archive_extract(struct archive *in, struct archive *out, const char *sub,
                            const struct unpack_limits *max, const char *one)
 {
     struct archive_entry *entry;
-    int64_t remaining = max->bytes, files = 0;
+    int64_t remaining = max->bytes, files = 0, folders = 0;
     bool has_folder = !*sub;
     int r;
 
@@ -404,7 +420,9 @@ static int archive_extract(struct archive *in, struct archive *out, const char *
         has_folder = has_folder || entry_is_in_folder(entry, sub);
         if (!entry_rename(entry, sub, one))
             continue;
-        if (++files > (one ? 1 : max->files)) {
+        /* Implied folders have their own count, because Nomad does not count them. */
+        folders += path_count_missing_parents(archive_entry_pathname(entry));
+        if (++files > (one ? 1 : max->files) || (!one && folders > max->files)) {
             if (one)
                 (void)remove(one);
             return unpack_print_error(
