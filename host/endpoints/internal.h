@@ -497,6 +497,11 @@ bool forward_is_marked(const struct endpoint_call *call);
 void claims_fill(struct endpoint_call *call, const struct nm_alloc *alloc,
                  const struct nm_workload_identity *id, const char *workload,
                  bool service, struct keyring_claims *claims);
+/* Returns the size of the claims that a job, a namespace or a node can choose. */
+size_t claims_count_bytes(const struct keyring_claims *claims);
+/* Returns the limit for the sum of these sizes in one allocation or request. It follows
+ * the number of tokens, so the limits for the calls of a node also limit the answers. */
+size_t claims_get_limit(size_t token_count);
 /* Adds a warning for each claim that the job requests and its namespace does not define.
  */
 void claims_warn(struct endpoint_call *call, const struct nm_job *job,

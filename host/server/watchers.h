@@ -24,8 +24,7 @@ const char *keyring_active_id(const struct keyring *keyring);
 
 /* Claims of a token. Members that are zero are omitted. */
 struct keyring_claims {
-    const char *aud[8];
-    size_t aud_n;
+    nomad_strings aud;
     const char *sub;
     const char *jti;          /* NULL: a random UUID */
     const char *iss;          /* NULL: the issuer of the servers */
@@ -39,6 +38,8 @@ struct keyring_claims {
      * costs a thousandth of an RSA signature. Other systems could not verify it. */
     bool for_servers_only;
 };
+/* The audience of tokens that the servers accept. */
+extern const nomad_strings keyring_own_audience;
 /* Signs `count` sets of claims on a worker. `done` receives `count` tokens, valid during
  * the call, or NULL if there is no key. */
 typedef void keyring_done(void *arg, char **tokens, size_t count);

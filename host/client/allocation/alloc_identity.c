@@ -8,11 +8,13 @@
 #include "client/hooks/hooks.h"
 #include "client/node/node.h"
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/state/record.h"
 
 #define RENEW_MIN (10 * NM_SECOND)
 #define RENEW_RETRY (10 * NM_SECOND)
-#define SIGN_RETRY NM_SECOND /* while the tasks wait for their first tokens */
+#define SIGN_RETRY NM_SECOND        /* while the tasks wait for their first tokens */
+#define SERVICE_NAME_BYTES_MAX 1024 /* A longer name cannot be registered anyway. */
 
 struct alloc_identities {
     struct nm_arena *arena; /* owns alloc->tokens; NULL before the first tokens */
@@ -93,6 +95,19 @@ alloc_identity_fail_rejected(struct alloc_runner *alloc,
     }
 }
 
+/* Fails an allocation that has no memory for its first tokens. */
+static void alloc_identity_charge_tokens(struct alloc_runner *alloc)
+{
+    struct nm_error error = { 0 };
+
+    if (alloc_memory_charge(alloc, alloc->identities->arena, 0, &error) == 0)
+        return;
+    nm_arena_free(nm_take(&alloc->identities->arena));
+    alloc->tokens = (nomad_map){ 0 };
+    if (!alloc->failure.code)
+        alloc->failure = error;
+}
+
 static void alloc_identity_retry_sign(void *arg)
 {
     struct alloc_runner *alloc = arg;
@@ -132,11 +147,14 @@ static void alloc_identity_on_signed(const struct nm_error *error, void *resp, v
         if (alloc->identities->more && alloc->identities->renew_ns)
             wait =
                 NM_MIN(wait, alloc->identities->renew_ns - env_now(alloc->client->env));
-        if (done)
+        if (done) {
             alloc_identity_fail_rejected(alloc, resp);
-        else
+            alloc_identity_charge_tokens(alloc);
+        } else {
+            alloc_memory_record(alloc, alloc->identities->arena);
             for (size_t i = 0; i < alloc->tasks_n; i++)
                 task_identity_renewed(alloc->tasks[i], quiet);
+        }
     }
     alloc->identities->renew_ns = 0;
     if (wait != INT64_MAX && alloc->phase < ALLOC_DEAD && !alloc->detached) {
@@ -167,7 +185,8 @@ static void alloc_identity_add_request(struct alloc_runner *alloc,
     request->identity_name = nm_arena_str(ar, identity);
     request->workload_identifier = nm_arena_str(ar, workload);
     request->workload_type = name != NULL; /* 1: a service, which has its own name */
-    request->interpolated_workload_identifier = nm_arena_str(ar, nm_s(name));
+    request->interpolated_workload_identifier =
+        nm_arena_printf(ar, "%.*s", SERVICE_NAME_BYTES_MAX, nm_s(name));
     nm_list_push(ar, &rq->identities, request);
 }
 
@@ -205,6 +224,13 @@ static bool alloc_identity_is_missing(const struct alloc_runner *alloc,
     return false;
 }
 
+/* The servers omit default identities that are too large. */
+static bool alloc_lacks_default_token(const struct alloc_runner *alloc,
+                                      const struct nm_task *task)
+{
+    return alloc->phase < ALLOC_RUNNING && !alloc_token(alloc, task->name, "default");
+}
+
 static void alloc_identity_send_request(struct alloc_runner *alloc,
                                         void (*done)(struct alloc_runner *alloc),
                                         bool more)
@@ -218,7 +244,7 @@ static void alloc_identity_send_request(struct alloc_runner *alloc,
 
         alloc_identity_add_services(alloc, rq, alloc->tasks[i]);
         if (task->identity &&
-            (alloc->identities->key_removed ||
+            (alloc->identities->key_removed || alloc_lacks_default_token(alloc, task) ||
              alloc_get_requested_token(alloc, task->name, task->identity->name)))
             alloc_identity_add_request(alloc, rq, task->name, NULL, task->identity->name);
         for (uint32_t k = 0; k < task->identities.n; k++) {
@@ -374,4 +400,5 @@ void alloc_identity_load(struct alloc_runner *alloc, const struct nm_saved_alloc
         return;
     alloc->identities->arena = nm_arena_new();
     alloc->tokens = record_copy_map(&saved->tokens, alloc->identities->arena);
+    alloc_memory_record(alloc, alloc->identities->arena);
 }

@@ -770,6 +770,26 @@ static int command_check_size(const struct endpoint_call *call, enum fsm_command
     return server_check_namespace_size(call->server, name, SERVER_GROWTH_UPDATE, reterr);
 }
 
+/* Refuses a new variable in a namespace that does not exist. Each name has a share of the
+ * memory and no quota, and a policy with a wildcard covers any number of names. */
+static int variable_check_namespace(const struct endpoint_call *call,
+                                    const struct nm_var_apply_state_request *request,
+                                    struct nm_error *reterr)
+{
+    const struct store *store = server_store(call->server);
+    const struct nm_variable_encrypted *variable = request->var;
+
+    if (nm_has_prefix(request->op, "delete") || nm_streq(request->op, "lock-release") ||
+        acl_is_management(call->caller.acl) ||
+        store_namespace(store, variable->namespace) ||
+        store_variable(store, variable->namespace, variable->path))
+        return 0;
+    return nm_fail_http(reterr, 400,
+                        "the variable is in nonexistent namespace \"%.128s\": ask the "
+                        "operator to create the namespace",
+                        variable->namespace);
+}
+
 /* Refuses a user's command that can start tasks in a deleted namespace. Dead jobs outlive
  * their namespace, and no rules or quota would limit them. */
 static int command_check_namespace(const struct endpoint_call *call,
@@ -781,6 +801,8 @@ static int command_check_namespace(const struct endpoint_call *call,
     const struct nm_job *job;
     const char *name = NULL;
 
+    if (command == FSM_variable_apply)
+        return variable_check_namespace(call, request, reterr);
     if (!call->need || call->need->kind != ACL_NEED_NS ||
         call->rpc->method->id == RPC_job_deregister)
         return 0;

@@ -166,11 +166,10 @@ void claims_fill(struct endpoint_call *call, const struct nm_alloc *alloc,
     memset(claims, 0, sizeof *claims);
     claims->iat = endpoint_now(call) / NM_SECOND;
     claims->exp = id->ttl.ns > 0 ? claims->iat + id->ttl.ns / NM_SECOND : 0;
-    for (uint32_t i = 0; i < id->audience.n && claims->aud_n < NM_COUNT(claims->aud); i++)
-        claims->aud[claims->aud_n++] = id->audience.v[i];
+    claims->aud = id->audience;
     /* A job from a snapshot can have a default identity without an audience. */
-    if (!claims->aud_n && nm_streq(name, IDENTITY_DEFAULT))
-        claims->aud[claims->aud_n++] = "nomadproject.io";
+    if (!claims->aud.n && nm_streq(name, IDENTITY_DEFAULT))
+        claims->aud = keyring_own_audience;
     claims->ns = alloc->namespace;
     claims->job = claims_workload.job =
         nm_empty(alloc->job->parent_id) ? alloc->job_id : alloc->job->parent_id;
@@ -191,6 +190,50 @@ void claims_fill(struct endpoint_call *call, const struct nm_alloc *alloc,
         claims->vault_role = claims_workload.vault->role;
     }
     claims_add_extra(call, &claims_workload, id, claims);
+}
+
+/* ---- size -------------------------------------------------------------------------- */
+
+#define CLAIMS_BASE_BYTES ((size_t)32 << 10)
+#define CLAIMS_BYTES_PER_TOKEN ((size_t)2 << 10)
+#define JSON_ESCAPE_BYTES 6
+
+size_t claims_get_limit(size_t token_count)
+{
+    return CLAIMS_BASE_BYTES + token_count * CLAIMS_BYTES_PER_TOKEN;
+}
+
+/* Returns an upper bound for the length of the text in JSON. */
+static size_t text_count_json_bytes(const char *text)
+{
+    size_t bytes = 0;
+
+    for (text = nm_s(text); *text; text++)
+        bytes += *text < ' ' || *text > '~' || strchr("\"\\<>&", *text)
+                     ? JSON_ESCAPE_BYTES
+                     : 1;
+    return bytes;
+}
+
+size_t claims_count_bytes(const struct keyring_claims *claims)
+{
+    const char *const texts[] = { claims->sub,
+                                  claims->job,
+                                  claims->task,
+                                  claims->service,
+                                  claims->consul_namespace,
+                                  claims->vault_namespace,
+                                  claims->vault_role };
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < NM_COUNT(texts); i++)
+        bytes += text_count_json_bytes(texts[i]);
+    for (size_t i = 0; i < claims->aud.n; i++)
+        bytes += text_count_json_bytes(claims->aud.v[i]) + strlen("\"\",");
+    for (uint32_t i = 0; i < claims->extra.n; i++)
+        bytes += text_count_json_bytes(claims->extra.k[i]) +
+                 text_count_json_bytes(claims->extra.v[i]);
+    return bytes;
 }
 
 /* ---- checks of namespaces and jobs ------------------------------------------------- */

@@ -266,8 +266,7 @@ static void login_sign_assertion(void *arg)
     }
     claims.headers = &assertion->extra_headers;
     claims.exp = claims.iat + ASSERTION_LIFETIME_SECONDS;
-    for (uint32_t i = 0; i < NM_MIN(assertion->audience.n, NM_COUNT(claims.aud)); i++)
-        claims.aud[claims.aud_n++] = assertion->audience.v[i];
+    claims.aud = assertion->audience;
     login->signature = nm_alloc(sizeof(struct endpoints_catalog_login *));
     *login->signature = login;
     keyring_sign(server_keyring(login->call->server), &claims, 1, login_on_signed,

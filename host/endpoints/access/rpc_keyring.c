@@ -447,8 +447,7 @@ static void introduction_create_token(struct endpoint_call *call)
     int64_t now = endpoint_now(call) / NM_SECOND,
             ttl = value_get_duration(in->ttl, options->intro_ttl_ns);
     struct keyring_claims claims = {
-        .aud = { "nomadproject.io" },
-        .aud_n = 1,
+        .aud = keyring_own_audience,
         .sub = nm_arena_printf(call->arena, "node-introduction:%s:%s:%s:default",
                                options->region, pool, nm_s(in->node_name)),
         .iat = now,

@@ -630,7 +630,8 @@ static void lock_timer_start(struct variables_locks *locks,
     lock->id = nm_strdup(variable->lock->id);
     nm_map_put(locks->held, key, lock);
     env_timer(server_env(locks->server), &lock->timer,
-              NM_MAX(ttl, TTL_MIN) + NM_MAX(delay, 0), lock_on_expired, lock);
+              NM_MAX(ttl, TTL_MIN) + NM_MIN(NM_MAX(delay, 0), INT64_MAX - TTL_MAX),
+              lock_on_expired, lock);
 }
 
 static void locks_on_variable_change(struct server *server, uint64_t index,

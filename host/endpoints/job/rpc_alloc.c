@@ -9,6 +9,7 @@
 #include "endpoints/list_budget.h"
 
 #define DELIVERY_BYTES_MAX (32u << 20) /* of the jobs in one answer of GetAllocs */
+#define DELIVERY_CLAIMS_MAX (4u << 20) /* bytes of the claims in such an answer */
 
 /* ---- stubs ------------------------------------------------------------------------- */
 
@@ -340,6 +341,7 @@ struct alloc_delivery {
     struct alloc_recipient *to;
     struct keyring_claims *claims;
     size_t n;
+    size_t bytes; /* of `claims` */
 };
 
 static void alloc_watch_get_many(struct endpoint_call *call, struct store_watch *watch)
@@ -405,6 +407,7 @@ static void delivery_add_claims(struct endpoint_call *call,
     const struct nm_task_group *group =
         alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
     bool can_return_to_nomad = sched_node_client(call->caller.node) == SCHED_CLIENT_NOMAD;
+    size_t bytes = 0;
 
     for (uint32_t i = 0; group && i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
@@ -413,11 +416,16 @@ static void delivery_add_claims(struct endpoint_call *call,
             continue;
         claims_fill(call, alloc, task->identity, task->name, false,
                     &delivery->claims[delivery->n]);
+        bytes += claims_count_bytes(&delivery->claims[delivery->n]);
+        /* The client requests the missing tokens, and then gets the reason. */
+        if (bytes > claims_get_limit(group->tasks.n))
+            break;
         delivery->claims[delivery->n].for_servers_only =
             !can_return_to_nomad && identity_is_for_servers_only(task->identity);
         delivery->to[delivery->n].alloc = alloc;
         delivery->to[delivery->n++].task = task->name;
     }
+    delivery->bytes += bytes;
 }
 
 static size_t allocs_count_tasks(const nm_list *allocs)
@@ -490,6 +498,8 @@ static void delivery_sign_identities(struct endpoint_call *call)
         response->allocs.v[i] = alloc;
         if (!endpoint_alloc_has_finished(alloc))
             delivery_add_claims(call, delivery, alloc);
+        if (accepts_parts && delivery->bytes > DELIVERY_CLAIMS_MAX)
+            response->allocs.n = i + 1;
     }
     if (delivery->n)
         keyring_sign(server_keyring(call->server), delivery->claims, delivery->n,
@@ -508,32 +518,14 @@ static void alloc_get_many(struct endpoint_call *call)
 
 /* ---- SignIdentities: the requested identities -------------------------------------- */
 
-/* Limit for the claims of one request, which can name a large identity repeatedly. */
-#define SIGNING_BYTES_MAX (4u << 20)
-
 enum { WORKLOAD_TASK, WORKLOAD_SERVICE };
 
 struct alloc_sign_request {
     struct nm_signed_workload_identity **to;
     struct keyring_claims *claims;
     size_t n;
-    size_t bytes; /* of the texts in `claims` */
+    size_t bytes; /* of `claims` */
 };
-
-/* Returns the bytes of the texts that a job or a node can choose. The subject contains
- * the names of the job and the workload. */
-static size_t claims_count_bytes(const struct keyring_claims *claims)
-{
-    size_t bytes = strlen(claims->sub) + strlen(nm_s(claims->consul_namespace)) +
-                   strlen(nm_s(claims->vault_namespace)) +
-                   strlen(nm_s(claims->vault_role));
-
-    for (size_t i = 0; i < claims->aud_n; i++)
-        bytes += strlen(claims->aud[i]);
-    for (uint32_t i = 0; i < claims->extra.n; i++)
-        bytes += strlen(claims->extra.k[i]) + strlen(claims->extra.v[i]);
-    return bytes;
-}
 
 static void signing_reject(struct endpoint_call *call,
                            const struct nm_workload_identity_request *request,
@@ -690,12 +682,11 @@ static void signing_start(struct endpoint_call *call)
     request->claims = NM_GET_N(call->arena, in->identities.n, struct keyring_claims);
     for (uint32_t i = 0; i < in->identities.n; i++) {
         signing_add_or_reject(call, request, in->identities.v[i]);
-        if (request->bytes > SIGNING_BYTES_MAX) {
-            endpoint_fail_http(
-                call, 400,
-                "the claims of the identities have more than %u bytes; use "
-                "fewer identities, or shorter audiences and claims",
-                SIGNING_BYTES_MAX);
+        if (request->bytes > claims_get_limit(in->identities.n)) {
+            endpoint_fail_http(call, 400,
+                               "the claims of the identities have more than %zu bytes; "
+                               "use shorter names, audiences and claims",
+                               claims_get_limit(in->identities.n));
             return;
         }
     }

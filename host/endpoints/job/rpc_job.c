@@ -194,9 +194,13 @@ static void group_keep_resources(struct endpoint_call *call, struct nm_task_grou
     for (uint32_t i = 0; i < group->tasks.n; i++) {
         struct nm_task *task = group->tasks.v[i];
         const struct nm_task *was = group_find_task(old, task->name);
+        const struct nm_resources *submitted = task->resources;
 
-        if (was && was->resources)
-            task->resources = NM_COPY(call->arena, nm_resources, was->resources);
+        if (!was || !was->resources)
+            continue;
+        task->resources = NM_COPY(call->arena, nm_resources, was->resources);
+        /* The validation has compared the submitted ports with those of the group. */
+        task->resources->networks = submitted ? submitted->networks : (nm_list){ 0 };
     }
 }
 

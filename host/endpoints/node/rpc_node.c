@@ -159,8 +159,7 @@ static void node_identity_set_claims(struct endpoint_call *call,
     int64_t now = endpoint_now(call) / NM_SECOND;
 
     *claims = (struct keyring_claims){
-        .aud = { "nomadproject.io" },
-        .aud_n = 1,
+        .aud = keyring_own_audience,
         .sub = nm_arena_printf(call->arena, "node:%s:%s:%s:default",
                                server_region(call->server), node->node_pool, node->id),
         .jti = machine_make_identity_id(call, node),

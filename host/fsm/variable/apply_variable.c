@@ -84,6 +84,8 @@ static int variable_lock(struct fsm_tx *tx, const struct nm_var_apply_state_requ
         tx->res->obj = old;
         return 0;
     }
+    if (!old && nm_empty(req->var->key_id))
+        return tx_fail(tx, 409, "the variable was deleted meanwhile: try again");
     r = variable_check_quota(tx, req, old);
     if (r < 0)
         return r;

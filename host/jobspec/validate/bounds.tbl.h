@@ -322,6 +322,7 @@ OUTPUT("template results", BY("host/client/template/template_budget.c", TEMPLATE
 OUTPUT("template watches", BY("host/client/template/template_budget.c", TEMPLATE_WATCHES))
 OUTPUT("connections of watches", BY("host/client/state/share.c", SHARE_CATALOG_REQUEST))
 OUTPUT("threads of watches", BY("host/client/state/share.c", SHARE_CATALOG_CALL))
+OUTPUT("tokens of identities", BY("host/endpoints/access/claims.c", claims_get_limit))
 OUTPUT("values of secrets", BY("host/client/hooks/hook_secrets.c", VALUES_MAX))
 OUTPUT("registered services", BY("host/client/services/catalog.c", NAMESPACE_BYTES_MAX))
 OUTPUT("connections to sockets", BY("host/net/connection_limit.c", limit_admits_task))

@@ -175,10 +175,7 @@ static struct keyring_claims task_get_default_claims(const struct nm_alloc *allo
 
     if (identity->ttl.ns > 0)
         claims.exp = claims.iat + identity->ttl.ns / NM_SECOND;
-    for (uint32_t i = 0; i < identity->audience.n && i < NM_COUNT(claims.aud); i++)
-        claims.aud[claims.aud_n++] = identity->audience.v[i];
-    if (!claims.aud_n)
-        claims.aud[claims.aud_n++] = "nomadproject.io";
+    claims.aud = identity->audience.n ? identity->audience : keyring_own_audience;
     claims.sub = nm_arena_printf(arena, "%s:%s:%s:%s:%s:default", alloc->job->region,
                                  claims.ns, claims.job, alloc->task_group, task->name);
     return claims;

@@ -539,18 +539,21 @@ static void json_add_map(struct nm_buf *buffer, const char *name, const nomad_ma
         nm_buf_putc(buffer, '}');
 }
 
+const nomad_strings keyring_own_audience = { .n = 1,
+                                             .v = (const char *[]){ "nomadproject.io" } };
+
 static void claims_write(struct nm_buf *buffer, const struct keyring_claims *claims,
                          const char *iss, const char *jti)
 {
     nm_buf_puts(buffer, "{\"aud\":");
-    if (claims->aud_n == 1) {
-        nm_json_string(buffer, claims->aud[0], strlen(claims->aud[0]));
+    if (claims->aud.n == 1) {
+        nm_json_string(buffer, claims->aud.v[0], strlen(claims->aud.v[0]));
     } else {
-        for (size_t i = 0; i < claims->aud_n; i++) {
+        for (size_t i = 0; i < claims->aud.n; i++) {
             nm_buf_putc(buffer, i ? ',' : '[');
-            nm_json_string(buffer, claims->aud[i], strlen(claims->aud[i]));
+            nm_json_string(buffer, claims->aud.v[i], strlen(claims->aud.v[i]));
         }
-        nm_buf_puts(buffer, claims->aud_n ? "]" : "[]");
+        nm_buf_puts(buffer, claims->aud.n ? "]" : "[]");
     }
     json_add_string(buffer, "consul_namespace", claims->consul_namespace);
     if (claims->exp)

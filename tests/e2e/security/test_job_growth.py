@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The memory and the processor time that a server needs for a job grow only in proportion to the length of the job."""
+import base64
 import contextlib
 import json
 import pathlib
@@ -7,7 +8,7 @@ import re
 
 import pytest
 
-from lib import Agent, check_contains, check_equal, fail_unless
+from lib import Agent, Failure, check_contains, check_equal, fail_unless
 from lib.installed import regions_start
 from lib.wire_node import Node, Session
 
@@ -165,3 +166,41 @@ def test_variables_in_dns_block():
     agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'system', 'TaskGroups': [
         {'Name': 'g', 'Meta': {'x': '\x01' * 30000}, 'Networks': [network], 'Tasks': [task]}]}})
     check_contains(json.dumps(agent.wait_for_alloc('j', 'failed')), 'the dns block has more than')
+
+
+SERVICES_OF_ONE_IDENTITY = [{'Name': 's', 'Provider': 'nomad', 'PortLabel': str(1000 + i), 'AddressMode': 'driver',
+                             'Identity': {'Name': 'i', 'Audience': ['a' if i else '\x01' * 40_000]}} for i in range(100)]
+
+
+@pytest.mark.parametrize('group', [
+    {'Name': '&' * 2000, 'Tasks': [TASK | {'Name': f't{i}'} for i in range(12)]},
+    {'Tasks': [TASK, TASK | {'Name': 'late', 'Lifecycle': {'Hook': 'poststop'}, 'Services': SERVICES_OF_ONE_IDENTITY}]}], ids=['default', 'services'])
+def test_tokens_of_identities(group):
+    agent = Agent().start()
+    with budget(agent):
+        agent.put('/v1/jobs', {'Job': job_create(group | {'Count': 4, 'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False}})})
+        agent.until(lambda: len(agent.allocs('web', 'failed')) == 4, 'the failures')
+    check_contains(json.dumps(agent.allocs('web')), 'use shorter names, audiences and claims')
+
+
+def test_variables_need_their_namespace():
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/namespace/dev-a', {'Name': 'dev-a'})
+    agent.put('/v1/acl/policy/dev', {'Name': 'dev', 'Rules': 'namespace "dev-*" { variables { path "*" { capabilities = ["write"] } } }'})
+    agent.token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['dev']})['SecretID']
+    agent.put('/v1/var/v?namespace=dev-a', {'Items': {'a': 'b'}})
+    for operation in '', '&cas=0', '&lock-acquire':
+        with pytest.raises(Failure, match='nonexistent namespace'):
+            agent.put(f'/v1/var/v?namespace=dev-b{operation}', {'Items': {'a': 'b'}})
+
+
+def test_token_has_all_audiences():
+    agent = Agent().start()
+    audiences = [f'a{i}' for i in range(20)]
+    task = TASK | {'Config': {'command': '/bin/sh', 'args': ['-c', 'echo $NOMAD_TOKEN_i end; exec sleep 600']},
+                   'Identities': [{'Name': 'i', 'Env': True, 'Audience': audiences}]}
+    agent.put('/v1/jobs', {'Job': job_create({'Tasks': [task]})})
+    alloc = agent.wait_for_alloc('web')['ID']
+    agent.wait_for_log(alloc, 'end')
+    payload = agent.cli('alloc', 'logs', alloc).split('.')[1]
+    check_equal(json.loads(base64.urlsafe_b64decode(payload + '=='))['aud'], audiences)

@@ -71,8 +71,7 @@ static inline char *claims_sign(struct world *world, struct keyring_claims claim
     struct signing signing = { 0 };
     int64_t now = env_now(&world->node->env) / NM_SECOND;
 
-    claims.aud[0] = "nomadproject.io";
-    claims.aud_n = 1;
+    claims.aud = keyring_own_audience;
     claims.iat = claims.iat ? claims.iat : now;
     keyring_sign(world->server->keyring, &claims, 1, on_signed, &signing);
     while (!signing.done && sim_step(world->sim, sim_time(world->sim) + 60 * NM_SECOND)) {

@@ -786,8 +786,8 @@ static void identity_for_another_audience_is_no_token(void **state)
     struct world *world = *state;
 
     for (size_t count = 0; count <= accepted_count; count++) {
-        struct keyring_claims claims = { .aud = { "partner.example", "nomadproject.io" },
-                                         .aud_n = count,
+        const char *audiences[] = { "partner.example", "nomadproject.io" };
+        struct keyring_claims claims = { .aud = { .n = (uint32_t)count, .v = audiences },
                                          .ns = "default",
                                          .job = "web",
                                          .task = "t",
@@ -857,7 +857,7 @@ static void signatures_of_a_request_are_limited(void **state)
     struct nm_alloc_identities_request *request;
 
     identity->name = "long";
-    nm_strings_push(arena, &identity->audience, long_text_new(submission, 64u << 10));
+    nm_strings_push(arena, &identity->audience, long_text_new(submission, 16u << 10));
     nm_list_push(arena, &NM_AT(nm_task, group->tasks, 0)->identities, identity);
     world_call(world, RPC_job_register, submission);
     world_advance(world, 2 * NM_SECOND);

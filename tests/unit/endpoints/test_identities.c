@@ -90,12 +90,9 @@ static char *workload_identity(struct world *world, const char *ns, const char *
     struct store_iter it = store_allocs_by_job(world->server->store, ns, job);
     const struct nm_alloc *alloc = store_next(&it);
     int64_t now = env_now(&world->node->env) / NM_SECOND;
-    struct keyring_claims claims = { .aud = { "nomadproject.io" },
-                                     .aud_n = 1,
-                                     .iat = now,
-                                     .ns = ns,
-                                     .job = job,
-                                     .task = "t" };
+    struct keyring_claims claims = {
+        .aud = keyring_own_audience, .iat = now, .ns = ns, .job = job, .task = "t"
+    };
     struct signing signing = { 0 };
 
     assert_non_null(alloc);
@@ -483,9 +480,9 @@ static void node_registers_with_an_expired_identity(void **state)
 {
     struct world *world = *state;
     int64_t now = env_now(&world->node->env) / NM_SECOND;
-    struct keyring_claims claims = {
-        .aud = { "nomadproject.io" }, .aud_n = 1, .iat = now, .exp = now + 60
-    };
+    struct keyring_claims claims = { .aud = keyring_own_audience,
+                                     .iat = now,
+                                     .exp = now + 60 };
     struct signing signing = { 0 };
     char *dot;
 

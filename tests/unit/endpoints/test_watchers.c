@@ -476,11 +476,9 @@ static void keyring_signs_and_verifies_claims(void **state)
 {
     struct world *world = *state;
     struct keyring *keyring = world->server->keyring;
-    struct keyring_claims claims = { .aud = { "nomadproject.io" },
-                                     .aud_n = 1,
-                                     .sub = "a:b",
-                                     .ns = "default",
-                                     .job = "web" };
+    struct keyring_claims claims = {
+        .aud = keyring_own_audience, .sub = "a:b", .ns = "default", .job = "web"
+    };
     struct signed_text text = { 0 };
     struct nm_arena *arena = nm_arena_new();
     const struct nm_jwks *keys;
