@@ -378,6 +378,7 @@ void check_set_result(const struct probe_result *result, void *arg)
     enum check_status was = check->status;
     int64_t failures = check->failures;
     bool warned = check->warns, was_inherited = check->is_inherited;
+    bool was_added = check->is_added;
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
@@ -388,7 +389,7 @@ void check_set_result(const struct probe_result *result, void *arg)
         return;
     }
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
-    check->is_inherited = false;
+    check->is_inherited = check->is_added = false;
     check->warns = result->warns;
     check->status_code = result->code;
     check->at_ns = now;
@@ -407,7 +408,7 @@ void check_set_result(const struct probe_result *result, void *arg)
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
     if (check_update_fault(check) || check->status != was || check->warns != warned ||
-        was_inherited)
+        was_inherited || was_added)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
@@ -707,12 +708,13 @@ bool check_is_proxied(const struct services_check *check)
         nm_streq(check->spec->type, "tcp")
             ? alloc_find_port(alloc, check_get_port_label(check))
             : NULL;
+    struct nm_ip ip;
 
     if (!mapping || !text_is_proxied_address(mapping->host_ip) ||
         (network && !nm_empty(network->mode) && !nm_streq(network->mode, "host")))
         return false;
-    return (nm_empty(address) || nm_streq(address, mapping->host_ip) ||
-            nm_streq(address, "localhost")) &&
+    /* A name can lead to the same address. */
+    return (nm_ip_parse(nm_s(address), &ip) < 0 || nm_streq(address, mapping->host_ip)) &&
            check_find_publisher(check);
 }
 
@@ -968,7 +970,7 @@ static void check_copy_result(struct services_check *check,
     check_update_fault(check);
 }
 
-/* Continues with the state of the check that this one replaces. A failure lasts until the
+/* Continues with the state of the check that had the same ID. A failure lasts until the
  * new check has a result. A success stays one only for an unchanged check. */
 static void check_keep_state(struct services_check *check,
                              const struct services_check *previous)
@@ -992,35 +994,46 @@ static void check_keep_state(struct services_check *check,
         check_copy_result(check, previous);
 }
 
+/* Returns a failing check of `old` whose ID no check of `registration` has, or NULL. */
+static const struct services_check *
+checks_find_replaced_failure(const struct services_registration *registration,
+                             const struct services_registration *old)
+{
+    _cleanup_(nm_places_done) struct nm_places ids = { 0 };
+
+    for (uint32_t i = 0; i < registration->checks_n; i++)
+        nm_places_put(&ids, registration->checks[i].id, i);
+    for (size_t i = 0; i < old->checks_n; i++)
+        if (old->checks[i].fault && nm_places_get(&ids, old->checks[i].id) == NM_NOWHERE)
+            return &old->checks[i];
+    return NULL;
+}
+
 void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old)
 {
     _cleanup_(nm_places_done) struct nm_places ids = { 0 };
-    _cleanup_(nm_places_done) struct nm_places names = { 0 };
+    const struct services_check *failure =
+        checks_find_replaced_failure(registration, old);
     bool has_passed = true;
 
     if (registration->outside != old->outside)
         return;
     for (uint32_t i = 0; i < old->checks_n; i++) {
         nm_places_put(&ids, old->checks[i].id, i);
-        nm_places_put(&names, nm_s(old->checks[i].spec->name), i);
         has_passed &= check_counts_as_passing(&old->checks[i]);
     }
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
         uint32_t old_index = nm_places_get(&ids, check->id);
 
-        if (old_index == NM_NOWHERE)
-            old_index = nm_places_get(&names, nm_s(check->spec->name));
-        check->is_inherited = has_passed;
-        if (old_index != NM_NOWHERE) {
+        /* A catalog omits the instance until a check with a new ID passes. */
+        check->is_inherited = has_passed && (!old->outside || old_index != NM_NOWHERE);
+        if (old_index != NM_NOWHERE)
             check_keep_state(check, &old->checks[old_index]);
-        } else if (has_passed && old->outside) {
-            /* Otherwise the catalog omits the instance for up to an interval. */
-            check->kept_status = NOMAD_PASSING;
-            if (check_is_external(check))
-                check->start_ns = env_mono(old->services->alloc->client->env);
-        }
+        else if (failure)
+            check_copy_result(check, failure);
+        check->is_added = old_index == NM_NOWHERE || old->checks[old_index].is_added;
     }
 }
 
@@ -1139,9 +1152,19 @@ static void check_find_fault(struct services_check *check, void *arg)
         *fault = check->fault;
 }
 
+static void check_find_omitting(struct services_check *check, void *arg)
+{
+    const struct services_check **found = arg;
+
+    if (!*found && check->is_added && check->registration->outside &&
+        !check_lacks_task(check) && catalog_check_status(check) == NOMAD_CRITICAL)
+        *found = check;
+}
+
 char *alloc_find_service_fault(struct alloc_runner *alloc)
 {
     const char *fault = NULL, *refusal, *service = alloc_service_missing(alloc, &refusal);
+    const struct services_check *added = NULL;
 
     if (service && refusal)
         return nm_asprintf("Service \"%.100s\" is not registered: %.400s", service,
@@ -1171,7 +1194,14 @@ char *alloc_find_service_fault(struct alloc_runner *alloc)
         }
     }
     checks_for_each(alloc, check_find_fault, &fault);
-    return fault ? nm_strdup(fault) : NULL;
+    if (fault)
+        return nm_strdup(fault);
+    checks_for_each(alloc, check_find_omitting, &added);
+    return added ? nm_asprintf(
+                       "The catalog omits service \"%.100s\" until its new check "
+                       "\"%.100s\" has run; initial_status = \"passing\" avoids this",
+                       added->registration->service->name, added->spec->name)
+                 : NULL;
 }
 
 static void check_find_obstacle(struct services_check *check, void *arg)

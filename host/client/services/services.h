@@ -40,6 +40,7 @@ struct services_check {
         catalog_status; /* the result of a catalog that runs the check itself */
     bool is_inherited;  /* it has passed before an update of the job, and has no result
                            since */
+    bool is_added; /* an update in place has added its ID, and it has no result since */
     bool catalog_warns;
     bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */

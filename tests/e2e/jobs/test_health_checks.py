@@ -144,19 +144,20 @@ def test_tcp_check_asks_the_container_that_runs():
     wait_for_health(agent, ':80: connect: connection refused')
 
 
-def test_consul_keeps_an_instance_whose_check_changes():
+def test_health_shows_that_consul_awaits_a_new_check():
     consul = Consul().start()
     agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr).start()
     answer_set(0, '200')
     web_submit(agent, Provider='consul', Checks=[CHECK])
     wait_for_health(agent, 'healthy')
-    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 3600 * SECOND}, CHECK | {'Name': 'added', 'Interval': 3600 * SECOND}])
-    agent.until(lambda: [agent.get('/v1/job/web/deployment')[key] for key in ('JobVersion', 'Status')] == [1, 'successful'], 'the update')
-    (_, checks), = consul.service_health('web')
-    assert 'critical' not in str(checks)
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 100_000 * 3600 * SECOND}])
+    wait_for_health(agent, 'down: The catalog omits service "web" until its new check "c" has run')
+    agent.until(lambda: 'critical' in str(consul.service_health('web')), 'the status in Consul')
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new'}])
+    wait_for_health(agent, 'healthy')
 
 
-@pytest.mark.parametrize('change', [{}, {'Path': '/new'}], ids=['timeout', 'path'])
+@pytest.mark.parametrize('change', [{}, {'Path': '/new', 'Name': 'new'}], ids=['timeout', 'name'])
 def test_failure_lasts_until_the_changed_check_has_a_result(change):
     agent = Agent().start()
     answer_set(0, '200')
