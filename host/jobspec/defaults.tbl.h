@@ -106,7 +106,7 @@ D(nm_log_config, disabled, ANY, 0)
 D(nm_requested_device, count, ANY, 1)
 
 D(nm_resources, cores, ANY, 0)
-D(nm_resources, memory_mb, ANY, 300)
+D(nm_resources, memory_mb, ANY, JOBSPEC_DEFAULT_MEMORY_MB)
 
 D(nm_volume_mount, read_only, ANY, 0)
 T(nm_volume_mount, propagation_mode, ANY, "private")

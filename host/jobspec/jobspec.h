@@ -118,7 +118,8 @@ bool jobspec_rolls_out_data(const struct nm_job *job);
 /* Returns the newest job version that a rollout of changed data has created, or 0. */
 uint64_t jobspec_get_last_rollout(const struct nm_job *job);
 
-#define JOBSPEC_DEPENDENCIES_MAX 64 /* depends_on blocks of one job or group */
+#define JOBSPEC_DEFAULT_MEMORY_MB 300 /* of a task */
+#define JOBSPEC_DEPENDENCIES_MAX 64   /* depends_on blocks of one job or group */
 
 /* ---- jobs of several regions (regions.c) ------------------------------------------- */
 bool jobspec_is_multiregion(const struct nm_job *job);

@@ -291,7 +291,7 @@ static void task_canonicalize(struct nm_task *task, const struct nm_job *job,
     if (!task->resources) {
         task->resources = NM_NEW(arena, nm_resources);
         task->resources->cpu = 100;
-        task->resources->memory_mb = 300;
+        task->resources->memory_mb = JOBSPEC_DEFAULT_MEMORY_MB;
     }
     resources_canonicalize(task->resources);
     assert(tg->restart_policy); /* group_set_policies() runs before */

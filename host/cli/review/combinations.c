@@ -980,11 +980,12 @@ static void populated_folder_check(struct job_review *review,
 static void hard_limit_check(struct job_review *review, const struct job_setting *limit)
 {
     const struct nm_resources *resources = limit->task->resources;
+    int64_t memory_mb = resources && resources->memory_mb ? resources->memory_mb
+                                                          : JOBSPEC_DEFAULT_MEMORY_MB;
     int64_t limit_mb;
 
-    if (nm_streq(limit->task->driver, "docker") && resources &&
-        nm_parse_i64(limit->text, &limit_mb) == 0 && limit_mb > 0 &&
-        limit_mb < resources->memory_mb)
+    if (nm_streq(limit->task->driver, "docker") &&
+        nm_parse_i64(limit->text, &limit_mb) == 0 && limit_mb > 0 && limit_mb < memory_mb)
         review_report(review, HCL_WARNING, limit,
                       "A limit below the memory of the resources block has no effect. "
                       "Reduce memory, or remove this setting.");
