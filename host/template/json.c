@@ -203,7 +203,7 @@ static bool json_write_value(struct json_writer *writer,
         nm_buf_puts(writer->out, "null");
         return true;
     }
-    if (value->type->show) {
+    if (value->type->show && value->type->kind != TEMPLATE_INT) {
         struct nm_buf buffer = { 0 };
 
         value->type->show(value, &buffer);

@@ -11,6 +11,7 @@
 #include "plugin/facts.h"
 #include "plugin/program_search.h"
 
+#define SEARCHED_BYTES_MAX (64u << 10)
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 #define PROVIDED_PATHS_BYTES_MAX (16u << 10)
 #define SCRIPT_LINE_MAX 127 /* bytes; every kernel reads the whole of a shorter line */
@@ -53,20 +54,35 @@ static bool text_can_use_template(const char *text)
     return false;
 }
 
-/* Returns true if an env template seems to set a variable of `meta`. A name after a quote
- * is only read. */
+/* Returns true if the text before `at` calls a function that reads a variable. */
+static bool text_reads_variable(const char *text, const char *at)
+{
+    static const char *const calls[] = { "env \"", "mustEnv \"", "envOrDefault \"" };
+
+    for (size_t i = 0; i < NM_COUNT(calls); i++)
+        if ((size_t)(at - text) >= strlen(calls[i]) &&
+            nm_has_prefix(at - strlen(calls[i]), calls[i]))
+            return true;
+    return false;
+}
+
+/* Returns true if an env template names a variable of `meta` and can set it, or if the
+ * templates are too long for a search before each use of such a variable. */
 static bool task_templates_set_meta(const struct nm_task *spec)
 {
+    size_t space = SEARCHED_BYTES_MAX;
+
     for (uint32_t i = 0; i < spec->templates.n; i++) {
         const struct nm_template *template = spec->templates.v[i];
         const char *text = nm_s(template->embedded_tmpl);
 
         if (!template->envvars)
             continue;
-        if (!*text)
+        if (!*text || strnlen(text, space) == space)
             return true;
+        space -= strlen(text);
         for (const char *at = text; (at = strstr(at, "NOMAD_META_")) != NULL; at++)
-            if (at == text || (at[-1] != '"' && at[-1] != '`'))
+            if (!text_reads_variable(text, at))
                 return true;
     }
     return false;

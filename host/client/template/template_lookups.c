@@ -150,6 +150,18 @@ static const struct template_value *kv_decode_value(struct nm_arena *arena,
     return template_value;
 }
 
+/* A catalog answers a path with repeated slashes with a redirect to this form. */
+static const char *path_merge_slashes(struct nm_arena *arena, const char *path)
+{
+    char *merged = nm_arena_str(arena, path), *end = merged;
+
+    for (; *path; path++)
+        if (*path != '/' || (end > merged && end[-1] != '/'))
+            *end++ = *path;
+    *end = '\0';
+    return merged;
+}
+
 /* Requests a key from the catalog. Returns false if the function's argument is
  * invalid. *ret is NULL until there is an answer. */
 static bool kv_request(struct template_call *call, const char *who, bool is_list,
@@ -164,6 +176,7 @@ static bool kv_request(struct template_call *call, const char *who, bool is_list
     if (!question_parse(call->arena, *text == '/' ? text + 1 : text, false, &query) ||
         (!*query.name && *text != '/'))
         return template_call_fail(call, "%s: invalid format: \"%s\"", who, text);
+    query.name = path_merge_slashes(call->arena, query.name);
     if (!*query.name && !is_list) {
         *ret = &no_pairs;
         return true;
@@ -911,7 +924,7 @@ bool renderer_make_probe_key(const struct template_func *func, const char *text,
         !question_parse(arena, text + (*text == '/'), is_service, &query) || !*query.name)
         return false;
     nm_buf_puts(out, is_service ? "health.service:" : "kv.block:");
-    nm_url_put_path(out, query.name);
+    nm_url_put_path(out, is_service ? query.name : path_merge_slashes(arena, query.name));
     if (*query.tag)
         url_add_parameter(out, "tag", query.tag);
     return true;

@@ -1722,6 +1722,6 @@ def test_service_that_cannot_be_registered_replaces_no_instance():
 def test_template_can_replace_a_default_in_meta():
     agent = Agent().start()
     for text in 'old', 'new':
-        task = {'Meta': {'shell': '/missing'}, 'Templates': [TEMPLATE | {'EmbeddedTmpl': 'NOMAD_META_shell={{ "/bin/sh" }}'}],
+        task = {'Meta': {'shell': '/missing'}, 'Templates': [TEMPLATE | {'EmbeddedTmpl': '{{ printf "NOMAD_META_shell=%s" "/bin/sh" }}'}],
                 'Config': {'command': '${NOMAD_META_shell}', 'args': ['-c', f'echo {text}; exec sleep 600']}}
         agent.wait_for_log(update_submit(agent, task), text)

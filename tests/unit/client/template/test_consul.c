@@ -165,6 +165,7 @@ static void names_in_templates_are_escaped(void **state)
         { "{{ key \\\"app/a b+c\\\" }}", "GET /v1/kv/app/a%20b+c HTTP/1.1\r\n" },
         { "{{ key \\\"app/100%/x\\\" }}", "GET /v1/kv/app/100%25/x HTTP/1.1\r\n" },
         { "{{ key \\\"\u00e4\\\" }}", "GET /v1/kv/%C3%A4 HTTP/1.1\r\n" },
+        { "{{ ls \\\"a//b//\\\" }}", "GET /v1/kv/a/b/?recurse= HTTP/1.1\r\n" },
         { "{{ ls \\\"dir x/\\\" }}", "GET /v1/kv/dir%20x/?recurse= HTTP/1.1\r\n" },
         { "{{ key \\\"a HTTP/1.1\\\\r\\\\n\\\\r\\\\nDELETE /v1/kv/b HTTP/1.1\\\" }}",
           "GET /v1/kv/a%20HTTP/1.1%0D%0A%0D%0ADELETE%20/v1/kv/b%20HTTP/1.1 "
