@@ -308,7 +308,7 @@ struct long_answer {
 static bool method_is_paced(const struct rpc_method *method)
 {
     return method->id == RPC_service_get || method->id == RPC_service_list ||
-           method->id == RPC_variables_list;
+           method->id == RPC_variables_list || method->id == RPC_mesh_view;
 }
 
 static bool serve_has_unsent(const struct rpc_connection *connection)

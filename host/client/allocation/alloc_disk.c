@@ -373,6 +373,7 @@ static void disk_wait_for_predecessor(void *arg)
     request->alloc_id =
         nm_arena_str(nm_arena_of(request), jobspec_alloc_disk_source(disk->alloc->alloc));
     node_query(disk->alloc->client, &request->opt);
+    request->status_only = true;
     request->opt.min_query_index = disk->index;
     request->opt.max_query_time.ns = BLOCK_TIME;
     disk->call =

@@ -10,6 +10,7 @@
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/record.h"
+#include "client/state/share.h"
 
 #define RENEW_MIN (10 * NM_SECOND)
 #define RENEW_RETRY (10 * NM_SECOND)
@@ -23,6 +24,8 @@ struct alloc_identities {
     bool key_removed; /* the root key of a token was removed: renew all identities */
     bool is_outdated; /* an update has changed the identity of a service */
     /* The following members describe the request alloc->sign. */
+    struct share_ticket ticket;
+    struct rpc_pending *call; /* NULL while the request waits for its share */
     void (*done)(struct alloc_runner *alloc); /* NULL: a renewal */
     /* AllocModifyIndex at the request; a newer version may need more identities */
     uint64_t version;
@@ -119,6 +122,13 @@ static void alloc_identity_retry_sign(void *arg)
         alloc_identity_send_request(alloc, done, false);
 }
 
+static void alloc_identity_end_request(struct alloc_runner *alloc)
+{
+    alloc->identities->call = NULL;
+    share_release(&alloc->identities->ticket);
+    nm_unref(nm_take(&alloc->sign));
+}
+
 static void alloc_identity_on_signed(const struct nm_error *error, void *resp, void *arg)
 {
     struct alloc_runner *alloc = arg;
@@ -129,7 +139,7 @@ static void alloc_identity_on_signed(const struct nm_error *error, void *resp, v
     bool changed = alloc->identities->version != alloc->alloc->alloc_modify_index;
     int64_t wait = RENEW_RETRY;
 
-    alloc->sign = NULL;
+    alloc_identity_end_request(alloc);
     if (error) {
         log_warn(CLIENT_LOG, "cannot get identities of an allocation", "alloc_id",
                  alloc->id, "reason", error->what, NULL);
@@ -170,6 +180,22 @@ static void alloc_identity_on_signed(const struct nm_error *error, void *resp, v
     if (changed && !error)
         alloc_identity_request_missing(alloc);
     alloc_runner_unref(alloc);
+}
+
+static void alloc_identity_on_granted(void *arg)
+{
+    struct alloc_runner *alloc = arg;
+    struct nm_alloc_identities_request *rq = alloc->sign;
+
+    node_query(alloc->client, &rq->opt);
+    rq->opt.auth_token = nm_arena_str(nm_arena_of(rq), rq->opt.auth_token);
+    rq->opt.allow_stale = true;
+    /* The server that answers must know the current version of the job. */
+    rq->opt.min_query_index =
+        NM_MAX(alloc->alloc->create_index, alloc->alloc->alloc_modify_index);
+    rq->opt.min_query_index -= rq->opt.min_query_index != 0;
+    alloc->identities->call = rpc_call(alloc->client->servers, RPC_alloc_sign_identities,
+                                       rq, alloc_identity_on_signed, alloc);
 }
 
 static void alloc_identity_add_request(struct alloc_runner *alloc,
@@ -236,7 +262,6 @@ static void alloc_identity_send_request(struct alloc_runner *alloc,
                                         bool more)
 {
     struct nm_alloc_identities_request *rq = NM_MAKE(nm_alloc_identities_request);
-    struct nm_arena *ar = nm_arena_of(rq);
 
     alloc_identity_add_services(alloc, rq, NULL);
     for (size_t i = 0; i < alloc->tasks_n; i++) {
@@ -262,21 +287,20 @@ static void alloc_identity_send_request(struct alloc_runner *alloc,
             done(alloc);
         return;
     }
-    node_query(alloc->client, &rq->opt);
-    rq->opt.auth_token = nm_arena_str(ar, rq->opt.auth_token);
-    rq->opt.allow_stale = true;
-    /* The server that answers must know the current version of the job. */
-    rq->opt.min_query_index =
-        NM_MAX(alloc->alloc->create_index, alloc->alloc->alloc_modify_index);
-    rq->opt.min_query_index -= rq->opt.min_query_index != 0;
     alloc->identities->done = done;
     alloc->identities->version = alloc->alloc->alloc_modify_index;
     alloc->identities->more = more;
     alloc->identities->is_outdated = false;
     alloc_runner_ref(alloc);
-    alloc->sign = rpc_call(alloc->client->servers, RPC_alloc_sign_identities, rq,
-                           alloc_identity_on_signed, alloc);
-    nm_unref(rq);
+    alloc->sign = rq;
+    alloc->identities->ticket =
+        (struct share_ticket){ .kind = SHARE_SIGNING,
+                               .bytes =
+                                   (size_t)(rq->identities.n - 1) * SHARE_BYTES_PER_START,
+                               .on_granted = alloc_identity_on_granted,
+                               .arg = alloc };
+    if (share_acquire(alloc->client, alloc->alloc->namespace, &alloc->identities->ticket))
+        alloc_identity_on_granted(alloc);
 }
 
 void alloc_identity_sign(struct alloc_runner *alloc,
@@ -370,7 +394,9 @@ void alloc_identity_cancel(struct alloc_runner *alloc)
     alloc_identity_stop_renewal(alloc);
     if (!alloc->sign)
         return;
-    rpc_call_cancel(nm_take(&alloc->sign));
+    if (alloc->identities->call)
+        rpc_call_cancel(alloc->identities->call);
+    alloc_identity_end_request(alloc);
     alloc_runner_unref(alloc);
 }
 

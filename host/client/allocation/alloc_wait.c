@@ -130,6 +130,14 @@ static const char *remote_wait_get_id(const struct alloc_runner *alloc)
     return position <= others->n ? others->v[position - 1] : NULL;
 }
 
+static int64_t answer_get_stop_time(const struct nm_single_alloc_response *answer)
+{
+    if (!answer->alloc)
+        return 0;
+    return answer->status_only ? answer->stopping_until
+                               : jobspec_alloc_stopping_until(answer->alloc);
+}
+
 static void remote_wait_on_answer(const struct nm_error *error, void *response, void *arg)
 {
     const struct nm_single_alloc_response *answer = response;
@@ -149,7 +157,7 @@ static void remote_wait_on_answer(const struct nm_error *error, void *response, 
     }
     wait->failures = 0;
     /* The time of creation limits the effect of a clock that is behind the leader's. */
-    remaining_ns = (answer->alloc ? jobspec_alloc_stopping_until(answer->alloc) : 0) -
+    remaining_ns = answer_get_stop_time(answer) -
                    NM_MAX(env_now(alloc->client->env), alloc->alloc->create_time);
     if (answer->has_tombstone)
         remaining_ns = BLOCK_TIME;
@@ -184,6 +192,7 @@ static void remote_wait_query(struct alloc_runner *alloc, uint64_t index,
     request->alloc_id = nm_arena_str(arena, remote_wait_get_id(alloc));
     node_query(alloc->client, &request->opt);
     request->opt.auth_token = nm_arena_str(arena, request->opt.auth_token);
+    request->status_only = true;
     request->opt.min_query_index = index;
     request->opt.max_query_time.ns = block_ns;
     alloc->remote_wait->call =

@@ -11,6 +11,7 @@
  * proxy is ready. */
 #include "client/mesh/proxy_plugin.h"
 #include "client/node/node.h"
+#include "client/state/alloc_memory.h"
 #include "client/state/server_read.h"
 #include "client/task/task.h"
 
@@ -315,6 +316,7 @@ static void proxy_on_view(const struct nm_error *error, void *resp, void *arg)
               proxy_watch, proxy);
     old = proxy->view;
     proxy->view = NM_COPY(NULL, nm_mesh_view_response, resp);
+    alloc_memory_record(proxy->task->alloc, nm_arena_of(proxy->view));
     if (old) /* ignore the query metadata in the comparison below */
         nm_object_assign(&nm_query_meta_schema, &old->meta, &proxy->view->meta,
                          nm_arena_of(old));
@@ -346,6 +348,7 @@ static void proxy_watch(void *arg)
     }
     node_query(alloc->client, &rq->opt);
     rq->opt.auth_token = nm_arena_str(arena, rq->opt.auth_token);
+    rq->opt.namespace = nm_arena_str(arena, alloc->alloc->namespace); /* for its pace */
     rq->opt.min_query_index =
         proxy->view && !proxy->watch.failures ? proxy->view->meta.index : 0;
     proxy->watch.query = server_read_start(alloc->client, alloc->alloc->namespace,

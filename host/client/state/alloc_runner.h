@@ -103,15 +103,15 @@ struct alloc_runner {
     int64_t dead_ns;  /* wall clock; 0 while alive */
     unsigned pending; /* number of unanswered requests to the launcher */
     void (*pending_done)(struct alloc_runner *alloc);
-    nomad_map tokens;         /* "task/identity" -> JWT; owned by `identities` */
-    struct rpc_pending *sign; /* the request for new tokens, or NULL */
-    struct alloc_identities *identities; /* alloc_identity.c */
-    struct check_results *check_results; /* services/checks.c */
-    struct task_order *order;            /* alloc_order.c */
-    struct memory_charge *charges;       /* alloc_memory.c */
-    size_t charged_bytes;                /* their sum */
-    size_t granted_bytes;                /* a sum that has passed the check */
-    int64_t logs_resume_ns;              /* monotonic; see alloc_get_log_pause_ns() */
+    nomad_map tokens; /* "task/identity" -> JWT; owned by `identities` */
+    struct nm_alloc_identities_request *sign; /* the request for new tokens, or NULL */
+    struct alloc_identities *identities;      /* alloc_identity.c */
+    struct check_results *check_results;      /* services/checks.c */
+    struct task_order *order;                 /* alloc_order.c */
+    struct memory_charge *charges;            /* alloc_memory.c */
+    size_t charged_bytes;                     /* their sum */
+    size_t granted_bytes;                     /* a sum that has passed the check */
+    int64_t logs_resume_ns; /* monotonic; see alloc_get_log_pause_ns() */
 };
 
 #endif

@@ -14,7 +14,6 @@
 #define FILES_PER_PROBE 3
 /* After an idle time, a namespace can start the operations of this time at once. */
 #define BURST_NS (4 * NM_SECOND)
-#define BYTES_PER_START (16u << 10)
 #define PAUSE_PER_CPU_TIME 10
 #define GRANTS_PER_ITERATION 32
 #define WARNINGS_APART_NS (10 * NM_MINUTE)
@@ -44,6 +43,8 @@ static const struct {
     [SHARE_SECRET_READ] = { "secret reads of templates", 64, 500, 1 },
     /* the event loop, so only the rate applies */
     [SHARE_UPDATE_CHECK] = { "checks of updates", RUNNING_ASSURED, 250, 1 },
+    /* a call that counts once for each signature of the servers */
+    [SHARE_SIGNING] = { "requests for identities", 32, 200, 0 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */
@@ -101,7 +102,7 @@ static int64_t share_get_pause_ns(const struct namespace_share *share)
 static bool share_try_start(struct namespace_share *share,
                             const struct share_ticket *ticket)
 {
-    int64_t starts = 1 + (int64_t)(ticket->bytes / BYTES_PER_START);
+    int64_t starts = 1 + (int64_t)(ticket->bytes / SHARE_BYTES_PER_START);
 
     if (share_get_pause_ns(share) || !share_has_room(share))
         return false;

@@ -17,8 +17,11 @@ enum share_kind {
     SHARE_LARGE_ANSWER,
     SHARE_SECRET_READ,
     SHARE_UPDATE_CHECK,
+    SHARE_SIGNING,
     SHARE_KIND_COUNT
 };
+
+#define SHARE_BYTES_PER_START (16u << 10)
 
 /* The permission for one operation. The owner embeds it, sets the first four members,
  * and initializes the others with zeros. */

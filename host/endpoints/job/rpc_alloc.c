@@ -281,6 +281,24 @@ struct nm_alloc *endpoint_alloc_view(struct server *server, struct nm_arena *are
     return alloc;
 }
 
+/* Each successor on a node asks for its predecessor. With the whole job in each answer,
+ * the answers could fill the session of the node. */
+static void alloc_answer_status(struct endpoint_call *call, const struct nm_alloc *alloc,
+                                struct nm_single_alloc_response *response)
+{
+    struct nm_alloc *status = NM_NEW(call->arena, nm_alloc);
+
+    endpoint_keep(call, alloc);
+    status->id = alloc->id;
+    status->namespace = alloc->namespace;
+    status->node_id = alloc->node_id;
+    status->desired_status = alloc->desired_status;
+    status->client_status = alloc->client_status;
+    response->alloc = status;
+    response->status_only = true;
+    response->stopping_until = jobspec_alloc_stopping_until(alloc);
+}
+
 static int alloc_run_get(struct endpoint_call *call, struct nm_error *error)
 {
     const struct nm_alloc_specific_request *in = call->req;
@@ -299,7 +317,10 @@ static int alloc_run_get(struct endpoint_call *call, struct nm_error *error)
                            store_index(endpoint_store(call), STORE_ALLOC_TOMBSTONES));
         return 0;
     }
-    response->alloc = endpoint_alloc_view(call->server, call->arena, alloc);
+    if (in->status_only)
+        alloc_answer_status(call, alloc, response);
+    else
+        response->alloc = endpoint_alloc_view(call->server, call->arena, alloc);
     alloc_answer_clearance(call, alloc, response);
     endpoint_set_index(call, alloc->modify_index);
     return 0;

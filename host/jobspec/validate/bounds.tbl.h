@@ -323,6 +323,7 @@ OUTPUT("template watches", BY("host/client/template/template_budget.c", TEMPLATE
 OUTPUT("connections of watches", BY("host/client/state/share.c", SHARE_CATALOG_REQUEST))
 OUTPUT("threads of watches", BY("host/client/state/share.c", SHARE_CATALOG_CALL))
 OUTPUT("tokens of identities", BY("host/endpoints/access/claims.c", claims_get_limit))
+OUTPUT("signatures of identities", BY("host/client/state/share.c", SHARE_SIGNING))
 OUTPUT("values of secrets", BY("host/client/hooks/hook_secrets.c", VALUES_MAX))
 OUTPUT("registered services", BY("host/client/services/catalog.c", NAMESPACE_BYTES_MAX))
 OUTPUT("connections to sockets", BY("host/net/connection_limit.c", limit_admits_task))

@@ -172,6 +172,7 @@ END(nm_allocs_get_response)
 
 OBJECT(nm_alloc_specific_request, "AllocSpecificRequest", 0)
 F(nm_alloc_specific_request, STRING, alloc_id, "AllocID", NULL, 0, "")
+F(nm_alloc_specific_request, BOOL, status_only, "StatusOnly", NULL, ADDED | RPC_ONLY, "The caller needs only the node and the statuses.")
 E(nm_alloc_specific_request, opt, nm_query_options)
 END(nm_alloc_specific_request)
 
@@ -181,6 +182,8 @@ F(nm_single_alloc_response, BOOL, has_tombstone, "HasTombstone", NULL, ADDED | R
 F(nm_single_alloc_response, BOOL, awaits_purged, "AwaitsPurged", NULL, ADDED | RPC_ONLY, "With NeedsClearance: purged allocations of its group can still run.")
 F(nm_single_alloc_response, STRING, awaited_node, "AwaitedNode", NULL, ADDED | RPC_ONLY, "With AwaitsPurged: a node that has not reported since a restore.")
 F(nm_single_alloc_response, BOOL, work_is_done, "WorkIsDone", NULL, ADDED | RPC_ONLY, "With NeedsClearance: an earlier allocation has done its batch work.")
+F(nm_single_alloc_response, BOOL, status_only, "StatusOnly", NULL, ADDED | RPC_ONLY, "Alloc has only its ID, its node and its statuses.")
+F(nm_single_alloc_response, INT, stopping_until, "StoppingUntil", NULL, ADDED | RPC_ONLY, "With StatusOnly: the time until which its tasks can run, or 0.")
 E(nm_single_alloc_response, meta, nm_query_meta)
 END(nm_single_alloc_response)
 

@@ -584,6 +584,7 @@ struct keyring_sign_request {
     struct nm_work work;
     EVP_PKEY *pair;
     size_t n;
+    size_t next;    /* index of the first token that signing_run() has not seen */
     char **text;    /* "header.payload" before signing, then the whole token */
     bool *is_whole; /* the token has its signature */
     keyring_done *done;
@@ -613,18 +614,22 @@ static void token_authenticate(const struct keyring_key *key, struct nm_buf *tex
     nm_base64(text, mac, sizeof mac, true);
 }
 
+/* Makes the next signatures. A long request takes turns with all other work. */
 static void signing_run(void *arg)
 {
+    enum { SIGNATURES_PER_TURN = 16 };
     struct keyring_sign_request *request = arg;
 
-    for (size_t i = 0; request->pair && i < request->n; i++) {
-        char *whole;
+    for (int count = 0;
+         request->pair && request->next < request->n && count < SIGNATURES_PER_TURN;
+         request->next++) {
+        char *text = request->text[request->next];
 
-        if (request->is_whole[i])
+        if (request->is_whole[request->next])
             continue;
-        whole = token_sign(request->pair, request->text[i]);
-        free(request->text[i]);
-        request->text[i] = whole;
+        request->text[request->next] = token_sign(request->pair, text);
+        free(text);
+        count++;
     }
 }
 
@@ -632,6 +637,12 @@ static void signing_on_done(void *arg)
 {
     struct keyring_sign_request *request = arg;
 
+    if (!request->keyring->closed && request->pair && request->next < request->n) {
+        struct nm_env *env = request->keyring->server->env;
+
+        env->work(env, &request->work);
+        return;
+    }
     if (!request->keyring->closed)
         request->done(request->arg, request->pair ? request->text : NULL, request->n);
     keyring_end_work(request->keyring);

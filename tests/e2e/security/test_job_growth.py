@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from lib import Agent, Failure, check_contains, check_equal, fail_unless
+from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
 from lib.installed import regions_start
 from lib.wire_node import Node, Session
 
@@ -204,3 +204,33 @@ def test_token_has_all_audiences():
     agent.wait_for_log(alloc, 'end')
     payload = agent.cli('alloc', 'logs', alloc).split('.')[1]
     check_equal(json.loads(base64.urlsafe_b64decode(payload + '=='))['aud'], audiences)
+
+
+def test_successors_do_not_read_the_job_of_their_predecessors():
+    (server,), clients = cluster_start(servers=1, clients=2)
+    task = TASK | {'Config': {'command': '/bin/sleep', 'args': ['600']}, 'ShutdownDelay': 600 * 10**9, 'Resources': {'CPU': 1, 'MemoryMB': 16}}
+    ballast = TASK | {'Resources': {'MemoryMB': 1000}, 'Templates': [{'DestPath': f'local/{i}', 'EmbeddedTmpl': 'x' * 500_000} for i in range(8)]}
+
+    def submit(node, *groups):
+        job = job_create({'Count': 30, 'Tasks': [task], 'Update': {'MaxParallel': 0}}, Constraints=[{'LTarget': '${node.unique.name}', 'Operand': '=', 'RTarget': node.name}])
+        job['TaskGroups'] += groups
+        server.put('/v1/jobs', {'Job': job})
+
+    old, new = clients
+    submit(old, {'Name': 'ballast', 'Count': 0, 'Tasks': [ballast]})
+    server.until(lambda: len(server.allocs('web', 'running')) == 30, 'the first version')
+    submit(new)
+    server.until(lambda: sum('is still stopping' in json.dumps(alloc) for alloc in server.allocs('web')) == 30, 'the waits')
+    assert int(re.search(r'rchar: (\d+)', pathlib.Path(f'/proc/{new.proc.pid}/io').read_text())[1]) < 60 << 20
+
+
+def test_namespace_cannot_use_all_signatures():
+    agent = Agent().start()
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'Resources': {'CPU': 1, 'MemoryMB': 16}}
+    identities = [{'Name': f'i{i}', 'Audience': ['a']} for i in range(1000)]
+    agent.put('/v1/jobs?namespace=team', {'Job': job_create({'Count': 60, 'Tasks': [task | {'Identities': identities}]}, Namespace='team')})
+    agent.until(lambda: 'requests for identities' in agent.log.read_text(), 'the warning about the share')
+    agent.put('/v1/jobs', {'Job': job_create({'Tasks': [task | {'Identities': identities[:1]}]})})
+    agent.wait_for_alloc('web')
+    assert 'too many unanswered calls' not in agent.log.read_text()
