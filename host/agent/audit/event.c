@@ -212,7 +212,8 @@ static const void *request_find_member(const struct nomad_schema *schema,
 static void query_put_pair(struct nm_buf *query, const char *name, const char *value,
                            size_t max)
 {
-    if (nm_empty(value) || query->n >= NM_HTTP_URL_MAX)
+    /* The event marks a text above this limit as cut. */
+    if (nm_empty(value) || query->n > AUDIT_ENDPOINT_MAX)
         return;
     nm_buf_printf(query, "%c%s=", query->n ? '&' : '?', name);
     nm_url_put_query(query, value, strnlen(value, max));

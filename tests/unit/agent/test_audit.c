@@ -98,6 +98,23 @@ static void event_has_the_documented_members(void **state)
     nm_arena_unref(arena);
 }
 
+static void long_argument_does_not_hide_the_command(void **state)
+{
+    _cleanup_unref_ struct nm_alloc_exec_request *request =
+        NM_MAKE(nm_alloc_exec_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    char colons[11000] = "";
+
+    (void)state;
+    memset(colons, ':', sizeof colons - 1);
+    nm_strings_push(arena, &request->cmd, colons);
+    nm_strings_push(arena, &request->cmd, "last");
+    assert_true(
+        nm_has_suffix(audit_call_text("Allocations.Exec", &nm_alloc_exec_request_schema,
+                                      request, arena),
+                      "&Cmd=last"));
+}
+
 static void secrets_are_redacted(void **state)
 {
     static const struct {
@@ -217,6 +234,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, folder_create, folder_remove)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(event_has_the_documented_members),
+        cmocka_unit_test(long_argument_does_not_hide_the_command),
         cmocka_unit_test(secrets_are_redacted),
         FILE_TEST(file_is_rotated_by_size),
         FILE_TEST(file_is_rotated_by_age),
