@@ -139,6 +139,8 @@ static void pod_convert_replicas(struct kubernetes_pod *pod, struct input *spec)
     struct output *update = output_block(group->block, "update", NULL);
 
     group->count = input_number(spec, "replicas", 1);
+    if (!input_get(spec, "replicas") && !nm_streq(pod->workload->scope, "DaemonSet"))
+        input_report(pod->workload, DIFFERENCE_OMITTED_REPLICAS);
     group->start_s = input_number(spec, "minReadySeconds", 0);
     if (group->start_s > 0)
         output_duration(update, "min_healthy_time", group->start_s * NM_SECOND);
