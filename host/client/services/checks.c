@@ -597,8 +597,8 @@ static void check_on_confirmation(const struct probe_result *result, void *arg)
         check->start_ns = 0;
     } else {
         pause_ns = check_get_retry_pause(check, env_mono(env));
-        /* After an update in place the task still runs, so only the deployment waits. */
-        if (!check->is_inherited)
+        /* After an update in place, only an answer proves that the instance fails. */
+        if (!check->is_inherited || result->code || result->is_refused)
             check_set_pending(check);
     }
     env_timer(env, &check->timer, pause_ns, check_run, check);
@@ -1004,7 +1004,8 @@ checks_find_replaced_failure(const struct services_registration *registration,
     for (uint32_t i = 0; i < registration->checks_n; i++)
         nm_places_put(&ids, registration->checks[i].id, i);
     for (size_t i = 0; i < old->checks_n; i++)
-        if (old->checks[i].fault && nm_places_get(&ids, old->checks[i].id) == NM_NOWHERE)
+        if (old->checks[i].fault && !nm_streq(old->checks[i].spec->on_update, "ignore") &&
+            nm_places_get(&ids, old->checks[i].id) == NM_NOWHERE)
             return &old->checks[i];
     return NULL;
 }
@@ -1034,6 +1035,9 @@ void checks_keep_results(struct services_registration *registration,
         else if (failure)
             check_copy_result(check, failure);
         check->is_added = old_index == NM_NOWHERE || old->checks[old_index].is_added;
+        /* The catalog lists initial_status until it runs the check. */
+        if (old_index == NM_NOWHERE && check_is_external(check))
+            check->start_ns = env_mono(old->services->alloc->client->env);
     }
 }
 
@@ -1157,7 +1161,8 @@ static void check_find_omitting(struct services_check *check, void *arg)
     const struct services_check **found = arg;
 
     if (!*found && check->is_added && check->registration->outside &&
-        !check_lacks_task(check) && catalog_check_status(check) == NOMAD_CRITICAL)
+        !check_lacks_task(check) && check->catalog_status != CHECK_SUCCESS &&
+        catalog_check_status(check) == NOMAD_CRITICAL)
         *found = check;
 }
 

@@ -1140,6 +1140,20 @@ static bool services_are_same(const struct client_services *left,
     return true;
 }
 
+/* Returns the service of `fresh` that continues `gone` with another port, or NULL. */
+static struct services_registration *
+services_find_new_namesake(struct client_services *fresh,
+                           const struct client_services *old,
+                           const struct services_registration *gone)
+{
+    for (size_t i = 0; fresh && gone->outside && i < fresh->n; i++)
+        if (fresh->list[i].is_new && !fresh->list[i].checks &&
+            fresh->list[i].outside == gone->outside &&
+            nm_streq(fresh->list[i].service->name, gone->service->name))
+            return services_find(old, fresh->list[i].id) ? NULL : &fresh->list[i];
+    return NULL;
+}
+
 /* Replaces the services after a change of the job. Unchanged services stay. Changed
  * services with the same ID are registered again, or move to another catalog. All other
  * old services are removed after the new ones are registered, or immediately if `at_once`
@@ -1164,10 +1178,11 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
     }
     for (size_t i = 0; old && i < old->n; i++) {
         const struct services_registration *now = services_find(fresh, old->list[i].id);
+        struct services_registration *successor =
+            now ? &fresh->list[now - fresh->list]
+                : services_find_new_namesake(fresh, old, &old->list[i]);
 
-        if (now && !at_once) {
-            struct services_registration *successor = &fresh->list[now - fresh->list];
-
+        if (successor && !at_once) {
             successor->is_healthy = old->list[i].is_healthy;
             checks_start(successor);
             checks_keep_results(successor, &old->list[i]);

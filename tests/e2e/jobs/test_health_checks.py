@@ -35,7 +35,7 @@ def answer_set(index, text):
 def web_submit(agent, task=TASK, count=1, to=0, deadline=300 * SECOND, **service):
     agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
         'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': SECOND // 10, 'MaxParallel': count, 'HealthyDeadline': deadline},
-        'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': to}]}], 'Tasks': [{'Name': 't', **task}],
+        'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': to}, {'Label': 'other'}]}], 'Tasks': [{'Name': 't', **task}],
         'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', **service}]}]}})
 
 
@@ -99,7 +99,10 @@ def test_signals_do_not_excuse_a_missing_instance():
 
 
 def consul_agent_start():
-    return Agent(config='consul {\n address = "%s"\n}' % Consul().start().addr).start()
+    consul = Consul().start()
+    agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr).start()
+    agent.consul = consul
+    return agent
 
 
 def test_update_does_not_pass_with_the_old_result_of_consul():
@@ -144,15 +147,15 @@ def test_tcp_check_asks_the_container_that_runs():
     wait_for_health(agent, ':80: connect: connection refused')
 
 
-def test_health_shows_that_consul_awaits_a_new_check():
-    consul = Consul().start()
-    agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr).start()
+@pytest.mark.parametrize('service', [{}, {'PortLabel': 'other'}], ids=['path', 'port'])
+def test_health_shows_that_consul_awaits_a_new_check(service):
+    agent = consul_agent_start()
     answer_set(0, '200')
     web_submit(agent, Provider='consul', Checks=[CHECK])
     wait_for_health(agent, 'healthy')
-    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 100_000 * 3600 * SECOND}])
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 100_000 * 3600 * SECOND}], **service)
     wait_for_health(agent, 'down: The catalog omits service "web" until its new check "c" has run')
-    agent.until(lambda: 'critical' in str(consul.service_health('web')), 'the status in Consul')
+    agent.until(lambda: 'critical' in str(agent.consul.service_health('web')), 'the status in Consul')
     web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new'}])
     wait_for_health(agent, 'healthy')
 
@@ -172,3 +175,17 @@ def test_failure_lasts_until_the_changed_check_has_a_result(change):
     assert check['Status'] == 'failure'
     answer_set(0, '200')
     wait_for_health(agent, 'healthy')
+
+
+@pytest.mark.parametrize('change', [{}, {'Path': '/new', 'InitialStatus': 'passing'}], ids=['interval', 'initial'])
+def test_status_that_consul_has_not_checked_passes_no_update(change):
+    agent = consul_agent_start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    pathlib.Path('/tmp/answer.0').unlink()
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Interval': 100_000 * 3600 * SECOND} | change], Tags=['new'], deadline=10 * SECOND)
+    agent.until(lambda: 'new' in str(agent.consul.service_health('web')), 'the new registration')
+    answer_set(0, '503')
+    wait_for_health(agent, 'down')
+    assert agent.get('/v1/job/web/deployment')['Status'] != 'successful'
