@@ -246,7 +246,7 @@ static void alloc_enter_dead(struct alloc_runner *alloc)
     alloc->dead_ns = env_now(alloc->client->env);
     env_timer_cancel(alloc->client->env, &alloc->max_run);
     env_timer_cancel(alloc->client->env, &alloc->eviction_timer);
-    alloc_identity_stop_renewal(alloc);
+    alloc_identity_cancel(alloc);
     alloc_health_update(alloc);
     alloc_health_stop(alloc);
     alloc_limit_stop(alloc);
@@ -735,6 +735,7 @@ void alloc_runner_stop(struct alloc_runner *alloc)
     if (!alloc_passes_data_on(alloc))
         alloc_disk_cancel(alloc);
     alloc_volumes_cancel(alloc);
+    alloc_identity_end_wait(alloc);
     alloc_runner_changed(alloc);
 }
 

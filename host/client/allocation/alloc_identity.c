@@ -293,12 +293,14 @@ static void alloc_identity_send_request(struct alloc_runner *alloc,
     alloc->identities->is_outdated = false;
     alloc_runner_ref(alloc);
     alloc->sign = rq;
-    alloc->identities->ticket =
-        (struct share_ticket){ .kind = SHARE_SIGNING,
-                               .bytes =
-                                   (size_t)(rq->identities.n - 1) * SHARE_BYTES_PER_START,
-                               .on_granted = alloc_identity_on_granted,
-                               .arg = alloc };
+    alloc->identities->ticket = (struct share_ticket){
+        .kind = SHARE_SIGNING,
+        .bytes = (size_t)(rq->identities.n - 1) * SHARE_BYTES_PER_START,
+        .on_granted = alloc_identity_on_granted,
+        .arg = alloc,
+        /* The tasks run during a renewal, and their tokens expire. */
+        .is_urgent = !done
+    };
     if (share_acquire(alloc->client, alloc->alloc->namespace, &alloc->identities->ticket))
         alloc_identity_on_granted(alloc);
 }
@@ -384,20 +386,24 @@ void alloc_identity_resume(struct alloc_runner *alloc)
                   alloc_identity_renew, alloc);
 }
 
-void alloc_identity_stop_renewal(struct alloc_runner *alloc)
-{
-    env_timer_cancel(alloc->client->env, &alloc->identities->timer);
-}
-
 void alloc_identity_cancel(struct alloc_runner *alloc)
 {
-    alloc_identity_stop_renewal(alloc);
+    env_timer_cancel(alloc->client->env, &alloc->identities->timer);
     if (!alloc->sign)
         return;
     if (alloc->identities->call)
         rpc_call_cancel(alloc->identities->call);
     alloc_identity_end_request(alloc);
     alloc_runner_unref(alloc);
+}
+
+void alloc_identity_end_wait(struct alloc_runner *alloc)
+{
+    if (!alloc->sign || alloc->identities->call || !alloc->identities->done)
+        return;
+    alloc_identity_cancel(alloc);
+    env_timer(alloc->client->env, &alloc->identities->timer, 0, alloc_identity_retry_sign,
+              alloc);
 }
 
 void alloc_identity_init(struct alloc_runner *alloc)
@@ -408,7 +414,7 @@ void alloc_identity_init(struct alloc_runner *alloc)
 void alloc_identity_free(struct alloc_runner *alloc)
 {
     assert(!alloc->sign);
-    alloc_identity_stop_renewal(alloc);
+    env_timer_cancel(alloc->client->env, &alloc->identities->timer);
     nm_arena_free(alloc->identities->arena);
     free(alloc->identities);
 }

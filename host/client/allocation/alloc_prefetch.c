@@ -1055,7 +1055,7 @@ static void prefetch_on_identities(struct alloc_runner *alloc)
 
     /* The setup of the allocation requests the identities again. */
     alloc->failure = (struct nm_error){ 0 };
-    alloc_identity_stop_renewal(alloc);
+    alloc_identity_cancel(alloc);
     alloc->prefetch->running++; /* keeps the attempt from ending inside the loop */
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct alloc_prefetch_download *download = &alloc->prefetch->v[i];

@@ -96,7 +96,9 @@ void alloc_identity_sign(struct alloc_runner *alloc,
                          void (*done)(struct alloc_runner *alloc));
 /* Schedules the renewal of the saved tokens after a restart of the agent. */
 void alloc_identity_resume(struct alloc_runner *alloc);
-void alloc_identity_stop_renewal(struct alloc_runner *alloc);
+/* Completes alloc_identity_sign() of an ending allocation without tokens, if the request
+ * still waits for its share. */
+void alloc_identity_end_wait(struct alloc_runner *alloc);
 /* Stops the renewal, and cancels a request that is in progress. */
 void alloc_identity_cancel(struct alloc_runner *alloc);
 /* Renews the identities if one of them was signed with none of these root keys. */

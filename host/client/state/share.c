@@ -157,7 +157,7 @@ bool share_acquire(struct client *client, const char *namespace,
                  "namespace", share->namespace, "work", limits[share->kind].what, NULL);
     }
     ticket->is_waiting = true;
-    nm_list_add(&share->waiting, &ticket->item);
+    nm_list_add(ticket->is_urgent ? share->waiting.next : &share->waiting, &ticket->item);
     share_schedule(share);
     return false;
 }

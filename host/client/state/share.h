@@ -23,13 +23,14 @@ enum share_kind {
 
 #define SHARE_BYTES_PER_START (16u << 10)
 
-/* The permission for one operation. The owner embeds it, sets the first four members,
+/* The permission for one operation. The owner embeds it, sets the first five members,
  * and initializes the others with zeros. */
 struct share_ticket {
     enum share_kind kind;
     size_t bytes; /* size of the request; a large one counts as several for the rate */
     void (*on_granted)(void *arg);
     void *arg;
+    bool is_urgent; /* it waits before the other tickets of its namespace */
     struct namespace_share *share; /* NULL unless the ticket waits or is granted */
     struct nm_list item;
     bool is_waiting;

@@ -234,3 +234,5 @@ def test_namespace_cannot_use_all_signatures():
     agent.put('/v1/jobs', {'Job': job_create({'Tasks': [task | {'Identities': identities[:1]}]})})
     agent.wait_for_alloc('web')
     assert 'too many unanswered calls' not in agent.log.read_text()
+    agent.cli('job', 'stop', '-namespace', 'team', '-detach', 'web')
+    agent.until(lambda: {alloc['ClientStatus'] for alloc in agent.get('/v1/allocations?namespace=team')} == {'complete'}, 'the end of the waits')
