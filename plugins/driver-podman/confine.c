@@ -117,14 +117,26 @@ static bool mount_has_target(const json_t *mount, const char *path)
     return is_equal;
 }
 
-/* Refuses a bind mount at /etc: the users of a container must come from its image. */
+/* Refuses bind mounts at /etc and at its account files: the users of a container must
+ * come from its image. */
 static int request_check_mounts(struct nomad_task *task, const json_t *request)
 {
     const json_t *mount;
     size_t i;
 
     json_array_foreach (json_object_get(request, "mounts"), i, mount) {
-        if (mount_has_target(mount, "/etc") && !strcmp(json_text(mount, "type"), "bind"))
+        if (strcmp(json_text(mount, "type"), "bind") != 0)
+            continue;
+        if ((mount_has_target(mount, "/etc/passwd") ||
+             mount_has_target(mount, "/etc/group")) &&
+            !task_is_trusted(task))
+            return nomad_fail(
+                task, -EPERM,
+                "a mount at /etc/passwd or /etc/group is not allowed: add the "
+                "account to the image, or list \"%s\" in old_runtime_namespaces "
+                "of the agent's plugin \"podman\"",
+                task->ns);
+        if (mount_has_target(mount, "/etc"))
             return nomad_fail(task, -EPERM,
                               "a mount at /etc is not allowed: "
                               "mount single files, or set "

@@ -546,6 +546,16 @@ def test_proc_is_read_only(driver):
         check_contains(output, 'writable' if namespace == 'default' else 'Read-only file system')
 
 
+def test_podman_refuses_mounted_account_files():
+    image, node = Registry().add_image('plain'), Node('podman')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    for number, target in enumerate(['/etc/passwd', '/etc//group', '/etc/x/../group/']):
+        job_submit(node.agent, f'j{number}', f'image = "{image}"\n auth {{ tls_verify = false }}\n volumes = ["local/f:{target}"]\n{shell("echo > /local/ran")}',
+                   driver='podman', namespace='team', task='template {\n data = "root:x:0:0::/:"\n destination = "local/f"\n}')
+        check_contains(job_events(node.agent, f'j{number}', 'team'), 'add the account to the image', 'old_runtime_namespaces')
+    assert not list(node.agent.data.glob('alloc/*/t/local/ran'))
+
+
 def test_podman_gives_an_untrusted_job_no_network_to_administer():
     """Root in another task of the group would have all capabilities for the network of a user namespace."""
     for name in 'subuid', 'subgid':
