@@ -478,14 +478,15 @@ int firewall_add_bridge(const char *bridge, const struct nm_ip *net, bool is_har
     return firewall_create_rules(bridge, net, is_hardened, true, reterr);
 }
 
-/* Checks only one chain, because nft 1.0.6 fails if its input lists two chains. */
-static bool nft_has_chain(const char *bridge, bool six, const char *chain)
+/* Returns true if the chain has a rule with `part`. "nft flush table" keeps the chains,
+ * so their existence proves nothing. */
+static bool nft_has_rule(const char *bridge, bool six, const char *chain,
+                         const char *part)
 {
-    _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
+    _cleanup_free_ char *command =
+        nm_asprintf("list chain %s nomad_%s %s", six ? "ip6" : "ip", bridge, chain);
 
-    nm_buf_printf(&buffer, "list chain %s nomad_%s %s\n", six ? "ip6" : "ip", bridge,
-                  chain);
-    return firewall_load_rules(six, &buffer, NM_UNREAD) == 0;
+    return firewall_nft_prints(command, part);
 }
 
 static bool firewall_has_bridge(const char *bridge, const struct nm_ip *net,
@@ -496,8 +497,8 @@ static bool firewall_has_bridge(const char *bridge, const struct nm_ip *net,
     char text[NM_IP_TEXT + 8];
 
     if (firewall_uses_nft())
-        return nft_has_chain(bridge, six, six ? "out" : "lo") &&
-               (!is_hardened || nft_has_chain(bridge, six, "source_ports"));
+        return nft_has_rule(bridge, six, six ? "out" : "lo", six ? "saddr" : "iifname") &&
+               (!is_hardened || nft_has_rule(bridge, six, "source_ports", "masquerade"));
     nm_buf_puts(&buffer, "*nat\n");
     iptables_put_hooks(&buffer, "nat", "-C", bridge);
     if (is_hardened)

@@ -200,6 +200,10 @@ def test_deleted_rules_are_restored(each_firewall):
     a.until(lambda: 'were missing, and were restored' in a.tail(1000), 'the report of the repair')
     check_equal(page_wait(a, web), 'here\n')
     a.until(lambda: list_parts() == before, 'the same rules as before')
+    if not has_iptables():
+        subprocess.run(['nft', f'flush table ip nomad_{a.bridge}'], check=True)
+        a.until(lambda: list_parts() == before, 'the rules of the flushed table')
+        check_equal(page_wait(a, web), 'here\n')
     agent_end(a)
 
 
