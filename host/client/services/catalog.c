@@ -905,8 +905,8 @@ static bool service_is_same(const struct nomad_service *registered,
     return registered->checks.n == want->checks.n;
 }
 
-/* Returns false while a failure without output can mean that the check has not run yet,
- * as after each registration. */
+/* Returns false while a failure or initial_status without output can mean that the check
+ * has not run yet, as after each registration. */
 static bool check_has_catalog_result(struct services_check *check,
                                      const struct nomad_check *result)
 {
@@ -914,7 +914,8 @@ static bool check_has_catalog_result(struct services_check *check,
     int64_t now_ns = env_mono(check->registration->services->alloc->client->env);
     int64_t run_count = NM_MAX(spec->success_before_passing, 1);
 
-    if (result->status == NOMAD_PASSING || result->status == NOMAD_WARNING ||
+    if ((result->status != NOMAD_CRITICAL &&
+         result->status != check_initial_status(spec)) ||
         !nm_empty(result->output)) {
         check->catalog_silent_ns = 0;
         return true;
@@ -951,8 +952,10 @@ static void registration_update_checks(struct services_registration *registratio
         bool warns, passes, was_confirmed = check->catalog_confirms;
 
         check->catalog_confirms = false;
-        if (!result || !catalog_runs_check(check) ||
-            !check_has_catalog_result(check, result))
+        if (!result || !catalog_runs_check(check))
+            continue;
+        check->catalog_assumes = !check_has_catalog_result(check, result);
+        if (check->catalog_assumes && result->status == NOMAD_CRITICAL)
             continue;
         warns = result->status == NOMAD_WARNING;
         passes = result->status == NOMAD_PASSING ||

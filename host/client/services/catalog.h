@@ -55,8 +55,8 @@ struct service_catalog {
     bool attrs_are_saved; /* attrs are those of an earlier run */
     bool was_known;       /* the value of `known` in the earlier run */
     struct nm_timer timer;
-    int64_t list_ns;          /* monotonic time at which the last list has ended */
-    uint64_t listed_settings; /* plugin_hash_settings() at the last successful list */
+    int64_t list_ns;           /* monotonic time at which the last list has ended */
+    uint64_t listed_settings;  /* plugin_hash_settings() at the last successful list */
     unsigned early_list_count; /* lists that are still due after a return of the node */
     uint64_t version;
     unsigned failures;
@@ -78,6 +78,7 @@ struct nomad_service *catalog_service(struct services_registration *registration
                                       struct nm_arena *arena);
 /* Estimates the bytes that a service can occupy in a message or in a catalog's list. */
 size_t catalog_service_size(const struct nomad_service *service);
+int64_t check_initial_status(const struct nm_service_check *check);
 int64_t catalog_check_status(const struct services_check *check);
 /* Returns true if DNS can return the instance: its checks pass, and its task runs. This
  * rule applies to the built-in DNS and to catalogs without health. (services.c) */

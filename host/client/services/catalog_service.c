@@ -34,7 +34,7 @@ bool catalog_runs_check(const struct services_check *check)
            !catalog_is_denied_check(check);
 }
 
-static int64_t check_initial_status(const struct nm_service_check *check)
+int64_t check_initial_status(const struct nm_service_check *check)
 {
     return nm_streq(check->initial_status, "passing")   ? NOMAD_PASSING
            : nm_streq(check->initial_status, "warning") ? NOMAD_WARNING

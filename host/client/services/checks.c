@@ -593,10 +593,13 @@ static void check_on_confirmation(const struct probe_result *result, void *arg)
     int64_t pause_ns = 0;
 
     check->probe = NULL;
-    if (result->ok) {
+    if (result->ok ||
+        (result->code == 429 && nm_streq(check->spec->on_update, "ignore_warnings"))) {
         check->start_ns = 0;
+        check->has_passed_probe = true;
     } else {
-        pause_ns = check_get_retry_pause(check, env_mono(env));
+        pause_ns = check->start_ns ? check_get_retry_pause(check, env_mono(env))
+                                   : OBSTACLE_RETRY_NS;
         /* After an update in place, only an answer proves that the instance fails. */
         if (!check->is_inherited || result->code || result->is_refused)
             check_set_pending(check);
@@ -630,24 +633,36 @@ static void check_probe_for_move(struct services_check *check)
         check_on_probe_for_move(NULL, check);
 }
 
-/* Uses the last result of the catalog. While a success can predate the task's restart, a
- * probe of the client must confirm it. Only the catalog decides about a failure, because
- * it can have other certificates than the client. */
+/* Returns true if a success in the catalog can be initial_status, or can predate a start
+ * of the task or a change of the check. */
+static bool check_needs_confirmation(const struct services_check *check)
+{
+    struct nm_env *env = check->registration->services->alloc->client->env;
+    int64_t elapsed_ns = env_mono(env) - check->start_ns;
+
+    if (check->catalog_assumes && check->status != CHECK_SUCCESS &&
+        !check->has_passed_probe)
+        return true;
+    return check->start_ns &&
+           NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
+               check->spec->timeout.ns;
+}
+
+/* Uses the last result of the catalog. A probe of the client confirms a doubtful success.
+ * Only the catalog decides about a failure, because it can have other certificates than
+ * the client. */
 static void check_run_external(struct services_check *check)
 {
     struct alloc_runner *alloc = check->registration->services->alloc;
     const struct probe_result result = { .ok = check->catalog_status == CHECK_SUCCESS,
                                          .warns = check->catalog_warns,
                                          .output = nm_s(check->catalog_output) };
-    int64_t elapsed_ns = env_mono(alloc->client->env) - check->start_ns;
     const char *ip;
     int64_t port;
 
     if (check->probe)
         probe_cancel(nm_take(&check->probe));
-    if (check->start_ns && result.ok &&
-        NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
-            check->spec->timeout.ns &&
+    if (result.ok && check_needs_confirmation(check) &&
         check_address(check, &ip, &port, NM_UNREAD) == 0) {
         check->probe = probe_start(alloc->client, alloc, check->spec, ip, port,
                                    check_on_confirmation, check);
@@ -1010,6 +1025,14 @@ checks_find_replaced_failure(const struct services_registration *registration,
     return NULL;
 }
 
+static bool check_can_inherit_failure(const struct services_check *check,
+                                      const struct services_check *failure)
+{
+    return check->registration->port == failure->registration->port &&
+           !(check_is_external(check) &&
+             check_initial_status(check->spec) != NOMAD_CRITICAL);
+}
+
 void checks_keep_results(struct services_registration *registration,
                          const struct services_registration *old)
 {
@@ -1032,12 +1055,9 @@ void checks_keep_results(struct services_registration *registration,
         check->is_inherited = has_passed && (!old->outside || old_index != NM_NOWHERE);
         if (old_index != NM_NOWHERE)
             check_keep_state(check, &old->checks[old_index]);
-        else if (failure)
+        else if (failure && check_can_inherit_failure(check, failure))
             check_copy_result(check, failure);
         check->is_added = old_index == NM_NOWHERE || old->checks[old_index].is_added;
-        /* The catalog lists initial_status until it runs the check. */
-        if (old_index == NM_NOWHERE && check_is_external(check))
-            check->start_ns = env_mono(old->services->alloc->client->env);
     }
 }
 

@@ -42,10 +42,13 @@ struct services_check {
                            since */
     bool is_added; /* an update in place has added its ID, and it has no result since */
     bool catalog_warns;
+    bool catalog_assumes;       /* it lists initial_status, and has not run the check */
+    bool has_passed_probe;      /* the client has confirmed a success of the catalog */
     bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
     char *catalog_output;
-    /* monotonic time since which the catalog reports a failure without output, or 0 */
+    /* monotonic time since which the catalog reports initial_status without output, or 0
+     */
     int64_t catalog_silent_ns;
     int64_t contrary_count; /* successive results that differ from `status` */
     char *fault;            /* the failure as the servers get it, or NULL */

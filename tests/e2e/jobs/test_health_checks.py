@@ -177,15 +177,28 @@ def test_failure_lasts_until_the_changed_check_has_a_result(change):
     wait_for_health(agent, 'healthy')
 
 
-@pytest.mark.parametrize('change', [{}, {'Path': '/new', 'InitialStatus': 'passing'}], ids=['interval', 'initial'])
-def test_status_that_consul_has_not_checked_passes_no_update(change):
+@pytest.mark.parametrize('case', ['interval', 'path', 'name', 'restart'])
+def test_status_that_consul_has_not_checked_passes_no_update(case):
+    change, name = {} if case == 'interval' else {'Path': '/new', 'InitialStatus': 'passing'}, 'renamed' if case == 'name' else 'web'
     agent = consul_agent_start()
     answer_set(0, '200')
     web_submit(agent, Provider='consul', Checks=[CHECK])
     wait_for_health(agent, 'healthy')
     pathlib.Path('/tmp/answer.0').unlink()
-    web_submit(agent, Provider='consul', Checks=[CHECK | {'Interval': 100_000 * 3600 * SECOND} | change], Tags=['new'], deadline=10 * SECOND)
-    agent.until(lambda: 'new' in str(agent.consul.service_health('web')), 'the new registration')
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Interval': 100_000 * 3600 * SECOND} | change], Name=name, Tags=['new'], deadline=10 * SECOND)
+    agent.until(lambda: 'new' in str(agent.consul.service_health(name)), 'the new registration')
+    if case == 'restart':
+        agent.stop()
+        agent.start()
     answer_set(0, '503')
     wait_for_health(agent, 'down')
     assert agent.get('/v1/job/web/deployment')['Status'] != 'successful'
+
+
+def test_initial_status_ends_the_outage_of_a_wrong_port():
+    agent = consul_agent_start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK], PortLabel='other')
+    wait_for_health(agent, 'connection refused')
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'InitialStatus': 'passing', 'Interval': 100_000 * 3600 * SECOND}])
+    wait_for_health(agent, 'healthy')
