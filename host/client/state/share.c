@@ -146,6 +146,7 @@ bool share_acquire(struct client *client, const char *namespace,
                    struct share_ticket *ticket)
 {
     struct namespace_share *share = share_get(client, nm_s(namespace), ticket->kind);
+    struct nm_list *successor = ticket->is_urgent ? share->waiting.next : &share->waiting;
 
     assert(!ticket->share);
     ticket->share = share;
@@ -157,7 +158,10 @@ bool share_acquire(struct client *client, const char *namespace,
                  "namespace", share->namespace, "work", limits[share->kind].what, NULL);
     }
     ticket->is_waiting = true;
-    nm_list_add(ticket->is_urgent ? share->waiting.next : &share->waiting, &ticket->item);
+    while (ticket->is_urgent && successor != &share->waiting &&
+           NM_CONTAINER(successor, struct share_ticket, item)->is_urgent)
+        successor = successor->next;
+    nm_list_add(successor, &ticket->item);
     share_schedule(share);
     return false;
 }
