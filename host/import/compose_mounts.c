@@ -131,7 +131,9 @@ static void mount_read_map(struct compose_mount *mount, struct input *item)
     else if (input_accept(item, "type", "tmpfs"))
         mount->kind = MOUNT_TMPFS;
     else if (!input_accept(item, "type", "volume"))
-        input_reject(item, "Set type to volume, bind or tmpfs.");
+        input_reject(
+            item,
+            "Set type to volume, bind or tmpfs, or write SOURCE:TARGET without blanks.");
     mount->source = input_text(item, "source");
     mount->target = input_text(item, "target");
     mount->is_read_only = input_flag(item, "read_only", false);

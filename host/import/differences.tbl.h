@@ -35,7 +35,7 @@
 #define NOT_RESTRICTED "These restrictions would not apply."
 
 FOUND(INVALID, INVALID, "")
-FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spelling, or remove them.")
+FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spelling and their form, such as \"- NAME=value\" in a list, or remove them.")
 
 /* both formats */
 FOUND(ONE_NODE, CHANGED, "All groups, except for a DaemonSet without claims, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
@@ -234,7 +234,7 @@ FOUND(SCHEDULE, CHANGED, "Launches can differ when daylight saving time begins o
 FOUND(STATEFUL_ORDER, DATA, "The instances would start at the same time, so each could create a cluster of its own. If they need no order, write podManagementPolicy: Parallel.")
 FOUND(STATEFUL_UPDATE, CHANGED, "Updates and stops of these instances do not follow their numbers.")
 FOUND(ROLLING_UPDATE, CHANGED, "An update stops an instance before it starts its replacement. To start it first, set canary in the update block.")
-FOUND(OMITTED_REPLICAS, CHANGED, "Without replicas, each update sets the count to 1. If you have scaled the job, add -preserve-counts to 'nomad job run'.")
+FOUND(OMITTED_REPLICAS, CHANGED, "Without replicas, each update sets the count to 1. If you have scaled the job, add -preserve-counts to 'nomad job run'. This option keeps the counts of all groups.")
 FOUND(JOB_DEADLINE, CHANGED, "Work that exceeds this time is killed, but gets the status complete instead of failed. The events of its task show the reason.")
 FOUND(POD_DOMAIN, CHANGED, "The host names of these pods have no domain for 'hostname -f', and their Service has no SRV records. Give the programs names of the form POD.SERVICE.")
 FOUND(JOB_LIMITS, CHANGED, "backoffLimit and activeDeadlineSeconds apply to each instance, and not to the Job as a whole.")

@@ -138,7 +138,8 @@ class Service:
                 yield 'report of depends_on', True, any(place.startswith(f'services.{self.name}.depends_on') for place in self.reported)
             elif name != self.group['Name']:
                 wait = waits.get(name.replace('.', '-'), {})
-                yield 'depends_on', (CONDITIONS[dependency['condition']], dependency['required']), (wait.get('Condition'), wait.get('OnFailure') != 'start')
+                condition = CONDITIONS[dependency['condition']]  # The import reports that a failed start does not stop the others.
+                yield 'depends_on', (condition, dependency['required'] and condition != 'started'), (wait.get('Condition'), wait.get('OnFailure') != 'start')
         checks = [check for service in (self.task['Services'] or [])[:1] for check in service['Checks'] or []]
         kind, *words = take('healthcheck.test', ['NONE'])
         if take('healthcheck.disable') or kind == 'NONE':
