@@ -13,7 +13,7 @@ import uuid
 
 import pytest
 
-from lib import ROOT, Unavailable, check_contains, check_equal, fail_unless, free_ports, launcher_allow, wait_until
+from lib import ROOT, Failure, Unavailable, check_contains, check_equal, fail_unless, free_ports, launcher_allow, wait_until
 from lib.consul import Consul
 from lib.engine import Engine
 from lib.go_plugin import driver_install
@@ -204,6 +204,10 @@ def test_job_stays_in_its_allocation(layout):
     check_equal(marks_find(output, TOKENS), [])
     for driver in trusted:
         check_equal(marks_find(probe_read(server, driver, 'trusted'), TOKENS), TOKENS)
+    server.put('/v1/sentinel/policy/names', {'Name': 'names', 'Scope': 'submit-job', 'EnforcementLevel': 'hard-mandatory',
+                                             'Policy': 'main = rule { job.name is not "forbidden" }'})
+    with pytest.raises(Failure, match='names'):
+        probe_submit(server, 'forbidden', 'exec', script)
     if layout == 'root':
         probe_submit(server, 'control', 'raw_exec', script, patience_s=120)
         check_equal(marks_find(probe_read(server, 'control'), marks), marks)
