@@ -954,12 +954,12 @@ static void registration_update_checks(struct services_registration *registratio
         check->catalog_confirms = false;
         if (!result || !catalog_runs_check(check))
             continue;
-        check->catalog_assumes = !check_has_catalog_result(check, result);
-        if (check->catalog_assumes && result->status == NOMAD_CRITICAL)
-            continue;
         warns = result->status == NOMAD_WARNING;
         passes = result->status == NOMAD_PASSING ||
                  (warns && nm_streq(check->spec->on_update, "ignore_warnings"));
+        check->catalog_assumes = !check_has_catalog_result(check, result);
+        if (check->catalog_assumes && !passes)
+            continue;
         check_set_catalog_result(check, passes ? CHECK_SUCCESS : CHECK_FAILURE, warns,
                                  result->output);
         check->catalog_confirms = passes;

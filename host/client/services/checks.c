@@ -586,25 +586,36 @@ static void check_run_command(struct services_check *check)
     script_start(check, task);
 }
 
-static void check_on_confirmation(const struct probe_result *result, void *arg)
+/* Handles the client's probe for a doubtful success of the catalog. Only an answer or a
+ * refusal proves a failure, because the catalog can have other certificates. */
+static void check_on_confirmation(const struct probe_result *probed, void *arg)
 {
     struct services_check *check = arg;
     struct nm_env *env = check->registration->services->alloc->client->env;
-    int64_t pause_ns = 0;
+    struct probe_result result = *probed;
 
+    /* Consul follows redirects, and takes 429 for a warning. */
+    if (result.code == 304)
+        result.ok = false;
+    if (result.code == 429)
+        result.ok = nm_streq(check->spec->on_update, "ignore_warnings");
     check->probe = NULL;
-    if (result->ok ||
-        (result->code == 429 && nm_streq(check->spec->on_update, "ignore_warnings"))) {
+    if (result.ok) {
         check->start_ns = 0;
         check->has_passed_probe = true;
-    } else {
-        pause_ns = check->start_ns ? check_get_retry_pause(check, env_mono(env))
-                                   : OBSTACLE_RETRY_NS;
-        /* After an update in place, only an answer proves that the instance fails. */
-        if (!check->is_inherited || result->code || result->is_refused)
-            check_set_pending(check);
+        env_timer(env, &check->timer, 0, check_run, check);
+        return;
     }
-    env_timer(env, &check->timer, pause_ns, check_run, check);
+    if (result.code || result.is_refused) {
+        check_set_result(&result, check);
+        check->failures = 0; /* Only results of the catalog restart a task. */
+    } else if (!check->is_inherited && check->status != CHECK_FAILURE) {
+        check_set_pending(check);
+    }
+    env_timer(env, &check->timer,
+              check->start_ns ? check_get_retry_pause(check, env_mono(env))
+                              : OBSTACLE_RETRY_NS,
+              check_run, check);
 }
 
 static void check_on_probe_for_move(const struct probe_result *result, void *arg)
@@ -649,8 +660,7 @@ static bool check_needs_confirmation(const struct services_check *check)
 }
 
 /* Uses the last result of the catalog. A probe of the client confirms a doubtful success.
- * Only the catalog decides about a failure, because it can have other certificates than
- * the client. */
+ */
 static void check_run_external(struct services_check *check)
 {
     struct alloc_runner *alloc = check->registration->services->alloc;
@@ -933,6 +943,9 @@ static void check_load(struct services_check *check)
     check->status = CHECK_PENDING;
     if (saved->status == CHECK_SUCCESS || saved->status == CHECK_FAILURE)
         check->status = (enum check_status)saved->status;
+    /* A success in the catalog can be the one that the last run has doubted. */
+    if (check->status != CHECK_SUCCESS && check_is_external(check))
+        check->start_ns = env_mono(services->alloc->client->env);
     check->since_ns = saved->since_ns;
     check->failures = saved->failures;
     if (check->status == CHECK_FAILURE) {

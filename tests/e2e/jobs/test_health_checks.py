@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The health of a job follows what its instances really answer."""
 import pathlib
+import re
 
 import pytest
 
@@ -177,9 +178,9 @@ def test_failure_lasts_until_the_changed_check_has_a_result(change):
     wait_for_health(agent, 'healthy')
 
 
-@pytest.mark.parametrize('case', ['interval', 'path', 'name', 'restart'])
+@pytest.mark.parametrize('case', ['interval', 'interval-restart', 'path', 'name', 'restart'])
 def test_status_that_consul_has_not_checked_passes_no_update(case):
-    change, name = {} if case == 'interval' else {'Path': '/new', 'InitialStatus': 'passing'}, 'renamed' if case == 'name' else 'web'
+    change, name = {} if 'interval' in case else {'Path': '/new', 'InitialStatus': 'passing'}, 'renamed' if case == 'name' else 'web'
     agent = consul_agent_start()
     answer_set(0, '200')
     web_submit(agent, Provider='consul', Checks=[CHECK])
@@ -187,11 +188,11 @@ def test_status_that_consul_has_not_checked_passes_no_update(case):
     pathlib.Path('/tmp/answer.0').unlink()
     web_submit(agent, Provider='consul', Checks=[CHECK | {'Interval': 100_000 * 3600 * SECOND} | change], Name=name, Tags=['new'], deadline=10 * SECOND)
     agent.until(lambda: 'new' in str(agent.consul.service_health(name)), 'the new registration')
-    if case == 'restart':
+    if 'restart' in case:
         agent.stop()
         agent.start()
     answer_set(0, '503')
-    wait_for_health(agent, 'down')
+    agent.until(lambda: re.match('down.*503', health_get(agent)), 'the answer as the reason')
     assert agent.get('/v1/job/web/deployment')['Status'] != 'successful'
 
 
