@@ -497,7 +497,7 @@ bool forward_is_marked(const struct endpoint_call *call);
 void claims_fill(struct endpoint_call *call, const struct nm_alloc *alloc,
                  const struct nm_workload_identity *id, const char *workload,
                  bool service, struct keyring_claims *claims);
-/* Returns the size of the claims that a job, a namespace or a node can choose. */
+/* Returns an upper bound for the bytes that the variable claims have in JSON. */
 size_t claims_count_bytes(const struct keyring_claims *claims);
 /* Returns the limit for the sum of these sizes in one allocation or request. It follows
  * the number of tokens, so the limits for the calls of a node also limit the answers. */

@@ -78,6 +78,7 @@ struct nomad_service *catalog_service(struct services_registration *registration
                                       struct nm_arena *arena);
 /* Estimates the bytes that a service can occupy in a message or in a catalog's list. */
 size_t catalog_service_size(const struct nomad_service *service);
+/* Returns NOMAD_PASSING, NOMAD_WARNING or NOMAD_CRITICAL, which is the default. */
 int64_t check_initial_status(const struct nm_service_check *check);
 int64_t catalog_check_status(const struct services_check *check);
 /* Returns true if DNS can return the instance: its checks pass, and its task runs. This
