@@ -95,11 +95,22 @@ int policy_still_allows_folders(struct launcher_state *launcher, struct nm_error
  * opened, because the opener can outlive the launcher. */
 int opener_start(struct launcher_state *launcher, struct nm_error *reterr);
 
-/* connector/: the launcher as a process that a driver starts to reach a socket. Each of
- * these two functions can give up the privileges of the process. */
-int connector_serve_shims(const struct launcher_state *launcher, struct nm_error *reterr);
-int connector_connect_task(const struct launcher_state *launcher, const char *path,
+/* connector/: the launcher as a process that a driver starts to reach a socket or a
+ * container. `arguments` follow the option. Each function can give up the privileges of
+ * the process. */
+int connector_serve_shims(const struct launcher_state *launcher, char **arguments,
+                          struct nm_error *reterr);
+int connector_connect_task(const struct launcher_state *launcher, char **arguments,
                            struct nm_error *reterr);
+int connector_exec_container(const struct launcher_state *launcher, char **arguments,
+                             struct nm_error *reterr);
+/* Returns 0 only if the container has no processes afterwards. */
+int connector_kill_container(const struct launcher_state *launcher, char **arguments,
+                             struct nm_error *reterr);
+/* Kills the container of the task with this ID if the runtime is still creating it, so
+ * that its program has not begun. Otherwise returns -ESRCH without a message. */
+int connector_kill_start(const struct launcher_state *launcher, char **arguments,
+                         struct nm_error *reterr);
 /* Changes permanently to a user, with the group of the agent. Requires a policy. */
 int connector_become_user(const struct launcher_state *launcher, uid_t user,
                           struct nm_error *reterr);

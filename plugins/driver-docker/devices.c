@@ -5,10 +5,13 @@
  * CVE-2019-14271). For older engines, the unchecked image must not be the root folder, so
  * a container of the keeper's image mounts its layers. */
 #include "common/engine/image_devices.h"
+#include "common/engine/standard_devices.h"
 #include "device_search.h"
 #include "docker.h"
 
 #define LAYERS_FOLDER "/layers"
+/* The bits of Go's fs.FileMode that give the type of a file. */
+#define GO_MODE_TYPE 0x8f280000
 /* The host does not call `poll` while data arrives. */
 #define STOP_CHECK_BYTES (16u << 20)
 
@@ -80,6 +83,55 @@ static int container_search_devices(struct nomad_task *task, const char *id,
     return 0;
 }
 
+/* Stores the engine's description of a file, or NULL if the file is missing. */
+static int container_describe_file(struct nomad_task *task, const char *id,
+                                   const char *path, json_t **ret)
+{
+    struct nomad_http_request request = ENGINE_UNTIL_STOP("HEAD", task);
+    struct nomad_http_response response = { 0 };
+    int code = engine_request_raw(task, task->instance, &request, &response,
+                                  "/containers/%s/archive?path=%s", id, path);
+
+    *ret = NULL;
+    for (uint32_t i = 0; code == 0 && i < response.headers.n; i++)
+        if (!*ret && !strcmp(response.headers.k[i], "x-docker-container-path-stat")) {
+            size_t size;
+            char *text = text_unbase64(response.headers.v[i], &size);
+
+            *ret = text ? json_loadb(text, size, 0, NULL) : NULL;
+            free(text);
+        }
+    if (code == 0 && !*ret && response.status != 404)
+        code =
+            nomad_fail(task, -EIO, "cannot inspect %.200s of the image: HTTP status %d",
+                       path, (int)response.status);
+    task->host->http_free(&response);
+    return code;
+}
+
+static int container_check_accounts(struct nomad_task *task, const char *id,
+                                    char ret_verdict[static VERDICT_SIZE])
+{
+    static const char *const accounts[] = ACCOUNT_FILES;
+    int code = 0;
+
+    for (size_t i = 0; code == 0 && i < sizeof accounts / sizeof *accounts; i++) {
+        json_auto_t *link = NULL, *target = NULL;
+        const json_t *file;
+
+        code = container_describe_file(task, id, accounts[i], &link);
+        /* The engine reports the end of a chain of links. */
+        if (*json_text(link, "linkTarget"))
+            code =
+                container_describe_file(task, id, json_text(link, "linkTarget"), &target);
+        file = target ? target : link;
+        if (json_int(file, "mode") & GO_MODE_TYPE ||
+            json_int(file, "size") > ACCOUNT_FILE_MAX)
+            snprintf(ret_verdict, VERDICT_SIZE, VERDICT_BAD_ACCOUNTS);
+    }
+    return code;
+}
+
 /* Adds a mount for each folder in a list such as "/a:/b". */
 static void mounts_add_layers(json_t *mounts, const char *folders)
 {
@@ -123,7 +175,7 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info)
            !engine_has_plain_export(instance) && *storage && !strstr(storage, "overlay");
 }
 
-const char image_search_revision[] = "";
+const char image_search_revision[] = "-2";
 
 int image_search_devices(struct nomad_task *task, const json_t *image,
                          char ret_verdict[static VERDICT_SIZE])
@@ -155,6 +207,8 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
                              HELPER_ERROR, id);
     if (code == 0) {
         code = container_search_devices(task, id, path, ret_verdict);
+        if (code == 0 && root != keeper && !strcmp(ret_verdict, VERDICT_CLEAN))
+            code = container_check_accounts(task, id, ret_verdict);
         engine_remove(task, id);
     }
     plugin_of(task->instance)->search_count--;

@@ -493,7 +493,10 @@ static void docker_destroy(struct nomad_task *task)
 
 static int docker_exec(struct nomad_task *task, struct nomad_exec_io *io)
 {
-    return engine_exec(task, ((const struct state *)task->state)->container_id, io);
+    const char *id = ((const struct state *)task->state)->container_id;
+
+    return container_is_trusted(task) ? engine_exec(task, id, io)
+                                      : engine_exec_directly(task, id, io);
 }
 
 static const struct nomad_driver driver = {

@@ -280,6 +280,8 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret);
 int docker_recover(struct nomad_task *task);
 /* Returns true if the operator accepts that the task can reach files of the node. */
 bool task_is_trusted(const struct nomad_task *task, const struct engine_rights *rights);
+/* Does the same with the rights for task->config. */
+bool container_is_trusted(const struct nomad_task *task);
 /* Applies engine_check_dev_mount() to a created container of an untrusted task. Call it
  * before each start of a container with the job's image. */
 int container_check_dev_mount(struct nomad_task *task, const char *id);

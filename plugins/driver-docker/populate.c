@@ -171,11 +171,8 @@ static int carrier_create(struct nomad_task *task, char ret_id[HELPER_ID_SIZE])
 static int copier_run(struct nomad_task *task, const char *image_id, json_t *command,
                       json_t *host)
 {
-    struct nomad_http_request start = { .method = "POST",
-                                        .timeout = { COPY_TIMEOUT_NS },
-                                        .poll = engine_poll_task,
-                                        .ref = task },
-                              wait = start;
+    struct nomad_http_request wait = ENGINE_UNTIL_STOP("POST", task), start;
+    struct start_guard guard;
     json_t *body = json_pack("{s:s,s:O,s:s,s:s,s:[s],s:{s:[s]},s:O}", "Image", image_id,
                              "Entrypoint", command, "User", "0:0", "WorkingDir", "/",
                              "Env", GPU_VARIABLE "=void", "Healthcheck", "Test", "NONE",
@@ -187,8 +184,12 @@ static int copier_run(struct nomad_task *task, const char *image_id, json_t *com
         return code;
     /* The image can replace the keeper, so the copier needs the checks of a task. */
     code = container_check_dev_mount(task, id);
+    start = start_guard_request(&guard, task, container_is_trusted(task), "POST");
+    start.timeout.ns = wait.timeout.ns = COPY_TIMEOUT_NS;
     if (code == 0)
         code = helper_request(task, id, "/containers/%s/start", &start);
+    if (code < 0 && guard.has_killed)
+        code = start_guard_fail(&guard);
     if (code == 0)
         code = helper_request(task, id, "/containers/%s/wait", &wait);
     if (code == -ETIMEDOUT) {

@@ -455,17 +455,18 @@ static bool task_needs_image_accounts(const struct nomad_task *task,
 static void image_probe(struct nomad_task *task, const json_t *image, const char *program,
                         const char *user, json_t *host, struct http_answer *ret)
 {
-    json_t *body = json_pack("{s:s,s:[s],s:s,s:s,s:[s],s:{s:[s]},s:o}", "Image",
-                             json_text(image, "Id"), "Entrypoint", program, "User", user,
-                             "WorkingDir", "/", "Env", GPU_VARIABLE "=void",
-                             "Healthcheck", "Test", "NONE", "HostConfig", host);
+    json_t *body =
+        json_pack("{s:s,s:[s],s:s,s:s,s:[s,s+],s:{s:[s]},s:o}", "Image",
+                  json_text(image, "Id"), "Entrypoint", program, "User", user,
+                  "WorkingDir", "/", "Env", GPU_VARIABLE "=void", PROBE_VARIABLE "=",
+                  task->id, "Healthcheck", "Test", "NONE", "HostConfig", host);
     char id[HELPER_ID_SIZE];
 
     helper_try_create(task, body, ret, id);
     if (!*id)
         return;
     answer_done(ret);
-    engine_request(task, task->instance, "POST", NULL, ret, "/containers/%s/start", id);
+    engine_start_probe(task, id, ret);
     engine_remove(task, id);
 }
 

@@ -92,8 +92,11 @@ static int container_check_created(struct nomad_task *task, struct previous_star
 {
     char *name = container_name_format(task);
     struct http_answer answer;
-    int r = engine_request(task, task->instance, "GET", NULL, &answer,
-                           "/containers/%s/json", name);
+    struct start_guard guard;
+    int r = engine_request_limited(
+        task, task->instance,
+        start_guard_request(&guard, task, container_is_trusted(task), "GET"), NULL,
+        &answer, "/containers/%s/json", name);
     const json_t *labels =
         json_object_get(json_object_get(answer.json, "Config"), "Labels");
     const json_t *now = json_object_get(answer.json, "State");
@@ -405,8 +408,11 @@ static int container_request_start(struct nomad_task *task, struct previous_star
                                     .start = start };
     pthread_t thread;
     bool on = pthread_create(&thread, NULL, container_wait_early_exit, &watcher) == 0;
-    int r = engine_request(task, task->instance, "POST", NULL, ret,
-                           "/containers/%s/start", start->id);
+    struct start_guard guard;
+    int r = engine_request_limited(
+        task, task->instance,
+        start_guard_request(&guard, task, container_is_trusted(task), "POST"), NULL, ret,
+        "/containers/%s/start", start->id);
 
     atomic_store(&watcher.over, true);
     if (on)
@@ -418,6 +424,8 @@ static int container_request_start(struct nomad_task *task, struct previous_star
         if (start->shim >= 0)
             close(start->shim);
         start->shim = -1;
+        if (guard.has_killed)
+            r = start_guard_fail(&guard);
     }
     return r;
 }
@@ -536,12 +544,18 @@ bool task_is_trusted(const struct nomad_task *task, const struct engine_rights *
            namespace_is_granted(&settings->old_runtime_namespaces, true, task->ns);
 }
 
+bool container_is_trusted(const struct nomad_task *task)
+{
+    const struct engine_rights rights = task_get_rights(task, task->config);
+
+    return task_is_trusted(task, &rights);
+}
+
 int container_check_dev_mount(struct nomad_task *task, const char *id)
 {
     const struct settings *settings = task->instance->config;
-    const struct engine_rights rights = task_get_rights(task, task->config);
 
-    if (task_is_trusted(task, &rights))
+    if (container_is_trusted(task))
         return 0;
     return engine_check_dev_mount(task, id,
                                   settings->volumes && settings->volumes->enabled);

@@ -11,7 +11,7 @@
 
 #define ID_SIZE 80
 
-const char image_search_revision[] = "-2";
+const char image_search_revision[] = "-3";
 
 __asm__(".section .rodata\n.hidden searcher_begin, searcher_end\n"
         ".global searcher_begin, searcher_end\nsearcher_begin:\n"
@@ -116,6 +116,8 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
         return code;
     if (exit_code == EXIT_DEV_IS_LINK)
         snprintf(ret_verdict, VERDICT_SIZE, "a symbolic link at /dev");
+    else if (exit_code == EXIT_BAD_ACCOUNTS)
+        snprintf(ret_verdict, VERDICT_SIZE, VERDICT_BAD_ACCOUNTS);
     else if (exit_code == 0 || exit_code == EXIT_DEVICE_FOUND)
         snprintf(ret_verdict, VERDICT_SIZE, exit_code ? "a device file" : VERDICT_CLEAN);
     else

@@ -485,8 +485,11 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
 static int container_run(struct nomad_task *task, const char *id, bool joins_task)
 {
     struct http_answer answer;
-    int r = engine_request(task, task->instance, "POST", NULL, &answer,
-                           "/containers/%s/%s", id, joins_task ? "restart" : "start");
+    struct start_guard guard;
+    int r = engine_request_limited(
+        task, task->instance,
+        start_guard_request(&guard, task, task_is_trusted(task), "POST"), NULL, &answer,
+        "/containers/%s/%s", id, joins_task ? "restart" : "start");
     const char *hint = "";
 
     /* Podman 4 checks the working directory. With Podman 5, runc fails to create it. */
@@ -494,6 +497,8 @@ static int container_run(struct nomad_task *task, const char *id, bool joins_tas
                                       strstr(answer.message, "container init: mkdir ")))
         hint = "; add this folder to the image or to tmpfs (hardened of the agent's "
                "plugin \"podman\")";
+    if (r == 0 && answer.status >= 400 && guard.has_killed)
+        r = start_guard_fail(&guard);
     if (r == 0 && answer.status >= 300 && answer.status != 304)
         r = nomad_fail(task, engine_get_error_code(answer.message),
                        "failed to start task, could not start container: %s%s%s",
@@ -651,8 +656,11 @@ static int start_find_container(struct nomad_task *task, char *id, size_t size)
     char *name = container_name(task, task->name);
     struct http_answer answer;
     const json_t *labels, *state;
-    int r = engine_request(task, task->instance, "GET", NULL, &answer,
-                           "/containers/%s/json", name);
+    struct start_guard guard;
+    int r = engine_request_limited(
+        task, task->instance,
+        start_guard_request(&guard, task, task_is_trusted(task), "GET"), NULL, &answer,
+        "/containers/%s/json", name);
 
     labels = json_object_get(json_object_get(answer.json, "Config"), "Labels");
     state = json_object_get(answer.json, "State");
@@ -769,7 +777,10 @@ static int podman_signal(struct nomad_task *task, const char *signal)
 
 static int podman_exec(struct nomad_task *task, struct nomad_exec_io *io)
 {
-    return engine_exec(task, ((const struct state *)task->state)->container_id, io);
+    const char *id = ((const struct state *)task->state)->container_id;
+
+    return task_is_trusted(task) ? engine_exec(task, id, io)
+                                 : engine_exec_directly(task, id, io);
 }
 
 static int podman_stats(struct nomad_task *task, struct nomad_stats *st)

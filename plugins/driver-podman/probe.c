@@ -65,22 +65,21 @@ static void probe_run(struct nomad_task *task, const json_t *request, const json
                               "source", is_tmpfs ? "tmpfs" : "/dev/null", "destination",
                               target, "options", is_tmpfs ? "notmpcopyup" : "ro"));
     }
-    body =
-        json_pack("{s:s,s:s,s:[o],s:s,s:s,s:{s:s},s:o,s:s,s:[s],s:{s:s},s:{s:[s]},"
-                  "s:{s:s},s:b,s:b,s:s,s:O}",
-                  "name", name, "image", json_text(image, "Id"), "entrypoint",
-                  json_sprintf("%s/.", program), "user", user, "work_dir", "/", "env",
-                  GPU_VARIABLE, "void", "mounts", mounts, "image_volume_mode", "ignore",
-                  "cap_drop", "all", "netns", "nsmode", "none", "healthconfig", "Test",
-                  "NONE", "log_configuration", "driver", "none", "init", false,
-                  "manage_password", !images_are_confined(task), "systemd", "false",
-                  "resource_limits", json_object_get(request, "resource_limits"));
+    body = json_pack("{s:s,s:s,s:[o],s:s,s:s,s:{s:s,s:s},s:o,s:s,s:[s],s:{s:s},s:{s:[s]},"
+                     "s:{s:s},s:b,s:b,s:s,s:O}",
+                     "name", name, "image", json_text(image, "Id"), "entrypoint",
+                     json_sprintf("%s/.", program), "user", user, "work_dir", "/", "env",
+                     GPU_VARIABLE, "void", PROBE_VARIABLE, task->id, "mounts", mounts,
+                     "image_volume_mode", "ignore", "cap_drop", "all", "netns", "nsmode",
+                     "none", "healthconfig", "Test", "NONE", "log_configuration",
+                     "driver", "none", "init", false, "manage_password",
+                     !images_are_confined(task), "systemd", "false", "resource_limits",
+                     json_object_get(request, "resource_limits"));
     engine_remove(task, name);
     if (body && container_post(task, body, ret) == 0 && ret->status < 300 &&
         (!images_are_confined(task) || container_check_annotations(task, name) == 0)) {
         answer_done(ret);
-        engine_request(task, task->instance, "POST", NULL, ret, "/containers/%s/start",
-                       name);
+        engine_start_probe(task, name, ret);
     }
     engine_remove(task, name);
     json_decref(body);

@@ -50,9 +50,10 @@ static int connector_become_owner(const struct launcher_state *launcher, int fil
     return connector_become_user(launcher, status.st_uid, reterr);
 }
 
-int connector_connect_task(const struct launcher_state *launcher, const char *path,
+int connector_connect_task(const struct launcher_state *launcher, char **arguments,
                            struct nm_error *reterr)
 {
+    const char *path = arguments[0];
     _cleanup_close_ int root = open("/", O_PATH | O_CLOEXEC), file = -1;
     int code;
 

@@ -13,25 +13,20 @@
  * request waits for other requests.
  *
  * [S1] A connection to a supervisor is equal to root, and so is the group docker. For an
- *      agent outside of this group, the process has only the agent's own rights.
- * [S2] Any task or user can call a process containerd-shim, even a set-user-ID program.
- *      The connector ignores such a process. */
+ *      agent outside of this group, the process has only the agent's own rights. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <grp.h>
-#include <linux/capability.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "launcher/connector/containers.h"
+#include "launcher/connector/supervisor.h"
 #include "launcher/serve.h"
 #include "model/model.h"
 
 #define ENGINE_GROUP "docker"
 #define ID_MAX CONTAINER_ID_LENGTH
-#define PROC_FILE_MAX 65536
 
 struct launcher_shim {
     char container[ID_MAX + 1];
@@ -56,107 +51,6 @@ struct shim_request {
 };
 
 /* ---- finding supervisors ----------------------------------------------------------- */
-static int folder_open(int parent, const char *path)
-{
-    return openat(parent, path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-}
-
-/* Returns true if a process has CAP_SYS_ADMIN. `pid` 0 is this process. */
-static bool process_is_administrator(pid_t pid)
-{
-    struct __user_cap_header_struct header = { _LINUX_CAPABILITY_VERSION_3, pid };
-    struct __user_cap_data_struct sets[2] = { 0 };
-
-    return syscall(SYS_capget, &header, sets) == 0 &&
-           sets[0].permitted & CAP_TO_MASK(CAP_SYS_ADMIN);
-}
-
-/* Returns false if another user can have chosen the arguments and the folder of a
- * process. Some set-user-ID programs also change their real user to root. */
-static bool process_is_started_by_root(int process)
-{
-    struct stat program;
-    char status[16384];
-
-    return file_read(process, "status", status, sizeof status) > 0 &&
-           strstr(status, "\nUid:\t0\t") && fstatat(process, "exe", &program, 0) == 0 &&
-           !(program.st_mode & S_ISUID);
-}
-
-/* Returns false if a process has fewer privileges than this process ([S2]). Without root,
- * the kernel opens only the folders of the user's own processes. */
-static bool process_is_trusted(pid_t pid, int process)
-{
-    struct stat ours, theirs;
-
-    if (geteuid() != 0)
-        return true;
-    if (!process_is_started_by_root(process))
-        return false;
-    if (!process_is_administrator(pid) && process_is_administrator(0))
-        return false;
-    /* `process` is used last, so that `pid` cannot have named a later process. */
-    return stat("/proc/self/ns/user", &ours) == 0 &&
-           fstatat(process, "ns/user", &theirs, 0) == 0 && ours.st_ino == theirs.st_ino;
-}
-
-/* Opens /proc/PID if the process is trusted and runs `program`, and stores the value of
- * its option. Returns -ESRCH for any other process. */
-static int process_open(pid_t pid, const char *program, const char *option,
-                        char *ret_value, size_t value_size)
-{
-    size_t skip = strlen(option) + 1;
-    char path[32], line[4096];
-    ssize_t size;
-    int process;
-
-    snprintf(path, sizeof path, "/proc/%d", (int)pid);
-    process = folder_open(AT_FDCWD, path);
-    size = file_read(process, "cmdline", line, sizeof line);
-    if (size > 0 && strstr(line, program) && process_is_trusted(pid, process))
-        for (const char *word = line; word + skip < line + size; word += strlen(word) + 1)
-            if (nm_streq(word, option)) {
-                snprintf(ret_value, value_size, "%.*s", (int)value_size - 1, word + skip);
-                return process;
-            }
-    nm_closep(&process);
-    return -ESRCH;
-}
-
-static int shim_open_process(pid_t pid, char ret_container[static ID_MAX + 1])
-{
-    return process_open(pid, "containerd-shim", "-id", ret_container, ID_MAX + 1);
-}
-
-/* Podman's supervisor is "conmon -b .../ID/userdata". */
-static int process_open_bundle(pid_t pid, const char *id)
-{
-    char value[PATH_MAX];
-    _cleanup_close_ int process = shim_open_process(pid, value);
-    _cleanup_free_ char *path = NULL;
-
-    if (process >= 0)
-        return nm_streq(value, id) ? folder_open(process, "cwd") : -ESRCH;
-    process = process_open(pid, "conmon", "-b", value, sizeof value);
-    if (process < 0 || !strstr(value, id))
-        return -ESRCH;
-    path = nm_asprintf("root/%s", value);
-    return folder_open(process, path);
-}
-
-int container_open_bundle(const char *id)
-{
-    DIR *processes = opendir("/proc");
-    int bundle = -ESRCH;
-
-    if (!processes)
-        return -errno;
-    for (struct dirent *entry; bundle < 0 && (entry = readdir(processes));)
-        bundle = process_open_bundle((pid_t)atoi(entry->d_name), id);
-    closedir(processes);
-    return bundle;
-}
-
 static void search_run(struct shim_search *search)
 {
     DIR *processes = opendir("/proc");
@@ -364,10 +258,12 @@ static bool agent_controls_engine(const struct launcher_state *launcher)
                                                           .gid = group->gr_gid });
 }
 
-int connector_serve_shims(const struct launcher_state *launcher, struct nm_error *reterr)
+int connector_serve_shims(const struct launcher_state *launcher, char **arguments,
+                          struct nm_error *reterr)
 {
     struct shim_search search = { .root = -1, .folders = -1 };
 
+    (void)arguments;
     if (launcher->policy && !agent_controls_engine(launcher) &&
         connector_become_user(launcher, launcher->agent, reterr) < 0)
         return -EPERM; /* [S1] */

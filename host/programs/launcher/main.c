@@ -32,7 +32,6 @@
 #include "base/crypto/guard.h"
 #include "base/crypto/secret.h"
 #include "base/descriptors.h"
-#include "launcher/connector/containers.h"
 #include "launcher/network/firewall.h"
 #include "launcher/serve.h"
 
@@ -768,10 +767,23 @@ static int serve_mount_data_dirs(struct launcher_state *launcher, struct nm_aren
     return code < 0;
 }
 
-/* Implements --connect-task for `path`, --kill-container for `container`, or else
- * --connect-shims. Returns the exit status. */
+static const struct connector_option {
+    const char *name;
+    int (*run)(const struct launcher_state *launcher, char **arguments,
+               struct nm_error *reterr);
+    int arguments_min, arguments_max;
+    bool needs_socket;
+} connector_options[] = {
+    { "--connect-shims", connector_serve_shims, 0, 0, true },
+    { "--connect-task", connector_connect_task, 1, 1, true },
+    { "--exec-container", connector_exec_container, 3, INT_MAX, true },
+    { "--kill-container", connector_kill_container, 1, 1, false },
+    { "--kill-start", connector_kill_start, 1, 1, false },
+};
+
+/* Returns the exit status. */
 static int serve_as_connector(struct launcher_state *launcher, struct nm_arena *arena,
-                              const char *path, const char *container)
+                              const struct connector_option *option, char **arguments)
 {
     struct nm_error error = { 0 };
     int code;
@@ -779,14 +791,11 @@ static int serve_as_connector(struct launcher_state *launcher, struct nm_arena *
     (void)syscall(SYS_close_range, LAUNCHER_FD + 1, ~0U, 0);
     (void)setsid(); /* as child_reset_process() */
     (void)prctl(PR_SET_NAME, "nomad-connector");
+    (void)getrlimit(RLIMIT_NOFILE, &launcher->file_limit);
     code = serve_apply_policy(launcher, arena, &error);
-    if (code == 0 && path)
-        code = connector_connect_task(launcher, path, &error);
-    else if (code == 0 && container)
-        code = container_kill(container, &error);
-    else if (code == 0)
-        code = connector_serve_shims(launcher, &error);
-    if (code < 0)
+    if (code == 0)
+        code = option->run(launcher, arguments, &error);
+    if (code < 0 && *error.what)
         fprintf(stderr, "nomad-launcher: %s\n", error.what);
     return code < 0;
 }
@@ -811,12 +820,13 @@ int main(int argc, char **argv)
         return nm_descriptors_relay(argv[2]);
     if (argc == 2 && nm_streq(argv[1], "--mount-data-dirs"))
         return serve_mount_data_dirs(&launcher, arena);
-    if (has_socket && argc == 2 && nm_streq(argv[1], "--connect-shims"))
-        return serve_as_connector(&launcher, arena, NULL, NULL);
-    if (has_socket && argc == 3 && nm_streq(argv[1], "--connect-task"))
-        return serve_as_connector(&launcher, arena, argv[2], NULL);
-    if (argc == 3 && nm_streq(argv[1], "--kill-container"))
-        return serve_as_connector(&launcher, arena, NULL, argv[2]);
+    for (size_t i = 0; i < NM_COUNT(connector_options); i++) {
+        const struct connector_option *option = &connector_options[i];
+
+        if (argc - 2 >= option->arguments_min && argc - 2 <= option->arguments_max &&
+            nm_streq(argv[1], option->name) && (has_socket || !option->needs_socket))
+            return serve_as_connector(&launcher, arena, option, argv + 2);
+    }
     if (!has_socket || argc != 4 + has_tasks) {
         fprintf(stderr, "nomad-launcher can be started only by the nomad agent.\n");
         return 2;

@@ -11,7 +11,8 @@
  *               its output
  *   second_run.c  restarts of a container by another program
  *   cores.c     processors of containers without reserved ones
- *   exec.c      commands inside a container
+ *   exec.c      commands inside a container; exec_direct.c runs them without the engine
+ *   stuck_start.c  starts that hang in the OCI runtime
  *   machine.c   restarts and shutdowns of the machine
  *   metadata.c  the parent control group that denies metadata services
  *   frames.c    splits the engine's output */
@@ -294,6 +295,28 @@ void box_report(struct engine_container *container, const char *error);
 /* Reports a container that was removed before its exit was read. */
 void box_report_removed(struct engine_container *container);
 
+/* ---- starts that hang in the OCI runtime (stuck_start.c) --------------------------- */
+struct start_guard {
+    struct nomad_task *task;
+    int64_t deadline_ns; /* monotonic; 0: none */
+    int64_t stop_ns;     /* when the guard first saw the stop of the task, or 0 */
+    bool has_killed;
+};
+/* Returns the settings of a request that can wait for the start of the task's container,
+ * and initializes `guard`, which must outlive the request. If the runtime is still
+ * creating the container, the guard kills it: after a stop of the task, and for an
+ * untrusted task also shortly before the timeout. The engine then answers. */
+struct nomad_http_request start_guard_request(struct start_guard *guard,
+                                              struct nomad_task *task, bool is_trusted,
+                                              const char *method);
+/* A probe of a job's image needs this variable with the ID of the task, because the
+ * launcher kills only the containers of tasks. */
+#define PROBE_VARIABLE "NOMAD_PROBE_OF"
+/* Starts such a probe with a guard. The caller frees the answer. */
+void engine_start_probe(struct nomad_task *task, const char *id, struct http_answer *ret);
+/* Reports with nomad_fail() why the guard has killed the container. */
+int start_guard_fail(const struct start_guard *guard);
+
 /* ---- restarts by another program (second_run.c) ------------------------------------ */
 /* Returns the Unix time in a member of the engine's answer, or 0 if it has none. */
 int64_t engine_get_time_ns(const json_t *object, const char *name);
@@ -330,7 +353,12 @@ void cores_add_box(struct engine_container *container);
 void cores_remove_box(struct engine_container *container);
 
 /* ---- commands inside --------------------------------------------------------------- */
+/* Asks the engine to run a command. Use it only for trusted containers, because the
+ * engine reads their files. */
 int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *io);
+/* Runs a command through the launcher. `id` is the complete ID of the container. */
+int engine_exec_directly(struct nomad_task *task, const char *id,
+                         struct nomad_exec_io *io);
 
 /* Returns the CPU shares of a task. Runtimes reject values outside the kernel's range. */
 static inline int64_t engine_cpu_shares(int64_t cpu_mhz)

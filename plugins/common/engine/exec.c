@@ -15,15 +15,11 @@
 #include <unistd.h>
 
 #include "common/engine/engine.h"
+#include "common/engine/exec_input.h"
 #include "common/engine/frames.h"
 #include "common/text/json_lossy.h"
 
 #define SECOND 1000000000LL
-#define INPUT_MAX (64u << 20) /* bytes that the command has not read yet */
-/* Above INPUT_HIGH, the driver reads only one byte at each check. This slows down the
- * caller, and still detects a cancellation, which has no event of its own. */
-#define INPUT_HIGH (256u << 10)
-#define CANCEL_CHECK_MS 200
 #define KILL_WAIT_MS 2000 /* for the shell that kills a command */
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
@@ -77,21 +73,11 @@ struct engine_exec_session {
     struct engine_frames frames;
     struct output_tail tail;
     struct link_watch link;
-    char *input; /* bytes from input_at to input_n are not yet sent to the command */
-    size_t input_at, input_n, input_size;
-    /* closed: the end of the input was sent to the engine */
-    bool input_ended, input_closed;
+    struct exec_input input;
+    bool input_closed; /* the end of the input was sent to the engine */
     bool is_remote;
     bool is_broken; /* the connection has failed; protected by tail.lock */
 };
-
-static int64_t exec_now_ns(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return ts.tv_sec * SECOND + ts.tv_nsec;
-}
 
 /* Records the errno of send() or recv(), which the kernel reports only once. EPIPE
  * follows a regular end, and the reset of a unix socket loses no output. */
@@ -201,81 +187,28 @@ static void exec_resize_terminal(struct engine_exec_session *session)
 }
 
 /* ---- input ------------------------------------------------------------------------- */
-static int input_add(struct engine_exec_session *session, const char *text, size_t length)
-{
-    size_t remaining = session->input_n - session->input_at;
-
-    if (remaining + length > INPUT_MAX)
-        return nomad_fail(session->task, -ENOBUFS,
-                          "the command does not read its input: %u MiB are waiting",
-                          INPUT_MAX >> 20);
-    /* compact the buffer only if that frees at least as many bytes as it moves */
-    if (session->input_at >= remaining) {
-        if (remaining)
-            memmove(session->input, session->input + session->input_at, remaining);
-        session->input_at = 0;
-        session->input_n = remaining;
-    }
-    if (session->input_n + length > session->input_size) {
-        session->input_size = 2 * (session->input_n + length);
-        session->input = realloc(session->input, session->input_size);
-        if (!session->input)
-            abort();
-    }
-    memcpy(session->input + session->input_n, text, length);
-    session->input_n += length;
-    return 0;
-}
-
-static bool input_is_full(const struct engine_exec_session *session)
-{
-    return session->input_n - session->input_at >= INPUT_HIGH;
-}
-
-/* Reads input from the caller. Returns -ECANCELED if the caller no longer waits for the
- * command. */
-static int input_read(struct engine_exec_session *session)
-{
-    struct pollfd ready = { session->io->event_fd, POLLIN, 0 };
-    char buf[16384];
-    int64_t n;
-
-    exec_resize_terminal(session);
-    if (!session->io->read || poll(&ready, 1, 0) <= 0)
-        return 0; /* only the size of the terminal has changed */
-    n = session->io->read(session->io->ref, buf, input_is_full(session) ? 1 : sizeof buf);
-    if (n == -EAGAIN)
-        return 0;
-    if (n == -ECANCELED)
-        return nomad_fail(session->task, -ECANCELED, "the command was canceled");
-    if (n > 0 && !session->input_ended)
-        return input_add(session, buf, (size_t)n);
-    session->input_ended = session->input_ended || n <= 0;
-    return 0;
-}
-
 /* Sends as much input as the engine accepts now. A command that has closed its input can
  * still write output, so an error here only ends the input. */
 static void input_send(struct engine_exec_session *session)
 {
-    while (session->input_at < session->input_n) {
+    while (session->input.at < session->input.size) {
         ssize_t n =
-            send(session->fd, session->input + session->input_at,
-                 session->input_n - session->input_at, MSG_DONTWAIT | MSG_NOSIGNAL);
+            send(session->fd, session->input.data + session->input.at,
+                 session->input.size - session->input.at, MSG_DONTWAIT | MSG_NOSIGNAL);
 
         if (n < 0 && (errno == EAGAIN || errno == EINTR))
             return;
         if (n < 0) {
             session_record_errno(session);
-            session->input_ended = true;
-            session->input_at = session->input_n;
+            session->input.has_ended = true;
+            session->input.at = session->input.size;
             break;
         }
-        session->input_at += (size_t)n;
+        session->input.at += (size_t)n;
     }
-    if (session->input_ended && !session->input_closed)
+    if (session->input.has_ended && !session->input_closed)
         shutdown(session->fd, SHUT_WR);
-    session->input_closed = session->input_ended;
+    session->input_closed = session->input.has_ended;
 }
 
 /* ---- the last output --------------------------------------------------------------- */
@@ -504,19 +437,6 @@ static int output_check_complete(const struct engine_exec_session *session)
     return 0;
 }
 
-/* Returns the time until the deadline for poll(), rounded up. 0 means that the deadline
- * has passed. */
-static int poll_timeout(const struct engine_exec_session *session)
-{
-    int64_t remaining = session->deadline_ns - exec_now_ns();
-
-    if (!session->deadline_ns)
-        return -1;
-    return remaining <= 0               ? 0
-           : remaining >= 3600 * SECOND ? 3600000
-                                        : (int)(remaining / 1000000) + 1;
-}
-
 static int session_relay_streams(struct engine_exec_session *session)
 {
     struct pollfd f[2] = { { session->fd, 0, 0 }, { session->io->event_fd, POLLIN, 0 } };
@@ -524,24 +444,24 @@ static int session_relay_streams(struct engine_exec_session *session)
 
     exec_resize_terminal(session);
     while (r == 0) {
-        int timeout = poll_timeout(session);
+        int timeout = exec_get_poll_timeout(&session->input, session->deadline_ns);
         bool has_tail = session->tail.received > session->tail.forwarded;
 
         if (timeout == 0)
             return nomad_fail(session->task, -ETIMEDOUT,
                               "the command did not finish in time");
         f[0].events =
-            (short)(POLLIN | (session->input_at < session->input_n ? POLLOUT : 0));
-        f[1].events = input_is_full(session) ? 0 : POLLIN;
-        if (input_is_full(session) && (timeout < 0 || timeout > CANCEL_CHECK_MS))
-            timeout = CANCEL_CHECK_MS;
+            (short)(POLLIN | (session->input.at < session->input.size ? POLLOUT : 0));
+        f[1].events = exec_input_is_full(&session->input) ? 0 : POLLIN;
         if (poll(f, 2, has_tail ? 0 : timeout) < 0) {
             if (errno != EINTR)
                 return -errno;
             continue;
         }
-        if (f[1].revents || input_is_full(session))
-            r = input_read(session);
+        if (f[1].revents || exec_input_is_full(&session->input)) {
+            exec_resize_terminal(session);
+            r = exec_input_read(&session->input, session->task, session->io);
+        }
         if (r == 0)
             input_send(session);
         if (r == 0 && (has_tail || (f[0].revents & ~POLLOUT)))
@@ -680,7 +600,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         /* The wait for a slow engine must not count as a timeout of the command. */
         session.deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0;
         session.fd = rs.fd;
-        session.input_ended = !io->read;
+        session.input.has_ended = !io->read;
         input_send(&session);
         if (session.is_remote && !session.deadline_ns)
             r = link_start(&session);
@@ -697,7 +617,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         if (r == 0)
             r = output_check_complete(&session);
         close(session.fd);
-        free(session.input);
+        free(session.input.data);
     }
     task->host->http_free(&rs);
     return r < 0 ? r : exec_get_exit_code(&session);

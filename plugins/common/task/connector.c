@@ -31,9 +31,8 @@ static bool connector_find_program(char ret_path[static PATH_MAX])
     return false;
 }
 
-pid_t connector_start(const char *option, const char *argument, int connection)
+pid_t connector_spawn(const char *const *argv, int connection)
 {
-    const char *argv[] = { "nomad-connector", option, argument, NULL };
     char *const environment[] = { NULL };
     posix_spawn_file_actions_t actions;
     char program[PATH_MAX];
@@ -48,6 +47,13 @@ pid_t connector_start(const char *option, const char *argument, int connection)
         connector = -1;
     posix_spawn_file_actions_destroy(&actions);
     return connector;
+}
+
+pid_t connector_start(const char *option, const char *argument, int connection)
+{
+    const char *argv[] = { CONNECTOR_NAME, option, argument, NULL };
+
+    return connector_spawn(argv, connection);
 }
 
 bool connector_wait(pid_t connector)

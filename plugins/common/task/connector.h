@@ -7,9 +7,13 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#define CONNECTOR_NAME "nomad-connector"
+
 /* Starts "nomad-launcher OPTION [ARGUMENT]" with `connection` as its descriptor 3.
  * `argument` can be NULL, and `connection` -1. Returns the process ID, or -1. */
 pid_t connector_start(const char *option, const char *argument, int connection);
+/* Does the same with several arguments. `argv` begins with CONNECTOR_NAME. */
+pid_t connector_spawn(const char *const *argv, int connection);
 /* Waits for the exit of a connector, and returns true if it has succeeded. Otherwise the
  * connector has written the reason to the plugin's error output. */
 bool connector_wait(pid_t connector);

@@ -21,7 +21,7 @@ def digest(data):
 
 def layer_build(links):
     """Returns a tar with busybox as /bin/sh, and with further symbolic links. The target None creates an empty file,
-    and (type, major, minor) a device file."""
+    bytes a file with this content, and (type, major, minor) a device file."""
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode='w', dereference=True) as tar:
         tar.add(shutil.which('busybox'), 'bin/busybox')
@@ -29,9 +29,11 @@ def layer_build(links):
             link = tarfile.TarInfo(name)
             if isinstance(target, tuple):
                 link.type, link.devmajor, link.devminor = target
+            elif isinstance(target, bytes):
+                link.size = len(target)
             elif target is not None:
                 link.type, link.linkname = tarfile.SYMTYPE, target
-            tar.addfile(link)
+            tar.addfile(link, io.BytesIO(target) if link.size else None)
     return data.getvalue()
 
 
