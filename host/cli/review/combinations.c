@@ -239,6 +239,59 @@ static void volume_check_templates(struct job_review *review,
     }
 }
 
+static bool setting_mentions_text(const struct job_setting *setting, const char *text)
+{
+    for (uint32_t i = 0; i < setting->children.n; i++)
+        if (setting_mentions_text(setting->children.v[i], text))
+            return true;
+    return strstr(nm_s(setting->text), text) != NULL;
+}
+
+/* Returns true if a driver of the group can mount or read the file `name` of a task. */
+static bool group_can_use_file(const struct job_setting *group, const char *name)
+{
+    for (uint32_t i = 0; i < group->children.n; i++) {
+        const struct job_setting *config =
+            setting_find_child(group->children.v[i], "config");
+
+        if (config && setting_mentions_text(config, name))
+            return true;
+    }
+    return false;
+}
+
+static void template_check_destination(struct job_review *review,
+                                       const struct job_setting *destination)
+{
+    const struct job_setting *block = destination->parent, *task = block->parent;
+    struct nm_arena *arena = review->cli->arena;
+    const char *text = nm_s(destination->text), *path = path_simplify(arena, text);
+
+    for (uint32_t i = 0; *path && i < task->children.n; i++) {
+        const struct job_setting *other = task->children.v[i];
+        const char *below = block_get_text(other, "destination");
+
+        if (nm_streq(other->name, "template") && !strstr(below, "..") &&
+            nm_has_prefix(path_simplify(arena, below),
+                          nm_arena_printf(arena, "%s/", path))) {
+            review_report(review, HCL_ERROR, destination,
+                          "Another template needs a folder with this name, so the task "
+                          "will fail. Change one of the destinations.");
+            return;
+        }
+    }
+    if (*path && *text != '/' &&
+        review_pattern_matches("^(docker|podman)$", task->task->driver) &&
+        !nm_streq(block_get_text(block, "env"), "true") &&
+        review_pattern_matches("!\\$|^/(local|secrets|alloc|\\.\\.)(/|$)", path) &&
+        !group_can_use_file(task->parent,
+                            nm_arena_strn(arena, path + 1, strcspn(path + 1, "/"))))
+        review_report(review, HCL_WARNING, destination,
+                      "The container does not see this file. Write \"local%s\", or the "
+                      "absolute path at which the program expects it.",
+                      path);
+}
+
 /* With volume_driver, each relative source in `volumes` is the name of a volume. */
 static void volume_check_name(struct job_review *review, const struct job_setting *config,
                               const struct job_setting *entry, const char *source)
@@ -1143,6 +1196,8 @@ void review_check_combinations(struct job_review *review,
         service_check_use(review, setting);
     } else if (nm_streq(setting->path, "group.task.template.source")) {
         template_check_source(review, setting);
+    } else if (nm_streq(setting->path, "group.task.template.destination")) {
+        template_check_destination(review, setting);
     } else if (nm_streq(setting->path, "group.task.artifact.destination")) {
         artifact_check_destination(review, setting);
         artifact_check_templates(review, setting);
