@@ -286,19 +286,25 @@ void catalog_register(struct services_registration *registration)
     struct nm_arena *arena = nm_arena_new();
     struct catalog_desired_state *desired =
         nm_map_get(registration->outside->wishes, registration->id);
+    bool can_differ = registration->services->job_changed;
 
-    /* Without the removal, the catalog keeps the results of the task's previous run. */
-    for (size_t i = 0; desired && desired->remove && i < registration->checks_n; i++)
-        if (catalog_runs_check(&registration->checks[i]))
-            registration->checks[i].start_ns = env_mono(desired->catalog->client->env);
+    for (size_t i = 0; i < registration->checks_n; i++) {
+        struct services_check *check = &registration->checks[i];
+
+        /* Without the removal, the catalog keeps the results of the task's previous run.
+         */
+        if (desired && desired->remove && catalog_runs_check(check))
+            check_apply_event(check, CHECK_ON_DOUBT);
+        /* The last run of the agent can have ended before it has sent an update. */
+        can_differ |= check_state_doubts_catalog(check->state);
+    }
     catalog_start_login(registration);
     desired =
         wish_new(registration->outside, arena, catalog_service(registration, arena));
     desired->registration = registration;
     /* Register the service again after a job change, because the catalog's list does not
      * contain all settings, so a comparison could miss the change. */
-    desired->must_register =
-        registration->services->job_changed && !registration->registered;
+    desired->must_register = can_differ && !registration->registered;
     if (!registration->since) {
         registration->since = desired->version;
         registration->registered = wish_is_saved(desired);
@@ -905,27 +911,6 @@ static bool service_is_same(const struct nomad_service *registered,
     return registered->checks.n == want->checks.n;
 }
 
-/* Returns false while a failure or initial_status without output can mean that the check
- * has not run yet, as after each registration. */
-static bool check_has_catalog_result(struct services_check *check,
-                                     const struct nomad_check *result)
-{
-    const struct nm_service_check *spec = check->spec;
-    int64_t now_ns = env_mono(check->registration->services->alloc->client->env);
-    int64_t run_count = NM_MAX(spec->success_before_passing, 1);
-
-    if ((result->status != NOMAD_CRITICAL &&
-         result->status != check_initial_status(spec)) ||
-        !nm_empty(result->output)) {
-        check->catalog_silent_ns = 0;
-        return true;
-    }
-    if (!check->catalog_silent_ns)
-        check->catalog_silent_ns = now_ns;
-    return (now_ns - check->catalog_silent_ns) / run_count - spec->interval.ns >
-           spec->timeout.ns;
-}
-
 /* Returns the catalog's entry for the check, or NULL. `listed` can be NULL. */
 static const struct nomad_check *service_find_result(const struct nomad_service *listed,
                                                      const struct services_check *check)
@@ -949,22 +934,11 @@ static void registration_update_checks(struct services_registration *registratio
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
         const struct nomad_check *result = service_find_result(listed, check);
-        bool warns, passes, was_confirmed = check->catalog_confirms;
 
-        check->catalog_confirms = false;
-        if (!result || !catalog_runs_check(check))
-            continue;
-        warns = result->status == NOMAD_WARNING;
-        passes = result->status == NOMAD_PASSING ||
-                 (warns && nm_streq(check->spec->on_update, "ignore_warnings"));
-        check->catalog_assumes = !check_has_catalog_result(check, result);
-        if (check->catalog_assumes && !passes)
-            continue;
-        check_set_catalog_result(check, passes ? CHECK_SUCCESS : CHECK_FAILURE, warns,
-                                 result->output);
-        check->catalog_confirms = passes;
-        if (passes && !was_confirmed)
-            alloc_runner_changed(registration->services->alloc);
+        if (result && catalog_runs_check(check))
+            check_read_catalog_entry(check, result);
+        else
+            check->catalog_confirms = false;
     }
 }
 
@@ -1289,7 +1263,7 @@ static void catalog_expire_results(struct service_catalog *catalog)
 
         for (size_t i = 0; registration && i < registration->checks_n; i++) {
             registration->checks[i].catalog_confirms = false;
-            registration->checks[i].catalog_silent_ns = 0;
+            registration->checks[i].catalog_wait_ns = 0;
         }
     }
 }
@@ -1367,7 +1341,7 @@ static int64_t catalog_list_interval(const struct service_catalog *catalog)
         for (size_t n = 0; registration && n < registration->checks_n; n++)
             if (catalog_runs_check(&registration->checks[n]))
                 ns = NM_MIN(ns, registration->checks[n].catalog_status == CHECK_SUCCESS &&
-                                        !registration->checks[n].catalog_silent_ns
+                                        !registration->checks[n].catalog_wait_ns
                                     ? LIST_INTERVAL_CHECKS
                                     : LIST_INTERVAL_FAILING);
     }

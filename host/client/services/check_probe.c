@@ -32,7 +32,7 @@ struct secrets_probe {
     const char *url, *method, *body; /* of the current request */
     unsigned hops;
     bool omits_host; /* an absolute redirect has ended the job's Host header */
-    bool is_postponed, is_refused;
+    bool is_postponed, is_refused, is_inconclusive;
     int64_t remaining_ns; /* of the timeout, for the current request */
     /* Monotonic time at which this request has tried its first address, or 0. The time
      * before it can be a wait for other lookups, which must not fail the check. */
@@ -56,10 +56,12 @@ void probe_cancel(struct secrets_probe *probe)
 static void probe_finish(struct secrets_probe *probe, bool ok, int64_t code,
                          const char *output)
 {
-    probe->fn(
-        &(struct probe_result){
-            .ok = ok, .is_refused = probe->is_refused, .code = code, .output = output },
-        probe->arg);
+    probe->fn(&(struct probe_result){ .ok = ok,
+                                      .is_refused = probe->is_refused,
+                                      .is_inconclusive = probe->is_inconclusive,
+                                      .code = code,
+                                      .output = output },
+              probe->arg);
     probe_cancel(probe);
 }
 
@@ -208,6 +210,13 @@ static void probe_finish_grpc(struct secrets_probe *probe,
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
+static bool probe_error_is_inconclusive(const struct secrets_probe *probe, int code)
+{
+    return code == -EPERM || code == -EACCES ||
+           (nm_has_prefix(probe->url, "https:") && code != -ECONNREFUSED &&
+            code != -ETIME);
+}
+
 static void probe_on_response(const struct net_response *response, void *arg)
 {
     struct secrets_probe *probe = arg;
@@ -215,6 +224,8 @@ static void probe_on_response(const struct net_response *response, void *arg)
 
     probe->transfer = NULL;
     probe->is_refused = response->error && response->error->code == -ECONNREFUSED;
+    probe->is_inconclusive =
+        response->error && probe_error_is_inconclusive(probe, response->error->code);
     if (response->error && response->error->code == -EAGAIN)
         probe_postpone(probe, response->error);
     else if (response->error)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs the checks of services (docs/internals/servers.md, "Services") at their intervals.
- * If a catalog runs a check itself, its last result is used instead.
+ * If a catalog runs a check itself, its last result is used instead. check_state.h
+ * describes when the client doubts that result; [I1] to [I3] refer to that file.
  *
  * Results are kept for the API, for the health of the allocation, and for check_restart:
  * after `limit` consecutive failures, the task is restarted. Failures during `grace` do
@@ -46,7 +47,7 @@ struct check_results {
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
 #define START_PROBE_MIN_NS (250 * NM_MILLISECOND)
 #define START_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
-#define CATALOG_DELAY_NS (5 * NM_SECOND) /* until a catalog lists a new result */
+#define CONFIRMATION_RETRY_NS (5 * NM_SECOND)
 /* After a restart of the agent, a command waits this long for the variables of its task.
  * In this time the check polls, because a recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
@@ -58,6 +59,7 @@ struct check_results {
 #define SAVE_PERIOD_NS (10 * NM_SECOND)
 
 static void check_run(void *arg);
+static void check_cancel(struct services_check *check);
 
 static const char *check_status_text(enum check_status status)
 {
@@ -73,7 +75,34 @@ static bool check_is_external(const struct services_check *check)
 
 bool check_counts_as_passing(const struct services_check *check)
 {
-    return check->status == CHECK_SUCCESS || check->is_inherited;
+    return check->status == CHECK_SUCCESS || check_state_is_inherited(check->state);
+}
+
+void check_apply_event(struct services_check *check, enum check_event event)
+{
+    enum check_state next = check_state_get_next(check->state, event);
+
+    check->registration->services->alloc->check_results->save_is_due |=
+        next != check->state;
+    check->state = next;
+    if (event == CHECK_ON_DOUBT)
+        check->catalog_wait_ns = 0;
+}
+
+static void check_doubt_catalog(struct services_check *check)
+{
+    if (check_is_external(check))
+        check_apply_event(check, CHECK_ON_DOUBT);
+}
+
+static int64_t check_hash_definition(const struct services_check *check)
+{
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+
+    nm_msgpack_encode(&nm_service_check_schema, check->spec, &bytes);
+    nm_buf_printf(&bytes, "%s %lld", nm_s(check->registration->address),
+                  (long long)check->registration->port);
+    return (int64_t)(nm_hash64(bytes.p, bytes.n, 0) >> 1);
 }
 
 static void check_set_id(struct services_check *check)
@@ -296,17 +325,20 @@ static void alloc_save_results(struct alloc_runner *alloc, bool has_changed)
     alloc_runner_save(alloc);
 }
 
-static void check_set_pending(struct services_check *check)
+#define OUTPUT_WAITING "nomad: waiting to run"
+#define OUTPUT_RESTARTED "nomad: waiting for the restarted task"
+
+static void check_set_pending(struct services_check *check, const char *output)
 {
     struct alloc_runner *alloc = check->registration->services->alloc;
 
-    if (check->status == CHECK_PENDING && !check->is_inherited)
+    if (check->status == CHECK_PENDING && !check_state_is_inherited(check->state))
         return;
-    check->is_inherited = false;
+    check_apply_event(check, CHECK_ON_DISCARD);
     check->status = CHECK_PENDING;
     check->status_code = check->since_ns = check->kept_status = 0;
     free(check->output);
-    check->output = nm_strdup("nomad: waiting for the restarted task");
+    check->output = nm_strdup(output);
     alloc_save_results(alloc, true);
     alloc_runner_changed(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
@@ -369,27 +401,29 @@ static void check_clear_obstacle(struct services_check *check)
     alloc_runner_changed(check->registration->services->alloc);
 }
 
-void check_set_result(const struct probe_result *result, void *arg)
+/* Stores a result. `event` is CHECK_ON_DISCARD for a failure that does not end the doubt
+ * about the catalog. May free a check that the client runs. */
+static void check_store_result(struct services_check *check,
+                               const struct probe_result *result, enum check_event event)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct services_check *check = arg;
     struct alloc_runner *alloc = check->registration->services->alloc;
     int64_t now = env_now(alloc->client->env);
     enum check_status was = check->status;
+    enum check_state old_state = check->state;
     int64_t failures = check->failures;
-    bool warned = check->warns, was_inherited = check->is_inherited;
-    bool was_added = check->is_added;
+    bool warned = check->warns;
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
     check_clear_obstacle(check);
     if (kind == PROBE_PREMATURE) {
-        if (was == CHECK_SUCCESS || was_inherited)
-            check_set_pending(check);
+        if (check_counts_as_passing(check))
+            check_set_pending(check, OUTPUT_RESTARTED);
         return;
     }
+    check_apply_event(check, event);
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
-    check->is_inherited = check->is_added = false;
     check->warns = result->warns;
     check->status_code = result->code;
     check->at_ns = now;
@@ -398,7 +432,9 @@ void check_set_result(const struct probe_result *result, void *arg)
         nm_asprintf("%.*s", OUTPUT_MAX, alloc_redact(alloc, result->output, arena));
     if (!result->ok) {
         check->since_ns = 0;
-        check->failures = check_is_in_grace(check, now) || check_ignores_warning(check)
+        check->failures = event != CHECK_ON_RESULT /* [I2] */ ||
+                                  check_is_in_grace(check, now) ||
+                                  check_ignores_warning(check)
                               ? 0
                               : check->failures + (kind == PROBE_REGULAR);
     } else {
@@ -408,12 +444,17 @@ void check_set_result(const struct probe_result *result, void *arg)
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
     if (check_update_fault(check) || check->status != was || check->warns != warned ||
-        was_inherited || was_added)
+        check->state != old_state)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
     if (!check_is_external(check) && check_must_restart(check))
         check_restart_tasks(check); /* may free this check */
+}
+
+void check_set_result(const struct probe_result *result, void *arg)
+{
+    check_store_result(arg, result, CHECK_ON_RESULT);
 }
 
 /* Ends an attempt without a new result. A catalog gets the last result again in each
@@ -459,17 +500,31 @@ static void check_on_overdue(void *arg)
         "it waits for its share of the node, for a name lookup or for file descriptors");
 }
 
-/* Applies Consul's rules to a check that the client runs in its place: the status 429 is
- * a warning, and the job sets how many successive results change the status. */
+/* Returns the result as Consul rates it: only the statuses 2xx pass, and 429 is a
+ * warning. */
+static struct probe_result check_rate_as_catalog(const struct services_check *check,
+                                                 const struct probe_result *probed)
+{
+    struct probe_result result = *probed;
+
+    result.warns = result.code == 429;
+    /* Consul follows these redirects with the body, and the client does not. */
+    if (result.code == 307 || result.code == 308)
+        result.is_inconclusive = true;
+    else if (result.code >= 300)
+        result.ok = result.warns && nm_streq(check->spec->on_update, "ignore_warnings");
+    return result;
+}
+
+/* Applies Consul's rules to a check that the client runs in its place. The job sets how
+ * many successive results change the status. */
 static void check_set_result_as_catalog(const struct probe_result *probed, void *arg)
 {
     struct services_check *check = arg;
     const struct nm_service_check *spec = check->spec;
-    struct probe_result result = *probed;
+    struct probe_result result = check_rate_as_catalog(check, probed);
     int64_t needed;
 
-    result.warns = result.code == 429;
-    result.ok |= result.warns && nm_streq(spec->on_update, "ignore_warnings");
     needed = result.ok ? spec->success_before_passing : spec->failures_before_critical;
     if (result.ok != (check->status == CHECK_SUCCESS) &&
         ++check->contrary_count < needed) {
@@ -586,36 +641,34 @@ static void check_run_command(struct services_check *check)
     script_start(check, task);
 }
 
-/* Handles the client's probe for a doubtful success of the catalog. Only an answer or a
- * refusal proves a failure, because the catalog can have other certificates. */
+/* Handles the client's probe for a check whose status in the catalog is doubted [I1]. */
 static void check_on_confirmation(const struct probe_result *probed, void *arg)
 {
     struct services_check *check = arg;
-    struct nm_env *env = check->registration->services->alloc->client->env;
-    struct probe_result result = *probed;
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    struct probe_result result = check_rate_as_catalog(check, probed);
+    int64_t pause_ns = NM_MIN(check->spec->interval.ns, CONFIRMATION_RETRY_NS);
 
-    /* Consul follows redirects, and takes 429 for a warning. */
-    if (result.code == 304)
-        result.ok = false;
-    if (result.code == 429)
-        result.ok = nm_streq(check->spec->on_update, "ignore_warnings");
     check->probe = NULL;
-    if (result.ok) {
-        check->start_ns = 0;
-        check->has_passed_probe = true;
-        env_timer(env, &check->timer, 0, check_run, check);
-        return;
-    }
-    if (result.code || result.is_refused) {
+    /* A server can admit only the catalog, by its User-Agent or its certificate. */
+    if (result.is_inconclusive || result.code == 403) {
+        if (check->state == CHECK_DOUBTED && check->status == CHECK_SUCCESS)
+            check_set_pending(check, OUTPUT_RESTARTED);
+    } else if (!result.ok) {
+        check_store_result(check, &result, CHECK_ON_DISCARD);
+    } else if (check->catalog_status == CHECK_SUCCESS) {
         check_set_result(&result, check);
-        check->failures = 0; /* Only results of the catalog restart a task. */
-    } else if (!check->is_inherited && check->status != CHECK_FAILURE) {
-        check_set_pending(check);
+        return;
+    } else {
+        /* The instance works, but the catalog omits it until it has run the check. */
+        check_set_pending(check, OUTPUT_WAITING);
+        if (check_update_fault(check))
+            alloc_runner_changed(alloc);
     }
-    env_timer(env, &check->timer,
-              check->start_ns ? check_get_retry_pause(check, env_mono(env))
-                              : OBSTACLE_RETRY_NS,
-              check_run, check);
+    if (check->start_ns)
+        pause_ns =
+            NM_MIN(pause_ns, check_get_retry_pause(check, env_mono(alloc->client->env)));
+    env_timer(alloc->client->env, &check->timer, pause_ns, check_run, check);
 }
 
 static void check_on_probe_for_move(const struct probe_result *result, void *arg)
@@ -644,44 +697,39 @@ static void check_probe_for_move(struct services_check *check)
         check_on_probe_for_move(NULL, check);
 }
 
-/* Returns true if a success in the catalog can be initial_status, or can predate a start
- * of the task or a change of the check. */
-static bool check_needs_confirmation(const struct services_check *check)
+static void check_copy_catalog_result(struct services_check *check,
+                                      enum check_event event)
 {
-    struct nm_env *env = check->registration->services->alloc->client->env;
-    int64_t elapsed_ns = env_mono(env) - check->start_ns;
-
-    if (check->catalog_assumes && check->status != CHECK_SUCCESS &&
-        !check->has_passed_probe)
-        return true;
-    return check->start_ns &&
-           NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
-               check->spec->timeout.ns;
-}
-
-/* Uses the last result of the catalog. A probe of the client confirms a doubtful success.
- */
-static void check_run_external(struct services_check *check)
-{
-    struct alloc_runner *alloc = check->registration->services->alloc;
     const struct probe_result result = { .ok = check->catalog_status == CHECK_SUCCESS,
                                          .warns = check->catalog_warns,
                                          .output = nm_s(check->catalog_output) };
+
+    check->start_ns = 0;
+    check_store_result(check, &result, event);
+}
+
+/* Uses the last result of the catalog, or probes the instance if that is doubted. A
+ * doubted failure is reported, because the catalog omits the instance for it. */
+static void check_run_external(struct services_check *check)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    bool is_doubted = check_state_doubts_catalog(check->state);
     const char *ip;
     int64_t port;
 
     if (check->probe)
         probe_cancel(nm_take(&check->probe));
-    if (result.ok && check_needs_confirmation(check) &&
-        check_address(check, &ip, &port, NM_UNREAD) == 0) {
+    if (check->catalog_status == CHECK_PENDING &&
+        !(check->state == CHECK_ADDED && check->catalog_wait_ns)) {
+        /* check_read_catalog_entry() runs the check again. */
+        if (alloc_has_unchecked_move(alloc))
+            check_probe_for_move(check);
+    } else if (!is_doubted || check->catalog_status == CHECK_FAILURE) {
+        check_copy_catalog_result(check, is_doubted ? CHECK_ON_DISCARD : CHECK_ON_RESULT);
+    } else if (check_address(check, &ip, &port, NM_UNREAD) == 0) {
         check->probe = probe_start(alloc->client, alloc, check->spec, ip, port,
                                    check_on_confirmation, check);
-    } else if (check->catalog_status != CHECK_PENDING) {
-        check->start_ns = 0;
-        check_set_result(&result, check);
-    } else if (alloc_has_unchecked_move(alloc)) {
-        check_probe_for_move(check);
-    } /* Otherwise check_set_catalog_result() runs the check again. */
+    }
 }
 
 static probe_cb *check_get_result_handler(const struct services_check *check)
@@ -780,6 +828,7 @@ static void check_run(void *arg)
     const char *ip;
     int64_t port;
 
+    alloc_save_results(check->registration->services->alloc, false);
     if (check_is_external(check)) {
         check_run_external(check);
         return;
@@ -813,18 +862,74 @@ static void check_on_catalog_result(void *arg)
         check_restart_tasks(check); /* may free this check */
 }
 
-void check_set_catalog_result(struct services_check *check, enum check_status status,
-                              bool warns, const char *output)
+static void check_on_doubt_ended(void *check)
 {
-    bool turned = status != check->catalog_status || warns != check->catalog_warns;
+    check_copy_catalog_result(check, CHECK_ON_RESULT);
+}
 
-    check->catalog_status = status;
-    check->catalog_warns = warns;
-    free(check->catalog_output);
-    check->catalog_output = nm_strdup(nm_s(output));
-    if (turned || (status == CHECK_FAILURE && check_must_restart(check)))
-        env_timer(check->registration->services->alloc->client->env, &check->timer, 0,
-                  check_on_catalog_result, check);
+/* Returns true if the catalog has run the check since check->catalog_wait_ns: the entry
+ * has got an output or another status, or a run was due. `status` is that of `entry`. */
+static bool catalog_has_run_check(const struct services_check *check,
+                                  const struct nomad_check *entry,
+                                  enum check_status status)
+{
+    struct nm_env *env = check->registration->services->alloc->client->env;
+    int64_t run_count = NM_MAX(check->spec->success_before_passing, 1);
+    bool has_output = !nm_empty(entry->output);
+
+    /* A success without output can be initial_status at any age. */
+    if (!check->catalog_wait_ns || (status == CHECK_SUCCESS && !has_output))
+        return false;
+    if (has_output &&
+        (nm_empty(check->catalog_output) || status != check->catalog_status))
+        return true;
+    return (env_mono(env) - check->catalog_wait_ns) / run_count -
+               check->spec->interval.ns >
+           check->spec->timeout.ns;
+}
+
+void check_read_catalog_entry(struct services_check *check,
+                              const struct nomad_check *entry)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    struct nm_env *env = alloc->client->env;
+    bool warns = entry->status == NOMAD_WARNING, has_output = !nm_empty(entry->output);
+    bool passes = entry->status == NOMAD_PASSING ||
+                  (warns && nm_streq(check->spec->on_update, "ignore_warnings"));
+    enum check_status status = passes ? CHECK_SUCCESS : CHECK_FAILURE;
+    bool has_run = catalog_has_run_check(check, entry, status);
+    bool must_run = status != check->catalog_status || warns != check->catalog_warns;
+    bool is_doubted;
+
+    if (passes && !has_output && check->status != CHECK_SUCCESS)
+        check_apply_event(check, CHECK_ON_DOUBT);
+    is_doubted = check_state_doubts_catalog(check->state);
+    if (passes && !check->catalog_confirms)
+        alloc_runner_changed(alloc);
+    check->catalog_confirms = passes;
+    if (has_output && !is_doubted)
+        check->catalog_wait_ns = 0;
+    else if (!check->catalog_wait_ns)
+        check->catalog_wait_ns = env_mono(env);
+    if (passes || has_output || has_run) {
+        check->catalog_status = status;
+        check->catalog_warns = warns;
+        free(check->catalog_output);
+        check->catalog_output = nm_strdup(nm_s(entry->output));
+        must_run |= !passes && check_must_restart(check);
+    } else {
+        must_run = false;
+        if (check->state == CHECK_ADDED && check->kept_status != entry->status) {
+            check->kept_status = entry->status;
+            alloc_runner_changed(alloc);
+        }
+    }
+    if (is_doubted && has_run) {
+        check_cancel(check);
+        env_timer(env, &check->timer, 0, check_on_doubt_ended, check);
+    } else if (must_run || (is_doubted && !check->probe && !check->timer.armed)) {
+        env_timer(env, &check->timer, 0, check_on_catalog_result, check);
+    }
 }
 
 static void check_cancel(struct services_check *check)
@@ -857,7 +962,12 @@ static void check_repeat_for_task(struct services_check *check,
     bool passes = is_external ? check->catalog_status == CHECK_SUCCESS
                               : check_counts_as_passing(check);
 
-    if ((only && only != task) || (!passes && (is_external || check_lacks_task(check))))
+    if (only && only != task)
+        return;
+    /* A probe for initial_status must allow for the start, too. */
+    if (!passes && is_external && check->status == CHECK_PENDING)
+        check_note_start(check, task);
+    if (!passes && (is_external || check_lacks_task(check)))
         return;
     /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
     if (passes && task->task->ingress_plugin)
@@ -875,10 +985,11 @@ static void check_repeat_for_task(struct services_check *check,
     else if (passes)
         return;
     check_note_start(check, task);
+    check_doubt_catalog(check);
     /* If another task can be the one that answers, only a failure ends the success. */
     if (only || task_is_only_running_main(task)) {
         if (passes)
-            check_set_pending(check);
+            check_set_pending(check, OUTPUT_RESTARTED);
     } else if (check->probe) {
         return; /* Otherwise a crash loop could cancel each probe before its timeout. */
     }
@@ -912,42 +1023,55 @@ static void check_save(struct services_check *check, void *arg)
     struct nm_saved_alloc *record = arg;
     struct nm_saved_check *saved = NM_NEW(nm_arena_of(record), nm_saved_check);
 
+    saved->state = check->state;
+    saved->definition_hash = check->definition_hash;
     saved->status = check->status;
     saved->since_ns = check->since_ns;
     saved->failures = check->failures;
     nm_dict_put(nm_arena_of(record), &record->checks, check->id, saved);
 }
 
-/* Loads the result that the last run of the agent saved, unless the task has restarted or
- * the job has changed since. In these cases the check starts without a result. */
+/* Continues with the state that the last run of the agent saved. If the task has
+ * restarted or the job has changed since, the check starts without a result. */
 static void check_load(struct services_check *check)
 {
     struct client_services *services = check->registration->services;
     const struct check_results *results = services->alloc->check_results;
     const struct nm_saved_check *saved = nm_dict_get(&results->loaded, check->id);
     const struct task_runner *task = check_task(check);
+    bool has_rebooted, has_restarted, has_changed;
 
     if (!saved || services->job_changed)
         return;
     /* A reboot has ended the task, even if its driver cannot confirm this yet. */
-    if (saved->status != CHECK_FAILURE && task && task->st == TASK_RECOVERING &&
-        task_predates_boot(task)) {
-        check->kept_status = NOMAD_CRITICAL; /* instead of initial_status */
-        return;
-    }
+    has_rebooted = saved->status != CHECK_FAILURE && task &&
+                   task->st == TASK_RECOVERING && task_predates_boot(task);
     /* A restart saves no results, so the last run of the agent can have restarted the
      * task after a success. */
-    if (services->task && services->task->started_ns >
-                              (saved->since_ns ? saved->since_ns : results->loaded_ns))
+    has_restarted =
+        services->task && services->task->started_ns >
+                              (saved->since_ns ? saved->since_ns : results->loaded_ns);
+    /* The last run can have ended after it has saved an update, but not its checks. */
+    has_changed =
+        saved->definition_hash && saved->definition_hash != check->definition_hash;
+    if (has_rebooted)
+        check->kept_status = NOMAD_CRITICAL; /* instead of initial_status */
+    if (has_rebooted || has_restarted) {
+        check_doubt_catalog(check);
         return;
-    check->status = CHECK_PENDING;
-    if (saved->status == CHECK_SUCCESS || saved->status == CHECK_FAILURE)
+    }
+    if (saved->state >= 0 && saved->state < CHECK_STATE_COUNT)
+        check->state = (enum check_state)saved->state;
+    if (has_changed)
+        check_doubt_catalog(check);
+    if (has_changed && saved->status == CHECK_SUCCESS)
+        check_apply_event(check, CHECK_ON_INHERIT);
+    else if (saved->status == CHECK_SUCCESS || saved->status == CHECK_FAILURE)
         check->status = (enum check_status)saved->status;
-    /* A success in the catalog can be the one that the last run has doubted. */
-    if (check->status != CHECK_SUCCESS && check_is_external(check))
-        check->start_ns = env_mono(services->alloc->client->env);
-    check->since_ns = saved->since_ns;
-    check->failures = saved->failures;
+    if (check_state_is_inherited(check->state))
+        check->kept_status = NOMAD_PASSING;
+    check->since_ns = has_changed ? 0 : saved->since_ns;
+    check->failures = has_changed ? 0 : saved->failures;
     if (check->status == CHECK_FAILURE) {
         free(check->output);
         check->output = nm_strdup("nomad: no new result since the agent has restarted");
@@ -970,16 +1094,15 @@ void checks_start(struct services_registration *registration)
 
         check->registration = registration;
         check->spec = NM_AT(nm_service_check, registration->service->checks, i);
-        check->output = nm_strdup("nomad: waiting to run");
+        check->definition_hash = check_hash_definition(check);
+        check->output = nm_strdup(OUTPUT_WAITING);
     }
     checks_set_ids(registration);
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
 
         check_load(check);
-        /* catalog_register() handles the checks that a catalog runs. */
-        if (services->task && !services->job_changed && check->status != CHECK_SUCCESS &&
-            !check_is_external(check))
+        if (services->task && !services->job_changed && check->status != CHECK_SUCCESS)
             check_note_start(check, services->task);
         env_timer(client->env, &check->timer, 0, check_run, check);
     }
@@ -988,7 +1111,6 @@ void checks_start(struct services_registration *registration)
 static void check_copy_result(struct services_check *check,
                               const struct services_check *previous)
 {
-    check->is_inherited = previous->status == CHECK_SUCCESS;
     check->status = previous->status;
     check->warns = previous->warns;
     check->status_code = previous->status_code;
@@ -1001,24 +1123,27 @@ static void check_copy_result(struct services_check *check,
 /* Continues with the state of the check that had the same ID. A failure lasts until the
  * new check has a result. A success stays one only for an unchanged check. */
 static void check_keep_state(struct services_check *check,
-                             const struct services_check *previous)
+                             const struct services_check *previous,
+                             bool has_instance_passed)
 {
-    const struct services_registration *registration = check->registration,
-                                       *old = previous->registration;
-    bool is_same = nm_equal(&nm_service_check_schema, check->spec, previous->spec) &&
-                   registration->port == old->port &&
-                   nm_streq(registration->address, old->address);
+    bool is_same = check->definition_hash == previous->definition_hash;
+    bool keeps_success = is_same && previous->status == CHECK_SUCCESS;
 
-    if (old->outside && (!catalog_runs_check(check) || check->is_inherited))
+    check->state = previous->state;
+    check_apply_event(check, has_instance_passed || keeps_success ? CHECK_ON_INHERIT
+                                                                  : CHECK_ON_DISCARD);
+    /* The catalog lists the previous status until it runs the new check. */
+    if (!is_same)
+        check_doubt_catalog(check);
+    if (check->registration->outside &&
+        (!catalog_runs_check(check) || has_instance_passed ||
+         check->state == CHECK_ADDED))
         check->kept_status = catalog_check_status(previous);
-    if (previous->status != CHECK_SUCCESS || check_is_external(check)) {
+    if (previous->status != CHECK_SUCCESS) {
         check->start_ns = previous->start_ns;
         check->interval_start_ns = previous->interval_start_ns;
     }
-    /* The catalog lists the previous status until it runs the new check. */
-    if (!is_same && check_is_external(check))
-        check->start_ns = env_mono(old->services->alloc->client->env);
-    if (previous->status == CHECK_SUCCESS ? is_same : previous->fault != NULL)
+    if (keeps_success || (previous->status != CHECK_SUCCESS && previous->fault))
         check_copy_result(check, previous);
 }
 
@@ -1064,13 +1189,16 @@ void checks_keep_results(struct services_registration *registration,
         struct services_check *check = &registration->checks[i];
         uint32_t old_index = nm_places_get(&ids, check->id);
 
-        /* A catalog omits the instance until a check with a new ID passes. */
-        check->is_inherited = has_passed && (!old->outside || old_index != NM_NOWHERE);
-        if (old_index != NM_NOWHERE)
-            check_keep_state(check, &old->checks[old_index]);
-        else if (failure && check_can_inherit_failure(check, failure))
+        if (old_index != NM_NOWHERE) {
+            check_keep_state(check, &old->checks[old_index], has_passed);
+            continue;
+        }
+        if (old->outside)
+            check_apply_event(check, CHECK_ON_ADD);
+        else if (has_passed)
+            check_apply_event(check, CHECK_ON_INHERIT);
+        if (failure && check_can_inherit_failure(check, failure))
             check_copy_result(check, failure);
-        check->is_added = old_index == NM_NOWHERE || old->checks[old_index].is_added;
     }
 }
 
@@ -1193,7 +1321,7 @@ static void check_find_omitting(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if (!*found && check->is_added && check->registration->outside &&
+    if (!*found && check->state == CHECK_ADDED && check->registration->outside &&
         !check_lacks_task(check) && check->catalog_status != CHECK_SUCCESS &&
         catalog_check_status(check) == NOMAD_CRITICAL)
         *found = check;
@@ -1309,7 +1437,7 @@ static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if ((check->obstacle || check->is_inherited ||
+    if ((check->obstacle || check_state_is_inherited(check->state) ||
          (check_is_external(check) && !check->catalog_confirms)) &&
         check_decides_health(check) && (!*found || check->status == CHECK_FAILURE))
         *found = check;

@@ -1140,18 +1140,28 @@ static bool services_are_same(const struct client_services *left,
     return true;
 }
 
-/* Returns the service of `fresh` that continues `gone` with another port, or NULL. */
+/* Returns the service of `fresh` that continues `gone` with another port, or NULL. In a
+ * catalog that runs checks, another name also replaces a running instance by one that
+ * awaits its checks. */
 static struct services_registration *
-services_find_new_namesake(struct client_services *fresh,
-                           const struct client_services *old,
-                           const struct services_registration *gone)
+services_find_new_successor(struct client_services *fresh,
+                            const struct client_services *old,
+                            const struct services_registration *gone)
 {
-    for (size_t i = 0; fresh && gone->outside && i < fresh->n; i++)
-        if (fresh->list[i].is_new && !fresh->list[i].checks &&
-            fresh->list[i].outside == gone->outside &&
-            nm_streq(fresh->list[i].service->name, gone->service->name))
-            return services_find(old, fresh->list[i].id) ? NULL : &fresh->list[i];
-    return NULL;
+    struct services_registration *renamed = NULL;
+
+    for (size_t i = 0; fresh && gone->outside && i < fresh->n; i++) {
+        struct services_registration *added = &fresh->list[i];
+
+        if (!added->is_new || added->checks || added->outside != gone->outside ||
+            services_find(old, added->id))
+            continue;
+        if (nm_streq(added->service->name, gone->service->name))
+            return added;
+        if (!renamed && (plugin_driver_flags(gone->outside->plugin) & NOMAD_RUNS_CHECKS))
+            renamed = added;
+    }
+    return renamed;
 }
 
 /* Replaces the services after a change of the job. Unchanged services stay. Changed
@@ -1180,7 +1190,7 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
         const struct services_registration *now = services_find(fresh, old->list[i].id);
         struct services_registration *successor =
             now ? &fresh->list[now - fresh->list]
-                : services_find_new_namesake(fresh, old, &old->list[i]);
+                : services_find_new_successor(fresh, old, &old->list[i]);
 
         if (successor && !at_once) {
             successor->is_healthy = old->list[i].is_healthy;

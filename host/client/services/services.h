@@ -4,6 +4,7 @@
 #ifndef CLIENT_SERVICES_H
 #define CLIENT_SERVICES_H
 
+#include "client/services/check_state.h"
 #include "client/state/state.h"
 #include "jobspec/environment/taskenv.h"
 
@@ -26,6 +27,8 @@ struct services_check {
     int64_t resolved_ns;
     bool lacks_variable; /* `resolved` can need a value that its task still awaits */
     char id[65];
+    int64_t definition_hash; /* of `spec`, and of the address and port of the service */
+    enum check_state state;  /* changed by check_apply_event() */
     enum check_status status;
     int64_t status_code;
     char *output;     /* redacted; the API, the fault and catalogs show it */
@@ -38,18 +41,13 @@ struct services_check {
     bool warns;                  /* only with CHECK_FAILURE */
     enum check_status
         catalog_status; /* the result of a catalog that runs the check itself */
-    bool is_inherited;  /* it has passed before an update of the job, and has no result
-                           since */
-    bool is_added; /* an update in place has added its ID, and it has no result since */
     bool catalog_warns;
-    bool catalog_assumes;       /* it lists initial_status, and has not run the check */
-    bool has_passed_probe;      /* the client has confirmed a success of the catalog */
     bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
     char *catalog_output;
-    /* monotonic time since which the catalog reports initial_status without output, or 0
+    /* Monotonic time since which the catalog lists a status that can be no result, or 0.
      */
-    int64_t catalog_silent_ns;
+    int64_t catalog_wait_ns;
     int64_t contrary_count; /* successive results that differ from `status` */
     char *fault;            /* the failure as the servers get it, or NULL */
     int64_t fault_code;     /* the status code that `fault` quotes */
@@ -61,7 +59,7 @@ struct services_check {
     int64_t start_ns;
     size_t restart_count;      /* restarts of tasks since the check became pending */
     int64_t interval_start_ns; /* monotonic time of the last regular probe or start */
-    int64_t kept_status; /* in the external catalog before an update of the job, or 0 */
+    int64_t kept_status; /* in the external catalog until the check has a result, or 0 */
 };
 
 struct services_registration {
@@ -132,7 +130,7 @@ struct catalog_call *
 catalog_find_service(const struct services_registration *registration, catalog_cb *cb,
                      void *arg);
 /* Returns true if the catalog runs the check itself and reports the result with
- * check_set_catalog_result(). */
+ * check_read_catalog_entry(). */
 bool catalog_runs_check(const struct services_check *check);
 /* Returns true if the client runs a check that the catalog could run. The catalog would
  * follow the job's address or redirect to a metadata service or a service of the node,
@@ -252,9 +250,11 @@ void checks_keep_results(struct services_registration *registration,
 void checks_stop(struct services_registration *registration);
 /* Repeats the checks of the group that depend on the task, which has just started. */
 void checks_repeat_for_task(const struct task_runner *task);
-/* Sets the result of a check that the catalog runs itself. */
-void check_set_catalog_result(struct services_check *check, enum check_status status,
-                              bool warns, const char *output);
+/* Changes the state of the check. The next run of the check saves it. */
+void check_apply_event(struct services_check *check, enum check_event event);
+/* Reads the entry of a check that the catalog runs itself from a list of the catalog. */
+void check_read_catalog_entry(struct services_check *check,
+                              const struct nomad_check *entry);
 int check_address(struct services_check *check, const char **ret_ip, int64_t *ret_port,
                   struct nm_error *reterr);
 
@@ -275,6 +275,9 @@ struct probe_result {
     int64_t code;
     const char *output;
     bool is_refused; /* nothing listens at the address */
+    /* The request has failed because of TLS or a restriction of the client, so the
+     * request of another program can succeed. */
+    bool is_inconclusive;
 };
 typedef void probe_cb(const struct probe_result *result, void *arg);
 struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,

@@ -41,6 +41,8 @@ OBJECT(nm_saved_check, "SavedCheck", 0)
 F(nm_saved_check, INT, status, "Status", NULL, 0, "enum check_status")
 F(nm_saved_check, INT, since_ns, "Since", NULL, 0, "")
 F(nm_saved_check, INT, failures, "Failures", NULL, 0, "")
+F(nm_saved_check, INT, state, "State", NULL, ADDED, "enum check_state")
+F(nm_saved_check, INT, definition_hash, "DefinitionHash", NULL, ADDED, "0 if it is unknown")
 END(nm_saved_check)
 
 /* A volume of a storage plugin that can be mounted. */

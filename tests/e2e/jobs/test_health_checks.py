@@ -2,6 +2,7 @@
 """The health of a job follows what its instances really answer."""
 import pathlib
 import re
+import time
 
 import pytest
 
@@ -149,15 +150,18 @@ def test_tcp_check_asks_the_container_that_runs():
     wait_for_health(agent, ':80: connect: connection refused')
 
 
-@pytest.mark.parametrize('service', [{}, {'PortLabel': 'other'}], ids=['path', 'port'])
+@pytest.mark.parametrize('service', [{}, {'PortLabel': 'other'}, {'Name': 'shop'}], ids=['path', 'port', 'name'])
 def test_health_shows_that_consul_awaits_a_new_check(service):
     agent = consul_agent_start()
     answer_set(0, '200')
     web_submit(agent, Provider='consul', Checks=[CHECK])
     wait_for_health(agent, 'healthy')
     web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new', 'Interval': 100_000 * 3600 * SECOND}], **service)
-    wait_for_health(agent, 'down: The catalog omits service "web" until its new check "c" has run')
-    agent.until(lambda: 'critical' in str(agent.consul.service_health('web')), 'the status in Consul')
+    name = service.get('Name', 'web')
+    # Nothing listens at the other port.
+    reason = 'connection refused' if 'PortLabel' in service else f'The catalog omits service "{name}" until its new check "c" has run'
+    agent.until(lambda: re.match(f'down: .*{reason}', health_get(agent)), 'the reason')
+    agent.until(lambda: 'critical' in str(agent.consul.service_health(name)), 'the status in Consul')
     web_submit(agent, Provider='consul', Checks=[CHECK | {'Path': '/new'}])
     wait_for_health(agent, 'healthy')
 
@@ -195,6 +199,125 @@ def test_status_that_consul_has_not_checked_passes_no_update(case):
     answer_set(0, '503')
     agent.until(lambda: re.match('down.*503', health_get(agent)), 'the answer as the reason')
     assert agent.get('/v1/job/web/deployment')['Status'] != 'successful'
+
+
+def consul_web_start(**members):
+    """Returns an agent with a healthy job, whose check Consul runs."""
+    agent = consul_agent_start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK | members])
+    wait_for_health(agent, 'healthy')
+    return agent
+
+
+def consul_web_update(agent, tag, **members):
+    """Changes the check, so that Consul does not run it during the test."""
+    web_submit(agent, Provider='consul', Checks=[CHECK | {'Interval': 100_000 * 3600 * SECOND} | members], Tags=[tag])
+    agent.until(lambda: tag in str(agent.consul.service_health('web')), 'the new registration')
+
+
+def task_with_status(expression):
+    return TASK | {'Config': {'command': '/usr/bin/python3', 'args': ['-c', SERVER.replace('int(text[:3])', expression)]}}
+
+
+def deployment_has_passed(agent):
+    return agent.get('/v1/job/web/deployment')['Status'] == 'successful'
+
+
+def test_timeout_of_a_changed_check_is_shown_and_restarts_nothing():
+    agent = consul_web_start()
+    pathlib.Path('/tmp/answer.0').unlink()
+    consul_web_update(agent, 'first', Timeout=SECOND, CheckRestart={'Limit': 1, 'Grace': 1})
+    wait_for_health(agent, 'deadline exceeded')
+    assert not deployment_has_passed(agent)
+    answer_set(0, '200')
+    agent.until(lambda: deployment_has_passed(agent), 'the end of the update')
+    assert not agent.allocs('web')[0]['TaskStates']['t']['Restarts']
+
+
+def test_old_failure_in_consul_restarts_no_task():
+    agent = consul_web_start()
+    answer_set(0, '503 broken')
+    wait_for_health(agent, 'broken')
+    consul_web_update(agent, 'first', CheckRestart={'Limit': 1, 'Grace': 1})
+    answer_set(0, '200')
+    time.sleep(4)  # No event reports that the client has read the old failure.
+    web_submit(agent, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    assert not agent.allocs('web')[0]['TaskStates']['t']['Restarts']
+
+
+def test_doubt_survives_a_second_update_and_ends_with_a_revert():
+    agent = consul_web_start()
+    pathlib.Path('/tmp/answer.0').unlink()
+    consul_web_update(agent, 'first')
+    consul_web_update(agent, 'second')
+    answer_set(0, '304')
+    wait_for_health(agent, '304')
+    assert not deployment_has_passed(agent)
+    answer_set(0, '200')
+    agent.put('/v1/job/web/revert', {'JobID': 'web', 'JobVersion': 0})
+    wait_for_health(agent, 'healthy')
+
+
+def test_added_check_keeps_its_state_when_the_agent_restarts():
+    agent = consul_web_start()
+    consul_web_update(agent, 'first', Path='/new')
+    wait_for_health(agent, 'down: The catalog omits')
+    answer_set(0, '503 broken')
+    wait_for_health(agent, 'broken')
+    agent.stop()
+    answer_set(0, '200')
+    agent.start()
+    wait_for_health(agent, 'down: The catalog omits')
+    # Consul ignores initial_status for a check that it has.
+    consul_web_update(agent, 'second', Path='/new', InitialStatus='passing')
+    time.sleep(3)  # No event reports that the client has read the status.
+    assert 'down: The catalog omits' in health_get(agent)
+    assert not deployment_has_passed(agent)
+
+
+def test_outage_of_consul_does_not_end_the_doubt():
+    agent = consul_agent_start()
+    task = task_with_status('int(self.headers.get("Status", 200))')
+    answer_set(0, '200')
+    web_submit(agent, task, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    with agent.consul.freeze_process():
+        web_submit(agent, task, Provider='consul', Checks=[CHECK | {'Interval': 5 * SECOND, 'Timeout': SECOND, 'Header': {'Status': ['503']}}])
+        time.sleep(12)  # A running Consul would have a result by now.
+    agent.until(lambda: deployment_has_passed(agent) or re.search('status 503|503 Service', health_get(agent)), 'the answer')
+    assert not deployment_has_passed(agent)
+
+
+def test_failure_outlasts_restarts_of_the_task_the_agent_and_consul():
+    agent = consul_web_start(InitialStatus='passing', Interval=100_000 * 3600 * SECOND)
+    alloc = agent.allocs('web')[0]['ID']
+    answer_set(0, '503 first')
+    agent.cli('alloc', 'restart', alloc)
+    agent.until(lambda: 'pending' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the start of the task')
+    agent.stop()
+    agent.start()
+    wait_for_health(agent, '503 first')
+    agent.consul.restart()
+    agent.until(lambda: 'passing' in str(agent.consul.service_health('web')), 'initial_status')
+    answer_set(0, '500 second')
+    wait_for_health(agent, '500 second')
+    answer_set(0, '200')
+    wait_for_health(agent, 'healthy')
+
+
+def test_server_that_admits_only_consul_is_not_reported_as_failing():
+    agent = consul_agent_start()
+    task = task_with_status('200 if "Consul" in self.headers.get("User-Agent", "") else 403')
+    answer_set(0, '200')
+    web_submit(agent, task, Provider='consul', Checks=[CHECK])
+    wait_for_health(agent, 'healthy')
+    web_submit(agent, task, Provider='consul', Checks=[CHECK | {'Interval': 5 * SECOND, 'Timeout': SECOND}])
+    agent.until(lambda: agent.get('/v1/job/web/deployment')['JobVersion'] == 1, 'the update')
+    states = set()
+    agent.until(lambda: states.add(health_get(agent).split(':')[0]) or deployment_has_passed(agent), 'the end of the update')
+    assert states <= {'progressing', 'healthy'}
 
 
 def test_initial_status_ends_the_outage_of_a_wrong_port():
