@@ -463,7 +463,10 @@ int connector_exec_container(const struct launcher_state *launcher, char **argum
     if (command.exits < 0 || fcntl(launcher->fd, F_SETFD, FD_CLOEXEC) < 0)
         return nm_fail(reterr, -errno, "cannot prepare a command: %s",
                        nm_code_text(-errno));
-    code = supervisors_visit(supervisor_start_command, &command);
+    /* A hard link could give a set-user-ID program the name of a supervisor. */
+    code = hard_links_check_protected(launcher, reterr);
+    if (code == 0)
+        code = supervisors_visit(supervisor_start_command, &command);
     if (code == -ESRCH)
         nm_fail(reterr, code, "no supervisor of root runs such a container of a task");
     if (code < 0)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Any task or user can give a process the name of a supervisor, even a set-user-ID
- * program. The search ignores such a process. */
+/* Any user can give a process of root the arguments of a supervisor, by starting a
+ * set-user-ID program. The search therefore identifies a process by its executable file,
+ * and reads the arguments only afterwards. */
 #include "launcher/connector/supervisor.h"
 
 #include <dirent.h>
@@ -12,10 +13,14 @@
 #include "launcher/serve.h"
 #include "model/model.h"
 
+#define SHIM_NAME "containerd-shim"
+#define CONMON_NAME "conmon"
+
 /* The content of /proc/PID/cmdline. */
 struct command_line {
     char words[PROC_FILE_MAX];
     const char *end;
+    bool is_shim; /* otherwise, the program is conmon */
 };
 
 int folder_open(int parent, const char *path)
@@ -62,6 +67,15 @@ static bool process_is_trusted(pid_t pid, int process)
            fstatat(process, "ns/user", &theirs, 0) == 0 && ours.st_ino == theirs.st_ino;
 }
 
+static bool process_runs_program(int process, const char *name)
+{
+    char path[PATH_MAX];
+    ssize_t size = readlinkat(process, "exe", path, sizeof path - 1);
+
+    path[NM_MAX(size, 0)] = '\0';
+    return strstr(nm_s(strrchr(path, '/')), name);
+}
+
 /* Opens /proc/PID and reads the command line, if the process is a trusted supervisor.
  * Returns -ESRCH for any other process. */
 static int process_open(pid_t pid, struct command_line *ret)
@@ -72,12 +86,15 @@ static int process_open(pid_t pid, struct command_line *ret)
 
     snprintf(path, sizeof path, "/proc/%d", (int)pid);
     process = folder_open(AT_FDCWD, path);
-    size = file_read(process, "cmdline", ret->words, sizeof ret->words);
-    ret->end = ret->words + NM_MAX(size, 0);
-    if (size > 0 &&
-        (strstr(ret->words, "containerd-shim") || strstr(ret->words, "conmon")) &&
-        process_is_trusted(pid, process))
+    ret->is_shim = process_runs_program(process, SHIM_NAME);
+    /* Until the process is trusted, its user can replace the program. */
+    if ((ret->is_shim || process_runs_program(process, CONMON_NAME)) &&
+        process_is_trusted(pid, process) &&
+        process_runs_program(process, ret->is_shim ? SHIM_NAME : CONMON_NAME) &&
+        (size = file_read(process, "cmdline", ret->words, sizeof ret->words)) > 0) {
+        ret->end = ret->words + size;
         return process;
+    }
     nm_closep(&process);
     return -ESRCH;
 }
@@ -103,7 +120,7 @@ int shim_open_process(pid_t pid, char ret_container[static CONTAINER_ID_LENGTH +
     struct command_line line;
     int process = process_open(pid, &line);
 
-    if (process >= 0 && strstr(line.words, "containerd-shim")) {
+    if (process >= 0 && line.is_shim) {
         snprintf(ret_container, CONTAINER_ID_LENGTH + 1, "%s",
                  line_get_value(&line, "-id"));
         return process;
@@ -166,7 +183,7 @@ static int process_visit(pid_t pid,
     if (process < 0)
         return -ESRCH;
     supervisor.arena = nm_arena_new();
-    if (strstr(line.words, "containerd-shim"))
+    if (line.is_shim)
         shim_describe(&line, &supervisor);
     else
         conmon_describe(&line, &supervisor);

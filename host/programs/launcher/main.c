@@ -789,7 +789,10 @@ static int serve_as_connector(struct launcher_state *launcher, struct nm_arena *
     int code;
 
     (void)syscall(SYS_close_range, LAUNCHER_FD + 1, ~0U, 0);
-    (void)setsid(); /* as child_reset_process() */
+    if (setsid() < 0) { /* for the reason in child_reset_process() */
+        fprintf(stderr, "nomad-launcher: a connector cannot lead a process group\n");
+        return 2;
+    }
     (void)prctl(PR_SET_NAME, "nomad-connector");
     (void)getrlimit(RLIMIT_NOFILE, &launcher->file_limit);
     code = serve_apply_policy(launcher, arena, &error);

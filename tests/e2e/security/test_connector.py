@@ -15,6 +15,7 @@ from lib import Unavailable, check_contains
 from lib.installed import USER
 
 CONTAINER = 'decade'  # not that of the driver's unit test, which sees the processes of this test
+SHIM = '/var/lib/nomad/containerd-shim'
 
 
 def connector_start(connection, *args):
@@ -45,7 +46,7 @@ def listener_get_caller(listener):
     return pwd.getpwuid(uid).pw_name
 
 
-def shim_request(folder, prefix=(), container=CONTAINER, shell='/bin/sh'):
+def shim_request(folder, prefix=(), container=CONTAINER, shell=SHIM):
     """Starts a process that calls itself a shim, behind the command `prefix`. Returns the descriptors that a new connector sends for it."""
     script = f'exec -a containerd-shim {shell} -p -c "echo; read end" -id {CONTAINER}'
     with subprocess.Popen([*prefix, '/bin/bash', '-p', '-c', script], cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shim:
@@ -67,12 +68,14 @@ def test_only_the_group_docker_reaches_shims():
     folder = pathlib.Path('/run', CONTAINER)
     listener = listener_create(folder / 'socket', 'root')
     (folder / 'address').write_text(f'unix://{folder}/socket')
+    shutil.copy('/bin/sh', SHIM)
+    assert not shim_request(folder, shell='/bin/sh')  # Only the executable file identifies a supervisor.
     assert shim_request(folder) and listener_get_caller(listener) == 'root'
 
     for prefix in (['setpriv', '--reuid=nobody'], ['setpriv', '--bounding-set=-sys_admin', '--inh-caps=-all'],
                    ['unshare', '--map-root-user'], ['setpriv', '--ruid=nobody']):
         assert not shim_request(folder, prefix), prefix
-    shell = pathlib.Path(shutil.copy('/bin/sh', '/var/lib/nomad/set-user-id'))
+    shell = pathlib.Path(shutil.copy('/bin/sh', f'{SHIM}-set-user-id'))
     shell.chmod(0o4700)
     assert not shim_request(folder, shell=shell)
     assert not shim_request(folder, container=f'{CONTAINER}/.')

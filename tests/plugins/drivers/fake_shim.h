@@ -6,6 +6,9 @@
 #define TESTS_FAKE_SHIM_H
 
 #include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/sendfile.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -81,6 +84,17 @@ static int fake_shim_run(uint8_t state, uint8_t code)
 static char dir[64];
 static pid_t fake_shim_pid;
 
+/* The launcher identifies a supervisor by the name of its executable file. */
+static int program_copy_as_shim(void)
+{
+    int self = open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
+    int copy = memfd_create("containerd-shim", MFD_CLOEXEC);
+
+    while (sendfile(copy, self, NULL, INT32_MAX) > 0)
+        ;
+    return copy;
+}
+
 static void fake_shim_start(int state, int code)
 {
     char up[2], address[160], state_text[4], code_text[4];
@@ -102,7 +116,7 @@ static void fake_shim_start(int state, int code)
 
         dup2(said[1], 1);
         putenv(address);
-        execv("/proc/self/exe", argv);
+        fexecve(program_copy_as_shim(), argv, environ);
         _exit(1);
     }
     close(said[1]);
