@@ -109,6 +109,15 @@ static int container_describe_file(struct nomad_task *task, const char *id,
     return code;
 }
 
+/* The engine replaces bytes that are not UTF-8, and would then describe another file. */
+static bool path_is_exact(const char *path)
+{
+    for (const char *at = path; *at; at++)
+        if (*at <= ' ' || *at > '~')
+            return false;
+    return *path;
+}
+
 static int container_check_accounts(struct nomad_task *task, const char *id,
                                     char ret_verdict[static VERDICT_SIZE])
 {
@@ -121,7 +130,7 @@ static int container_check_accounts(struct nomad_task *task, const char *id,
 
         code = container_describe_file(task, id, accounts[i], &link);
         /* The engine reports the end of a chain of links. */
-        if (*json_text(link, "linkTarget"))
+        if (path_is_exact(json_text(link, "linkTarget")))
             code =
                 container_describe_file(task, id, json_text(link, "linkTarget"), &target);
         file = target ? target : link;
@@ -175,7 +184,7 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info)
            !engine_has_plain_export(instance) && *storage && !strstr(storage, "overlay");
 }
 
-const char image_search_revision[] = "-2";
+const char image_search_revision[] = "-3";
 
 int image_search_devices(struct nomad_task *task, const json_t *image,
                          char ret_verdict[static VERDICT_SIZE])

@@ -165,6 +165,7 @@ def test_account_files_of_images(driver):
                {'links': {'etc/group': large}},
                {'links': {'etc/group': '../data/link', 'data/link': '/data/file', 'data/file': large}, 'config': {'Volumes': {'/data': {}}}},
                {'links': {'etc/passwd': '/missing/../pipe', 'pipe': PIPE}},
+               {'links': {'etc/passwd': '/\udcff', '\udcff': PIPE, '\ufffd': None}},
                {'links': {'etc/passwd': '/zero', 'zero': (tarfile.CHRTYPE, 1, 5)}},
                {'links': {'etc/passwd': PIPE}, 'config': {'Volumes': {'/etc': {}}}}]
     for number, image in enumerate(refused):
