@@ -116,7 +116,7 @@ struct net_transfer {
     bool accepts_partial_body, only_connects, is_grpc, is_limited;
     bool accepts_any_authority; /* but checks the names and dates of the certificate */
     struct nm_timer timer;
-    int64_t timeout_ns, deadline_ns;
+    int64_t timeout_ns, deadline_ns, linger_ns;
     bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused, is_reset;
     net_response_cb *done; /* NULL: the transfer was reported or canceled */
     void *arg;
@@ -129,6 +129,7 @@ struct net_transfer {
     struct direct_socket *direct_sockets; /* libcurl tries several addresses at once */
     struct limited_relay *relay;          /* [F4] */
     int relay_fd;                         /* the end of the relay that libcurl owns */
+    int linger_fd; /* a copy of the last socket, because libcurl closes its own */
     struct nm_list queued;
     struct nm_list lookup;            /* in one of the lists of [F6], or in none */
     struct nm_timer new_lookup_timer; /* armed until the lookup is slow */
@@ -136,6 +137,7 @@ struct net_transfer {
     size_t wake_count;
 
     long status;
+    bool is_closed;
     size_t header_bytes;
     const char *header, *grpc_status, *grpc_message;
     struct nm_buf body;
@@ -214,6 +216,7 @@ static void transfer_free(struct net_transfer *transfer)
     env_timer_cancel(&fetcher->loop->env, &transfer->wake_timer); /* libcurl can arm it */
     transfer_release_lookup(transfer);
     limited_relay_close(transfer->relay);
+    nm_closep(&transfer->linger_fd);
     nm_list_del(&transfer->queued);
     for (struct curl_slist *header = transfer->headers; header; header = header->next)
         nm_wipe(header->data, strlen(header->data));
@@ -244,11 +247,30 @@ static void transfer_report(void *arg)
         .header = transfer->header,
         .body = nm_buf_cstr(&transfer->body),
         .body_size = transfer->body.n,
+        .is_closed = transfer->is_closed,
     };
 
     if (transfer->done)
         transfer->done(&response, transfer->arg);
     net_fetch_cancel(transfer);
+}
+
+static void transfer_on_linger_end(void *arg)
+{
+    struct net_transfer *transfer = arg;
+    char byte;
+    ssize_t size = recv(transfer->linger_fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
+
+    transfer->is_closed = size == 0 || (size < 0 && errno == ECONNRESET);
+    transfer_report(transfer);
+}
+
+/* Returns true if no failure of the body can change the result. */
+static bool transfer_is_decided(struct net_transfer *transfer)
+{
+    curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
+    return transfer->accepts_partial_body && transfer->has_all_headers &&
+           transfer->status >= 200 && !transfer_is_streamed(transfer);
 }
 
 static void transfer_on_timeout(void *arg)
@@ -263,7 +285,8 @@ static void transfer_on_timeout(void *arg)
                   transfer);
         return;
     }
-    nm_fail(&transfer->error, -ETIME, "context deadline exceeded");
+    if (!transfer_is_decided(transfer))
+        nm_fail(&transfer->error, -ETIME, "context deadline exceeded");
     transfer_report(transfer);
 }
 
@@ -371,11 +394,8 @@ static void transfer_finish_grpc(struct net_transfer *transfer)
 
 static void transfer_finish(struct net_transfer *transfer, CURLcode code)
 {
-    bool is_partial = transfer->is_truncated || code == CURLE_PARTIAL_FILE;
-
     transfer->is_resolving = false;
-    curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
-    if (is_partial && transfer->accepts_partial_body && !transfer_is_streamed(transfer))
+    if (transfer_is_decided(transfer))
         code = CURLE_OK;
     if ((code != CURLE_OK || !transfer->has_all_headers) &&
         (transfer->is_truncated || transfer->header_bytes > HEADER_BYTES_MAX))
@@ -387,7 +407,11 @@ static void transfer_finish(struct net_transfer *transfer, CURLcode code)
     else if ((transfer->status < 200 || !transfer->has_all_headers) &&
              !transfer->only_connects)
         nm_fail(&transfer->error, -EPROTO, "the server sent no final response");
-    transfer_report(transfer);
+    if (transfer->linger_ns && transfer->done && !transfer->error.code)
+        env_timer(&transfer->fetcher->loop->env, &transfer->timer, transfer->linger_ns,
+                  transfer_on_linger_end, transfer);
+    else
+        transfer_report(transfer);
 }
 
 /* ---- libcurl on the loop ----------------------------------------------------------- */
@@ -624,6 +648,10 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
         transfer_record_shortage(transfer);
     else if (!allowed && address->family != AF_UNIX) /* A job sets its own timeout. */
         setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof retries);
+    if (fd >= 0 && transfer->linger_ns) {
+        nm_closep(&transfer->linger_fd);
+        transfer->linger_fd = fcntl(fd, F_DUPFD_CLOEXEC, 3);
+    }
     if (fd >= 0 && transfer->is_limited) {
         struct direct_socket *direct = NM_GET(transfer->arena, struct direct_socket);
 
@@ -1000,6 +1028,8 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
             request->body_bytes_max ? request->body_bytes_max : BODY_BYTES_MAX,
         .accepts_partial_body = request->accepts_partial_body,
         .only_connects = request->only_connects,
+        .linger_ns = request->linger_ns,
+        .linger_fd = -1,
         .on_body = request->on_body,
         .check_address = request->check_address,
         .is_grpc = fetch->grpc != NULL,

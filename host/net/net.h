@@ -209,8 +209,11 @@ struct net_request {
     const char *wanted_header; /* name of the header that the response reports */
     const char *tenant;        /* namespace whose share of the name lookups is used */
     size_t body_bytes_max;     /* of the response; 0: 1 MiB */
-    bool accepts_partial_body; /* A longer body is truncated, and is not an error. */
-    bool only_connects;        /* Send nothing. The status of the response is 0. */
+    /* After the headers, a body that is too long, cut or too slow is not an error. */
+    bool accepts_partial_body;
+    bool only_connects; /* Send nothing. The status of the response is 0. */
+    /* With `only_connects`: keep the connection for this time, to set `is_closed`. */
+    int64_t linger_ns;
     /* Comma-separated names of which the certificate needs one, instead of the host. With
      * `any_certificate`, only names and dates count, and a failure is -EKEYREJECTED. */
     const char *certificate_names;
@@ -232,6 +235,8 @@ struct net_response {
     const char *header; /* value of `wanted_header`, or NULL */
     const char *body;
     size_t body_size;
+    bool is_closed; /* The peer has ended the connection within `linger_ns`, without data.
+                     */
 };
 typedef void net_response_cb(const struct net_response *response, void *arg);
 /* Copies and starts a request. Calls `done` once, later, unless the caller passes the

@@ -20,6 +20,7 @@
 #define PING_TIMEOUT_NS 10000000000         /* the host ends the plugin after 30 s */
 /* Interval at which a start that waits for another one checks if its task was stopped. */
 #define LOCK_RETRY_NS 50000000
+#define PORTS_MAX 64 /* that the driver reports to the host */
 
 /* ---- the socket -------------------------------------------------------------------- */
 struct plugin_state {
@@ -508,7 +509,45 @@ static int container_run(struct nomad_task *task, const char *id, bool joins_tas
     return r;
 }
 
-/* Reads the container's own address, if Podman has assigned one. */
+/* Returns the number that a port of the node has inside of the container, or 0. The keys
+ * of `bindings` have the form "80/tcp". */
+static int bindings_find_port(json_t *bindings, int64_t node_port)
+{
+    const char *inside;
+    json_t *list, *binding;
+    size_t i;
+
+    json_object_foreach (bindings, inside, list)
+        json_array_foreach (list, i, binding)
+            if (atoi(json_text(binding, "HostPort")) == node_port)
+                return atoi(inside);
+    return 0;
+}
+
+static void network_set_ports(const struct nomad_task *task, const json_t *description,
+                              struct nomad_network *ret)
+{
+    static _Thread_local char numbers[PORTS_MAX][12];
+    static _Thread_local const char *labels[PORTS_MAX], *values[PORTS_MAX];
+    json_t *bindings =
+        json_object_get(json_object_get(description, "HostConfig"), "PortBindings");
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < task->ports.n && count < PORTS_MAX; i++) {
+        const struct nomad_port *port = task->ports.v[i];
+        int inside = bindings_find_port(bindings, port->value);
+
+        if (!inside)
+            continue;
+        snprintf(numbers[count], sizeof numbers[count], "%d", inside);
+        labels[count] = port->label;
+        values[count] = numbers[count];
+        count++;
+    }
+    ret->ports = (nomad_map){ count, labels, values };
+}
+
+/* Reads the container's own address, if Podman has assigned one, and its ports. */
 static void container_get_address(struct nomad_task *task, const char *id,
                                   struct nomad_network *ret)
 {
@@ -522,6 +561,7 @@ static void container_get_address(struct nomad_task *task, const char *id,
         snprintf(ip, sizeof ip, "%s",
                  json_text(json_object_get(answer.json, "NetworkSettings"), "IPAddress"));
     output_set_first_run(&((struct state *)task->state)->output, answer.json, ip);
+    network_set_ports(task, answer.json, ret);
     answer_done(&answer);
     ret->ip = ip;
 }
