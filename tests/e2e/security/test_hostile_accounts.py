@@ -106,6 +106,18 @@ def test_command_equals_the_first_process(driver):
     check_equal(terminal.returncode, 4)
 
 
+def test_check_in_an_untrusted_container(driver):
+    node = TeamNode(driver)
+    check = 'check {\n type = "command"\n command = "/bin/sh"\n args = ["/local/check"]\n interval = "1s"\n timeout = "2s"\n}'
+    alloc = node.start_task(task=f'service {{\n provider = "nomad"\n{check}\n}}')
+    for script, status, output in ('echo fine', 'success', 'fine'), ('echo ill; exit 2', 'failure', 'ill'), ('busybox sleep 603; :', 'failure', 'time'):
+        node.execute(alloc, f'echo "{script}" >/local/check')
+        node.agent.until(lambda: any(check['Status'] == status and output in check['Output']
+                                     for check in node.agent.get(f'/v1/client/allocation/{alloc}/checks').values()), f'the result of "{script}"')
+    node.execute(alloc, ': >/local/check')
+    node.agent.until(lambda: not processes_find('sleep', '603'), 'the end of the slow check')
+
+
 def test_engine_reads_no_file_for_a_command(driver):
     node = TeamNode(driver)
     large, blocked = (node.start_task(task='user = "0:0"') for _ in range(2))
