@@ -40,6 +40,8 @@
 #define HEADER_BYTES_MAX (128u << 10)
 #define REDIRECTS_MAX 10L
 #define DEFAULT_TIMEOUT_NS (15 * NM_SECOND)
+/* The wait for a body that can be partial, and whose server may never end it. */
+#define PARTIAL_BODY_NS (500 * NM_MILLISECOND)
 /* A timer that is this late shows that the loop did not run. */
 #define LOOP_STALL_NS (100 * NM_MILLISECOND)
 /* libcurl ends a canceled transfer of [F1] after this time at the latest. */
@@ -116,7 +118,7 @@ struct net_transfer {
     bool accepts_partial_body, only_connects, is_grpc, is_limited;
     bool accepts_any_authority; /* but checks the names and dates of the certificate */
     struct nm_timer timer;
-    int64_t timeout_ns, deadline_ns, linger_ns;
+    int64_t timeout_ns, deadline_ns;
     bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused, is_reset;
     net_response_cb *done; /* NULL: the transfer was reported or canceled */
     void *arg;
@@ -129,7 +131,6 @@ struct net_transfer {
     struct direct_socket *direct_sockets; /* libcurl tries several addresses at once */
     struct limited_relay *relay;          /* [F4] */
     int relay_fd;                         /* the end of the relay that libcurl owns */
-    int linger_fd; /* a copy of the last socket, because libcurl closes its own */
     struct nm_list queued;
     struct nm_list lookup;            /* in one of the lists of [F6], or in none */
     struct nm_timer new_lookup_timer; /* armed until the lookup is slow */
@@ -137,7 +138,6 @@ struct net_transfer {
     size_t wake_count;
 
     long status;
-    bool is_closed;
     size_t header_bytes;
     const char *header, *grpc_status, *grpc_message;
     struct nm_buf body;
@@ -216,7 +216,6 @@ static void transfer_free(struct net_transfer *transfer)
     env_timer_cancel(&fetcher->loop->env, &transfer->wake_timer); /* libcurl can arm it */
     transfer_release_lookup(transfer);
     limited_relay_close(transfer->relay);
-    nm_closep(&transfer->linger_fd);
     nm_list_del(&transfer->queued);
     for (struct curl_slist *header = transfer->headers; header; header = header->next)
         nm_wipe(header->data, strlen(header->data));
@@ -247,22 +246,11 @@ static void transfer_report(void *arg)
         .header = transfer->header,
         .body = nm_buf_cstr(&transfer->body),
         .body_size = transfer->body.n,
-        .is_closed = transfer->is_closed,
     };
 
     if (transfer->done)
         transfer->done(&response, transfer->arg);
     net_fetch_cancel(transfer);
-}
-
-static void transfer_on_linger_end(void *arg)
-{
-    struct net_transfer *transfer = arg;
-    char byte;
-    ssize_t size = recv(transfer->linger_fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT);
-
-    transfer->is_closed = size == 0 || (size < 0 && errno == ECONNRESET);
-    transfer_report(transfer);
 }
 
 /* Returns true if no failure of the body can change the result. */
@@ -297,6 +285,14 @@ static void transfer_start_timeout(struct net_transfer *transfer)
     transfer->is_extended = false;
     transfer->deadline_ns = env_mono(env) + transfer->timeout_ns;
     env_timer(env, &transfer->timer, transfer->timeout_ns, transfer_on_timeout, transfer);
+}
+
+static void transfer_limit_body_time(struct net_transfer *transfer)
+{
+    struct nm_env *env = &transfer->fetcher->loop->env;
+
+    if (transfer->deadline_ns - env_mono(env) > PARTIAL_BODY_NS)
+        env_timer(env, &transfer->timer, PARTIAL_BODY_NS, transfer_on_timeout, transfer);
 }
 
 /* Records errno if it means that this process or machine lacks resources. */
@@ -407,11 +403,7 @@ static void transfer_finish(struct net_transfer *transfer, CURLcode code)
     else if ((transfer->status < 200 || !transfer->has_all_headers) &&
              !transfer->only_connects)
         nm_fail(&transfer->error, -EPROTO, "the server sent no final response");
-    if (transfer->linger_ns && transfer->done && !transfer->error.code)
-        env_timer(&transfer->fetcher->loop->env, &transfer->timer, transfer->linger_ns,
-                  transfer_on_linger_end, transfer);
-    else
-        transfer_report(transfer);
+    transfer_report(transfer);
 }
 
 /* ---- libcurl on the loop ----------------------------------------------------------- */
@@ -648,10 +640,6 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
         transfer_record_shortage(transfer);
     else if (!allowed && address->family != AF_UNIX) /* A job sets its own timeout. */
         setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof retries);
-    if (fd >= 0 && transfer->linger_ns) {
-        nm_closep(&transfer->linger_fd);
-        transfer->linger_fd = fcntl(fd, F_DUPFD_CLOEXEC, 3);
-    }
     if (fd >= 0 && transfer->is_limited) {
         struct direct_socket *direct = NM_GET(transfer->arena, struct direct_socket);
 
@@ -787,6 +775,8 @@ static size_t transfer_on_header(char *bytes, size_t size, size_t count, void *a
         transfer->has_all_headers = false;
     }
     transfer->has_all_headers |= length == 0;
+    if (length == 0 && transfer->done && transfer_is_decided(transfer))
+        transfer_limit_body_time(transfer);
     if (transfer->wanted_header)
         header_read(transfer->arena, line, transfer->wanted_header, &transfer->header);
     header_read(transfer->arena, line, "grpc-status", &transfer->grpc_status);
@@ -1028,8 +1018,6 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
             request->body_bytes_max ? request->body_bytes_max : BODY_BYTES_MAX,
         .accepts_partial_body = request->accepts_partial_body,
         .only_connects = request->only_connects,
-        .linger_ns = request->linger_ns,
-        .linger_fd = -1,
         .on_body = request->on_body,
         .check_address = request->check_address,
         .is_grpc = fetch->grpc != NULL,

@@ -212,8 +212,6 @@ struct net_request {
     /* After the headers, a body that is too long, cut or too slow is not an error. */
     bool accepts_partial_body;
     bool only_connects; /* Send nothing. The status of the response is 0. */
-    /* With `only_connects`: keep the connection for this time, to set `is_closed`. */
-    int64_t linger_ns;
     /* Comma-separated names of which the certificate needs one, instead of the host. With
      * `any_certificate`, only names and dates count, and a failure is -EKEYREJECTED. */
     const char *certificate_names;
@@ -235,8 +233,6 @@ struct net_response {
     const char *header; /* value of `wanted_header`, or NULL */
     const char *body;
     size_t body_size;
-    bool is_closed; /* The peer has ended the connection within `linger_ns`, without data.
-                     */
 };
 typedef void net_response_cb(const struct net_response *response, void *arg);
 /* Copies and starts a request. Calls `done` once, later, unless the caller passes the

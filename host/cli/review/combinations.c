@@ -971,6 +971,38 @@ static void payload_check(struct job_review *review, const struct job_setting *b
 }
 
 /* The block of a check inherits the limit from that of its service. */
+/* Returns true if a proxy accepts the connections to the published ports of a task. */
+static bool task_has_port_proxy(const struct nm_task *task)
+{
+    return nm_streq(task->driver, "qemu") ||
+           (nm_streq(task->driver, "podman") &&
+            review_pattern_matches("^(slirp4netns|pasta)(:|$)",
+                                   nm_value_get_str(task->config, "network_mode", "")));
+}
+
+static void tcp_check_proxy(struct job_review *review, const struct job_setting *check)
+{
+    const struct job_setting *type = setting_find_child(check, "type");
+    const char *label = block_get_text(check, "port");
+
+    if (!type || !nm_strcaseeq(nm_s(type->text), "tcp") || !check->group)
+        return;
+    if (!*label)
+        label = block_get_text(check->parent, "port");
+    for (uint32_t i = 0; i < check->group->tasks.n; i++) {
+        const struct nm_task *task = check->group->tasks.v[i];
+
+        if (task && task_has_port_proxy(task) && jobspec_task_lists_port(task, label)) {
+            review_report(
+                review, HCL_WARNING, type,
+                "A proxy accepts the connections to this port, so the check "
+                "passes even if the task does not listen. Use type = \"http\" if "
+                "the task answers such requests.");
+            return;
+        }
+    }
+}
+
 static void restart_check_limit(struct job_review *review,
                                 const struct job_setting *check)
 {
@@ -1216,6 +1248,7 @@ void review_check_combinations(struct job_review *review,
         payload_check(review, setting);
     } else if (setting->object && setting_is(setting, "service.check")) {
         restart_check_limit(review, setting);
+        tcp_check_proxy(review, setting);
     } else if (nm_streq(setting->path, "group.task.config.ports") && setting->text) {
         port_check_translation(review, setting);
     } else if (setting->text && strstr(setting->path, ".service.") && setting->field &&

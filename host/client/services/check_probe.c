@@ -14,9 +14,6 @@
 #define BODY_MAX 3072
 #define HOPS_MAX 10
 #define DEFAULT_TIMEOUT_NS (10 * NM_SECOND)
-/* A proxy closes a connection in this time if its target refuses it. A server with one
- * thread can be blocked meanwhile. */
-#define LINGER_NS (100 * NM_MILLISECOND)
 /* No event reports that descriptors are available again. */
 #define SHORTAGE_RETRY_NS NM_SECOND
 
@@ -35,8 +32,7 @@ struct secrets_probe {
     const char *url, *method, *body; /* of the current request */
     unsigned hops;
     bool omits_host; /* an absolute redirect has ended the job's Host header */
-    bool is_postponed, is_closed, is_refused, is_inconclusive;
-    int64_t linger_ns;
+    bool is_postponed, is_refused, is_inconclusive;
     int64_t remaining_ns; /* of the timeout, for the current request */
     /* Monotonic time at which this request has tried its first address, or 0. The time
      * before it can be a wait for other lookups, which must not fail the check. */
@@ -62,7 +58,6 @@ static void probe_finish(struct secrets_probe *probe, bool ok, int64_t code,
 {
     probe->fn(&(struct probe_result){ .ok = ok,
                                       .is_refused = probe->is_refused,
-                                      .is_closed = probe->is_closed,
                                       .is_inconclusive = probe->is_inconclusive,
                                       .code = code,
                                       .output = output },
@@ -228,7 +223,6 @@ static void probe_on_response(const struct net_response *response, void *arg)
     int code = response->status;
 
     probe->transfer = NULL;
-    probe->is_closed = response->is_closed;
     probe->is_refused = response->error && response->error->code == -ECONNREFUSED;
     probe->is_inconclusive =
         response->error && probe_error_is_inconclusive(probe, response->error->code);
@@ -282,7 +276,6 @@ static void probe_send(struct secrets_probe *probe)
         .server_name = probe->spec->tls_server_name,
         .tenant = probe->namespace,
         .body_bytes_max = BODY_MAX,
-        .linger_ns = probe->linger_ns,
         .check_address = probe_check_address,
     };
 
@@ -322,11 +315,9 @@ static size_t probe_count_bytes(const struct secrets_probe *probe)
     return bytes;
 }
 
-static struct secrets_probe *probe_new(struct client *client,
-                                       const struct alloc_runner *alloc,
-                                       const struct nm_service_check *spec,
-                                       const char *ip, int64_t port, probe_cb *fn,
-                                       void *arg)
+struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,
+                                  const struct nm_service_check *spec, const char *ip,
+                                  int64_t port, probe_cb *fn, void *arg)
 {
     _cleanup_(nm_buf_done) struct nm_buf url = { 0 };
     struct nm_arena *arena = nm_arena_new();
@@ -360,31 +351,7 @@ static struct secrets_probe *probe_new(struct client *client,
                                            .bytes = probe_count_bytes(probe),
                                            .on_granted = probe_begin,
                                            .arg = probe };
-    return probe;
-}
-
-static struct secrets_probe *probe_enqueue(struct secrets_probe *probe)
-{
-    if (share_acquire(probe->client, probe->namespace, &probe->ticket))
+    if (share_acquire(client, probe->namespace, &probe->ticket))
         probe_begin(probe);
     return probe;
-}
-
-struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,
-                                  const struct nm_service_check *spec, const char *ip,
-                                  int64_t port, probe_cb *fn, void *arg)
-{
-    return probe_enqueue(probe_new(client, alloc, spec, ip, port, fn, arg));
-}
-
-struct secrets_probe *probe_start_lingering(const struct alloc_runner *alloc,
-                                            const struct nm_service_check *spec,
-                                            const char *ip, int64_t port, probe_cb *fn,
-                                            void *arg)
-{
-    struct secrets_probe *probe =
-        probe_new(alloc->client, alloc, spec, ip, port, fn, arg);
-
-    probe->linger_ns = LINGER_NS;
-    return probe_enqueue(probe);
 }

@@ -325,9 +325,6 @@ static void alloc_save_results(struct alloc_runner *alloc, bool has_changed)
     alloc_runner_save(alloc);
 }
 
-#define OUTPUT_CLOSED                                                                    \
-    "the published port closes each connection at once, as its proxy does if the task "  \
-    "does not listen"
 #define OUTPUT_WAITING "nomad: waiting to run"
 #define OUTPUT_RESTARTED "nomad: waiting for the restarted task"
 
@@ -644,120 +641,6 @@ static void check_run_command(struct services_check *check)
     script_start(check, task);
 }
 
-/* Returns a task that publishes the port of the check, and prefers one that runs. */
-static const struct task_runner *check_find_publisher(const struct services_check *check)
-{
-    const struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct task_runner *found = NULL;
-
-    for (size_t i = 0; i < alloc->tasks_n; i++) {
-        const struct task_runner *task = alloc->tasks[i];
-
-        if (jobspec_task_lists_port(task->task, check_get_port_label(check)) &&
-            !service_task_is_elsewhere(task) &&
-            (!found || task_runner_accepts_requests(task)))
-            found = task;
-    }
-    return found;
-}
-
-/* Returns the port of a TCP check if an engine or a virtual machine publishes it. A proxy
- * can then accept the connections, even if the task does not listen. */
-static const struct nm_allocated_port_mapping *
-check_find_published_port(const struct services_check *check)
-{
-    const struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct nm_network_resource *network = alloc_network_config(alloc);
-    const char *address = check->registration->service->address;
-    const struct nm_allocated_port_mapping *mapping;
-    const struct task_runner *task;
-    struct nm_ip ip;
-
-    if (!nm_streq(check->spec->type, "tcp") ||
-        (network && !nm_empty(network->mode) && !nm_streq(network->mode, "host")))
-        return NULL;
-    mapping = alloc_find_port(alloc, check_get_port_label(check));
-    task = mapping ? check_find_publisher(check) : NULL;
-    if (!task ||
-        nm_streq(nm_value_get_str(task->task->config, "network_mode", ""), "host"))
-        return NULL;
-    /* A name can lead to the same address. */
-    if (nm_ip_parse(nm_s(address), &ip) == 0 && !nm_streq(address, mapping->host_ip))
-        return NULL;
-    return mapping;
-}
-
-bool check_is_proxied(const struct services_check *check)
-{
-    const struct nm_allocated_port_mapping *mapping = check_find_published_port(check);
-    struct nm_ip ip;
-
-    return mapping && nm_ip_parse(nm_s(mapping->host_ip), &ip) == 0 &&
-           (nm_destination_is_loopback(&ip) || ip.width == 128);
-}
-
-/* Decides about a published port that has accepted a connection. `direct` is the result
- * at the container's own address, or NULL. The node cannot reach each container, so only
- * a success or a refusal there overrules the first probe. */
-static void check_on_container_probe(const struct probe_result *direct, void *arg)
-{
-    struct services_check *check = arg;
-    struct probe_result result = { .ok = true, .output = "nomad: tcp ok" };
-
-    if (direct && (direct->ok || direct->is_refused))
-        result = *direct;
-    else if (check->is_port_closed)
-        result = (struct probe_result){ .output = OUTPUT_CLOSED };
-    result.is_closed = !result.ok;
-    check->on_port_probed(&result, check);
-}
-
-static void check_on_port_probe(const struct probe_result *result, void *arg)
-{
-    struct services_check *check = arg;
-    struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct task_runner *task = check_find_publisher(check);
-    const char *label = check_get_port_label(check);
-    const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
-
-    check->is_port_closed = result->is_closed;
-    if (!result->ok || !task || !(result->is_closed || check_is_proxied(check))) {
-        check->on_port_probed(result, check);
-    } else if (task->st == TASK_RECOVERING) {
-        check->probe = NULL;
-        if (env_now(alloc->client->env) - alloc->check_results->loaded_ns <
-            SLOW_RECOVERY_NS)
-            check_keep_result(check, RECOVERY_POLL_NS);
-        else
-            check_set_obstacle(check, "the driver has not recovered the task");
-    } else if (task_runner_accepts_requests(task) && task->has_network &&
-               !nm_empty(task->network.ip)) {
-        int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
-
-        (void)nm_parse_i64(nm_map_value(&task->network.ports, label), &port);
-        check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
-                                   port, check_on_container_probe, check);
-    } else {
-        check_on_container_probe(NULL, check);
-    }
-}
-
-/* If only a proxy has accepted the connection, the result is a failure with is_closed. */
-static void check_start_probe(struct services_check *check, const char *ip, int64_t port,
-                              probe_cb *fn)
-{
-    struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct nm_allocated_port_mapping *mapping = check_find_published_port(check);
-
-    check->on_port_probed = fn;
-    if (mapping && mapping->value == port)
-        check->probe = probe_start_lingering(alloc, check->spec, ip, port,
-                                             check_on_port_probe, check);
-    else
-        check->probe =
-            probe_start(alloc->client, alloc, check->spec, ip, port, fn, check);
-}
-
 /* Handles the client's probe for a check whose status in the catalog is doubted [I1]. */
 static void check_on_confirmation(const struct probe_result *probed, void *arg)
 {
@@ -825,19 +708,6 @@ static void check_copy_catalog_result(struct services_check *check,
     check_store_result(check, &result, event);
 }
 
-/* Accepts a success of the catalog, unless a proxy has caused it. */
-static void check_on_listed_port_probe(const struct probe_result *result, void *arg)
-{
-    struct services_check *check = arg;
-
-    if (check_state_doubts_catalog(check->state))
-        check_on_confirmation(result, check);
-    else if (!result->ok && result->is_closed)
-        check_set_result(result, check);
-    else
-        check_copy_catalog_result(check, CHECK_ON_RESULT);
-}
-
 /* Uses the last result of the catalog, or probes the instance if that is doubted. A
  * doubted failure is reported, because the catalog omits the instance for it. */
 static void check_run_external(struct services_check *check)
@@ -854,14 +724,11 @@ static void check_run_external(struct services_check *check)
         /* check_read_catalog_entry() runs the check again. */
         if (alloc_has_unchecked_move(alloc))
             check_probe_for_move(check);
-    } else if (!is_doubted && check->catalog_status == CHECK_SUCCESS &&
-               check_find_published_port(check) &&
-               check_address(check, &ip, &port, NM_UNREAD) == 0) {
-        check_start_probe(check, ip, port, check_on_listed_port_probe);
     } else if (!is_doubted || check->catalog_status == CHECK_FAILURE) {
         check_copy_catalog_result(check, is_doubted ? CHECK_ON_DISCARD : CHECK_ON_RESULT);
     } else if (check_address(check, &ip, &port, NM_UNREAD) == 0) {
-        check_start_probe(check, ip, port, check_on_confirmation);
+        check->probe = probe_start(alloc->client, alloc, check->spec, ip, port,
+                                   check_on_confirmation, check);
     }
 }
 
@@ -870,6 +737,86 @@ static probe_cb *check_get_result_handler(const struct services_check *check)
     return check->registration->outside && catalog_is_denied_check(check)
                ? check_set_result_as_catalog
                : check_set_result;
+}
+
+/* Other errors prove nothing, because the node cannot reach a rootless container. */
+static void check_on_container_probe(const struct probe_result *result, void *check)
+{
+    static const struct probe_result success = { .ok = true, .output = "nomad: tcp ok" };
+
+    check_get_result_handler(check)(result->is_refused ? result : &success, check);
+}
+
+static bool text_is_proxied_address(const char *text)
+{
+    struct nm_ip ip;
+
+    return nm_ip_parse(nm_s(text), &ip) == 0 &&
+           (nm_destination_is_loopback(&ip) || ip.width == 128);
+}
+
+/* Returns a task that publishes the port of the check, and prefers one that runs. */
+static const struct task_runner *check_find_publisher(const struct services_check *check)
+{
+    const struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct task_runner *found = NULL;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if (jobspec_task_lists_port(task->task, check_get_port_label(check)) &&
+            !service_task_is_elsewhere(task) &&
+            (!found || task_runner_accepts_requests(task)))
+            found = task;
+    }
+    return found;
+}
+
+bool check_is_proxied(const struct services_check *check)
+{
+    const struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct nm_network_resource *network = alloc_network_config(alloc);
+    const char *address = check->registration->service->address;
+    const struct nm_allocated_port_mapping *mapping =
+        nm_streq(check->spec->type, "tcp")
+            ? alloc_find_port(alloc, check_get_port_label(check))
+            : NULL;
+    struct nm_ip ip;
+
+    if (!mapping || !text_is_proxied_address(mapping->host_ip) ||
+        (network && !nm_empty(network->mode) && !nm_streq(network->mode, "host")))
+        return false;
+    /* A name can lead to the same address. */
+    return (nm_ip_parse(nm_s(address), &ip) < 0 || nm_streq(address, mapping->host_ip)) &&
+           check_find_publisher(check);
+}
+
+/* The container must confirm a success that can come from the proxy of its engine. */
+static void check_on_proxy_probe(const struct probe_result *result, void *arg)
+{
+    struct services_check *check = arg;
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct task_runner *task = check_find_publisher(check);
+    const char *label = check_get_port_label(check);
+    const struct nm_allocated_port_mapping *mapping = alloc_find_port(alloc, label);
+
+    if (result->ok && task && task->st == TASK_RECOVERING) {
+        check->probe = NULL;
+        if (env_now(alloc->client->env) - alloc->check_results->loaded_ns <
+            SLOW_RECOVERY_NS)
+            check_keep_result(check, RECOVERY_POLL_NS);
+        else
+            check_set_obstacle(check, "the driver has not recovered the task");
+    } else if (result->ok && task && task_runner_accepts_requests(task) &&
+               task->has_network && !nm_empty(task->network.ip)) {
+        int64_t port = mapping->to > 0 ? mapping->to : mapping->value;
+
+        (void)nm_parse_i64(nm_map_value(&task->network.ports, label), &port);
+        check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
+                                   port, check_on_container_probe, check);
+    } else {
+        check_get_result_handler(check)(result, check);
+    }
 }
 
 static void check_run(void *arg)
@@ -898,7 +845,10 @@ static void check_run(void *arg)
     env_timer(client->env, &check->timer,
               NM_MIN(check->spec->timeout.ns, NM_HOUR) + PROBE_OVERDUE_NS,
               check_on_overdue, check);
-    check_start_probe(check, ip, port, check_get_result_handler(check));
+    check->probe = probe_start(
+        client, check->registration->services->alloc, check->spec, ip, port,
+        check_is_proxied(check) ? check_on_proxy_probe : check_get_result_handler(check),
+        check);
 }
 
 /* Each interval counts the catalog's last result, however old it is. So only a result

@@ -15,7 +15,6 @@
 enum check_status { CHECK_PENDING, CHECK_SUCCESS, CHECK_FAILURE };
 
 struct services_registration;
-struct probe_result;
 struct secrets_probe;
 
 /* One check of one service. */
@@ -38,9 +37,6 @@ struct services_check {
     int64_t failures; /* consecutive failures */
     struct nm_timer timer;
     struct secrets_probe *probe; /* in progress */
-    /* Receives the result for a published port, which can need two probes. */
-    void (*on_port_probed)(const struct probe_result *result, void *check);
-    bool is_port_closed;         /* result of the first probe */
     struct check_script *script; /* in progress, for type script */
     bool warns;                  /* only with CHECK_FAILURE */
     enum check_status
@@ -279,7 +275,6 @@ struct probe_result {
     int64_t code;
     const char *output;
     bool is_refused; /* nothing listens at the address */
-    bool is_closed;  /* only for probe_start_lingering() */
     /* The request has failed because of TLS or a restriction of the client, so the
      * request of another program can succeed. */
     bool is_inconclusive;
@@ -288,12 +283,6 @@ typedef void probe_cb(const struct probe_result *result, void *arg);
 struct secrets_probe *probe_start(struct client *client, const struct alloc_runner *alloc,
                                   const struct nm_service_check *spec, const char *ip,
                                   int64_t port, probe_cb *fn, void *arg);
-/* Does the same for a TCP check, but keeps the connection for a moment. The result
- * reports whether the peer has closed it without sending data. */
-struct secrets_probe *probe_start_lingering(const struct alloc_runner *alloc,
-                                            const struct nm_service_check *spec,
-                                            const char *ip, int64_t port, probe_cb *fn,
-                                            void *arg);
 void probe_cancel(struct secrets_probe *probe); /* fn is not called */
 
 /* Stores the result of a check. `result` is valid until the function returns. May free

@@ -1,9 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The health of a job follows what its instances really answer."""
 import pathlib
-import pwd
 import re
-import subprocess
 import time
 
 import pytest
@@ -11,8 +9,6 @@ import pytest
 from lib import Agent
 from lib.consul import Consul
 from lib.engine import Engine
-from lib.installed import NO_DISK_COLLECTION, USER
-from lib.network import ethernet_create
 
 SECOND = 10**9
 # Answers with the text in /tmp/answer.INDEX, and waits while that file is missing.
@@ -93,7 +89,7 @@ def test_status_counts_if_the_body_stays_open(status, health):
     agent = Agent().start()
     answer_set(0, f'{status} open body')
     server = SERVER.replace('.encode())', '.encode()); time.sleep(600)')
-    web_submit(agent, TASK | {'Config': TASK['Config'] | {'args': ['-c', server]}}, Checks=[CHECK | {'Timeout': SECOND}])
+    web_submit(agent, TASK | {'Config': TASK['Config'] | {'args': ['-c', server]}}, Checks=[CHECK])
     wait_for_health(agent, health)
 
 
@@ -113,12 +109,9 @@ def test_signals_do_not_excuse_a_missing_instance():
     agent.until(signal_and_check, 'the outage')
 
 
-def consul_agent_start(is_on_ethernet=False):
+def consul_agent_start():
     consul = Consul().start()
-    agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr)
-    if is_on_ethernet:
-        (agent.etc / 'sandbox.hcl').write_text(NO_DISK_COLLECTION)
-    agent.start()
+    agent = Agent(config='consul {\n address = "%s"\n}' % consul.addr).start()
     agent.consul = consul
     return agent
 
@@ -151,24 +144,6 @@ def test_proxy_of_the_engine_does_not_pass_a_tcp_check(service):
         assert 'healthy' not in health_get(agent)
         return service.get('Provider') or any('refused' in check['Output'] for check in agent.get(checks).values())
     agent.until(has_new_result, 'a result of the restarted agent')
-    (agent.data / 'alloc' / agent.allocs('web')[0]['ID'] / 't/local/listen').touch()
-    wait_for_health(agent, 'healthy')
-
-
-@pytest.mark.parametrize('provider', ['nomad', 'consul'])
-@pytest.mark.parametrize('can_ask_container', [True, False], ids=['reachable', 'unreachable'])
-def test_proxy_at_an_ordinary_address_does_not_pass_a_tcp_check(provider, can_ask_container):
-    """Without its firewall rules, Docker serves each published port with a proxy."""
-    ethernet_create()
-    Engine(bridge=True).start().create_image('web:1')
-    agent = consul_agent_start(is_on_ethernet=True)
-    if not can_ask_container:  # like a rootless container
-        user = pwd.getpwnam(USER).pw_uid
-        subprocess.run(f'ip rule add to 172.16.0.0/12 uidrange {user}-{user} unreachable'.split(), check=True)
-    script = 'until test -e /local/listen; do sleep 0.1; done; exec busybox httpd -f'
-    task = {'Driver': 'docker', 'Config': {'image': 'web:1', 'ports': ['p'], 'command': '/bin/sh', 'args': ['-c', script]}}
-    web_submit(agent, task, to=80, Checks=[{'Type': 'tcp', 'Interval': SECOND, 'Timeout': 30 * SECOND}], Provider=provider)
-    wait_for_health(agent, ':80: connect: connection refused' if can_ask_container else 'closes each connection')
     (agent.data / 'alloc' / agent.allocs('web')[0]['ID'] / 't/local/listen').touch()
     wait_for_health(agent, 'healthy')
 
