@@ -7,8 +7,11 @@
  * inside. The command gets the user, the variables and the confinement of the container's
  * first process; the caller chooses none of them.
  *
- * Descriptor 3 is a packet socket. The connector sends these messages, and kills the
- * command when the driver closes the socket:
+ * A task can block each call on its pipes (base/relay.h). Only threads of this process
+ * use them, and the driver gets private pipes. Such a thread can delay the exit.
+ *
+ * Descriptor 3 is a packet socket. The connector sends these messages, and ends when the
+ * driver closes the socket. It then kills the command:
  *
  *   "started"        with the terminal, or with the pipes for input, output and errors
  *   "exited <code>"  follows "started"; the code is 128 + N after the signal N
@@ -16,6 +19,7 @@
  *   "refused <text>" the connector could not call the runtime */
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <sys/prctl.h>
@@ -27,6 +31,7 @@
 
 #include "base/clock.h"
 #include "base/descriptors.h"
+#include "base/relay.h"
 #include "launcher/connector/supervisor.h"
 #include "launcher/serve.h"
 #include "model/model.h"
@@ -50,8 +55,8 @@ struct container_command {
     const char *paths[FILE_COUNT];
     int console; /* listens for the terminal */
     int exits;   /* signalfd for SIGCHLD */
-    /* The ends of the standard streams that the driver and the command get. */
-    int outer[STREAM_COUNT], inner[STREAM_COUNT];
+    /* The ends of each standard stream, from the command to the driver. */
+    int inner[STREAM_COUNT], relayed[STREAM_COUNT], outer[STREAM_COUNT];
     pid_t pid; /* of the command, or 0 */
 };
 
@@ -301,7 +306,7 @@ static int command_open_streams(struct container_command *command)
         if (pipe2(ends, O_CLOEXEC) < 0)
             return -errno;
         command->inner[i] = ends[i != STDIN_FILENO];
-        command->outer[i] = ends[i == STDIN_FILENO];
+        command->relayed[i] = ends[i == STDIN_FILENO];
     }
     if (!command->has_terminal)
         return 0;
@@ -321,9 +326,40 @@ static int command_receive_terminal(struct container_command *command)
         accept4(command->console, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     char unused;
 
-    nm_closep(&command->outer[0]);
     (void)frame_receive(connection, &unused, 1, &command->outer[0]);
     return isatty(command->outer[0]) ? 0 : -ENOTTY;
+}
+
+/* A relay cannot do this: it would set O_NONBLOCK, also for the command. */
+static void *streams_close(void *arg)
+{
+    const int *fds = arg;
+
+    for (int i = 0; i < STREAM_COUNT; i++)
+        close(fds[i]);
+    return NULL;
+}
+
+/* Call it after the exit of the runtime, whose close() would otherwise be the last. */
+static int command_start_relays(struct container_command *command)
+{
+    pthread_t thread;
+    int code = 0;
+
+    for (int i = 0; code == 0 && i < STREAM_COUNT; i++) {
+        bool is_input = i == STDIN_FILENO;
+        int ends[2];
+
+        if (pipe2(ends, O_CLOEXEC) < 0)
+            return -errno;
+        command->outer[i] = ends[is_input];
+        code =
+            nm_relay_start(command->relayed[i], ends[!is_input],
+                           is_input ? NM_RELAY_TO_TASK : NM_RELAY_FROM_TASK, NULL, NULL);
+    }
+    if (code == 0)
+        code = -pthread_create(&thread, NULL, streams_close, command->inner);
+    return code;
 }
 
 static int command_write_process(const struct container_command *command,
@@ -371,7 +407,9 @@ static int command_start(struct container_command *command,
     }
     if (file_read(AT_FDCWD, command->paths[FILE_PID], text, sizeof text) <= 0)
         return -EPROTO;
-    if (command->has_terminal && (code = command_receive_terminal(command)) < 0)
+    code = command->has_terminal ? command_receive_terminal(command)
+                                 : command_start_relays(command);
+    if (code < 0)
         return code;
     command->pid = (pid_t)atoi(text);
     command_send(command, "started", "", command->has_terminal ? 1 : STREAM_COUNT);
@@ -429,10 +467,8 @@ static void command_wait_exit(struct container_command *command)
     int status;
     char text[16];
 
-    for (int i = 0; i < STREAM_COUNT; i++) {
-        nm_closep(&command->inner[i]);
+    for (int i = 0; i < STREAM_COUNT; i++)
         nm_closep(&command->outer[i]);
-    }
     status = child_wait(command, command->pid, 0, command->launcher->fd);
     if (status == -ECANCELED && kill(-command->pid, SIGKILL) < 0)
         (void)kill(command->pid, SIGKILL);
@@ -441,20 +477,25 @@ static void command_wait_exit(struct container_command *command)
     snprintf(text, sizeof text, "%d",
              WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status));
     command_send(command, "exited", text, 0);
+    /* The relays can still have output. */
+    (void)poll(&(struct pollfd){ command->launcher->fd, POLLIN, 0 }, 1, -1);
 }
 
 int connector_exec_container(const struct launcher_state *launcher, char **arguments,
                              struct nm_error *reterr)
 {
-    struct container_command command = { .launcher = launcher,
-                                         .error = reterr,
-                                         .container = arguments[0],
-                                         .has_terminal =
-                                             nm_streq(arguments[1], "terminal"),
-                                         .words = arguments + 2 };
+    static struct container_command command; /* Threads can outlive this function. */
+    const struct container_command initial = { .launcher = launcher,
+                                               .error = reterr,
+                                               .container = arguments[0],
+                                               .has_terminal =
+                                                   nm_streq(arguments[1], "terminal"),
+                                               .words = arguments + 2,
+                                               .outer = { -1, -1, -1 } };
     sigset_t signals;
     int code;
 
+    command = initial;
     sigemptyset(&signals);
     sigaddset(&signals, SIGCHLD);
     child_reset_process(launcher);

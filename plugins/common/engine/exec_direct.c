@@ -6,14 +6,19 @@
 #include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/engine/exec_input.h"
 #include "common/task/connector.h"
 
-/* After the exit of the command, its children can write output for this time. */
+/* After the exit of the command, the driver waits this long for the end of its output,
+ * which its children can continue. The size exceeds the buffers on the way. */
 #define LINGER_NS 2000000000LL
-#define PIPE_BYTES_MAX (1 << 20) /* the default of fs.pipe-max-size */
+#define LINGER_BYTES (2 << 20)
+#define CONNECTOR_EXIT_MS 3000
+#define BLOCKED_CONNECTORS_MAX 16 /* of a namespace */
 #define MESSAGE_MAX 1024
 /* The exit codes of a shell for a program that cannot be executed, or found. */
 enum { EXIT_UNUSABLE = 126, EXIT_MISSING = 127 };
@@ -26,8 +31,62 @@ struct direct_session {
     int fds[FD_COUNT]; /* -1: not open */
     struct exec_input input;
     int64_t deadline_ns; /* monotonic; 0: none */
+    struct winsize size; /* of the terminal */
     bool has_exited;
+    size_t late_bytes; /* of output after the exit */
 };
+
+/* A connector that a task keeps from exiting, by the lock of a pipe. */
+struct blocked_connector {
+    struct blocked_connector *next;
+    pid_t pid;
+    char namespace[];
+};
+
+static pthread_mutex_t blocked_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct blocked_connector *blocked_connectors;
+
+/* Also reaps the connectors that have exited. */
+static size_t connectors_count_blocked(const char *namespace)
+{
+    size_t count = 0;
+
+    pthread_mutex_lock(&blocked_lock);
+    for (struct blocked_connector **link = &blocked_connectors, *it; (it = *link);) {
+        if (waitpid(it->pid, NULL, WNOHANG) != 0) {
+            *link = it->next;
+            free(it);
+        } else {
+            count += !strcmp(it->namespace, namespace);
+            link = &it->next;
+        }
+    }
+    pthread_mutex_unlock(&blocked_lock);
+    return count;
+}
+
+/* Waits briefly for the exit of a connector, and otherwise records it as blocked. */
+static void connector_release(pid_t pid, const char *namespace)
+{
+    struct pollfd exit_event = { (int)syscall(SYS_pidfd_open, pid, 0), POLLIN, 0 };
+    struct blocked_connector *blocked;
+
+    if (exit_event.fd >= 0) {
+        (void)poll(&exit_event, 1, CONNECTOR_EXIT_MS);
+        close(exit_event.fd);
+    }
+    if (waitpid(pid, NULL, WNOHANG) != 0)
+        return;
+    blocked = malloc(sizeof *blocked + strlen(namespace) + 1);
+    if (!blocked)
+        abort();
+    blocked->pid = pid;
+    strcpy(blocked->namespace, namespace);
+    pthread_mutex_lock(&blocked_lock);
+    blocked->next = blocked_connectors;
+    blocked_connectors = blocked;
+    pthread_mutex_unlock(&blocked_lock);
+}
 
 static void session_close(struct direct_session *session, int index)
 {
@@ -39,10 +98,12 @@ static void session_close(struct direct_session *session, int index)
 static void session_resize_terminal(struct direct_session *session)
 {
     struct nomad_exec_io *io = session->io;
-    struct winsize size = { 0 };
+    struct winsize *size = &session->size;
 
-    if (io->resized && io->resized(io->ref, &size.ws_row, &size.ws_col) && io->tty)
-        (void)ioctl(session->fds[FD_OUTPUT], TIOCSWINSZ, &size);
+    if (io->resized)
+        (void)io->resized(io->ref, &size->ws_row, &size->ws_col);
+    if (io->tty && size->ws_row)
+        (void)ioctl(session->fds[FD_OUTPUT], TIOCSWINSZ, size);
 }
 
 static void session_take_streams(struct direct_session *session,
@@ -53,6 +114,7 @@ static void session_take_streams(struct direct_session *session,
         session->fds[FD_OUTPUT] = fcntl(session->fds[FD_INPUT], F_DUPFD_CLOEXEC, 0);
     for (int i = FD_INPUT; i <= FD_ERRORS; i++)
         (void)fcntl(session->fds[i], F_SETFL, O_NONBLOCK);
+    session_resize_terminal(session);
     /* The wait for the runtime must not count as a timeout of the command. */
     if (session->io->timeout_ns)
         session->deadline_ns = exec_now_ns() + session->io->timeout_ns;
@@ -104,7 +166,6 @@ static int session_read_message(struct direct_session *session)
         session->io->exit->code = atoi(text);
     session->has_exited = true;
     session->deadline_ns = exec_now_ns() + LINGER_NS;
-    session_close(session, FD_CONNECTOR);
     return 0;
 }
 
@@ -127,28 +188,23 @@ static void session_send_input(struct direct_session *session)
         session_close(session, FD_INPUT);
 }
 
-/* Returns the number of bytes that it has forwarded. */
-static size_t session_forward_output(struct direct_session *session, int index)
+static void session_forward_output(struct direct_session *session, int index)
 {
     char data[32768];
     ssize_t size = read(session->fds[index], data, sizeof data);
+    int64_t start_ns = exec_now_ns();
 
-    if (size > 0)
-        session->io->write(session->io->ref,
-                           index == FD_ERRORS ? NOMAD_STDERR : NOMAD_STDOUT, data,
-                           (size_t)size);
-    else if (size == 0 || (errno != EAGAIN && errno != EINTR))
-        session_close(session, index);
-    return size > 0 ? (size_t)size : 0;
-}
-
-/* Forwards the output that has waited for a slow user since the exit. */
-static void session_drain_output(struct direct_session *session, int index)
-{
-    size_t size = 1;
-
-    for (size_t total = 0; size && total < PIPE_BYTES_MAX; total += size)
-        size = session_forward_output(session, index);
+    if (size <= 0) {
+        if (size == 0 || (errno != EAGAIN && errno != EINTR))
+            session_close(session, index);
+        return;
+    }
+    session->io->write(session->io->ref, index == FD_ERRORS ? NOMAD_STDERR : NOMAD_STDOUT,
+                       data, (size_t)size);
+    if (session->has_exited) { /* The wait for a slow user does not count. */
+        session->deadline_ns += exec_now_ns() - start_ns;
+        session->late_bytes += (size_t)size;
+    }
 }
 
 static int session_poll(struct direct_session *session, int timeout_ms)
@@ -164,6 +220,8 @@ static int session_poll(struct direct_session *session, int timeout_ms)
         events[FD_INPUT].fd = -1;
     if (is_full)
         events[FD_USER].fd = -1;
+    if (session->has_exited)
+        events[FD_CONNECTOR].fd = -1;
     if (poll(events, FD_COUNT, timeout_ms) < 0)
         return errno == EINTR ? 0 : -errno;
     if (events[FD_USER].revents || is_full) {
@@ -175,23 +233,19 @@ static int session_poll(struct direct_session *session, int timeout_ms)
         session->input.has_ended = true;
         session->input.at = session->input.size;
     }
-    session_send_input(session);
     for (int i = FD_OUTPUT; i <= FD_ERRORS; i++)
         if (events[i].revents)
             session_forward_output(session, i);
     if (code == 0 && events[FD_CONNECTOR].revents)
         code = session_read_message(session);
+    session_send_input(session);
     return code;
 }
 
 static int session_relay_streams(struct direct_session *session)
 {
-    /* The user's events wait for the start, because one of them sizes the terminal. The
-     * connector limits this wait. */
-    int code = session_read_message(session);
+    int code = 0;
 
-    session_resize_terminal(session);
-    session_send_input(session);
     while (code == 0 && (!session->has_exited || session->fds[FD_OUTPUT] >= 0 ||
                          session->fds[FD_ERRORS] >= 0)) {
         int timeout_ms = exec_get_poll_timeout(&session->input, session->deadline_ns);
@@ -199,12 +253,10 @@ static int session_relay_streams(struct direct_session *session)
         if (timeout_ms == 0 && !session->has_exited)
             return nomad_fail(session->task, -ETIMEDOUT,
                               "the command did not finish in time");
-        if (timeout_ms == 0)
+        if (timeout_ms == 0 || session->late_bytes > LINGER_BYTES)
             break;
         code = session_poll(session, timeout_ms);
     }
-    for (int i = FD_OUTPUT; code == 0 && i <= FD_ERRORS; i++)
-        session_drain_output(session, i);
     return code;
 }
 
@@ -222,6 +274,10 @@ int engine_exec_directly(struct nomad_task *task, const char *id,
     pid_t connector;
     int ends[2], code;
 
+    if (connectors_count_blocked(task->ns) >= BLOCKED_CONNECTORS_MAX)
+        return nomad_fail(task, -EAGAIN,
+                          "processes of earlier commands in this namespace block their "
+                          "pipes: restart the tasks that ran these commands");
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0)
         return nomad_fail(task, -EAGAIN, "cannot create a socket: %s", strerror(errno));
     argv = calloc(count + io->command.n + 1, sizeof *argv);
@@ -241,7 +297,8 @@ int engine_exec_directly(struct nomad_task *task, const char *id,
     else
         code = session_relay_streams(&session);
     session_close(&session, FD_CONNECTOR);
-    (void)connector_wait(connector);
+    if (connector > 0)
+        connector_release(connector, task->ns);
     for (int i = FD_INPUT; i <= FD_ERRORS; i++)
         session_close(&session, i);
     free(session.input.data);

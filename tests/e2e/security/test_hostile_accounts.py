@@ -24,6 +24,28 @@ PIPE = tarfile.FIFOTYPE, 0, 0
 PREPARE = ('task "p" {\n driver = "exec"\n lifecycle { hook = "prestart" }\n'
            f'config {{\n{shell("mkfifo /alloc/pipe; ln -s /etc /alloc/etc")}\n}}\n}}')
 
+# Leaves a process that holds the lock of the standard output, while this pipe has data.
+LOCK_SOURCE = '''
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+int main(void)
+{
+    static char data[500000];
+    int idle[2], waiting = 0;
+
+    if (fork())
+        return sleep(1);
+    setsid();
+    socketpair(AF_UNIX, SOCK_STREAM, 0, idle);
+    fcntl(1, F_SETPIPE_SZ, 1 << 20);
+    while (ioctl(1, FIONREAD, &waiting) == 0 && !waiting && write(1, data, sizeof data) > 0)
+        ;
+    return splice(idle[0], NULL, 1, NULL, 1, 0);
+}'''
+
 
 class TeamNode(Node):
     def __init__(self, driver, settings=''):
@@ -31,9 +53,9 @@ class TeamNode(Node):
         self.registry = Registry()
         self.agent.put('/v1/namespace/team', {'Name': 'team'})
 
-    def start_task(self, config='', task=''):
+    def start_task(self, config='', task='', files=None):
         """Starts a task that waits, and returns the ID of its allocation."""
-        job = self.submit(self.registry.add_image('plain', {'WorkingDir': '/bin'}), shell('busybox sleep 600') + '\n' + config,
+        job = self.submit(self.registry.add_image('plain', {'WorkingDir': '/bin'}, links=files), shell('busybox sleep 600') + '\n' + config,
                           namespace='team', task=f'kill_timeout = "1s"\n{task}')
         return self.wait_for_alloc(job, 'running')
 
@@ -43,6 +65,12 @@ class TeamNode(Node):
 
     def execute(self, alloc, script, **options):
         return self.agent.cli('alloc', 'exec', '-namespace=team', '-t=false', alloc, '/bin/sh', '-c', script, **options)
+
+    def restart_agent(self):
+        """A slow stop would let the node miss its heartbeats."""
+        self.agent.stop()
+        assert 'did not stop in time' not in self.agent.tail(200)
+        self.agent.start()
 
     def check_engine_answers(self):
         subprocess.run(self.engine.client_command('ps', '--all', '--size'), env=self.engine.env, check=True, capture_output=True, timeout=60)
@@ -90,8 +118,7 @@ def test_command_equals_the_first_process(driver):
     node.agent.until(lambda: not processes_find('sleep', '602') and not processes_find('--exec-container'), 'the end of the command')
     assert processes_find('sleep', '601')
 
-    node.agent.stop()
-    node.agent.start()
+    node.restart_agent()
     outer, inner = pty.openpty()
     fcntl.ioctl(outer, termios.TIOCSWINSZ, struct.pack('4H', 31, 97, 0, 0))
     script = 'read word; until [ "$(busybox stty size)" = "31 97" ]; do :; done; echo "$word in $TERM"; exit 4'
@@ -133,9 +160,28 @@ def test_engine_reads_no_file_for_a_command(driver):
         node.check_engine_answers()
         check_contains(answer.result(), 'are regular files')
     node.agent.until(lambda: not runtime_is_stuck(), 'the end of the runtime')
+    with node.agent.cli_start('alloc', 'exec', '-namespace=team', '-t=false', blocked, '/bin/sh'):
+        node.agent.until(runtime_is_stuck, 'the next wait')
+        node.restart_agent()
     node.agent.cli('job', 'stop', '-namespace=team', '-detach', 'job-2')
     node.wait_for_alloc('job-2', 'complete')
     node.check_engine_answers()
+
+
+def test_locked_pipes_block_no_driver(driver):
+    subprocess.run(['gcc', '-static', '-xc', '-', '-o', '/tmp/lock'], input=LOCK_SOURCE.encode(), check=True)
+    node = TeamNode(driver)
+    alloc = node.start_task(files={'lock': pathlib.Path('/tmp/lock').read_bytes()})
+    node.execute(alloc, 'busybox chmod +x /lock')
+    with concurrent.futures.ThreadPoolExecutor(8) as threads:
+        node.agent.until(lambda: any('block their pipes' in output for output in list(
+            threads.map(lambda _: node.execute(alloc, '/lock', code=None), range(8)))), 'the limit of the namespace', timeout=120)
+    worker, = node.agent.plugin_workers(driver)
+    assert not any('pipe_' in path.read_text() for path in pathlib.Path(f'/proc/{worker}/task').glob('*/wchan'))
+    node.restart_agent()
+    node.agent.cli('job', 'stop', '-namespace=team', '-detach', 'job-1')
+    node.wait_for_alloc('job-1', 'complete')
+    node.agent.until(lambda: 'nomad-connector' not in subprocess.getoutput('ps -eLo stat,comm | grep ^D'), 'the end of the connectors')
 
 
 def test_launcher_enters_only_containers_of_tasks(driver):
@@ -157,8 +203,7 @@ def test_start_that_hangs_ends(driver, ending):
     job = node.submit(image, shell('true') + '\n volumes = ["../alloc/pipe:/alloc/etc/passwd"]', namespace='team', group=PREPARE)
     node.agent.until(runtime_is_stuck, 'the wait for the pipe')
     if ending == 'restart':
-        node.agent.stop()
-        node.agent.start()
+        node.restart_agent()
     if ending == 'timeout':
         node.wait_for_alloc(job, 'failed')
         check_contains(job_events(node.agent, job, 'team'), 'did not create the container in time')
