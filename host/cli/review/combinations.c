@@ -244,7 +244,7 @@ static bool setting_mentions_text(const struct job_setting *setting, const char 
     for (uint32_t i = 0; i < setting->children.n; i++)
         if (setting_mentions_text(setting->children.v[i], text))
             return true;
-    return strstr(nm_s(setting->text), text) != NULL;
+    return !nm_streq(setting->name, "image") && strstr(nm_s(setting->text), text);
 }
 
 /* Returns true if a driver of the group can mount or read the file `name` of a task. */
@@ -260,32 +260,59 @@ static bool group_can_use_file(const struct job_setting *group, const char *name
     return false;
 }
 
+static bool path_has_long_name(const char *path)
+{
+    for (size_t length; *path; path += length + (path[length] == '/'))
+        if ((length = strcspn(path, "/")) > NAME_MAX)
+            return true;
+    return false;
+}
+
+static bool task_has_template_below(struct nm_arena *arena,
+                                    const struct job_setting *task, const char *path)
+{
+    const char *folder = nm_arena_printf(arena, "%s/", path);
+
+    for (uint32_t i = 0; i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+        const char *other = block_get_text(block, "destination");
+
+        if (nm_streq(block->name, "template") && !strstr(other, "..") &&
+            nm_has_prefix(path_simplify(arena, other), folder))
+            return true;
+    }
+    return false;
+}
+
 static void template_check_destination(struct job_review *review,
                                        const struct job_setting *destination)
 {
     const struct job_setting *block = destination->parent, *task = block->parent;
     struct nm_arena *arena = review->cli->arena;
     const char *text = nm_s(destination->text), *path = path_simplify(arena, text);
+    const char *top = nm_arena_strn(arena, path + !!*path, strcspn(path + !!*path, "/"));
 
-    for (uint32_t i = 0; *path && i < task->children.n; i++) {
-        const struct job_setting *other = task->children.v[i];
-        const char *below = block_get_text(other, "destination");
-
-        if (nm_streq(other->name, "template") && !strstr(below, "..") &&
-            nm_has_prefix(path_simplify(arena, below),
-                          nm_arena_printf(arena, "%s/", path))) {
-            review_report(review, HCL_ERROR, destination,
-                          "Another template needs a folder with this name, so the task "
-                          "will fail. Change one of the destinations.");
-            return;
-        }
-    }
-    if (*path && *text != '/' &&
-        review_pattern_matches("^(docker|podman)$", task->task->driver) &&
-        !nm_streq(block_get_text(block, "env"), "true") &&
-        review_pattern_matches("!\\$|^/(local|secrets|alloc|\\.\\.)(/|$)", path) &&
-        !group_can_use_file(task->parent,
-                            nm_arena_strn(arena, path + 1, strcspn(path + 1, "/"))))
+    if (!*path || strchr(path, '$') || strstr(path, ".."))
+        return;
+    if (path_has_long_name(path))
+        review_report(
+            review, HCL_ERROR, destination,
+            "A name of a file has at most 255 bytes, so the task will fail. Shorten it.");
+    else if (task_has_template_below(arena, task, path))
+        review_report(review, HCL_ERROR, destination,
+                      "Another template needs a folder with this name, so the task "
+                      "will fail. Change one of the destinations.");
+    else if (!review_pattern_matches("^(docker|podman)$", task->task->driver) ||
+             nm_streq(block_get_text(block, "env"), "true") ||
+             review_pattern_matches("^(local|secrets)$", top))
+        return;
+    else if (nm_streq(top, "alloc") &&
+             !group_can_use_file(task->parent, nm_arena_printf(arena, "%s:", path + 1)))
+        review_report(review, HCL_WARNING, destination,
+                      "The container does not see this file. For the shared folder, "
+                      "write \"${NOMAD_ALLOC_DIR}%s\".",
+                      path + strlen("/alloc"));
+    else if (*text != '/' && !group_can_use_file(task->parent, top))
         review_report(review, HCL_WARNING, destination,
                       "The container does not see this file. Write \"local%s\", or the "
                       "absolute path at which the program expects it.",

@@ -126,8 +126,6 @@ V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w/]*sh -\\w*c$", ALWAYS,
   "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
 V(ERROR, "template.destination", ANY, TASK_FOLDER_PATTERN, ALWAYS,
   "The destination is a folder, so the task will fail. Add the name of the file, as in \"local/app.conf\".")
-V(ERROR, "template.destination", ANY, "(^|/)[^/$]{256}", ALWAYS,
-  "A name of a file has at most 255 bytes, so the task will fail. Shorten it.")
 V(ERROR, "task.identity.filepath", ANY, TASK_FOLDER_PATTERN, "file", "true",
   "This path is a folder, so the task will fail. Add the name of the file, as in \"secrets/token\".")
 V(ERROR, "task.volume_mount.volume", "^(exec|java|docker|podman)$", ".", "destination", "^$",

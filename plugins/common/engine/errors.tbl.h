@@ -34,6 +34,8 @@ E("the engine does not have this volume driver; install its plugin, or correct v
   "looking up volume plugin")
 E("a mount connects a folder with a file; make sure that the source exists, and has the type of the target",
   "mount a directory onto a file")
+E("the target of a mount is missing in a read-only folder; create it in the source of the outer mount, or make that mount writable",
+  "error mounting*read-only file system")
 E("a folder has the path of a file in the container; correct work_dir, or the target of a mount",
   "Cannot mkdir: * is not a directory", "lstat */merged/*: not a directory", "chdir to cwd*not a directory")
 E("the modes of a mount are unknown or exclude each other; write ro or rw after the target",
