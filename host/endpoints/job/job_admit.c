@@ -258,6 +258,7 @@ static void check_complete_job(struct job_admit_check *check)
     jobspec_canonicalize(job, check->arena);
     job_set_default_clusters(job, check->vault, check->consul);
     jobspec_complete(job, &check->admission, check->arena, &check->found.warnings);
+    job_set_default_clusters(job, check->vault, ""); /* for implied blocks */
     (void)jobspec_admit_by(job, &check->admission, check->arena, &check->e);
     job_set_template_cluster(job, check->template_cluster, check->arena);
 }

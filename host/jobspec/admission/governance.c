@@ -205,13 +205,39 @@ static void governance_check_services(struct nm_arena *arena,
     }
 }
 
+/* The name of an identity selects the claims of a cluster, and a login there. */
+static void governance_check_identity(struct nm_arena *arena,
+                                      const struct nm_namespace *ns,
+                                      const struct nm_workload_identity *identity,
+                                      nomad_strings *errors)
+{
+    const struct {
+        const char *prefix;
+        struct namespace_choice choice;
+    } kinds[] = { { "vault_", NAMESPACE_CHOICE(ns->vault_configuration) },
+                  { "consul_", NAMESPACE_CHOICE(ns->consul_configuration) },
+                  { "consul-service_", NAMESPACE_CHOICE(ns->consul_configuration) } };
+    const char *name = identity ? nm_s(identity->name) : "";
+
+    for (size_t i = 0; i < NM_COUNT(kinds); i++)
+        if (nm_has_prefix(name, kinds[i].prefix) &&
+            !namespace_choice_allows(&kinds[i].choice, name + strlen(kinds[i].prefix)))
+            nm_strings_push(
+                arena, errors,
+                nm_arena_printf(
+                    arena,
+                    "the identity %s names a cluster that is not allowed in namespace "
+                    "%s: rename the identity, or let an operator allow this cluster",
+                    nm_quoted(arena, name), nm_quoted(arena, ns->name)));
+}
+
 static void governance_check_clusters(struct nm_arena *arena,
                                       const struct nm_namespace *ns,
                                       const struct nm_job *job, nomad_strings *errors)
 {
     struct namespace_choice vault = NAMESPACE_CHOICE(ns->vault_configuration);
     struct namespace_choice consul = NAMESPACE_CHOICE(ns->consul_configuration);
-    nomad_strings bad_vault = { 0 }, bad_consul = { 0 };
+    nomad_strings bad_vault = { 0 }, bad_consul = { 0 }, bad_identities = { 0 };
 
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *group = job->task_groups.v[i];
@@ -228,10 +254,17 @@ static void governance_check_clusters(struct nm_arena *arena,
                                          &bad_consul);
             if (task->vault)
                 governance_check_cluster(arena, &vault, task->vault->cluster, &bad_vault);
+            governance_check_identity(arena, ns, task->identity, &bad_identities);
+            for (uint32_t k = 0; k < task->identities.n && !bad_identities.n; k++)
+                governance_check_identity(arena, ns, task->identities.v[k],
+                                          &bad_identities);
         }
     }
     governance_add_error(arena, "Vault cluster", &bad_vault, ns, errors);
     governance_add_error(arena, "Consul cluster", &bad_consul, ns, errors);
+    /* A forbidden block also implies such an identity. */
+    if (bad_identities.n && !bad_vault.n && !bad_consul.n)
+        nm_strings_push(arena, errors, bad_identities.v[0]);
 }
 
 /* ---- default clusters -------------------------------------------------------------- */

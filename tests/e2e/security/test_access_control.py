@@ -405,3 +405,17 @@ def test_server_checks_what_it_forwards():
         connection.request('GET', f'/v1/client/{path}')
         assert connection.getresponse().read() == b'Permission denied'
         connection.close()
+
+
+@pytest.mark.parametrize('name', ['vault_default', 'consul_default', 'consul-service_default'])
+def test_identity_selects_no_forbidden_cluster(name):
+    agent = Agent().start(node=False)
+    choice = {'Default': 'dev', 'Allowed': ['dev']}
+    agent.put('/v1/namespace/team', {'Name': 'team', 'VaultConfiguration': choice, 'ConsulConfiguration': choice})
+
+    def submit(identity):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}, 'Identities': [{'Name': identity, 'Audience': ['a'], 'TTL': 3600 * 10**9}]}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': 'team', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    with pytest.raises(Failure, match='names a cluster that is not allowed'):
+        submit(name)
+    submit(name.replace('default', 'dev'))
