@@ -302,6 +302,8 @@ struct stream_file {
     struct nm_env *env;
     struct nm_timer timer;
     struct http_request *request;
+    struct client *client;
+    struct rpc_pending *permission; /* the open question to the servers */
     struct client_snapshot *data;
 };
 
@@ -338,6 +340,51 @@ static void disk_send(void *arg)
     env_timer(file->env, &file->timer, DISK_BATCH_PAUSE_NS, disk_send, file);
 }
 
+static void disk_begin(struct stream_file *file)
+{
+    struct http_request *request = file->request;
+    const char *alloc_id = http_param(request, "AllocID");
+
+    file->data = client_snapshot_new(file->client, alloc_id);
+    if (!file->data && (client_awaits_alloc(file->client, alloc_id) ||
+                        client_alloc_namespace(file->client, alloc_id))) {
+        http_reply_text(request, 503, "the allocation is being restored");
+        return;
+    }
+    if (!file->data) {
+        http_reply_text(request, 500, "allocation not found");
+        return;
+    }
+    http_begin(request, 200, "application/octet-stream");
+    http_on_close(request, disk_on_disconnect, file);
+    http_on_drain(request, disk_send, file);
+    disk_send(file);
+}
+
+static void disk_cancel_question(void *arg)
+{
+    struct stream_file *file = arg;
+
+    rpc_call_cancel(file->permission);
+    http_end(file->request);
+}
+
+static void disk_on_permission(const struct nm_error *error, void *response, void *arg)
+{
+    struct stream_file *file = arg;
+
+    (void)response;
+    http_on_close(file->request, NULL, NULL);
+    /* Servers of Nomad cannot ban a machine, and rely on the token alone. */
+    if (!error || rpc_error_reason(error) == RPC_WHY_NO_METHOD)
+        disk_begin(file);
+    else if (rpc_error_reason(error) == RPC_WHY_DENIED)
+        http_reply_text(file->request, 403, nm_code_text(NM_EDENIED));
+    else
+        http_reply_text(file->request, 503,
+                        "the servers have not confirmed the migration");
+}
+
 /* Sends an allocation's ephemeral disk to the node that runs its replacement
  * (ephemeral_disk { migrate = true }). */
 void alloc_snapshot(struct api *api, struct http_request *request)
@@ -356,20 +403,15 @@ void alloc_snapshot(struct api *api, struct http_request *request)
     }
     file->env = api->env;
     file->request = request;
-    file->data = client_snapshot_new(api->client, alloc_id);
-    if (!file->data && (client_awaits_alloc(api->client, alloc_id) ||
-                        client_alloc_namespace(api->client, alloc_id))) {
-        http_reply_text(request, 503, "the allocation is being restored");
+    file->client = api->client;
+    if (!api->config->acl->enabled) {
+        disk_begin(file);
         return;
     }
-    if (!file->data) {
-        http_reply_text(request, 500, "allocation not found");
-        return;
-    }
-    http_begin(request, 200, "application/octet-stream");
-    http_on_close(request, disk_on_disconnect, file);
-    http_on_drain(request, disk_send, file);
-    disk_send(file);
+    http_on_close(request, disk_cancel_question, file);
+    file->permission = client_snapshot_ask_servers(
+        api->client, alloc_id, nm_s(http_query_at(request, "proof", 0)),
+        disk_on_permission, file);
 }
 
 /* ---- events ------------------------------------------------------------------------ */

@@ -191,6 +191,12 @@ void client_metrics(struct client *client, const struct client_metrics_wish *wis
 struct client_snapshot;
 bool client_snapshot_allowed(const struct client *client, const char *alloc_id,
                              const char *token);
+/* A token never expires, so callers then also ask whether its holder still needs the
+ * data. `proof` is the holder's nm_migrate_proof(), or "". Cancel with rpc_call_cancel().
+ */
+struct rpc_pending *client_snapshot_ask_servers(struct client *client,
+                                                const char *alloc_id, const char *proof,
+                                                rpc_local_cb *done, void *arg);
 struct client_snapshot *client_snapshot_new(struct client *client, const char *alloc_id);
 const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n);
 void client_snapshot_free(struct client_snapshot *snapshot);

@@ -28,3 +28,10 @@ char *nm_migrate_token(struct nm_arena *arena, const char *alloc_id,
     nm_buf_done(&text);
     return token;
 }
+
+char *nm_migrate_proof(struct nm_arena *arena, const char *alloc_id,
+                       const char *receiver_secret)
+{
+    return nm_migrate_token(arena, nm_arena_printf(arena, "proof/%s", alloc_id),
+                            receiver_secret);
+}

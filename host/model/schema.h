@@ -229,6 +229,11 @@ char *nm_warnings_text(struct nm_arena *arena, const nomad_strings *items);
  * disk from the previous node (migrate.c). */
 char *nm_migrate_token(struct nm_arena *arena, const char *alloc_id,
                        const char *node_secret);
+/* All successors of an allocation get the same token. A node with this attribute
+ * therefore also presents a proof, which needs its own secret. */
+#define NM_MIGRATE_PROOF_ATTRIBUTE "nomad.migration.proof"
+char *nm_migrate_proof(struct nm_arena *arena, const char *alloc_id,
+                       const char *receiver_secret);
 
 /* ---- filter expressions (go-bexpr) ------------------------------------------------- */
 struct nm_filter;

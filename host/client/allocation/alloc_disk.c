@@ -143,8 +143,10 @@ static int64_t disk_download_limit(const struct alloc_disk *disk)
 
 static void disk_download(struct alloc_disk *disk)
 {
-    const char *path = nm_arena_printf(disk->arena, "/v1/client/allocation/%s/snapshot",
-                                       jobspec_alloc_disk_source(disk->alloc->alloc));
+    const char *source = jobspec_alloc_disk_source(disk->alloc->alloc);
+    const char *path = nm_arena_printf(
+        disk->arena, "/v1/client/allocation/%s/snapshot?proof=%s", source,
+        nm_migrate_proof(disk->arena, source, disk->alloc->client->node.secret));
 
     disk->download =
         download_start(disk->alloc->client, disk->node, path, disk->token, disk->archive,

@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "base/tar.h"
+#include "client/node/node.h"
 #include "client/state/state.h"
 
 #define BLOCK 512
@@ -331,6 +332,22 @@ bool client_snapshot_allowed(const struct client *client, const char *alloc_id,
     size_t n = strlen(right);
 
     return n && strlen(token) == n && nm_equal_secret(right, token, n);
+}
+
+struct rpc_pending *client_snapshot_ask_servers(struct client *client,
+                                                const char *alloc_id, const char *proof,
+                                                rpc_local_cb *done, void *arg)
+{
+    _cleanup_unref_ struct nm_migration_check_request *request =
+        NM_MAKE(nm_migration_check_request);
+    struct nm_arena *arena = nm_arena_of(request);
+
+    request->alloc_id = nm_arena_str(arena, alloc_id);
+    request->proof = nm_arena_str(arena, proof);
+    node_query(client, &request->opt);
+    request->opt.allow_stale = false;
+    request->opt.auth_token = nm_arena_str(arena, request->opt.auth_token);
+    return rpc_call(client->servers, RPC_alloc_check_migration, request, done, arg);
 }
 
 /* ---- public functions -------------------------------------------------------------- */

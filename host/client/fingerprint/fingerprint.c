@@ -144,6 +144,7 @@ void fp_nomad(struct client *client, struct nm_node *node)
 
     nm_duration_text(client->o.max_kill_timeout_ns, limit);
     fp_attr(node, "nomad.max_kill_timeout", limit);
+    fp_attr(node, NM_MIGRATE_PROOF_ATTRIBUTE, "true");
     fp_attr(node, "nomad.version", client->o.version);
     fp_attr(node, "nomad.revision", NM_VERSION);
     fp_attr(node, NM_PROVIDERS_ATTRIBUTE, "1");

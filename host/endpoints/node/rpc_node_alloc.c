@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Methods with which a node fetches its allocations (Node.GetClientAllocs) and reports
- * their state (Node.UpdateAlloc), and Node.GetAllocs.
+ * their state (Node.UpdateAlloc), Node.GetAllocs, and Alloc.CheckMigration.
  *
  * Reports of many nodes are combined into one log entry. The first report opens a batch,
  * which is proposed in the next loop iteration if no other batch is being applied.
@@ -57,6 +57,13 @@ static bool alloc_migrates_disk(const struct store_alloc *alloc)
     return false;
 }
 
+/* An allocation that is stopped before its start fetches the data for its successor. */
+static bool alloc_can_need_disk(const struct nm_alloc *alloc)
+{
+    return nm_state_is(alloc->desired_status, NM_DESIRED_RUN) ||
+           nm_state_is(alloc->client_status, NM_ALLOC_PENDING);
+}
+
 /* Adds a token with which the node can copy the ephemeral disk from the previous node. */
 static void client_allocs_add_migrate_token(struct endpoint_call *call,
                                             const struct nm_alloc *alloc, nomad_map *to)
@@ -67,12 +74,7 @@ static void client_allocs_add_migrate_token(struct endpoint_call *call,
             : store_alloc(endpoint_store(call), jobspec_alloc_disk_source(alloc));
     const struct nm_node *node;
 
-    if (!prev || nm_streq(prev->node_id, alloc->node_id))
-        return;
-    /* An allocation that is stopped before its start fetches the data for its successor.
-     */
-    if (!nm_state_is(alloc->desired_status, NM_DESIRED_RUN) &&
-        !nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
+    if (!prev || nm_streq(prev->node_id, alloc->node_id) || !alloc_can_need_disk(alloc))
         return;
     node = store_node(endpoint_store(call), prev->node_id);
     if (node)
@@ -844,12 +846,67 @@ static void node_get_allocs(struct endpoint_call *call)
     endpoint_read(call, &response->meta, client_allocs_watch, node_allocs_run);
 }
 
+/* ---- CheckMigration ---------------------------------------------------------------- */
+/* Returns true if `proof` comes from the node of an allocation that takes over the disk
+ * of `source`. A node without proofs cannot be distinguished from other callers. */
+static bool successor_matches_proof(struct endpoint_call *call,
+                                    const struct store_alloc *record, const char *source,
+                                    const char *proof)
+{
+    const struct nm_alloc *alloc;
+    const struct nm_node *node;
+    const char *expected;
+
+    if (record->is_client_terminal || !alloc_migrates_disk(record))
+        return false;
+    alloc = store_alloc_open(record);
+    node = store_node(endpoint_store(call), alloc->node_id);
+    if (!node || !nm_streq(jobspec_alloc_disk_source(alloc), source) ||
+        !alloc_can_need_disk(alloc))
+        return false;
+    if (!nm_map_value(&node->attributes, NM_MIGRATE_PROOF_ATTRIBUTE))
+        return true;
+    expected = nm_migrate_proof(call->arena, source, node->secret_id);
+    return strlen(proof) == strlen(expected) &&
+           nm_equal_secret(proof, expected, strlen(proof));
+}
+
+static void alloc_check_migration(struct endpoint_call *call)
+{
+    const struct nm_migration_check_request *request = call->req;
+    const struct nm_alloc *source = store_alloc(endpoint_store(call), request->alloc_id);
+    const struct store_alloc *record;
+    struct nm_error error = { 0 };
+    bool is_allowed = false;
+
+    /* The files of a running task can get secrets that are younger than this check. */
+    if (source && (nm_state_is(source->client_status, NM_ALLOC_COMPLETE) ||
+                   nm_state_is(source->client_status, NM_ALLOC_FAILED))) {
+        struct store_iter it = store_allocs_by_job(
+            endpoint_store(call), nm_arena_str(call->arena, source->namespace),
+            nm_arena_str(call->arena, source->job_id));
+        uint64_t source_index = source->create_index;
+
+        while (!is_allowed && (record = store_next_alloc(&it)) != NULL)
+            is_allowed = record->create_index > source_index &&
+                         successor_matches_proof(call, record, request->alloc_id,
+                                                 nm_s(request->proof));
+    }
+    if (is_allowed) {
+        endpoint_reply(call);
+        return;
+    }
+    (void)endpoint_denied(&error);
+    endpoint_fail(call, &error);
+}
+
 void rpc_node_alloc_init(struct server *server)
 {
     static const struct endpoint_row rows[] = {
         { RPC_node_get_client_allocs, node_get_client_allocs },
         { RPC_node_update_alloc, node_update_alloc },
         { RPC_node_get_allocs, node_get_allocs },
+        { RPC_alloc_check_migration, alloc_check_migration },
     };
 
     endpoint_register(server, rows, NM_COUNT(rows));

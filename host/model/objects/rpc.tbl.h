@@ -50,6 +50,12 @@ E(nm_node_update_response, meta, nm_query_meta)
 END(nm_node_update_response)
 
 /* The owners of external objects (nomad/external.h), as lists of equal length. */
+OBJECT(nm_migration_check_request, "MigrationCheckRequest", 0)
+F(nm_migration_check_request, STRING, alloc_id, "AllocID", NULL, 0, "The allocation whose disk another node requests.")
+F(nm_migration_check_request, STRING, proof, "Proof", NULL, 0, "Presented by that node; empty for a node of Nomad.")
+E(nm_migration_check_request, opt, nm_query_options)
+END(nm_migration_check_request)
+
 OBJECT(nm_owners_request, "OwnersRequest", 0)
 F(nm_owners_request, STRINGS, node_ids, "NodeIDs", NULL, 0, "")
 F(nm_owners_request, STRINGS, alloc_ids, "AllocIDs", NULL, 0, "")

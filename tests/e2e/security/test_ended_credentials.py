@@ -3,6 +3,7 @@
 import base64
 import concurrent.futures
 import contextlib
+import hashlib
 import http.client
 import http.server
 import json
@@ -814,3 +815,38 @@ def test_login_ends_with_its_method():
     credential = key.sign_token({'iat': int(time.time()), 'exp': int(time.time()) + 3600})
     with pytest.raises(Failure, match='has changed during the login'):
         agent.put('/v1/acl/login', {'AuthMethodName': 'keys', 'LoginToken': credential})
+
+
+def test_migration_token_ends():
+    """A machine gets the token for a disk while the node with this disk is disconnected. The disk later goes to another node."""
+    (server,), (old,) = cluster_start(1, 1, server_config='server {\n min_heartbeat_ttl = "6s"\n heartbeat_grace = "2s"\n}')
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sh', 'args': ['-c', 'echo kept >/alloc/data/file; exec sleep 999']}}
+    server.put('/v1/jobs', {'Job': {'ID': 'db', 'TaskGroups': [{
+        'Name': 'g', 'Tasks': [task], 'EphemeralDisk': {'Migrate': True, 'Sticky': True}, 'Disconnect': {'LostAfter': 3600 * 10**9, 'Replace': True}}]}})
+    alloc = server.wait_for_alloc('db')
+    secret = secret_create(server)
+    machine = machine_join(server, secret)
+    hostile = Node(server, context=machine.context)
+    old.proc.send_signal(signal.SIGSTOP)
+    server.until(hostile.list_allocations, 'the replacement', 90)
+    token, = hostile.call('Node.GetClientAllocs', NodeID=hostile.id, SecretID=hostile.node['SecretID'], MinQueryIndex=0)['MigrateTokens'].values()
+    old.proc.send_signal(signal.SIGCONT)
+    server.until(lambda: server.get(f'/v1/allocation/{alloc["ID"]}')['ClientStatus'] == 'running', 'the return of the node')
+
+    def request_disk(query=''):
+        with contextlib.closing(http.client.HTTPSConnection(old.ip, old.http, context=machine.context)) as connection:
+            connection.request('GET', f'/v1/client/allocation/{alloc["ID"]}/snapshot{query}', headers={'X-Nomad-Token': token})
+            return connection.getresponse().status
+
+    def proof_compute(node):
+        digest = hashlib.blake2b(f'proof/{alloc["ID"]}'.encode(), key=node.node['SecretID'].encode()).digest()
+        return f'?proof={base64.urlsafe_b64encode(digest).decode()}'
+
+    check_equal(request_disk(), 403)
+    server.cli('node', 'purge', '-ban', hostile.id)
+    new = Node(server, 'new', context=machine_join(server, secret_create(server)).context)
+    new.node['Attributes']['nomad.migration.proof'] = 'true'
+    new.register_node()
+    server.cli('node', 'drain', '-enable', '-detach', '-yes', alloc['NodeID'])
+    server.until(lambda: new.list_allocations() and server.get(f'/v1/allocation/{alloc["ID"]}')['ClientStatus'] == 'complete', 'the successor')
+    check_equal([request_disk(), request_disk(proof_compute(hostile)), request_disk(proof_compute(new))], [403, 403, 200])
