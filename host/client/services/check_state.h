@@ -21,7 +21,7 @@
 enum check_state {
     CHECK_AWAITED,   /* The check has no result yet. */
     CHECK_CURRENT,   /* The status is a result of the present definition. */
-    CHECK_INHERITED, /* The instance has passed before an update, and keeps its routes. */
+    CHECK_INHERITED, /* The instance has passed before, and keeps its routes. */
     CHECK_DOUBTED,   /* The status in the catalog can be older than the definition. */
     CHECK_INHERITED_DOUBTED, /* Both of the previous two states apply. */
     /* An update has added the check to a service in a catalog. The catalog can omit the
@@ -33,7 +33,8 @@ enum check_state {
 enum check_event {
     /* The client or the catalog has run the present definition [I3]. */
     CHECK_ON_RESULT,
-    /* An update in place has kept or replaced the check of a passing instance. */
+    /* An update in place has kept or replaced the check of a passing instance, or the
+     * agent has loaded a success of its previous run. */
     CHECK_ON_INHERIT,
     /* An update in place has given a service in a catalog a check with a new ID. */
     CHECK_ON_ADD,

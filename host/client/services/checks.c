@@ -739,12 +739,15 @@ static probe_cb *check_get_result_handler(const struct services_check *check)
                : check_set_result;
 }
 
-/* Other errors prove nothing, because the node cannot reach a rootless container. */
-static void check_on_container_probe(const struct probe_result *result, void *check)
+/* Before the first answer, other errors prove nothing: the node cannot reach a rootless
+ * container. */
+static void check_on_container_probe(const struct probe_result *result, void *arg)
 {
     static const struct probe_result success = { .ok = true, .output = "nomad: tcp ok" };
+    struct services_check *check = arg;
 
-    check_get_result_handler(check)(result->is_refused ? result : &success, check);
+    check->reaches_container |= result->ok || result->is_refused;
+    check_get_result_handler(check)(check->reaches_container ? result : &success, check);
 }
 
 static bool text_is_proxied_address(const char *text)
@@ -814,6 +817,9 @@ static void check_on_proxy_probe(const struct probe_result *result, void *arg)
         (void)nm_parse_i64(nm_map_value(&task->network.ports, label), &port);
         check->probe = probe_start(alloc->client, alloc, check->spec, task->network.ip,
                                    port, check_on_container_probe, check);
+    } else if (result->ok && task && task->st == TASK_STARTING) {
+        check->probe = NULL; /* The driver has not reported the address yet. */
+        check_keep_result(check, RECOVERY_POLL_NS);
     } else {
         check_get_result_handler(check)(result, check);
     }
@@ -1070,6 +1076,9 @@ static void check_load(struct services_check *check)
         check->status = (enum check_status)saved->status;
     if (check_state_is_inherited(check->state))
         check->kept_status = NOMAD_PASSING;
+    /* Nobody has run the check while the agent was stopped. */
+    if (check->status == CHECK_SUCCESS && !check_is_external(check))
+        check_apply_event(check, CHECK_ON_INHERIT);
     check->since_ns = has_changed ? 0 : saved->since_ns;
     check->failures = has_changed ? 0 : saved->failures;
     if (check->status == CHECK_FAILURE) {

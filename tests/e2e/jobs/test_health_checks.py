@@ -3,10 +3,11 @@
 import pathlib
 import re
 import time
+import time
 
 import pytest
 
-from lib import Agent
+from lib import Agent, wait_until
 from lib.consul import Consul
 from lib.engine import Engine
 
@@ -34,9 +35,9 @@ def answer_set(index, text):
     pathlib.Path('/tmp/next').rename(f'/tmp/answer.{index}')
 
 
-def web_submit(agent, task=TASK, count=1, to=0, deadline=300 * SECOND, **service):
+def web_submit(agent, task=TASK, count=1, to=0, deadline=300 * SECOND, min_healthy=SECOND // 10, **service):
     agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
-        'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': SECOND // 10, 'MaxParallel': count, 'HealthyDeadline': deadline},
+        'Name': 'g', 'Count': count, 'Update': {'MinHealthyTime': min_healthy, 'MaxParallel': count, 'HealthyDeadline': deadline},
         'Networks': [{'DynamicPorts': [{'Label': 'p', 'To': to}, {'Label': 'other'}]}], 'Tasks': [{'Name': 't', **task}],
         'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', **service}]}]}})
 
@@ -69,6 +70,21 @@ def test_update_in_place_keeps_a_working_instance(change):
     for index in 0, 1:
         answer_set(index, '200')
     agent.until(lambda: agent.get('/v1/job/web/deployment')['Status'] == 'successful', 'the end of the update')
+
+
+def test_saved_success_does_not_end_a_deployment():
+    agent = Agent().start()
+    answer_set(0, '200')
+    web_submit(agent, Checks=[CHECK | {'Timeout': 5 * SECOND}], min_healthy=6 * SECOND)
+    alloc = agent.wait_for_alloc('web')['ID']
+    agent.until(lambda: 'success' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the first success')
+    end = time.monotonic() + 6
+    agent.stop()
+    pathlib.Path('/tmp/answer.0').unlink()
+    wait_until(lambda: time.monotonic() > end, 'the end of min_healthy_time')
+    agent.start()
+    wait_for_health(agent, 'deadline exceeded')
+    assert agent.get('/v1/job/web/deployment')['Status'] == 'running'
 
 
 def test_reason_follows_the_status_code():
