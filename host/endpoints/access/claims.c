@@ -117,6 +117,16 @@ static void workload_find_owner(struct claims_workload *workload,
     }
 }
 
+/* Admission checks the cluster only for services in Consul, so others get no claims. */
+static const char *service_get_claims_key(struct nm_arena *arena,
+                                          const struct nm_service *service)
+{
+    if (!nm_empty(service->provider) && !nm_streq(service->provider, NM_CONSUL_PROVIDER))
+        return "";
+    return nm_arena_printf(arena, "consul-service_%s",
+                           cluster_name_or_default(service->cluster));
+}
+
 static void claims_add_extra(struct endpoint_call *call,
                              const struct claims_workload *workload,
                              const struct nm_workload_identity *id,
@@ -126,13 +136,11 @@ static void claims_add_extra(struct endpoint_call *call,
         server_get_options(call->server)->admission;
     const struct nm_namespace *ns =
         store_namespace(endpoint_store(call), workload->alloc->namespace);
-    const char *name =
-        workload->service
-            ? nm_arena_printf(call->arena, "consul-service_%s",
-                              cluster_name_or_default(workload->service->cluster))
-            : nm_s(id->name);
+    const char *key = workload->service
+                          ? service_get_claims_key(call->arena, workload->service)
+                          : nm_s(id->name);
     const nomad_map *configured =
-        admission ? nm_dict_get(&admission->extra_claims, name) : NULL;
+        admission ? nm_dict_get(&admission->extra_claims, key) : NULL;
 
     if (configured)
         claims_add(call->arena, &claims->extra, configured, workload);
