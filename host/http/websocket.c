@@ -34,6 +34,7 @@ struct http_socket {
     size_t control_count;   /* control frames of the current interval */
     int64_t control_end_ns; /* monotonic time at which this interval can end */
     size_t fragment_count;  /* frames of the latest message */
+    bool has_sent_message;
     bool closing;
 };
 
@@ -70,6 +71,8 @@ static void socket_finish(struct http_socket *socket)
 {
     socket->closing = true;
     wslay_event_send(socket->ws);
+    if (socket->conn && socket->has_sent_message) /* A late frame must not destroy it. */
+        net_throttle(socket->conn->net, false);
     if (socket->conn)
         net_finish(socket->conn->net);
 }
@@ -222,6 +225,7 @@ size_t http_socket_text(struct http_socket *socket, const void *data, size_t siz
     /* Only authorized clients get messages; a refusal is a close frame. Such a client can
      * be a pager, which stops reading while its user reads. */
     net_allow_long_pause(socket->conn->net);
+    socket->has_sent_message = true;
     if (wslay_event_queue_msg(socket->ws, &msg) == 0)
         wslay_event_send(socket->ws);
     return net_backlog(socket->conn->net);
