@@ -52,6 +52,7 @@ struct order_summary {
     /* These flags ignore poststop tasks; workers_alive also ignores sidecars. */
     bool others_alive, workers_alive, leader_alive;
     bool has_sidecar_alive;
+    bool has_overdue_stop; /* A task has outlived its SIGKILL. */
     const struct task_runner *failed, *leader_dead;
 };
 
@@ -74,6 +75,7 @@ static void task_summary_add(const struct task_runner *task,
         return;
     if (!dead) {
         summary->others_alive = true;
+        summary->has_overdue_stop |= task_runner_resists_stop(task);
         summary->leader_alive |= task->task->leader;
         if (task_is_sidecar(task))
             summary->has_sidecar_alive = true;
@@ -139,20 +141,19 @@ static void task_kill_if_alive(struct task_runner *task)
 }
 
 /* Kills the leader first. When it is dead, kills all tasks but sidecars; then the
- * sidecars. */
+ * sidecars. The order ends if a task does not die, because a later one can be the cause,
+ * for example by the lock of a pipe. */
 static void alloc_order_kill_tasks(struct alloc_runner *alloc,
                                    const struct order_summary *summary)
 {
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct task_runner *task = alloc->tasks[i];
+        bool must_wait =
+            !task->task->leader &&
+            (summary->leader_alive || (task_is_sidecar(task) && summary->workers_alive));
 
-        if (task_role(task) == POSTSTOP)
-            continue;
-        if (summary->leader_alive && !task->task->leader)
-            continue;
-        if (task_is_sidecar(task) && !task->task->leader && summary->workers_alive)
-            continue;
-        task_kill_if_alive(task);
+        if (task_role(task) != POSTSTOP && (!must_wait || summary->has_overdue_stop))
+            task_kill_if_alive(task);
     }
 }
 

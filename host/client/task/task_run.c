@@ -570,6 +570,11 @@ static bool task_stop_needs_driver(const struct task_runner *task)
     return task->run->err.code && !task->run->is_supervised;
 }
 
+bool task_runner_resists_stop(const struct task_runner *task)
+{
+    return task->st == TASK_STOPPING && task->run->err.code == -ETIMEDOUT;
+}
+
 static void task_on_stop_answer(const struct nm_error *error, void *arg)
 {
     struct task_runner *task = arg;
@@ -584,6 +589,8 @@ static void task_on_stop_answer(const struct nm_error *error, void *arg)
                               "Restore the driver and its engine",
                               task);
         task_set_timer(task, wait);
+        alloc_runner_changed(
+            alloc); /* The other tasks may no longer wait for this one. */
     } else if (task->st == TASK_STOPPING) {
         task->run->err = (struct nm_error){ 0 };
         task_set_timer(task, EXIT_TIMEOUT);

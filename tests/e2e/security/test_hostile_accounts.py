@@ -5,6 +5,7 @@ import fcntl
 import os
 import pathlib
 import pty
+import re
 import socket
 import struct
 import subprocess
@@ -24,22 +25,24 @@ PIPE = tarfile.FIFOTYPE, 0, 0
 PREPARE = ('task "p" {\n driver = "exec"\n lifecycle { hook = "prestart" }\n'
            f'config {{\n{shell("mkfifo /alloc/pipe; ln -s /etc /alloc/etc")}\n}}\n}}')
 
-# Leaves a process that holds the lock of the standard output, while this pipe has data.
+# Leaves a process that holds the lock of the standard output, while this pipe has data. With an argument, holds the lock of that pipe.
 LOCK_SOURCE = '''
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
-int main(void)
+int main(int argc, char **argv)
 {
     static char data[500000];
     int idle[2], waiting = 0;
 
+    socketpair(AF_UNIX, SOCK_STREAM, 0, idle);
+    if (argc > 1)
+        return splice(idle[0], NULL, open(argv[1], O_RDWR), NULL, 1, 0);
     if (fork())
         return sleep(1);
     setsid();
-    socketpair(AF_UNIX, SOCK_STREAM, 0, idle);
     fcntl(1, F_SETPIPE_SZ, 1 << 20);
     while (ioctl(1, FIONREAD, &waiting) == 0 && !waiting && write(1, data, sizeof data) > 0)
         ;
@@ -168,10 +171,28 @@ def test_engine_reads_no_file_for_a_command(driver):
     node.check_engine_answers()
 
 
-def test_locked_pipes_block_no_driver(driver):
+def lock_compile():
     subprocess.run(['gcc', '-static', '-xc', '-', '-o', '/tmp/lock'], input=LOCK_SOURCE.encode(), check=True)
+    return {'lock': pathlib.Path('/tmp/lock').read_bytes()}
+
+
+def test_sidecar_keeps_no_task_alive(driver):
     node = TeamNode(driver)
-    alloc = node.start_task(files={'lock': pathlib.Path('/tmp/lock').read_bytes()})
+    image = node.registry.add_image('lock', links=lock_compile())
+    config = f'image = "{image}"\n network_mode = "none"\n' + ('auth { tls_verify = false }\n' if driver == 'podman' else '')
+    config += shell('busybox chmod +x /lock; busybox mkfifo /alloc/pipe; exec /lock /alloc/pipe')
+    sidecar = f'task "s" {{\n driver = "{driver}"\n kill_timeout = "1s"\n lifecycle {{\n hook = "prestart"\n sidecar = true\n}}\n config {{\n{config}\n}}\n}}'
+    job = node.submit(image, shell('while :; do test -p /alloc/pipe && : <>/alloc/pipe; busybox sleep 0.1; done'),
+                      namespace='team', task='kill_timeout = "1s"', group=sidecar)
+    node.agent.until(lambda: re.search(r'^D.*pipe_|^D.*fifo', subprocess.getoutput('ps -eo stat,wchan:40'), re.M), 'the wait for the lock')
+    node.agent.cli('job', 'stop', '-namespace=team', '-detach', job)
+    node.wait_for_alloc(job, 'complete')
+    assert not processes_find('/lock')
+
+
+def test_locked_pipes_block_no_driver(driver):
+    node = TeamNode(driver)
+    alloc = node.start_task(files=lock_compile())
     node.execute(alloc, 'busybox chmod +x /lock')
     with concurrent.futures.ThreadPoolExecutor(8) as threads:
         node.agent.until(lambda: any('block their pipes' in output for output in list(
