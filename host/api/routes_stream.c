@@ -297,10 +297,11 @@ void fs_logs(struct api *api, struct http_request *request)
 /* A task decides how many entries its disk has, and some entries produce no output. */
 #define DISK_PIECES_PER_BATCH 256
 #define DISK_BATCH_PAUSE_NS NM_MILLISECOND
+#define DISK_RECHECK_NS (10 * NM_SECOND) /* of the receiver's permission */
 
 struct stream_file {
     struct nm_env *env;
-    struct nm_timer timer;
+    struct nm_timer timer, recheck_timer;
     struct http_request *request;
     struct client *client;
     struct rpc_pending *permission; /* the open question to the servers */
@@ -310,8 +311,15 @@ struct stream_file {
 static void disk_end(struct stream_file *file)
 {
     env_timer_cancel(file->env, &file->timer);
+    env_timer_cancel(file->env, &file->recheck_timer);
+    if (file->permission)
+        rpc_call_cancel(file->permission);
     http_on_close(file->request, NULL, NULL);
     http_on_drain(file->request, NULL, NULL);
+    if (!file->data) { /* The receiver has left before the servers have answered. */
+        http_reply_text(file->request, 503, "the request was canceled");
+        return;
+    }
     client_snapshot_free(file->data);
     http_end(file->request);
 }
@@ -340,7 +348,8 @@ static void disk_send(void *arg)
     env_timer(file->env, &file->timer, DISK_BATCH_PAUSE_NS, disk_send, file);
 }
 
-static void disk_begin(struct stream_file *file)
+/* Returns false after an error response. */
+static bool disk_open(struct stream_file *file)
 {
     struct http_request *request = file->request;
     const char *alloc_id = http_param(request, "AllocID");
@@ -349,40 +358,53 @@ static void disk_begin(struct stream_file *file)
     if (!file->data && (client_awaits_alloc(file->client, alloc_id) ||
                         client_alloc_namespace(file->client, alloc_id))) {
         http_reply_text(request, 503, "the allocation is being restored");
-        return;
+        return false;
     }
     if (!file->data) {
         http_reply_text(request, 500, "allocation not found");
-        return;
+        return false;
     }
     http_begin(request, 200, "application/octet-stream");
     http_on_close(request, disk_on_disconnect, file);
     http_on_drain(request, disk_send, file);
-    disk_send(file);
+    env_timer(file->env, &file->timer, 0, disk_send, file);
+    return true;
 }
 
-static void disk_cancel_question(void *arg)
+static void disk_ask_servers(void *arg);
+
+/* An error says nothing about the receiver: the servers can also reject this node for a
+ * moment. Servers of Nomad cannot ban a machine, and rely on the token alone. */
+static void disk_on_permission(const struct nm_error *error, void *answer, void *arg)
 {
+    const struct nm_migration_check_response *response = answer;
+    bool is_refused = !error && !response->is_allowed;
     struct stream_file *file = arg;
 
-    rpc_call_cancel(file->permission);
-    http_end(file->request);
-}
-
-static void disk_on_permission(const struct nm_error *error, void *response, void *arg)
-{
-    struct stream_file *file = arg;
-
-    (void)response;
-    http_on_close(file->request, NULL, NULL);
-    /* Servers of Nomad cannot ban a machine, and rely on the token alone. */
-    if (!error || rpc_error_reason(error) == RPC_WHY_NO_METHOD)
-        disk_begin(file);
-    else if (rpc_error_reason(error) == RPC_WHY_DENIED)
+    file->permission = NULL;
+    if (file->data && is_refused) {
+        disk_end(file);
+        return;
+    }
+    if (!file->data)
+        http_on_close(file->request, NULL, NULL);
+    if (is_refused)
         http_reply_text(file->request, 403, nm_code_text(NM_EDENIED));
-    else
+    else if (!file->data && error && rpc_error_reason(error) != RPC_WHY_NO_METHOD)
         http_reply_text(file->request, 503,
                         "the servers have not confirmed the migration");
+    else if (file->data || disk_open(file))
+        env_timer(file->env, &file->recheck_timer, DISK_RECHECK_NS, disk_ask_servers,
+                  file);
+}
+
+static void disk_ask_servers(void *arg)
+{
+    struct stream_file *file = arg;
+
+    file->permission = client_snapshot_ask_servers(
+        file->client, http_param(file->request, "AllocID"),
+        nm_s(http_query_at(file->request, "proof", 0)), disk_on_permission, file);
 }
 
 /* Sends an allocation's ephemeral disk to the node that runs its replacement
@@ -405,13 +427,11 @@ void alloc_snapshot(struct api *api, struct http_request *request)
     file->request = request;
     file->client = api->client;
     if (!api->config->acl->enabled) {
-        disk_begin(file);
+        (void)disk_open(file);
         return;
     }
-    http_on_close(request, disk_cancel_question, file);
-    file->permission = client_snapshot_ask_servers(
-        api->client, alloc_id, nm_s(http_query_at(request, "proof", 0)),
-        disk_on_permission, file);
+    http_on_close(request, disk_on_disconnect, file);
+    disk_ask_servers(file);
 }
 
 /* ---- events ------------------------------------------------------------------------ */

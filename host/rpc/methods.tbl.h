@@ -108,8 +108,8 @@ M(alloc_get_alloc, "Alloc.GetAlloc", nm_alloc_specific_request, nm_single_alloc_
   .names = NAMES(BY(ALLOC, "AllocID")))
 M(alloc_get_allocs, "Alloc.GetAllocs", nm_allocs_get_request, nm_allocs_get_response, BLOCKING, NONE, NODE,
   .whose = ALLOC_IN("AllocIDs"))
-/* Not in Nomad: succeeds if the caller of a node may read the disk of an allocation now. */
-M(alloc_check_migration, "Alloc.CheckMigration", nm_migration_check_request, nm_empty, READ, NONE, NODE,
+/* Not in Nomad: whether the caller of a node may read the disk of an allocation now. */
+M(alloc_check_migration, "Alloc.CheckMigration", nm_migration_check_request, nm_migration_check_response, READ, NONE, NODE,
   .whose = ALLOC_IN("AllocID"))
 M(alloc_list, "Alloc.List", nm_alloc_list_request, nm_alloc_list_response, BLOCKING, READ_JOB, USER)
 M(alloc_stop, "Alloc.Stop", nm_alloc_stop_request, nm_alloc_stop_response, WRITE, ALLOC_LIFECYCLE, USER,

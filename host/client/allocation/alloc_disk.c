@@ -28,6 +28,8 @@
 #define SERVERS_RETRY_NS NM_SECOND
 #define DOWNLOAD_RETRY_NS NM_SECOND /* doubles with each retry */
 #define DOWNLOAD_RETRIES_MAX 6
+/* A node with an outdated identity gets a new one with its next heartbeat. */
+#define DENIALS_MAX 120
 #define UNPACK_TIMEOUT_NS (2 * NM_HOUR)
 
 struct alloc_disk {
@@ -47,7 +49,7 @@ struct alloc_disk {
     size_t pending;                        /* unanswered requests of the current step */
     const char *failure;                   /* the first error, or NULL */
     bool can_retry;                        /* `failure` is an error of the network */
-    unsigned retry_count;
+    unsigned retry_count, denial_count;
     bool cancelled;
     bool has_reported_wait;
 };
@@ -272,10 +274,13 @@ static void disk_start_step(struct alloc_disk *disk)
 
 /* ---- find the predecessor's node --------------------------------------------------- */
 
-/* Returns true, and starts again later, if the servers have not answered. */
+/* Returns true, and starts again later, if the servers have not answered, or do not
+ * accept the node for now. */
 static bool disk_schedule_retry(struct alloc_disk *disk, const struct nm_error *error)
 {
-    if (!error || !rpc_error_is_unanswered(error))
+    if (!error ||
+        !(rpc_error_is_unanswered(error) || (rpc_error_reason(error) == RPC_WHY_DENIED &&
+                                             disk->denial_count++ < DENIALS_MAX)))
         return false;
     disk->index = 0;
     env_timer(disk->alloc->client->env, &disk->retry, SERVERS_RETRY_NS,

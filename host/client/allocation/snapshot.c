@@ -60,7 +60,8 @@ struct client_snapshot {
     size_t depth;
     char path[PATH_MAX]; /* relative path of the current entry */
     struct snapshot_file file;
-    int64_t surplus_left; /* in bytes */
+    int64_t surplus_left;      /* in bytes */
+    bool has_found_moved_data; /* at its start */
     bool finished;
     struct nm_error err; /* the first error */
     struct nm_buf out;
@@ -363,6 +364,7 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot = nm_alloc(sizeof *snapshot);
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
+    snapshot->has_found_moved_data = alloc->data_moved;
     snapshot->file.fd = -1;
     size_mb = alloc->tg->ephemeral_disk ? alloc->tg->ephemeral_disk->size_mb : 0;
     size_mb = NM_MIN(NM_MAX(size_mb, 0), INT64_MAX >> 21);
@@ -379,6 +381,11 @@ const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n
     *ret_n = 0;
     if (snapshot->finished)
         return NULL;
+    /* An open file would follow the data into the folder of a running task. */
+    if (snapshot->alloc->data_moved && !snapshot->has_found_moved_data) {
+        snapshot->finished = true;
+        return NULL;
+    }
     if (snapshot->file.fd < 0 && snapshot->err.code)
         snapshot->finished = true;
     else if (snapshot->file.fd < 0)

@@ -876,7 +876,7 @@ static void alloc_check_migration(struct endpoint_call *call)
     const struct nm_migration_check_request *request = call->req;
     const struct nm_alloc *source = store_alloc(endpoint_store(call), request->alloc_id);
     const struct store_alloc *record;
-    struct nm_error error = { 0 };
+    struct nm_migration_check_response *response = call->resp;
     bool is_allowed = false;
 
     /* The files of a running task can get secrets that are younger than this check. */
@@ -892,12 +892,8 @@ static void alloc_check_migration(struct endpoint_call *call)
                          successor_matches_proof(call, record, request->alloc_id,
                                                  nm_s(request->proof));
     }
-    if (is_allowed) {
-        endpoint_reply(call);
-        return;
-    }
-    (void)endpoint_denied(&error);
-    endpoint_fail(call, &error);
+    response->is_allowed = is_allowed;
+    endpoint_reply(call);
 }
 
 void rpc_node_alloc_init(struct server *server)

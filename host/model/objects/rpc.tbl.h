@@ -56,6 +56,10 @@ F(nm_migration_check_request, STRING, proof, "Proof", NULL, 0, "Presented by tha
 E(nm_migration_check_request, opt, nm_query_options)
 END(nm_migration_check_request)
 
+OBJECT(nm_migration_check_response, "MigrationCheckResponse", 0)
+F(nm_migration_check_response, BOOL, is_allowed, "Allowed", NULL, 0, "")
+END(nm_migration_check_response)
+
 OBJECT(nm_owners_request, "OwnersRequest", 0)
 F(nm_owners_request, STRINGS, node_ids, "NodeIDs", NULL, 0, "")
 F(nm_owners_request, STRINGS, alloc_ids, "AllocIDs", NULL, 0, "")

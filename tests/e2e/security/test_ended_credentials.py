@@ -820,7 +820,7 @@ def test_login_ends_with_its_method():
 def test_migration_token_ends():
     """A machine gets the token for a disk while the node with this disk is disconnected. The disk later goes to another node."""
     (server,), (old,) = cluster_start(1, 1, server_config='server {\n min_heartbeat_ttl = "6s"\n heartbeat_grace = "2s"\n}')
-    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sh', 'args': ['-c', 'echo kept >/alloc/data/file; exec sleep 999']}}
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sh', 'args': ['-c', 'head -c 80M /dev/urandom >/alloc/data/file; exec sleep 999']}}
     server.put('/v1/jobs', {'Job': {'ID': 'db', 'TaskGroups': [{
         'Name': 'g', 'Tasks': [task], 'EphemeralDisk': {'Migrate': True, 'Sticky': True}, 'Disconnect': {'LostAfter': 3600 * 10**9, 'Replace': True}}]}})
     alloc = server.wait_for_alloc('db')
@@ -842,6 +842,9 @@ def test_migration_token_ends():
         digest = hashlib.blake2b(f'proof/{alloc["ID"]}'.encode(), key=node.node['SecretID'].encode()).digest()
         return f'?proof={base64.urlsafe_b64encode(digest).decode()}'
 
+    for _ in range(20):  # The receiver leaves while the old node asks the servers.
+        with contextlib.closing(http.client.HTTPSConnection(old.ip, old.http, context=machine.context)) as connection:
+            connection.request('GET', f'/v1/client/allocation/{alloc["ID"]}/snapshot', headers={'X-Nomad-Token': token})
     check_equal(request_disk(), 403)
     server.cli('node', 'purge', '-ban', hostile.id)
     new = Node(server, 'new', context=machine_join(server, secret_create(server)).context)
@@ -850,3 +853,10 @@ def test_migration_token_ends():
     server.cli('node', 'drain', '-enable', '-detach', '-yes', alloc['NodeID'])
     server.until(lambda: new.list_allocations() and server.get(f'/v1/allocation/{alloc["ID"]}')['ClientStatus'] == 'complete', 'the successor')
     check_equal([request_disk(), request_disk(proof_compute(hostile)), request_disk(proof_compute(new))], [403, 403, 200])
+
+    with contextlib.closing(http.client.HTTPSConnection(old.ip, old.http, context=machine.context)) as connection:
+        connection.request('GET', f'/v1/client/allocation/{alloc["ID"]}/snapshot{proof_compute(new)}', headers={'X-Nomad-Token': token})
+        response, pieces = connection.getresponse(), []
+        server.cli('node', 'purge', '-ban', new.id)
+        server.until(lambda: pieces.append(response.read(1 << 18)) or not pieces[-1], 'the end of the slow download', 120)
+    assert sum(map(len, pieces)) < 80 << 20
