@@ -19,10 +19,12 @@ struct task_order {
     bool leader_death_reported;    /* the tasks have the event "Leader Task Dead" */
     struct change_wait users_wait; /* a storage plugin delays its stop for its users */
     int64_t hold_until_ns;         /* monotonic deadline of users_wait */
+    struct nm_timer overdue_timer; /* for the earliest deadline of a stop */
     int64_t report_by_ns;          /* monotonic; 0 until a task has failed */
 };
 
 #define STORAGE_TIMEOUT (20 * NM_SECOND)
+#define STOP_GRACE_NS (30 * NM_SECOND) /* after kill_timeout */
 #define FAILURE_REPORT_NS (2 * NM_SECOND)
 
 enum role { MAIN, PRESTART, PRESTART_SIDECAR, POSTSTART, POSTSTART_SIDECAR, POSTSTOP };
@@ -52,7 +54,6 @@ struct order_summary {
     /* These flags ignore poststop tasks; workers_alive also ignores sidecars. */
     bool others_alive, workers_alive, leader_alive;
     bool has_sidecar_alive;
-    bool has_overdue_stop; /* A task has outlived its SIGKILL. */
     const struct task_runner *failed, *leader_dead;
 };
 
@@ -75,7 +76,6 @@ static void task_summary_add(const struct task_runner *task,
         return;
     if (!dead) {
         summary->others_alive = true;
-        summary->has_overdue_stop |= task_runner_resists_stop(task);
         summary->leader_alive |= task->task->leader;
         if (task_is_sidecar(task))
             summary->has_sidecar_alive = true;
@@ -140,21 +140,57 @@ static void task_kill_if_alive(struct task_runner *task)
         task_runner_kill(task, task_new_killing_event(task));
 }
 
+static void alloc_order_on_timer(void *arg)
+{
+    alloc_runner_changed(arg);
+}
+
+/* Returns true if a task has outlived the request to end by far, in whichever state.
+ * Otherwise arms a timer for that time. */
+static bool alloc_order_check_overdue(struct alloc_runner *alloc)
+{
+    struct nm_env *env = alloc->client->env;
+    int64_t now_ns = env_mono(env), deadline_ns = INT64_MAX;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct task_runner *task = alloc->tasks[i];
+
+        if (!task->killing || task_runner_is_dead(task))
+            continue;
+        /* These two states can contain an intended wait, and set the time themselves. */
+        if (!task->end_requested_ns && task->st != TASK_DELAY &&
+            task->st != TASK_STOPPING)
+            task->end_requested_ns = now_ns;
+        if (task->end_requested_ns && task->st != TASK_DELAY)
+            deadline_ns =
+                NM_MIN(deadline_ns, task->end_requested_ns + STOP_GRACE_NS +
+                                        NM_MIN(task->task->kill_timeout.ns,
+                                               alloc->client->o.max_kill_timeout_ns));
+    }
+    if (deadline_ns > now_ns && deadline_ns != INT64_MAX)
+        env_timer(env, &alloc->order->overdue_timer, deadline_ns - now_ns,
+                  alloc_order_on_timer, alloc);
+    return deadline_ns <= now_ns;
+}
+
 /* Kills the leader first. When it is dead, kills all tasks but sidecars; then the
  * sidecars. The order ends if a task does not die, because a later one can be the cause,
  * for example by the lock of a pipe. */
 static void alloc_order_kill_tasks(struct alloc_runner *alloc,
                                    const struct order_summary *summary)
 {
+    bool is_overdue = alloc_order_check_overdue(alloc);
+
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct task_runner *task = alloc->tasks[i];
         bool must_wait =
             !task->task->leader &&
             (summary->leader_alive || (task_is_sidecar(task) && summary->workers_alive));
 
-        if (task_role(task) != POSTSTOP && (!must_wait || summary->has_overdue_stop))
+        if (task_role(task) != POSTSTOP && (!must_wait || is_overdue))
             task_kill_if_alive(task);
     }
+    (void)alloc_order_check_overdue(alloc);
 }
 
 /* Ends the paused poststop tasks of a stopped or failed allocation. A pause can last for
@@ -224,11 +260,6 @@ int64_t alloc_order_get_report_time(const struct alloc_runner *alloc)
         !task_summary_of(alloc).others_alive)
         return 0;
     return alloc->order->report_by_ns ? alloc->order->report_by_ns : INT64_MAX;
-}
-
-static void alloc_order_on_timer(void *arg)
-{
-    alloc_runner_changed(arg);
 }
 
 static void alloc_order_check_users(void *arg)
@@ -301,6 +332,7 @@ void alloc_order_init(struct alloc_runner *alloc)
 
 void alloc_order_free(struct alloc_runner *alloc)
 {
+    env_timer_cancel(alloc->client->env, &alloc->order->overdue_timer);
     change_wait_cancel(&alloc->order->users_wait);
     free(alloc->order);
 }

@@ -76,6 +76,8 @@ struct task_runner {
     struct nm_arena *certificates_arena;
     int64_t wait_until_ns;    /* wall clock, end of BACKOFF or DELAY; 0: none */
     bool killing, restarting; /* why it is being stopped */
+    int64_t end_requested_ns; /* monotonic time from which `killing` should act, or 0 */
+    bool is_reachable;        /* Its own address has accepted or refused a connection. */
     bool start_retry;         /* a retry of the failed start may succeed */
     bool failure_reported;    /* the reason of this failure is already among its events */
     int64_t seek_since_ns;    /* monotonic, when the wait for its driver began */

@@ -213,7 +213,5 @@ void task_runner_detach(
 bool task_runner_has_program(const struct task_runner *task);
 /* Ends the shutdown_delay of the task, if it has begun. */
 void task_runner_end_shutdown_delay(struct task_runner *task);
-/* Returns true if the driver has reported that the task outlives its stop. */
-bool task_runner_resists_stop(const struct task_runner *task);
 
 #endif

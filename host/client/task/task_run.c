@@ -570,11 +570,6 @@ static bool task_stop_needs_driver(const struct task_runner *task)
     return task->run->err.code && !task->run->is_supervised;
 }
 
-bool task_runner_resists_stop(const struct task_runner *task)
-{
-    return task->st == TASK_STOPPING && task->run->err.code == -ETIMEDOUT;
-}
-
 static void task_on_stop_answer(const struct nm_error *error, void *arg)
 {
     struct task_runner *task = arg;
@@ -589,8 +584,6 @@ static void task_on_stop_answer(const struct nm_error *error, void *arg)
                               "Restore the driver and its engine",
                               task);
         task_set_timer(task, wait);
-        alloc_runner_changed(
-            alloc); /* The other tasks may no longer wait for this one. */
     } else if (task->st == TASK_STOPPING) {
         task->run->err = (struct nm_error){ 0 };
         task_set_timer(task, EXIT_TIMEOUT);
@@ -630,6 +623,10 @@ void task_action_stop(struct task_runner *task)
     task->run->may_be_signaled = true;
     if (task->hooks->defers_stop(task))
         return;
+    if (!task->stop_tries || !task->end_requested_ns) {
+        task->end_requested_ns = task->killing ? env_mono(task_client(task)->env) : 0;
+        alloc_runner_changed(task->alloc);
+    }
     if (task->stop_tries++ >= STOP_TRIES && !task_stop_needs_driver(task)) {
         if (!task->run->err.code)
             nm_fail(&task->run->err, -ETIMEDOUT,

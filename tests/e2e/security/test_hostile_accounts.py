@@ -23,7 +23,7 @@ from test_hostile_images import ENGINES, SUCCESS, Node
 pytestmark = [pytest.mark.engines('current'), pytest.mark.parametrize('driver', ENGINES)]
 PIPE = tarfile.FIFOTYPE, 0, 0
 PREPARE = ('task "p" {\n driver = "exec"\n lifecycle { hook = "prestart" }\n'
-           f'config {{\n{shell("mkfifo /alloc/pipe; ln -s /etc /alloc/etc")}\n}}\n}}')
+           f'config {{\n{shell("mkfifo -m 666 /alloc/pipe; ln -s /etc /alloc/etc; sleep 1")}\n}}\n}}')
 
 # Leaves a process that holds the lock of the standard output, while this pipe has data. With an argument, holds the lock of that pipe.
 LOCK_SOURCE = '''
@@ -176,14 +176,15 @@ def lock_compile():
     return {'lock': pathlib.Path('/tmp/lock').read_bytes()}
 
 
-def test_sidecar_keeps_no_task_alive(driver):
+@pytest.mark.parametrize('mounts', ['', 'volumes = ["../alloc/pipe:/alloc/etc/passwd"]'], ids=['running', 'starting'])
+def test_sidecar_keeps_no_task_alive(driver, mounts):
     node = TeamNode(driver)
-    image = node.registry.add_image('lock', links=lock_compile())
+    image = node.registry.add_image('lock', links=lock_compile() | {'etc/passwd': None})
     config = f'image = "{image}"\n network_mode = "none"\n' + ('auth { tls_verify = false }\n' if driver == 'podman' else '')
-    config += shell('busybox chmod +x /lock; busybox mkfifo /alloc/pipe; exec /lock /alloc/pipe')
+    config += shell('busybox chmod +x /lock; until test -p /alloc/pipe; do busybox sleep 0.01; done; exec /lock /alloc/pipe')
     sidecar = f'task "s" {{\n driver = "{driver}"\n kill_timeout = "1s"\n lifecycle {{\n hook = "prestart"\n sidecar = true\n}}\n config {{\n{config}\n}}\n}}'
-    job = node.submit(image, shell('while :; do test -p /alloc/pipe && : <>/alloc/pipe; busybox sleep 0.1; done'),
-                      namespace='team', task='kill_timeout = "1s"', group=sidecar)
+    job = node.submit(image, shell('while :; do test -p /alloc/pipe && : <>/alloc/pipe; busybox sleep 0.1; done') + '\n' + mounts,
+                      namespace='team', task='kill_timeout = "1s"', group=f'{PREPARE}\n{sidecar}')
     node.agent.until(lambda: re.search(r'^D.*pipe_|^D.*fifo', subprocess.getoutput('ps -eo stat,wchan:40'), re.M), 'the wait for the lock')
     node.agent.cli('job', 'stop', '-namespace=team', '-detach', job)
     node.wait_for_alloc(job, 'complete')
