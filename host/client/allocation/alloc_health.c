@@ -263,11 +263,12 @@ void alloc_health_start(struct alloc_runner *alloc)
     if (deadline > 0) {
         /* The deadline counts from the start of the allocation, not from the start of
          * this agent. After a restart of the agent, tasks and checks get at least
-         * RECOVERY_TIME to be recovered. */
+         * RECOVERY_TIME to be recovered, and the checks must then pass for min_ns. */
         int64_t remaining = begun + deadline - env_now(alloc->client->env);
 
         env_timer(alloc->client->env, &health->deadline,
-                  found_again ? NM_MAX(remaining, RECOVERY_TIME) : remaining,
+                  found_again ? NM_MAX(remaining, RECOVERY_TIME + health->min_ns)
+                              : remaining,
                   alloc_health_on_deadline, health);
     }
     alloc_health_check(health);

@@ -739,15 +739,37 @@ static probe_cb *check_get_result_handler(const struct services_check *check)
                : check_set_result;
 }
 
+/* Returns a task that publishes the port of the check, and prefers one that runs. */
+static struct task_runner *check_find_publisher(const struct services_check *check)
+{
+    const struct alloc_runner *alloc = check->registration->services->alloc;
+    struct task_runner *found = NULL;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct task_runner *task = alloc->tasks[i];
+
+        if (jobspec_task_lists_port(task->task, check_get_port_label(check)) &&
+            !service_task_is_elsewhere(task) &&
+            (!found || task_runner_accepts_requests(task)))
+            found = task;
+    }
+    return found;
+}
+
 /* Before the first answer, other errors prove nothing: the node cannot reach a rootless
  * container. */
 static void check_on_container_probe(const struct probe_result *result, void *arg)
 {
     static const struct probe_result success = { .ok = true, .output = "nomad: tcp ok" };
     struct services_check *check = arg;
+    struct task_runner *task = check_find_publisher(check);
 
-    check->reaches_container |= result->ok || result->is_refused;
-    check_get_result_handler(check)(check->reaches_container ? result : &success, check);
+    if (task && !task->is_reachable && (result->ok || result->is_refused)) {
+        task->is_reachable = true;
+        task_runner_save(task);
+    }
+    check_get_result_handler(check)(task && task->is_reachable ? result : &success,
+                                    check);
 }
 
 static bool text_is_proxied_address(const char *text)
@@ -756,23 +778,6 @@ static bool text_is_proxied_address(const char *text)
 
     return nm_ip_parse(nm_s(text), &ip) == 0 &&
            (nm_destination_is_loopback(&ip) || ip.width == 128);
-}
-
-/* Returns a task that publishes the port of the check, and prefers one that runs. */
-static const struct task_runner *check_find_publisher(const struct services_check *check)
-{
-    const struct alloc_runner *alloc = check->registration->services->alloc;
-    const struct task_runner *found = NULL;
-
-    for (size_t i = 0; i < alloc->tasks_n; i++) {
-        const struct task_runner *task = alloc->tasks[i];
-
-        if (jobspec_task_lists_port(task->task, check_get_port_label(check)) &&
-            !service_task_is_elsewhere(task) &&
-            (!found || task_runner_accepts_requests(task)))
-            found = task;
-    }
-    return found;
 }
 
 bool check_is_proxied(const struct services_check *check)
@@ -1079,7 +1084,8 @@ static void check_load(struct services_check *check)
     /* Nobody has run the check while the agent was stopped. */
     if (check->status == CHECK_SUCCESS && !check_is_external(check))
         check_apply_event(check, CHECK_ON_INHERIT);
-    check->since_ns = has_changed ? 0 : saved->since_ns;
+    /* Nobody has watched the check meanwhile, so min_healthy_time begins again. */
+    check->since_ns = has_changed || !saved->since_ns ? 0 : results->loaded_ns;
     check->failures = has_changed ? 0 : saved->failures;
     if (check->status == CHECK_FAILURE) {
         free(check->output);

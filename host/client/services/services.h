@@ -37,7 +37,6 @@ struct services_check {
     int64_t failures; /* consecutive failures */
     struct nm_timer timer;
     struct secrets_probe *probe; /* in progress */
-    bool reaches_container; /* Its own address has accepted or refused a connection. */
     struct check_script *script; /* in progress, for type script */
     bool warns;                  /* only with CHECK_FAILURE */
     enum check_status

@@ -73,6 +73,7 @@ static void task_save_network(const struct task_runner *task, struct nm_saved_ta
     saved->address = nm_s(task->network.ip);
     saved->advertise = task->network.auto_advertise;
     saved->ports = task->network.ports;
+    saved->is_reachable = task->is_reachable;
     if (!saved->ports.n) /* The map must be empty instead of nil. */
         saved->ports.k = saved->ports.v = NM_GET(nm_arena_of(saved), const char *);
 }
@@ -165,6 +166,7 @@ static void task_load_driver(struct task_runner *task, const struct nm_saved_tas
     task->network.size = sizeof task->network;
     task->network.ip = nm_arena_str(task->run->net_arena, saved->address);
     task->network.auto_advertise = saved->advertise;
+    task->is_reachable = saved->is_reachable;
     task->network.ports = record_copy_map(&saved->ports, task->run->net_arena);
 }
 

@@ -140,4 +140,5 @@ F(nm_saved_task, INT, version_1_hooks, "HooksDone", NULL, 0, "the same as a mask
 F(nm_saved_task, STRING, address, "Address", NULL, 0, "")
 F(nm_saved_task, BOOL, advertise, "Advertise", NULL, 0, "")
 F(nm_saved_task, MAP, ports, "Ports", NULL, 0, "nil unless the driver has reported a network")
+F(nm_saved_task, BOOL, is_reachable, "IsReachable", NULL, ADDED, "")
 END(nm_saved_task)

@@ -352,3 +352,18 @@ def test_initial_status_ends_the_outage_of_a_wrong_port():
     wait_for_health(agent, 'connection refused')
     web_submit(agent, Provider='consul', Checks=[CHECK | {'InitialStatus': 'passing', 'Interval': 100_000 * 3600 * SECOND}])
     wait_for_health(agent, 'healthy')
+
+
+def test_frozen_container_stays_down_after_a_restart():
+    Engine(bridge=True, firewall=True).start().create_image('web:1')
+    agent = Agent().start()
+    script = 'busybox nc -ll -p 80 -e /bin/sh -c : & until test -e /local/freeze; do sleep 0.1; done; kill -STOP $!; sleep 600'
+    task = {'Driver': 'docker', 'Config': {'image': 'web:1', 'ports': ['p'], 'command': '/bin/sh', 'args': ['-c', script]}}
+    web_submit(agent, task, to=80, Checks=[{'Type': 'tcp', 'Interval': SECOND, 'Timeout': SECOND}])
+    wait_for_health(agent, 'healthy')
+    alloc = agent.allocs('web')[0]['ID']
+    (agent.data / 'alloc' / alloc / 't/local/freeze').touch()
+    wait_for_health(agent, 'timeout')
+    agent.stop()
+    agent.start()
+    agent.until(lambda: 'timeout' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'a new failure')
