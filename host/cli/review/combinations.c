@@ -263,7 +263,7 @@ static bool group_can_use_file(const struct job_setting *group, const char *name
 static bool path_has_long_name(const char *path)
 {
     for (size_t length; *path; path += length + (path[length] == '/'))
-        if ((length = strcspn(path, "/")) > NAME_MAX)
+        if ((length = strcspn(path, "/")) > NAME_MAX && !memchr(path, '$', length))
             return true;
     return false;
 }
@@ -292,7 +292,7 @@ static void template_check_destination(struct job_review *review,
     const char *text = nm_s(destination->text), *path = path_simplify(arena, text);
     const char *top = nm_arena_strn(arena, path + !!*path, strcspn(path + !!*path, "/"));
 
-    if (!*path || strchr(path, '$') || strstr(path, ".."))
+    if (!*path || strstr(path, ".."))
         return;
     if (path_has_long_name(path))
         review_report(
@@ -302,12 +302,12 @@ static void template_check_destination(struct job_review *review,
         review_report(review, HCL_ERROR, destination,
                       "Another template needs a folder with this name, so the task "
                       "will fail. Change one of the destinations.");
-    else if (!review_pattern_matches("^(docker|podman)$", task->task->driver) ||
+    else if (strchr(path, '$') ||
+             !review_pattern_matches("^(docker|podman)$", task->task->driver) ||
              nm_streq(block_get_text(block, "env"), "true") ||
              review_pattern_matches("^(local|secrets)$", top))
         return;
-    else if (nm_streq(top, "alloc") &&
-             !group_can_use_file(task->parent, nm_arena_printf(arena, "%s:", path + 1)))
+    else if (nm_streq(top, "alloc") && !group_can_use_file(task->parent, "alloc/"))
         review_report(review, HCL_WARNING, destination,
                       "The container does not see this file. For the shared folder, "
                       "write \"${NOMAD_ALLOC_DIR}%s\".",
