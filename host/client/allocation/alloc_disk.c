@@ -28,8 +28,9 @@
 #define SERVERS_RETRY_NS NM_SECOND
 #define DOWNLOAD_RETRY_NS NM_SECOND /* doubles with each retry */
 #define DOWNLOAD_RETRIES_MAX 6
-/* A node with an outdated identity gets a new one with its next heartbeat. */
-#define DENIALS_MAX 120
+#define BUSY_RETRY_STEP_MAX 3u
+/* A node with an outdated identity gets a new one with a heartbeat. */
+#define DENIALS_MAX 10
 #define UNPACK_TIMEOUT_NS (2 * NM_HOUR)
 
 struct alloc_disk {
@@ -123,7 +124,11 @@ static void disk_on_downloaded(const struct nm_error *error, void *arg)
     const char *failure = NULL;
 
     disk->download = NULL;
-    disk->can_retry = error && (error->code == -EIO || error->code == -ETIMEDOUT);
+    disk->can_retry = error && (error->code == -EIO || error->code == -ETIMEDOUT ||
+                                error->code == -EAGAIN);
+    /* An agent that asks for patience gets it until its node is down. */
+    if (error && error->code == -EAGAIN)
+        disk->retry_count = NM_MIN(disk->retry_count, BUSY_RETRY_STEP_MAX);
     if (error && error->code == -EFBIG)
         failure = "the data is too large for the ephemeral disk";
     else if (error)
@@ -278,9 +283,10 @@ static void disk_start_step(struct alloc_disk *disk)
  * accept the node for now. */
 static bool disk_schedule_retry(struct alloc_disk *disk, const struct nm_error *error)
 {
-    if (!error ||
-        !(rpc_error_is_unanswered(error) || (rpc_error_reason(error) == RPC_WHY_DENIED &&
-                                             disk->denial_count++ < DENIALS_MAX)))
+    if (error && rpc_error_reason(error) == RPC_WHY_DENIED &&
+        disk->denial_count++ < DENIALS_MAX)
+        (void)node_try_heartbeat(disk->alloc->client);
+    else if (!error || !rpc_error_is_unanswered(error))
         return false;
     disk->index = 0;
     env_timer(disk->alloc->client->env, &disk->retry, SERVERS_RETRY_NS,

@@ -53,11 +53,9 @@ bool alloc_has_started(const struct alloc_runner *alloc)
     return false;
 }
 
-/* Returns the allocation that has the newest data. A predecessor that never ran may have
- * no complete copy, for example because its disk was too small. */
-static struct alloc_runner *alloc_find_data_source(struct alloc_runner *alloc)
+struct alloc_runner *alloc_find_data_holder(struct alloc_runner *runner)
 {
-    struct alloc_runner *runner = alloc_find_predecessor(alloc), *earlier;
+    struct alloc_runner *earlier;
 
     while (!alloc_has_started(runner) && !runner->has_data &&
            (earlier = alloc_find_predecessor(runner)) != NULL &&
@@ -65,6 +63,11 @@ static struct alloc_runner *alloc_find_data_source(struct alloc_runner *alloc)
            (runner->has_own_disk || earlier->has_own_disk || !earlier->data_moved))
         runner = earlier;
     return runner;
+}
+
+static struct alloc_runner *alloc_find_data_source(struct alloc_runner *alloc)
+{
+    return alloc_find_data_holder(alloc_find_predecessor(alloc));
 }
 
 const struct alloc_runner *alloc_find_awaited_disk(struct alloc_runner *alloc)

@@ -130,6 +130,9 @@ struct nm_ephemeral_disk_usage *alloc_limit_view(const struct alloc_runner *allo
 /* Takes the data of the predecessor. */
 void alloc_migrate(struct alloc_runner *alloc, void (*done)(struct alloc_runner *alloc));
 /* Records the result of alloc_migrate, so that the old folders can be collected. */
+/* Returns the allocation of this node that has the newest data of `runner`. One that
+ * never ran may have no complete copy, for example because its disk was too small. */
+struct alloc_runner *alloc_find_data_holder(struct alloc_runner *runner);
 void alloc_mark_data_moved(struct alloc_runner *alloc);
 /* Returns true while ephemeral_disk.retain keeps the folder of a dead allocation, or a
  * successor can need it. In the second case, the servers decide when it is removed. */

@@ -155,8 +155,8 @@ static void download_on_response(const struct net_response *response, void *arg)
     else if (response->error)
         download_fail(download, -EIO, response->error->what);
     else if (response->status != 200)
-        nm_fail(&download->error, is_busy ? -EIO : -EREMOTEIO, "the response is %d: %s",
-                response->status, response->body);
+        nm_fail(&download->error, is_busy ? -EAGAIN : -EREMOTEIO,
+                "the response is %d: %s", response->status, response->body);
     download_continue(download);
 }
 

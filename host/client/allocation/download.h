@@ -12,8 +12,9 @@ typedef void download_cb(const struct nm_error *error, void *arg);
 /* Requests `path` from the agent of `node`, and writes the body to `file`, which must not
  * exist. The other agent can end the body early, so the caller must check that the file
  * is complete. Zeros become holes; the download fails with -EFBIG if the other data
- * needs more than `bytes_max` on the disk. After -EIO or -ETIMEDOUT, another attempt can
- * succeed. Calls `done` exactly once, later, and then frees the download. */
+ * needs more than `bytes_max` on the disk. After -EIO or -ETIMEDOUT, and after -EAGAIN
+ * from a busy agent, another attempt can succeed. Calls `done` exactly once, later, and
+ * then frees the download. */
 struct artifact_download *download_start(struct client *client,
                                          const struct nm_node *node, const char *path,
                                          const char *token, const char *file,

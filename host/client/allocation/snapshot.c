@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "base/tar.h"
+#include "client/allocation/allocation.h"
 #include "client/node/node.h"
 #include "client/state/state.h"
 
@@ -60,8 +61,9 @@ struct client_snapshot {
     size_t depth;
     char path[PATH_MAX]; /* relative path of the current entry */
     struct snapshot_file file;
-    int64_t surplus_left;      /* in bytes */
-    bool has_found_moved_data; /* at its start */
+    int64_t surplus_left;               /* in bytes */
+    char requested_id[NM_UUID_LEN + 1]; /* `alloc` can be one of its predecessors. */
+    bool has_found_moved_data;          /* at its start */
     bool finished;
     struct nm_error err; /* the first error */
     struct nm_buf out;
@@ -316,7 +318,7 @@ static void snapshot_write_end(struct client_snapshot *snapshot)
 
     if (snapshot->err.code) {
         snprintf(snapshot->path, sizeof snapshot->path, "NOMAD-%s-ERROR.log",
-                 snapshot->alloc->id);
+                 snapshot->requested_id);
         nm_tar_put_header(&snapshot->out, snapshot->path, "", '0',
                           (int64_t)strlen(snapshot->err.what), &st);
         nm_buf_puts(&snapshot->out, snapshot->err.what);
@@ -358,6 +360,8 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     struct client_snapshot *snapshot;
     int64_t size_mb;
 
+    if (alloc)
+        alloc = alloc_find_data_holder(alloc);
     /* After a restart of the machine, the folder is empty until the mount exists. */
     if (!alloc || (alloc->has_own_disk && alloc->is_mounting))
         return NULL;
@@ -365,12 +369,16 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
     snapshot->has_found_moved_data = alloc->data_moved;
+    snprintf(snapshot->requested_id, sizeof snapshot->requested_id, "%s", alloc_id);
     snapshot->file.fd = -1;
     size_mb = alloc->tg->ephemeral_disk ? alloc->tg->ephemeral_disk->size_mb : 0;
     size_mb = NM_MIN(NM_MAX(size_mb, 0), INT64_MAX >> 21);
     snapshot->surplus_left = (size_mb + SURPLUS_BASE_MB) << 20;
     if (alloc->lacks_own_disk)
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
+    else if (alloc->lacks_data && !alloc_has_started(alloc))
+        nm_fail(&snapshot->err, -EIO,
+                "that allocation has not received the data of its own predecessor");
     client_ref(client);
     return snapshot;
 }

@@ -21,6 +21,10 @@ def check_data_arrives(server, name, first):
     check_equal(server.wait_for_log(wait_for_new_alloc(server, name, first), 'first').split(), ['first', first])
 
 
+def place(disk, client):
+    return disk + 'constraint {\nattribute = "${node.unique.name}"\nvalue = "%s"\n}\n' % client.name
+
+
 def wait_for_collection(server, done):
     server.until(lambda: server.put('/v1/system/gc') is not None and done(), 'the garbage collection')
 
@@ -48,10 +52,6 @@ def test_garbage_collection_spares_awaited_disks():
 
 def test_data_skips_successors_that_never_started():
     (server,), clients = cluster_start(1, 3)
-
-    def place(disk, client):
-        return disk + 'constraint {\nattribute = "${node.unique.name}"\nvalue = "%s"\n}\n' % client.name
-
     disks = {'reverted': STICKY, 'lost': MIGRATE}
     first = {name: first_alloc_start(server, name, group=place(disk, clients[0])) for name, disk in disks.items()}
     for version in 1, 2:
@@ -65,3 +65,33 @@ def test_data_skips_successors_that_never_started():
     server.put(f'/v1/node/{new["NodeID"]}/purge')
     job_submit(server, 'lost', SCRIPT, group=place(MIGRATE, clients[2]))
     check_data_arrives(server, 'lost', first['lost'])
+
+
+def test_data_skips_a_node_that_is_not_yet_down():
+    (server,), clients = cluster_start(1, 3, server_config='server {\n min_heartbeat_ttl = "6s"\n heartbeat_grace = "2s"\n}')
+    disk = 'ephemeral_disk {\nmigrate = true\n}\nupdate {\nmax_parallel = 0\n}\n'
+    job_submit(server, 'db', SCRIPT, group=place(disk, clients[0]))
+    first = server.wait_for_alloc('db')['ID']
+    server.wait_for_log(first, first)
+    clients[1].stop()
+    job_submit(server, 'db', SCRIPT, group=place(disk, clients[1]))
+    server.wait_for_alloc('db', 'pending')
+    job_submit(server, 'db', SCRIPT, group=place(disk, clients[2]))
+    check_data_arrives(server, 'db', first)
+
+
+def test_other_node_gets_no_partial_copy():
+    (server,), clients = cluster_start(1, 2)
+    script = '[ -e local/big ] || head -c 40000000 /dev/urandom > local/big; echo size $(wc -c < local/big) $(md5sum < local/big); exec sleep 600'
+
+    def submit(size, client):
+        disk = f'ephemeral_disk {{\nmigrate = true\nenforce = true\nsize = {size}\n}}\nupdate {{\nmax_parallel = 0\n}}\n'
+        job_submit(server, 'db', script, group=place(disk + NO_RESCHEDULE, client))
+
+    submit(100, clients[0])
+    first = server.wait_for_alloc('db')['ID']
+    description = server.wait_for_log(first, 'size')
+    submit(20, clients[0])
+    server.wait_for_alloc('db', 'failed')
+    submit(100, clients[1])
+    check_equal(server.wait_for_log(wait_for_new_alloc(server, 'db', first), 'size'), description)
