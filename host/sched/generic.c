@@ -379,16 +379,6 @@ bool alloc_is_unreachable(const struct sched_context *context,
            nm_state_is(node->status, NM_NODE_DISCONNECTED);
 }
 
-static bool alloc_stays_reachable(const struct sched_context *context,
-                                  const struct nm_alloc *alloc)
-{
-    const struct nm_node *node = store_node(context->st, alloc->node_id);
-
-    return !alloc_is_unreachable(context, alloc) && !node->drain_strategy &&
-           !nm_streq(node->scheduling_eligibility, "ineligible") &&
-           !nm_state_is(alloc->client_status, NM_ALLOC_LOST);
-}
-
 /* Returns the allocation that has the data for the replacement of `previous`. This is an
  * earlier allocation if the later ones have not started, and could not get the data. */
 static const struct nm_alloc *alloc_find_disk_source(struct sched_context *context,
@@ -408,9 +398,7 @@ static const struct nm_alloc *alloc_find_disk_source(struct sched_context *conte
             /* A local successor can have moved the data, even if its node is lost now. */
             if (is_local && jobspec_alloc_has_started(source))
                 break;
-            /* A copy can fail, so it is second to an original that stays available. */
-            if ((is_local || (group->ephemeral_disk->migrate &&
-                              !alloc_stays_reachable(context, source))) &&
+            if ((is_local || group->ephemeral_disk->migrate) &&
                 !alloc_is_unreachable(context, previous))
                 break;
         }

@@ -376,7 +376,9 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot->surplus_left = (size_mb + SURPLUS_BASE_MB) << 20;
     if (alloc->lacks_own_disk)
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
-    else if (alloc->lacks_data && !alloc_has_started(alloc))
+    else if (!alloc_has_started(alloc) &&
+             (alloc->lacks_data || (alloc->failure.code && !alloc->has_data &&
+                                    !nm_empty(alloc->alloc->previous_allocation))))
         nm_fail(&snapshot->err, -EIO,
                 "that allocation has not received the data of its own predecessor");
     client_ref(client);

@@ -67,19 +67,6 @@ def test_data_skips_successors_that_never_started():
     check_data_arrives(server, 'lost', first['lost'])
 
 
-def test_data_skips_a_node_that_is_not_yet_down():
-    (server,), clients = cluster_start(1, 3, server_config='server {\n min_heartbeat_ttl = "6s"\n heartbeat_grace = "2s"\n}')
-    disk = 'ephemeral_disk {\nmigrate = true\n}\nupdate {\nmax_parallel = 0\n}\n'
-    job_submit(server, 'db', SCRIPT, group=place(disk, clients[0]))
-    first = server.wait_for_alloc('db')['ID']
-    server.wait_for_log(first, first)
-    clients[1].stop()
-    job_submit(server, 'db', SCRIPT, group=place(disk, clients[1]))
-    server.wait_for_alloc('db', 'pending')
-    job_submit(server, 'db', SCRIPT, group=place(disk, clients[2]))
-    check_data_arrives(server, 'db', first)
-
-
 def test_other_node_gets_no_partial_copy():
     (server,), clients = cluster_start(1, 2)
     script = '[ -e local/big ] || head -c 40000000 /dev/urandom > local/big; echo size $(wc -c < local/big) $(md5sum < local/big); exec sleep 600'
