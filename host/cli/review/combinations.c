@@ -244,7 +244,9 @@ static bool setting_mentions_text(const struct job_setting *setting, const char 
     for (uint32_t i = 0; i < setting->children.n; i++)
         if (setting_mentions_text(setting->children.v[i], text))
             return true;
-    return !nm_streq(setting->name, "image") && strstr(nm_s(setting->text), text);
+    return review_pattern_matches("!^(image|command|args|entrypoint|target)$",
+                                  nm_s(setting->name)) &&
+           strstr(nm_s(setting->text), text);
 }
 
 /* Returns true if a driver of the group can mount or read the file `name` of a task. */
@@ -268,6 +270,15 @@ static bool path_has_long_name(const char *path)
     return false;
 }
 
+static const char *destination_simplify(struct nm_arena *arena, const char *text)
+{
+    static const char variable[] = "${NOMAD_TASK_DIR}";
+
+    if (nm_has_prefix(text, variable))
+        text = nm_arena_printf(arena, "local%s", text + strlen(variable));
+    return path_simplify(arena, text);
+}
+
 static bool task_has_template_below(struct nm_arena *arena,
                                     const struct job_setting *task, const char *path)
 {
@@ -278,7 +289,7 @@ static bool task_has_template_below(struct nm_arena *arena,
         const char *other = block_get_text(block, "destination");
 
         if (nm_streq(block->name, "template") && !strstr(other, "..") &&
-            nm_has_prefix(path_simplify(arena, other), folder))
+            nm_has_prefix(destination_simplify(arena, other), folder))
             return true;
     }
     return false;
@@ -289,7 +300,7 @@ static void template_check_destination(struct job_review *review,
 {
     const struct job_setting *block = destination->parent, *task = block->parent;
     struct nm_arena *arena = review->cli->arena;
-    const char *text = nm_s(destination->text), *path = path_simplify(arena, text);
+    const char *text = nm_s(destination->text), *path = destination_simplify(arena, text);
     const char *top = nm_arena_strn(arena, path + !!*path, strcspn(path + !!*path, "/"));
 
     if (!*path || strstr(path, ".."))
@@ -307,7 +318,7 @@ static void template_check_destination(struct job_review *review,
              nm_streq(block_get_text(block, "env"), "true") ||
              review_pattern_matches("^(local|secrets)$", top))
         return;
-    else if (nm_streq(top, "alloc") && !group_can_use_file(task->parent, "alloc/"))
+    else if (nm_streq(top, "alloc") && !group_can_use_file(task->parent, "alloc"))
         review_report(review, HCL_WARNING, destination,
                       "The container does not see this file. For the shared folder, "
                       "write \"${NOMAD_ALLOC_DIR}%s\".",
