@@ -18,6 +18,9 @@
 #include "model/service_fault.h"
 
 #define RECOVERY_TIME (30 * NM_SECOND)
+#define WATCH_STEP_NS NM_SECOND
+#define WATCH_STEP_MAX_NS (2 * NM_SECOND) /* A longer step is a stall of the agent. */
+#define WATCH_SAVE_NS (5 * NM_SECOND)
 
 struct alloc_health {
     struct alloc_runner *alloc;
@@ -27,6 +30,8 @@ struct alloc_health {
     int64_t since_ns;
     bool has_failing_probe;  /* a proxy or storage plugin failed at the last check */
     int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
+    int64_t
+        watch_step_ns; /* monotonic time of the last step of alloc->watched_ns, or 0 */
     struct nm_timer healthy, deadline;
 };
 
@@ -173,6 +178,25 @@ static bool alloc_health_services_pass(const struct alloc_health *health,
                                alloc_checks_pass(health->alloc, ret_since));
 }
 
+/* Returns how long the checks have passed since `since_ns`. Time counts only while the
+ * agent runs and has current results. */
+static int64_t alloc_health_watch_checks(struct alloc_health *health, int64_t since_ns)
+{
+    struct alloc_runner *alloc = health->alloc;
+    int64_t now_ns = env_mono(alloc->client->env), earlier_ns = alloc->watched_ns;
+
+    if (alloc->watched_since_ns != since_ns)
+        alloc->watched_ns = 0;
+    else if (health->watch_step_ns)
+        alloc->watched_ns += NM_MIN(now_ns - health->watch_step_ns, WATCH_STEP_MAX_NS);
+    alloc->watched_since_ns = since_ns;
+    health->watch_step_ns = now_ns;
+    if (alloc->watched_ns / WATCH_SAVE_NS > earlier_ns / WATCH_SAVE_NS &&
+        alloc->watched_ns < health->min_ns)
+        alloc_runner_save(alloc);
+    return alloc->watched_ns;
+}
+
 static void alloc_health_check(struct alloc_health *health)
 {
     struct alloc_runner *alloc = health->alloc;
@@ -190,7 +214,7 @@ static void alloc_health_check(struct alloc_health *health)
     }
     if (verdict != WELL || !alloc_health_services_pass(health, &checks_since)) {
         env_timer_cancel(env, &health->healthy);
-        health->since_ns = 0;
+        health->since_ns = health->watch_step_ns = 0;
         return;
     }
     checks_since = NM_MAX(checks_since, health->probes_since_ns);
@@ -199,6 +223,11 @@ static void alloc_health_check(struct alloc_health *health)
         return;
     health->since_ns = since;
     remaining = since + health->min_ns - env_now(env);
+    if (checks_since) {
+        int64_t unwatched_ns = health->min_ns - alloc_health_watch_checks(health, since);
+
+        remaining = NM_MIN(unwatched_ns, WATCH_STEP_NS);
+    }
     if (remaining <= 0)
         alloc_health_set(alloc, true);
     else
@@ -263,7 +292,7 @@ void alloc_health_start(struct alloc_runner *alloc)
     if (deadline > 0) {
         /* The deadline counts from the start of the allocation, not from the start of
          * this agent. After a restart of the agent, tasks and checks get at least
-         * RECOVERY_TIME to be recovered, and the checks must then pass for min_ns. */
+         * RECOVERY_TIME to be recovered, and the checks can then need min_ns. */
         int64_t remaining = begun + deadline - env_now(alloc->client->env);
 
         env_timer(alloc->client->env, &health->deadline,

@@ -17,6 +17,8 @@
     X(healthy)                                                                           \
     X(health_ns)                                                                         \
     X(health_since_ns)                                                                   \
+    X(watched_ns)                                                                        \
+    X(watched_since_ns)                                                                  \
     X(ending)                                                                            \
     X(holds_ports)                                                                       \
     X(lacks_forwarding)                                                                  \

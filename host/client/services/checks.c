@@ -1084,8 +1084,7 @@ static void check_load(struct services_check *check)
     /* Nobody has run the check while the agent was stopped. */
     if (check->status == CHECK_SUCCESS && !check_is_external(check))
         check_apply_event(check, CHECK_ON_INHERIT);
-    /* Nobody has watched the check meanwhile, so min_healthy_time begins again. */
-    check->since_ns = has_changed || !saved->since_ns ? 0 : results->loaded_ns;
+    check->since_ns = has_changed ? 0 : saved->since_ns;
     check->failures = has_changed ? 0 : saved->failures;
     if (check->status == CHECK_FAILURE) {
         free(check->output);

@@ -81,6 +81,8 @@ S(nm_saved_alloc, DICT, volumes, "Volumes", NULL, nm_saved_mount, ADDED, "by the
 F(nm_saved_alloc, STRING, address, "Address", NULL, 0, "")
 F(nm_saved_alloc, STRING, address_ipv6, "AddressIPv6", NULL, 0, "")
 F(nm_saved_alloc, STRING, dns, "DNS", NULL, 0, "nm_dns_config, as JSON")
+F(nm_saved_alloc, INT, watched_ns, "Watched", NULL, ADDED, "")
+F(nm_saved_alloc, INT, watched_since_ns, "WatchedSince", NULL, ADDED, "")
 END(nm_saved_alloc)
 
 /* The record "<allocation ID>.ports", which outlives the allocation. */

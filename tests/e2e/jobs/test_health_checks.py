@@ -2,6 +2,7 @@
 """The health of a job follows what its instances really answer."""
 import pathlib
 import re
+import signal
 import time
 import time
 
@@ -72,17 +73,18 @@ def test_update_in_place_keeps_a_working_instance(change):
     agent.until(lambda: agent.get('/v1/job/web/deployment')['Status'] == 'successful', 'the end of the update')
 
 
-def test_saved_success_does_not_end_a_deployment():
-    agent = Agent().start()
+@pytest.mark.parametrize('is_restart', [True, False], ids=['restart', 'stall'])
+def test_unwatched_time_does_not_end_a_deployment(is_restart):
+    agent = Agent(config='server {\n min_heartbeat_ttl = "60s"\n}').start()
     answer_set(0, '200')
-    web_submit(agent, Checks=[CHECK | {'Timeout': 5 * SECOND}], min_healthy=6 * SECOND)
+    web_submit(agent, Checks=[CHECK | {'Timeout': 2 * SECOND}], min_healthy=15 * SECOND)
     alloc = agent.wait_for_alloc('web')['ID']
     agent.until(lambda: 'success' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the first success')
-    end = time.monotonic() + 6
-    agent.stop()
+    end = time.monotonic() + 15
+    agent.stop() if is_restart else agent.proc.send_signal(signal.SIGSTOP)
     pathlib.Path('/tmp/answer.0').unlink()
     wait_until(lambda: time.monotonic() > end, 'the end of min_healthy_time')
-    agent.start()
+    agent.start() if is_restart else agent.proc.send_signal(signal.SIGCONT)
     wait_for_health(agent, 'deadline exceeded')
     assert agent.get('/v1/job/web/deployment')['Status'] == 'running'
 
