@@ -19,7 +19,8 @@ void alloc_runner_unref(struct alloc_runner *alloc)
 
 void alloc_runner_changed(struct alloc_runner *alloc)
 {
-    if (alloc->processing_scheduled)
+    /* During the agent's stop, a new reference could follow the last one. */
+    if (alloc->processing_scheduled || alloc->detached)
         return;
     alloc->processing_scheduled = true;
     alloc_runner_ref(alloc);
