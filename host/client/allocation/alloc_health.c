@@ -156,6 +156,10 @@ static void alloc_health_report_late_task(struct alloc_health *health,
     else if (health->checks && !meshed && !alloc_probes_pass(task->alloc, true))
         text = nm_asprintf(
             "Proxy or storage plugin not working by healthy_deadline of %s", deadline);
+    else if (!young && health->watch_step_ns)
+        text = nm_asprintf("Checks pass, but were not seen to pass for min_healthy_time "
+                           "of %s by healthy_deadline of %s",
+                           min, deadline);
     else if (young || health->checks || alloc_health_of_task(task) != WELL)
         text = nm_asprintf(
             "Task not running for min_healthy_time of %s by healthy_deadline of %s", min,

@@ -62,9 +62,9 @@ struct alloc_runner {
     struct nm_alloc_network_status *network; /* own reference, or NULL */
     bool has_health, healthy;
     int64_t health_ns; /* wall clock, when health was decided */
-    /* wall clock, when the first health check began; 0: not yet */
     /* How long the checks were seen to pass, in the period that began at this time. */
     int64_t watched_ns, watched_since_ns;
+    /* wall clock, when the first health check began; 0: not yet */
     int64_t health_since_ns;
     char *service_fault; /* the last result of alloc_find_service_fault(), or NULL */
     char *saved_fault;   /* of the agent's previous run, until this run has all results */
