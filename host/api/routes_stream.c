@@ -303,7 +303,7 @@ struct stream_file {
     struct nm_env *env;
     struct nm_timer timer, recheck_timer;
     struct http_request *request;
-    struct client *client;
+    struct api *api;                /* Its client can stop while the question is open. */
     struct rpc_pending *permission; /* the open question to the servers */
     struct client_snapshot *data;
 };
@@ -353,10 +353,11 @@ static bool disk_open(struct stream_file *file)
 {
     struct http_request *request = file->request;
     const char *alloc_id = http_param(request, "AllocID");
+    struct client *client = file->api->client;
 
-    file->data = client_snapshot_new(file->client, alloc_id);
-    if (!file->data && (client_awaits_alloc(file->client, alloc_id) ||
-                        client_alloc_namespace(file->client, alloc_id))) {
+    file->data = client ? client_snapshot_new(client, alloc_id) : NULL;
+    if (!file->data && (!client || client_awaits_alloc(client, alloc_id) ||
+                        client_alloc_namespace(client, alloc_id))) {
         http_reply_text(request, 503, "the allocation is being restored");
         return false;
     }
@@ -402,8 +403,10 @@ static void disk_ask_servers(void *arg)
 {
     struct stream_file *file = arg;
 
+    if (!file->api->client)
+        return;
     file->permission = client_snapshot_ask_servers(
-        file->client, http_param(file->request, "AllocID"),
+        file->api->client, http_param(file->request, "AllocID"),
         nm_s(http_query_at(file->request, "proof", 0)), disk_on_permission, file);
 }
 
@@ -425,7 +428,7 @@ void alloc_snapshot(struct api *api, struct http_request *request)
     }
     file->env = api->env;
     file->request = request;
-    file->client = api->client;
+    file->api = api;
     if (!api->config->acl->enabled) {
         (void)disk_open(file);
         return;

@@ -30,8 +30,7 @@ struct alloc_health {
     int64_t since_ns;
     bool has_failing_probe;  /* a proxy or storage plugin failed at the last check */
     int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
-    int64_t
-        watch_step_ns; /* monotonic time of the last step of alloc->watched_ns, or 0 */
+    int64_t watch_step_ns;   /* monotonic time of the last step of watched_ns, or 0 */
     struct nm_timer healthy, deadline;
 };
 
