@@ -280,7 +280,7 @@ def test_user_namespace_opens_no_file_of_the_node():
     for name in 'subuid', 'subgid':
         pathlib.Path('/etc', name).write_text('containers:500000:100000\n')
     os.mkfifo('/run/pipe')
-    image = Registry().add_image('pipe', links={'etc/passwd': '/run/pipe'})
+    image = Registry().add_image('pipe', links={'etc/passwd': '/run/pipe', 'run/pipe': None})
     check_contains(Node('podman').run(image, 'userns = "auto"\n' + shell('true')), SUCCESS)
 
 
@@ -800,7 +800,7 @@ def test_container_gets_no_null_device_of_the_node(driver):
     registry, node = Registry(), Node(driver)
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     image = registry.add_image('checked', {'Healthcheck': {'Test': ['CMD-SHELL', record('health')], 'Interval': 5 * 10 ** 9}})
-    # The driver ends a slow command with the program "sh" of the container.
+    # The launcher ends a slow command, and must not run the program "sh" of the container for this.
     task = (f'env {{\n PATH = "/local:/bin"\n}}\n'
             f'template {{\n destination = "local/sh"\n perms = "755"\n data = "#!/bin/sh\\n{record("kill")}; exec /bin/sh \\"$@\\""\n}}\n'
             f'template {{\n destination = "local/value"\n data = "{{{{ nomadVarExists `nomad/jobs` }}}}"\n splay = "0s"\n change_mode = "script"\n'
@@ -811,9 +811,8 @@ def test_container_gets_no_null_device_of_the_node(driver):
     node.agent.cli('var', 'put', '-namespace', 'team', 'nomad/jobs', 'a=b')
     local = node.agent.data / 'alloc' / alloc / 't/local'
     node.agent.until(lambda: (local / 'script').exists() and (local / 'script').read_text(), 'the script')
-    if driver == 'podman':  # The Docker of the tests has its own process IDs, so the driver cannot kill its commands.
-        node.agent.until(lambda: 'sleep 601' not in node.engine.run_client('exec', f't-{alloc}', 'busybox', 'ps'), 'the end of the script')
-        assert (local / 'kill').read_text()
+    node.agent.until(lambda: 'sleep 601' not in node.engine.run_client('exec', f't-{alloc}', 'busybox', 'ps'), 'the end of the script')
+    assert not (local / 'kill').exists()
     check_equal([path.name for path in local.iterdir() if f'0 {os.stat("/dev/null").st_dev}\n' in path.read_text()], [])
     check_contains(node.engine.run_client('inspect', '-f', '{{json .Config.Healthcheck}}', f't-{alloc}'), 'NONE')
 
