@@ -215,8 +215,12 @@ int64_t jobspec_group_client_stop_ns(const struct nm_task_group *group);
 int64_t jobspec_alloc_stopping_until(const struct nm_alloc *alloc);
 /* Returns true if the client has reported the start of a task. */
 bool jobspec_alloc_has_started(const struct nm_alloc *alloc);
-/* Returns the ID of the allocation whose ephemeral disk this one takes over, or "". */
-const char *jobspec_alloc_disk_source(const struct nm_alloc *alloc);
+/* Returns the ID of an allocation that can have the ephemeral disk for this one, or NULL
+ * after the last. Position 0 is the previous allocation, and older ones follow. */
+const char *jobspec_alloc_disk_source(const struct nm_alloc *alloc, uint32_t position);
+/* Most successors that never started and keep a disk. Without a limit, no allocation of
+ * an endless series of failures would be deleted. */
+#define JOBSPEC_UNSTARTED_SUCCESSORS_MAX 32
 /* Returns true if replacements take over the ephemeral disk. `group` can be NULL. */
 bool jobspec_group_passes_disk(const struct nm_task_group *group);
 /* A job can preempt jobs whose priority is lower by at least this number. */

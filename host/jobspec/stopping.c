@@ -95,10 +95,12 @@ bool jobspec_alloc_has_started(const struct nm_alloc *alloc)
     return nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
 }
 
-const char *jobspec_alloc_disk_source(const struct nm_alloc *alloc)
+const char *jobspec_alloc_disk_source(const struct nm_alloc *alloc, uint32_t position)
 {
-    return nm_empty(alloc->disk_source) ? nm_s(alloc->previous_allocation)
-                                        : alloc->disk_source;
+    if (position == 0)
+        return nm_empty(alloc->previous_allocation) ? NULL : alloc->previous_allocation;
+    return position <= alloc->earlier_disks.n ? alloc->earlier_disks.v[position - 1]
+                                              : NULL;
 }
 
 bool jobspec_group_passes_disk(const struct nm_task_group *group)

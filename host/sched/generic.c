@@ -379,15 +379,32 @@ bool alloc_is_unreachable(const struct sched_context *context,
            nm_state_is(node->status, NM_NODE_DISCONNECTED);
 }
 
-/* Returns the allocation that has the data for the replacement of `previous`. This is an
- * earlier allocation if the later ones have not started, and could not get the data. */
-static const struct nm_alloc *alloc_find_disk_source(struct sched_context *context,
-                                                     const struct nm_alloc *previous)
+/* Lists the allocations before `previous` that can have the data for its replacement.
+ * The client chooses among them, because a report of a start can still be on its way. */
+static nomad_strings alloc_list_earlier_disks(struct sched_context *context,
+                                              const struct nm_alloc *previous)
 {
-    while (context->in->can_postpone_stops && !jobspec_alloc_has_started(previous)) {
+    nomad_strings earlier = { 0 };
+
+    while (earlier.n < JOBSPEC_UNSTARTED_SUCCESSORS_MAX &&
+           !jobspec_alloc_has_started(previous) &&
+           (previous = store_alloc(context->st, nm_s(previous->previous_allocation)))) {
+        ctx_count_work(context, WORK_DECODE);
+        nm_strings_push(context->arena, &earlier,
+                        nm_arena_str(context->arena, previous->id));
+    }
+    return earlier;
+}
+
+/* Returns the allocation that probably has the data for the replacement of `previous`: an
+ * earlier one if the later ones have not started, and could not get the data. */
+static const struct nm_alloc *alloc_guess_disk_holder(struct sched_context *context,
+                                                      const struct nm_alloc *previous)
+{
+    while (context->in->can_list_disks && !jobspec_alloc_has_started(previous)) {
         const struct nm_task_group *group = sched_alloc_group(previous);
         const struct nm_alloc *source =
-            store_alloc(context->st, jobspec_alloc_disk_source(previous));
+            store_alloc(context->st, nm_s(previous->previous_allocation));
 
         ctx_count_work(context, WORK_DECODE);
         if (!source || !sched_alloc_terminal(source))
@@ -417,7 +434,7 @@ static const char *placement_preferred_node(struct sched_context *context,
     if (working && working->awaits_successor)
         return working->node_id; /* A revert can need its resources. */
     if (placement->prev && disk && disk->sticky)
-        return alloc_find_disk_source(context, placement->prev)->node_id;
+        return alloc_guess_disk_holder(context, placement->prev)->node_id;
     if (placement->stop && (update_stays_on_node(context, placement->stop, tg) ||
                             alloc_can_hold_predecessor(context, placement->stop)))
         return placement->stop->node_id;
@@ -498,13 +515,9 @@ static void placement_commit(struct sched_context *context,
     al->deployment_id = deployment;
     al->is_prefetching =
         placement_postpones_stop(context, placement, tg, context->v->node[ch->slot].node);
-    if (placement->prev && jobspec_group_passes_disk(tg) &&
-        sched_node_client(context->v->node[ch->slot].node) == SCHED_CLIENT_OWN) {
-        const struct nm_alloc *source = alloc_find_disk_source(context, placement->prev);
-
-        if (source != placement->prev)
-            al->disk_source = nm_arena_str(context->arena, source->id);
-    }
+    if (placement->prev && jobspec_group_passes_disk(tg) && context->in->can_list_disks &&
+        sched_node_client(context->v->node[ch->slot].node) == SCHED_CLIENT_OWN)
+        al->earlier_disks = alloc_list_earlier_disks(context, placement->prev);
     if (placement->canary && sched_deployment_active(context->deployment)) {
         al->deployment_status = NM_NEW(context->arena, nm_alloc_deployment_status);
         al->deployment_status->canary = true;

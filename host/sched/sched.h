@@ -107,7 +107,8 @@ struct sched_input {
     uint32_t first_stops;
     /* Only compute output.order and output.order_due; the plan must not be used. */
     bool order_only;
-    bool can_postpone_stops; /* all servers store is_prefetching and disk_source */
+    bool can_postpone_stops; /* all servers store is_prefetching */
+    bool can_list_disks;     /* all servers store earlier_disks */
     bool can_keep_work;      /* all servers apply awaits_successor of a stop */
     /* If the namespace is too large for new allocations: the name of a quota for which
      * they wait. Otherwise NULL. */

@@ -12,9 +12,8 @@
  *   6. The launcher moves alloc/data and the local folder of each task to their places.
  *      For a disk with a size limit, it syncs the file system before and after the move.
  *
- * Tasks therefore never see a folder with a part of its data. If a step fails, they get
- * an event and start with an empty disk. After a network error, all steps are repeated
- * a few times first. */
+ * Tasks therefore never see a folder with a part of its data. After a network error, all
+ * steps are repeated a few times. alloc_migrate.c decides what follows a failure. */
 #include <unistd.h>
 
 #include "client/allocation/allocation.h"
@@ -36,7 +35,10 @@
 struct alloc_disk {
     struct alloc_runner *alloc; /* own reference */
     struct nm_arena *arena;
-    void (*done)(struct alloc_runner *alloc);
+    alloc_disk_cb *done;
+    const char *source_id;
+    bool source_has_started;
+    bool source_can_run; /* its end was not awaited */
     struct change_wait contact_wait;
     struct server_read *call;
     struct nm_timer retry;
@@ -57,20 +59,24 @@ struct alloc_disk {
 
 static void disk_finish(struct alloc_disk *disk, const char *reason)
 {
-    void (*done)(struct alloc_runner * alloc) = disk->done;
     struct alloc_runner *alloc = disk->alloc;
+    enum disk_result result = DISK_UNSTARTED;
 
-    if (reason && disk->node)
+    if (!reason)
+        result = DISK_FETCHED;
+    else if (disk->cancelled)
+        result = DISK_CANCELED;
+    else if (disk->source_has_started || disk->source_can_run)
+        result = DISK_FAILED;
+    if (reason && disk->node && disk->source_has_started)
         reason = nm_arena_printf(disk->arena, "%s. The data is still on the node %s",
                                  reason, disk->node->name);
-    if (reason && !disk->cancelled)
-        alloc_migrate_report_failure(alloc, reason);
-    else if (!reason)
+    if (!reason)
         log_info(CLIENT_LOG, "the data of the previous allocation was copied", "alloc_id",
-                 alloc->id, NULL);
+                 alloc->id, "from", disk->source_id, NULL);
     alloc->disk = NULL;
+    disk->done(alloc, result, reason);
     nm_arena_free(disk->arena);
-    done(alloc);
     client_unref(alloc->client);
     alloc_runner_unref(alloc);
 }
@@ -150,7 +156,7 @@ static int64_t disk_download_limit(const struct alloc_disk *disk)
 
 static void disk_download(struct alloc_disk *disk)
 {
-    const char *source = jobspec_alloc_disk_source(disk->alloc->alloc);
+    const char *source = disk->source_id;
     const char *path = nm_arena_printf(
         disk->arena, "/v1/client/allocation/%s/snapshot?proof=%s", source,
         nm_migrate_proof(disk->arena, source, disk->alloc->client->node.secret));
@@ -350,6 +356,12 @@ static void disk_on_alloc_received(const struct nm_error *error, void *resp, voi
         return;
     }
     disk->index = response->meta.index;
+    disk->source_has_started =
+        response->has_started || jobspec_alloc_has_started(response->alloc);
+    if (!disk->alloc->tg->ephemeral_disk->migrate) {
+        disk_finish(disk, ALLOC_DISK_IS_REMOTE);
+        return;
+    }
     if (nm_state_is(response->alloc->client_status, NM_ALLOC_UNKNOWN))
         disk_report_disconnected_source(disk);
     if (nm_state_is(response->alloc->client_status, NM_ALLOC_LOST)) {
@@ -358,8 +370,9 @@ static void disk_on_alloc_received(const struct nm_error *error, void *resp, voi
     }
     if (!nm_state_is(response->alloc->client_status, NM_ALLOC_COMPLETE) &&
         !nm_state_is(response->alloc->client_status, NM_ALLOC_FAILED)) {
-        if (disk->alloc
-                ->ending) /* A predecessor that has reconnected can run for ever. */
+        /* A predecessor that has reconnected can run for ever. */
+        disk->source_can_run = disk->alloc->ending;
+        if (disk->source_can_run)
             disk_finish(disk, "the previous allocation has not ended");
         else
             disk_wait_for_predecessor(disk);
@@ -383,8 +396,7 @@ static void disk_wait_for_predecessor(void *arg)
     struct alloc_disk *disk = arg;
     struct nm_alloc_specific_request *request = NM_MAKE(nm_alloc_specific_request);
 
-    request->alloc_id =
-        nm_arena_str(nm_arena_of(request), jobspec_alloc_disk_source(disk->alloc->alloc));
+    request->alloc_id = nm_arena_str(nm_arena_of(request), disk->source_id);
     node_query(disk->alloc->client, &request->opt);
     request->status_only = true;
     request->opt.min_query_index = disk->index;
@@ -407,12 +419,13 @@ static void disk_wait_for_token(void *arg)
         return;
     }
     disk->token =
-        nm_arena_str(disk->arena, watch_get_disk_token(client, disk->alloc->id));
+        nm_arena_str(disk->arena, watch_get_disk_token(client, disk->alloc->disk_position
+                                                                   ? disk->source_id
+                                                                   : disk->alloc->id));
     disk_wait_for_predecessor(disk);
 }
 
-void alloc_disk_fetch(struct alloc_runner *alloc,
-                      void (*done)(struct alloc_runner *alloc))
+void alloc_disk_fetch(struct alloc_runner *alloc, alloc_disk_cb *done)
 {
     struct nm_arena *arena = nm_arena_new();
     struct alloc_disk *disk = NM_GET(arena, struct alloc_disk);
@@ -420,6 +433,8 @@ void alloc_disk_fetch(struct alloc_runner *alloc,
     disk->alloc = alloc_runner_ref(alloc);
     disk->arena = arena;
     disk->done = done;
+    disk->source_id = nm_arena_str(
+        arena, jobspec_alloc_disk_source(alloc->alloc, alloc->disk_position));
     client_ref(alloc->client);
     alloc->disk = disk;
     disk_wait_for_token(disk);
@@ -440,5 +455,5 @@ void alloc_disk_cancel(struct alloc_runner *alloc)
     if (disk->call)
         server_read_cancel(nm_take(&disk->call));
     change_wait_cancel(&disk->contact_wait);
-    disk_finish(disk, "");
+    disk_finish(disk, "the allocation is being stopped");
 }

@@ -200,15 +200,19 @@ static void remote_wait_query(struct alloc_runner *alloc, uint64_t index,
                           request, remote_wait_on_answer, alloc);
 }
 
-static bool alloc_wait_for_disk_source(struct alloc_runner *alloc)
+static bool alloc_wait_for_earlier_disks(struct alloc_runner *alloc)
 {
-    struct alloc_runner *source =
-        client_alloc(alloc->client, nm_s(alloc->alloc->disk_source));
+    const nomad_strings *earlier = &alloc->alloc->earlier_disks;
 
-    if (!source || (source->phase >= ALLOC_DEAD && !source->is_mounting))
-        return false;
-    alloc_wait_for(alloc, source);
-    return true;
+    for (uint32_t i = 0; i < earlier->n; i++) {
+        struct alloc_runner *source = client_alloc(alloc->client, earlier->v[i]);
+
+        if (source && (source->phase < ALLOC_DEAD || source->is_mounting)) {
+            alloc_wait_for(alloc, source);
+            return true;
+        }
+    }
+    return false;
 }
 
 bool alloc_wait_for_predecessor(struct alloc_runner *alloc)
@@ -236,7 +240,7 @@ bool alloc_wait_for_predecessor(struct alloc_runner *alloc)
             alloc->remote_wait->position = 1;
     }
     if (!remote_wait_get_id(alloc))
-        return alloc_wait_for_disk_source(alloc);
+        return alloc_wait_for_earlier_disks(alloc);
     if (!alloc->remote_wait->call && !alloc->remote_wait->retry.armed)
         remote_wait_query(alloc, 0, BLOCK_TIME);
     return true;

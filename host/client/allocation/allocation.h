@@ -72,10 +72,20 @@ void alloc_request_begin(struct alloc_runner *alloc);
 void alloc_request_end(struct alloc_runner *alloc, int code, const char *error);
 
 /* ---- alloc_disk.c ------------------------------------------------------------------ */
-/* Fetches the data of the predecessor on another node. `done` is called exactly once,
- * also after alloc_disk_cancel(), which does not wait for it. */
-void alloc_disk_fetch(struct alloc_runner *alloc,
-                      void (*done)(struct alloc_runner *alloc));
+#define ALLOC_DISK_IS_REMOTE                                                             \
+    "this node does not have the data, and ephemeral_disk does not set migrate"
+enum disk_result {
+    DISK_FETCHED,
+    DISK_UNSTARTED, /* a failure, and the source has reported no start */
+    DISK_FAILED,    /* a failure, and the source has started or can still do so */
+    DISK_CANCELED,
+};
+/* `reason` explains a failure. */
+typedef void alloc_disk_cb(struct alloc_runner *alloc, enum disk_result result,
+                           const char *reason);
+/* Fetches the data of the source at `disk_position`, which is on another node. `done` is
+ * called exactly once, also after alloc_disk_cancel(), which does not wait for it. */
+void alloc_disk_fetch(struct alloc_runner *alloc, alloc_disk_cb *done);
 void alloc_disk_cancel(struct alloc_runner *alloc);
 
 /* ---- alloc_health.c ---------------------------------------------------------------- */
@@ -129,10 +139,14 @@ struct nm_ephemeral_disk_usage *alloc_limit_view(const struct alloc_runner *allo
 /* ---- alloc_migrate.c --------------------------------------------------------------- */
 /* Takes the data of the predecessor. */
 void alloc_migrate(struct alloc_runner *alloc, void (*done)(struct alloc_runner *alloc));
-/* Records the result of alloc_migrate, so that the old folders can be collected. */
 /* Returns the allocation of this node that has the newest data of `runner`. One that
  * never ran may have no complete copy, for example because its disk was too small. */
 struct alloc_runner *alloc_find_data_holder(struct alloc_runner *runner);
+/* Returns why the folders of an ended allocation lack the data of its disk, or NULL. */
+const char *alloc_explain_missing_data(const struct alloc_runner *alloc);
+/* Returns true if a successor can have renamed the folders with the data. */
+bool alloc_has_lost_folders(const struct alloc_runner *alloc);
+/* Records the result of alloc_migrate, so that the old folders can be collected. */
 void alloc_mark_data_moved(struct alloc_runner *alloc);
 /* Returns true while ephemeral_disk.retain keeps the folder of a dead allocation, or a
  * successor can need it. In the second case, the servers decide when it is removed. */
@@ -142,8 +156,6 @@ bool alloc_has_started(const struct alloc_runner *alloc);
 const struct alloc_runner *alloc_find_awaited_disk(struct alloc_runner *alloc);
 /* Returns true if an allocation of this node has yet to get this one's sticky disk. */
 bool alloc_disk_is_awaited(const struct alloc_runner *alloc);
-/* Reports in a task event that the predecessor's data is missing, and why. */
-void alloc_migrate_report_failure(struct alloc_runner *alloc, const char *reason);
 
 /* ---- alloc_network.c --------------------------------------------------------------- */
 void alloc_network_create(struct alloc_runner *alloc,
@@ -255,8 +267,9 @@ void report_stop(struct client *client);
 
 /* ---- watch.c ----------------------------------------------------------------------- */
 void watch_init(struct client *client);
-/* Returns the token that lets an allocation read the disk of its predecessor, or "". */
-const char *watch_get_disk_token(const struct client *client, const char *alloc_id);
+/* Returns the token that lets an allocation read a disk, or "". `key` is the ID of this
+ * allocation for its predecessor's disk, and the ID of the source for an earlier disk. */
+const char *watch_get_disk_token(const struct client *client, const char *key);
 void watch_start(struct client *client);
 void watch_stop(struct client *client);
 void watch_finished(struct client *client, const struct nm_alloc *alloc);

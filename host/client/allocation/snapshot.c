@@ -63,7 +63,6 @@ struct client_snapshot {
     struct snapshot_file file;
     int64_t surplus_left;               /* in bytes */
     char requested_id[NM_UUID_LEN + 1]; /* `alloc` can be one of its predecessors. */
-    bool has_found_moved_data;          /* at its start */
     bool finished;
     struct nm_error err; /* the first error */
     struct nm_buf out;
@@ -368,7 +367,6 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot = nm_alloc(sizeof *snapshot);
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
-    snapshot->has_found_moved_data = alloc->data_moved;
     snprintf(snapshot->requested_id, sizeof snapshot->requested_id, "%s", alloc_id);
     snapshot->file.fd = -1;
     size_mb = alloc->tg->ephemeral_disk ? alloc->tg->ephemeral_disk->size_mb : 0;
@@ -376,11 +374,8 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot->surplus_left = (size_mb + SURPLUS_BASE_MB) << 20;
     if (alloc->lacks_own_disk)
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
-    else if (!alloc_has_started(alloc) &&
-             (alloc->lacks_data || (alloc->failure.code && !alloc->has_data &&
-                                    !nm_empty(alloc->alloc->previous_allocation))))
-        nm_fail(&snapshot->err, -EIO,
-                "that allocation has not received the data of its own predecessor");
+    else if (alloc_explain_missing_data(alloc))
+        nm_fail(&snapshot->err, -EIO, "%s", alloc_explain_missing_data(alloc));
     client_ref(client);
     return snapshot;
 }
@@ -392,7 +387,7 @@ const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n
     if (snapshot->finished)
         return NULL;
     /* An open file would follow the data into the folder of a running task. */
-    if (snapshot->alloc->data_moved && !snapshot->has_found_moved_data) {
+    if (alloc_has_lost_folders(snapshot->alloc) && !snapshot->err.code) {
         snapshot->finished = true;
         return NULL;
     }

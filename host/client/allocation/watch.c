@@ -504,7 +504,7 @@ void watch_stop(struct client *client)
     nm_map_free(nm_take(&watch->finished));
 }
 
-const char *watch_get_disk_token(const struct client *client, const char *alloc_id)
+const char *watch_get_disk_token(const struct client *client, const char *key)
 {
-    return nm_s(nm_map_value(&client->watch->tokens, alloc_id));
+    return nm_s(nm_map_value(&client->watch->tokens, key));
 }

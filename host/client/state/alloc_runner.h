@@ -44,7 +44,7 @@ struct alloc_runner {
     bool forgotten;              /* not in the list of the servers any more */
     bool listed_again;           /* forgotten, but in the list again */
     bool is_stop_held;           /* a postponed stop waits for the list (watch.c [I2]) */
-    bool restored, migrated;
+    bool restored;
     bool processing_scheduled;        /* alloc_process_changes will be called */
     bool ending;                      /* its tasks are being killed, in order */
     bool ran;                         /* one of its tasks was started */
@@ -88,10 +88,12 @@ struct alloc_runner {
     bool is_mounting;            /* its disk and its secrets are being mounted again */
     bool lacks_own_disk;         /* that mount has failed, so its folder looks empty */
     bool is_releasing_memory;    /* its folders in memory are being removed */
-    bool has_data;               /* it has taken the data of its predecessor */
-    bool lacks_data;             /* the data of its predecessor has not arrived */
-    bool data_moved;             /* a successor has taken the data of its disk */
-    struct nm_timer delay;       /* shutdown_delay of the group */
+    uint32_t disk_position;      /* the source that alloc_migrate.c tries */
+    struct alloc_runner *disk_holder; /* own reference, while its folders move here */
+    bool has_data;                    /* the step that takes the data has finished */
+    bool lacks_data;                  /* the data of its predecessor has not arrived */
+    bool data_moved;                  /* a successor has taken the data of its disk */
+    struct nm_timer delay;            /* shutdown_delay of the group */
     struct nm_timer max_run;
     struct nm_timer steady_timer;   /* ends `is_unready` after a crash loop */
     struct nm_timer recovery_timer; /* for the services of unrecovered tasks */

@@ -442,7 +442,7 @@ static bool node_owns_alloc(const struct authorize_owner *owner, const char *id,
     it = store_allocs_by_node(endpoint_store(owner->call), owner->node->id);
     while (former && (alloc = store_next(&it)) != NULL)
         if (nm_streq(alloc->previous_allocation, id) ||
-            nm_streq(alloc->disk_source, id) ||
+            nm_strings_has(&alloc->earlier_disks, id) ||
             nm_strings_has(&alloc->awaited_allocations, id))
             return true;
     return false;

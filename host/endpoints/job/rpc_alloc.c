@@ -296,6 +296,7 @@ static void alloc_answer_status(struct endpoint_call *call, const struct nm_allo
     status->client_status = alloc->client_status;
     response->alloc = status;
     response->status_only = true;
+    response->has_started = jobspec_alloc_has_started(alloc);
     response->stopping_until = jobspec_alloc_stopping_until(alloc);
 }
 

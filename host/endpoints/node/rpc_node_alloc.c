@@ -57,29 +57,36 @@ static bool alloc_migrates_disk(const struct store_alloc *alloc)
     return false;
 }
 
-/* An allocation that is stopped before its start fetches the data for its successor. */
-static bool alloc_can_need_disk(const struct nm_alloc *alloc)
+/* Returns the ID of an allocation whose disk `alloc` may read, or NULL after the last. An
+ * allocation that is stopped before its start fetches the data for its successor. */
+static const char *alloc_get_readable_disk(const struct nm_alloc *alloc,
+                                           uint32_t position)
 {
-    return nm_state_is(alloc->desired_status, NM_DESIRED_RUN) ||
-           nm_state_is(alloc->client_status, NM_ALLOC_PENDING);
+    if (!nm_state_is(alloc->desired_status, NM_DESIRED_RUN) &&
+        !nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
+        return NULL;
+    if (position && jobspec_alloc_has_started(alloc))
+        return NULL;
+    return jobspec_alloc_disk_source(alloc, position);
 }
 
-/* Adds a token with which the node can copy the ephemeral disk from the previous node. */
-static void client_allocs_add_migrate_token(struct endpoint_call *call,
-                                            const struct nm_alloc *alloc, nomad_map *to)
+/* Adds the tokens with which the node can copy the ephemeral disk from other nodes. As in
+ * Nomad, the key for the previous allocation is the ID of its successor. The key for an
+ * earlier allocation is its own ID. */
+static void client_allocs_add_migrate_tokens(struct endpoint_call *call,
+                                             const struct nm_alloc *alloc, nomad_map *to)
 {
-    const struct nm_alloc *prev =
-        nm_empty(alloc->previous_allocation)
-            ? NULL
-            : store_alloc(endpoint_store(call), jobspec_alloc_disk_source(alloc));
-    const struct nm_node *node;
+    const char *id;
 
-    if (!prev || nm_streq(prev->node_id, alloc->node_id) || !alloc_can_need_disk(alloc))
-        return;
-    node = store_node(endpoint_store(call), prev->node_id);
-    if (node)
-        nm_map_set(call->arena, to, alloc->id,
-                   nm_migrate_token(call->arena, prev->id, node->secret_id));
+    for (uint32_t i = 0; (id = alloc_get_readable_disk(alloc, i)) != NULL; i++) {
+        const struct nm_alloc *source = store_alloc(endpoint_store(call), id);
+        const struct nm_node *node =
+            source ? store_node(endpoint_store(call), source->node_id) : NULL;
+
+        if (node && !nm_streq(node->id, alloc->node_id))
+            nm_map_set(call->arena, to, i ? id : alloc->id,
+                       nm_migrate_token(call->arena, id, node->secret_id));
+    }
 }
 
 static void node_list_tombstones(struct endpoint_call *call, const char *node_id,
@@ -130,8 +137,8 @@ static int client_allocs_run(struct endpoint_call *call, struct nm_error *error)
         response->allocs.k[response->allocs.n] = nm_arena_str(call->arena, alloc->id);
         response->allocs.v[response->allocs.n++] = (int64_t)alloc->alloc_modify_index;
         if (alloc_migrates_disk(alloc))
-            client_allocs_add_migrate_token(call, store_alloc_open(alloc),
-                                            &response->migrate_tokens);
+            client_allocs_add_migrate_tokens(call, store_alloc_open(alloc),
+                                             &response->migrate_tokens);
         endpoint_set_index(call, alloc->modify_index);
     }
     node_list_tombstones(call, in->node_id, response);
@@ -855,14 +862,17 @@ static bool successor_matches_proof(struct endpoint_call *call,
 {
     const struct nm_alloc *alloc;
     const struct nm_node *node;
-    const char *expected;
+    const char *expected, *readable;
+    uint32_t position = 0;
 
     if (record->is_client_terminal || !alloc_migrates_disk(record))
         return false;
     alloc = store_alloc_open(record);
     node = store_node(endpoint_store(call), alloc->node_id);
-    if (!node || !nm_streq(jobspec_alloc_disk_source(alloc), source) ||
-        !alloc_can_need_disk(alloc))
+    while ((readable = alloc_get_readable_disk(alloc, position)) != NULL &&
+           !nm_streq(readable, source))
+        position++;
+    if (!node || !readable)
         return false;
     if (!nm_map_value(&node->attributes, NM_MIGRATE_PROOF_ATTRIBUTE))
         return true;

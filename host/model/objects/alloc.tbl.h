@@ -202,7 +202,7 @@ F(nm_alloc, BOOL, needs_clearance, "NeedsClearance", NULL, ADDED | RPC_ONLY, "Th
 F(nm_alloc, STRING, service_fault, "ServiceFault", NULL, ADDED | RPC_ONLY, "a failing check with its answer, or a refused service; set by the client")
 F(nm_alloc, BOOL, is_prefetching, "IsPrefetching", NULL, ADDED | RPC_ONLY, "The downloads before the start have not succeeded yet. The scheduler sets this flag, and the client clears it.")
 F(nm_alloc, BOOL, awaits_successor, "AwaitsSuccessor", NULL, ADDED | RPC_ONLY, "The client postpones the stop, because a successor has IsPrefetching.")
-F(nm_alloc, STRING, disk_source, "DiskSource", NULL, ADDED | RPC_ONLY, "an earlier allocation that has the data of the ephemeral disk, if the previous one could not get it")
+F(nm_alloc, STRINGS, earlier_disks, "EarlierDisks", NULL, ADDED | RPC_ONLY, "allocations before the previous one that can have the data of the ephemeral disk, the newest first")
 F(nm_alloc, MAP, service_states, "ServiceStates", NULL, ADDED | RPC_ONLY, "see model/service_fault.h; set by the client")
 F(nm_alloc, INT, restart_time, "RestartTime", NULL, ADDED | RPC_ONLY,
   "The ModifyTime of the first restart of a task since the allocation last worked, or 0.")

@@ -193,6 +193,7 @@ F(nm_single_alloc_response, BOOL, awaits_purged, "AwaitsPurged", NULL, ADDED | R
 F(nm_single_alloc_response, STRING, awaited_node, "AwaitedNode", NULL, ADDED | RPC_ONLY, "With AwaitsPurged: a node that has not reported since a restore.")
 F(nm_single_alloc_response, BOOL, work_is_done, "WorkIsDone", NULL, ADDED | RPC_ONLY, "With NeedsClearance: an earlier allocation has done its batch work.")
 F(nm_single_alloc_response, BOOL, status_only, "StatusOnly", NULL, ADDED | RPC_ONLY, "Alloc has only its ID, its node and its statuses.")
+F(nm_single_alloc_response, BOOL, has_started, "HasStarted", NULL, ADDED | RPC_ONLY, "With StatusOnly: its client has reported the start of a task.")
 F(nm_single_alloc_response, INT, stopping_until, "StoppingUntil", NULL, ADDED | RPC_ONLY, "With StatusOnly: the time until which its tasks can run, or 0.")
 E(nm_single_alloc_response, meta, nm_query_meta)
 END(nm_single_alloc_response)

@@ -391,6 +391,7 @@ static void work_run_scheduler(struct fiber_task *task, const struct sched_pace 
     if (!work_is_current(work))
         return; /* also if the server is being freed */
     in.can_postpone_stops = server_cluster_speaks(server, SERVER_SPEAKS_HANDOVER);
+    in.can_list_disks = server_cluster_speaks(server, SERVER_SPEAKS_EARLIER_DISKS);
     in.can_keep_work = server_cluster_speaks(server, SERVER_SPEAKS_KEPT_WORK);
     if (!eval_was_admitted(server, in.eval))
         in.size_quota = evals_find_size_quota(server, in.eval->namespace, work->d.arena);

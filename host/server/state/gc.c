@@ -75,10 +75,7 @@
 /* most objects visited in one loop iteration; TURN_NS limits the time */
 #define VISITS_MAX 512
 #define TURN_NS (NM_MILLISECOND / 2)
-#define BUSY_MAX 16u /* most entries that are proposed and not applied yet */
-/* Most successors that never started and keep a disk [G11]. Without a limit, no
- * allocation of an endless series of failures would be deleted. */
-#define UNSTARTED_SUCCESSORS_MAX 32
+#define BUSY_MAX 16u        /* most entries that are proposed and not applied yet */
 #define RECENT_EVALS_MAX 32 /* limits the search for a complete one [G12] */
 /* [G3] Length of the kept end of a series. The scheduler reads fewer predecessors. */
 #define BATCH_HISTORY_MAX 32
@@ -289,7 +286,7 @@ static bool alloc_disk_is_needed(const struct store *store, const struct nm_allo
         alloc->job->create_index != job->create_index ||
         !jobspec_group_passes_disk(sched_group(alloc->job, alloc->task_group)))
         return false;
-    for (int i = 0; i < UNSTARTED_SUCCESSORS_MAX; i++) {
+    for (int i = 0; i < JOBSPEC_UNSTARTED_SUCCESSORS_MAX; i++) {
         if (nm_empty(alloc->next_allocation))
             return !fsm_alloc_is_terminal(alloc) ||
                    alloc_expects_successor(store, alloc, job);
@@ -409,7 +406,8 @@ static bool alloc_has_begun_work(const struct nm_alloc *alloc)
 const struct nm_alloc *gc_alloc_find_outage(const struct store *store,
                                             const struct nm_alloc *alloc)
 {
-    for (int i = 0; i < UNSTARTED_SUCCESSORS_MAX && !alloc_has_begun_work(alloc); i++) {
+    for (int i = 0; i < JOBSPEC_UNSTARTED_SUCCESSORS_MAX && !alloc_has_begun_work(alloc);
+         i++) {
         alloc = store_alloc(store, nm_s(alloc->previous_allocation));
         if (!alloc || alloc_is_broken(alloc))
             return alloc;
@@ -420,7 +418,7 @@ const struct nm_alloc *gc_alloc_find_outage(const struct store *store,
 /* Returns true if gc_alloc_find_outage() needs the allocation for a live successor. */
 static bool alloc_marks_outage(const struct store *store, const struct nm_alloc *alloc)
 {
-    for (int i = 0; i < UNSTARTED_SUCCESSORS_MAX; i++) {
+    for (int i = 0; i < JOBSPEC_UNSTARTED_SUCCESSORS_MAX; i++) {
         alloc = store_alloc(store, nm_s(alloc->next_allocation));
         if (!alloc || alloc_is_broken(alloc) || alloc_has_begun_work(alloc))
             return false;

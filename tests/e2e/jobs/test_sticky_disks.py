@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The data of a sticky disk reaches the next process, whatever happens between the two."""
-from lib import check_equal, cluster_start
+from lib import check_contains, check_equal, cluster_start
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SCRIPT = '[ -e local/first ] || echo $NOMAD_ALLOC_ID > local/first; echo first $(cat local/first); exec sleep 600'
@@ -82,3 +82,54 @@ def test_other_node_gets_no_partial_copy():
     server.wait_for_alloc('db', 'failed')
     submit(100, clients[1])
     check_equal(server.wait_for_log(wait_for_new_alloc(server, 'db', first), 'size'), description)
+
+
+def submit_counter(server, name, version, client, size=100, task='', disk='migrate'):
+    """Each start appends its version to a file. The first also writes 40 MB. A stop lasts until `local/release` exists."""
+    script = (f'[ -e local/big ] || [ {version} != 0 ] || head -c 40000000 /dev/urandom > local/big; echo {version} >> local/starts; '
+              'rm -f local/release; trap "until [ -e local/release ]; do sleep 0.1; done; exit" TERM INT; '
+              'echo starts $(cat local/starts); while :; do sleep 0.1; done')
+    group = f'ephemeral_disk {{\n{disk} = true\nenforce = true\nsize = {size}\n}}\nupdate {{\nmax_parallel = 0\nprefetch = false\n}}\n'
+    job_submit(server, name, script, group=place(group + NO_RESCHEDULE, client), task='kill_timeout = "30s"\n' + task)
+    return server.until(lambda: next(alloc for alloc in server.allocs(name) if alloc['JobVersion'] == version), 'the allocation')
+
+
+def release(client, alloc):
+    (client.data / 'alloc' / alloc['ID'] / 't/local/release').touch()
+
+
+def check_starts(server, alloc, expected):
+    check_equal(server.wait_for_log(alloc['ID'], 'starts').split()[1:], expected.split())
+
+
+def test_data_comes_from_the_origin_if_the_middle_node_has_none():
+    (server,), (origin, middle, target) = cluster_start(1, 3)
+    first = {name: submit_counter(server, name, 0, origin) for name in ('small', 'back', 'lost')}
+    for alloc in first.values():
+        check_starts(server, alloc, '0')
+    for name, client in ('small', target), ('back', origin):
+        submit_counter(server, name, 1, middle, size=15)
+        last = submit_counter(server, name, 2, client)
+        release(origin, first[name])
+        check_starts(server, last, '0 2')
+    middle.kill_processes()
+    skipped = submit_counter(server, 'lost', 1, middle)
+    last = submit_counter(server, 'lost', 2, target)
+    release(origin, first['lost'])
+    server.put(f'/v1/node/{skipped["NodeID"]}/purge')
+    check_starts(server, last, '0 2')
+    check_contains(wait_for_event(server, last['ID'], 'Disk Skipped'), skipped['ID'][:8])
+
+
+def test_data_comes_from_a_copy_if_the_origin_is_gone():
+    (server,), (origin, middle, target) = cluster_start(1, 3)
+    waiting = 'template {\ndestination = "secrets/x"\ndata = "{{ with nomadVar \\"nomad/jobs\\" }}{{ .x }}{{ end }}"\n}\n'
+    for name in 'near', 'far':
+        first = submit_counter(server, name, 0, origin)
+        check_starts(server, first, '0')
+        second = submit_counter(server, name, 1, middle, task=waiting)
+        release(origin, first)
+        wait_for_event(server, second['ID'], 'Template')
+    origin.kill_processes()
+    for name, client in ('near', middle), ('far', target):
+        check_starts(server, submit_counter(server, name, 2, client), '0 2')
