@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """The data of a sticky disk reaches the next process, whatever happens between the two."""
-from lib import check_contains, check_equal, cluster_start
+import signal
+import socket
+
+from lib import check_contains, check_equal, cluster_start, wait_until
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SCRIPT = '[ -e local/first ] || echo $NOMAD_ALLOC_ID > local/first; echo first $(cat local/first); exec sleep 600'
@@ -133,3 +136,28 @@ def test_data_comes_from_a_copy_if_the_origin_is_gone():
     origin.kill_processes()
     for name, client in ('near', middle), ('far', target):
         check_starts(server, submit_counter(server, name, 2, client), '0 2')
+
+
+def test_start_that_is_reported_after_the_next_placement_keeps_its_changes():
+    (server,), (origin, middle, target) = cluster_start(1, 3)
+    first = submit_counter(server, 'db', 0, origin)
+    check_starts(server, first, '0')
+    with socket.create_server(('127.0.0.1', 0)) as gate:
+        gate.settimeout(60)
+        second = submit_counter(server, 'db', 1, middle, task='artifact {\nsource = "http://127.0.0.1:%d/gate"\n}\n' % gate.getsockname()[1])
+        release(origin, first)
+        with gate.accept()[0] as download:
+            server.proc.kill()
+            server.proc.wait()
+            download.recv(4096)
+            download.sendall(b'HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx')
+    folder = middle.data / 'alloc' / second['ID']
+    wait_until(lambda: 'starts' in (folder / 'alloc/logs/t.stdout.0').read_text(), 'the start without a server')
+    middle.proc.send_signal(signal.SIGSTOP)
+    try:
+        server.start(node=False)
+        last = submit_counter(server, 'db', 2, target)
+    finally:
+        middle.proc.send_signal(signal.SIGCONT)
+    release(middle, second)
+    check_starts(server, last, '0 1 2')
