@@ -4,8 +4,8 @@
  *
  * Healthy: every task that should run has run for min_healthy_time without a restart.
  * With health_check = "checks", also every service is registered, and every check has
- * passed for the same time. Unhealthy: a task has failed, a main task has ended, or
- * healthy_deadline has passed.
+ * passed for the same time, and once more after it. Unhealthy: a task has failed, a main
+ * task has ended, or healthy_deadline has passed.
  *
  * Each deployment gets one decision. The time that a task ran before the deployment began
  * does not count. Apart from this decision, the servers learn whenever the allocation
@@ -31,6 +31,8 @@ struct alloc_health {
     bool has_failing_probe;  /* a proxy or storage plugin failed at the last check */
     int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
     int64_t watch_step_ns;   /* monotonic time of the last step of watched_ns, or 0 */
+    /* The `since_ns` for which the checks were repeated after min_ns, or 0. */
+    int64_t repeated_since_ns;
     struct nm_timer healthy, deadline;
 };
 
@@ -144,10 +146,13 @@ static void alloc_health_report_late_task(struct alloc_health *health,
         text = nm_asprintf("No current result by healthy_deadline of %s. %s", deadline,
                            check->obstacle);
     else if (health->checks && check && check->status != CHECK_FAILURE)
-        text =
-            nm_asprintf("Check \"%s\" of service \"%s\" has no current result from the "
-                        "service catalog by healthy_deadline of %s",
-                        check->spec->name, check->registration->service->name, deadline);
+        text = nm_asprintf("Check \"%s\" of service \"%s\" has no current result%s by "
+                           "healthy_deadline of %s",
+                           check->spec->name, check->registration->service->name,
+                           check->registration->outside && catalog_runs_check(check)
+                               ? " from the service catalog"
+                               : "",
+                           deadline);
     else if (health->checks && meshed && !check)
         text = nm_asprintf("Sidecar of service \"%s\" has not passed its checks in the "
                            "service catalog by healthy_deadline of %s",
@@ -231,6 +236,15 @@ static void alloc_health_check(struct alloc_health *health)
 
         remaining = NM_MIN(unwatched_ns, WATCH_STEP_NS);
     }
+    /* The last success can be as old as the interval and the timeout of its check. */
+    if (remaining > 0) {
+        health->repeated_since_ns = 0;
+    } else if (checks_since && health->repeated_since_ns != since) {
+        health->repeated_since_ns = since;
+        alloc_repeat_checks(alloc);
+        if (alloc_find_unconfirmed_check(alloc))
+            return;
+    }
     if (remaining <= 0)
         alloc_health_set(alloc, true);
     else
@@ -290,6 +304,9 @@ void alloc_health_start(struct alloc_runner *alloc)
     deadline = deployment ? strategy->healthy_deadline.ns
                           : migrate_strategy->healthy_deadline.ns;
     health->deadline_ns = deadline;
+    if (found_again) /* The period can have begun with the recovery of a probe. */
+        health->probes_since_ns =
+            NM_MIN(alloc->watched_since_ns, env_now(alloc->client->env));
     alloc->health = health;
     begun = alloc_health_start_time(alloc);
     if (deadline > 0) {

@@ -1261,10 +1261,8 @@ static void catalog_expire_results(struct service_catalog *catalog)
         const struct catalog_desired_state *desired = iter.val;
         struct services_registration *registration = desired->registration;
 
-        for (size_t i = 0; registration && i < registration->checks_n; i++) {
-            registration->checks[i].catalog_confirms = false;
-            registration->checks[i].catalog_wait_ns = 0;
-        }
+        for (size_t i = 0; registration && i < registration->checks_n; i++)
+            check_expire_catalog_entry(&registration->checks[i]);
     }
 }
 

@@ -413,6 +413,7 @@ static void check_store_result(struct services_check *check,
     enum check_state old_state = check->state;
     int64_t failures = check->failures;
     bool warned = check->warns;
+    bool is_repeated = check->must_pass_again && !check_is_external(check);
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
@@ -423,6 +424,7 @@ static void check_store_result(struct services_check *check,
         return;
     }
     check_apply_event(check, event);
+    check->must_pass_again &= !is_repeated;
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
     check->warns = result->warns;
     check->status_code = result->code;
@@ -444,7 +446,7 @@ static void check_store_result(struct services_check *check,
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
     if (check_update_fault(check) || check->status != was || check->warns != warned ||
-        check->state != old_state)
+        check->state != old_state || is_repeated)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
@@ -915,9 +917,11 @@ void check_read_catalog_entry(struct services_check *check,
     if (passes && !has_output && check->status != CHECK_SUCCESS)
         check_apply_event(check, CHECK_ON_DOUBT);
     is_doubted = check_state_doubts_catalog(check->state);
-    if (passes && !check->catalog_confirms)
+    if (passes && (!check->catalog_confirms || check->must_pass_again))
         alloc_runner_changed(alloc);
     check->catalog_confirms = passes;
+    check->must_pass_again = false;
+    check->listed_watched_ns = alloc->watched_ns;
     if (has_output && !is_doubted)
         check->catalog_wait_ns = 0;
     else if (!check->catalog_wait_ns)
@@ -941,6 +945,16 @@ void check_read_catalog_entry(struct services_check *check,
     } else if (must_run || (is_doubted && !check->probe && !check->timer.armed)) {
         env_timer(env, &check->timer, 0, check_on_catalog_result, check);
     }
+}
+
+void check_expire_catalog_entry(struct services_check *check)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+
+    if (check->catalog_confirms)
+        alloc->watched_ns = NM_MIN(alloc->watched_ns, check->listed_watched_ns);
+    check->catalog_confirms = false;
+    check->catalog_wait_ns = 0;
 }
 
 static void check_cancel(struct services_check *check)
@@ -1447,11 +1461,28 @@ static bool check_decides_health(const struct services_check *check)
              check_lacks_task(check));
 }
 
+static void check_repeat(struct services_check *check, void *arg)
+{
+    struct client *client = arg;
+
+    if (!check_decides_health(check))
+        return;
+    check->must_pass_again = true;
+    if (!check_is_external(check) && !check->probe && !check->script)
+        env_timer(client->env, &check->timer, 0, check_run, check);
+}
+
+void alloc_repeat_checks(struct alloc_runner *alloc)
+{
+    checks_for_each(alloc, check_repeat, alloc->client);
+}
+
 static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if ((check->obstacle || check_state_is_inherited(check->state) ||
+    if ((check->obstacle || check->must_pass_again ||
+         check_state_is_inherited(check->state) ||
          (check_is_external(check) && !check->catalog_confirms)) &&
         check_decides_health(check) && (!*found || check->status == CHECK_FAILURE))
         *found = check;

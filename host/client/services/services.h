@@ -43,6 +43,8 @@ struct services_check {
         catalog_status; /* the result of a catalog that runs the check itself */
     bool catalog_warns;
     bool catalog_confirms;      /* the latest request for a list has returned a success */
+    int64_t listed_watched_ns;  /* watched_ns of the allocation at that list */
+    bool must_pass_again;       /* since alloc_repeat_checks() */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
     char *catalog_output;
     /* Monotonic time since which the catalog lists a status that can be no result, or 0.
@@ -335,9 +337,15 @@ nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *
 bool alloc_has_due_check(struct alloc_runner *alloc);
 bool alloc_has_paused_task(const struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
-/* Returns a check that is not ignored, and that the client cannot execute, or for which
- * the catalog that runs it reports no current success, or NULL. Prefers a failing one;
- * the status can be an old success. */
+/* Makes each check unconfirmed until its next success, or until the next list of the
+ * catalog that runs it. Starts the checks that the client runs. */
+void alloc_repeat_checks(struct alloc_runner *alloc);
+/* Marks the last list of the catalog that runs the check as outdated. The time since that
+ * list no longer counts for min_healthy_time. */
+void check_expire_catalog_entry(struct services_check *check);
+/* Returns a check that is not ignored, and that the client cannot execute or must repeat,
+ * or for which the catalog that runs it reports no current success, or NULL. Prefers a
+ * failing one; the status can be an old success. */
 const struct services_check *alloc_find_unconfirmed_check(struct alloc_runner *alloc);
 /* Returns true until the catalogs contain the services of the allocation, and those that
  * run checks have decided whether these services work. */

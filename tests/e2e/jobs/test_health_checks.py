@@ -4,7 +4,6 @@ import pathlib
 import re
 import signal
 import time
-import time
 
 import pytest
 
@@ -87,6 +86,30 @@ def test_unwatched_time_does_not_end_a_deployment(is_restart):
     agent.start() if is_restart else agent.proc.send_signal(signal.SIGCONT)
     wait_for_health(agent, 'deadline exceeded')
     assert agent.get('/v1/job/web/deployment')['Status'] == 'running'
+
+
+def test_version_that_hangs_after_its_first_success_passes_no_update():
+    agent = Agent().start()
+    answer_set(0, '200')
+    web_submit(agent, Checks=[CHECK | {'Interval': 60 * SECOND, 'Timeout': 2 * SECOND}], min_healthy=5 * SECOND)
+    alloc = agent.wait_for_alloc('web')['ID']
+    agent.until(lambda: 'success' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the first success')
+    pathlib.Path('/tmp/answer.0').unlink()
+    wait_for_health(agent, 'deadline exceeded')
+    assert not deployment_has_passed(agent)
+
+
+def test_silence_of_consul_passes_no_update():
+    agent = consul_agent_start()
+    answer_set(0, '200')
+    web_submit(agent, Provider='consul', Checks=[CHECK], min_healthy=6 * SECOND)
+    alloc = agent.wait_for_alloc('web')['ID']
+    agent.until(lambda: 'success' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the first success')
+    with agent.consul.freeze_process():
+        answer_set(0, '503 broken')
+        wait_for_health(agent, 'is unavailable')
+    wait_for_health(agent, '503')
+    assert not deployment_has_passed(agent)
 
 
 def test_reason_follows_the_status_code():
