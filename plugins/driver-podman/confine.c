@@ -12,6 +12,7 @@
 #include "podman.h"
 
 #define DEFAULT_PROFILE "/usr/share/containers/seccomp.json"
+#define JOINED_DEPTH_MAX 16 /* containers between a task and the owner of its network */
 
 bool images_are_confined(const struct nomad_task *task)
 {
@@ -144,6 +145,63 @@ static int request_check_mounts(struct nomad_task *task, const json_t *request)
                               task_describe_gap(task));
     }
     return 0;
+}
+
+/* Inspects the container that has created the network of the container `id`. */
+static int network_describe_owner(struct nomad_task *task, const char *id,
+                                  struct http_answer *ret)
+{
+    static const char prefix[] = "container:";
+    char next[128];
+
+    for (int i = 0; i < JOINED_DEPTH_MAX; i++) {
+        int code = engine_request(task, task->instance, "GET", NULL, ret,
+                                  "/containers/%s/json", id);
+        const char *mode =
+            json_text(json_object_get(ret->json, "HostConfig"), "NetworkMode");
+
+        if (code == 0 && ret->status >= 300)
+            code =
+                nomad_fail(task, -EIO, "cannot inspect the container of network_mode: %s",
+                           ret->message);
+        if (code < 0 || strstr(mode, prefix) != mode)
+            return code;
+        snprintf(next, sizeof next, "%s", mode + strlen(prefix));
+        id = next;
+        answer_done(ret);
+        *ret = (struct http_answer){ 0 };
+    }
+    return nomad_fail(task, -ELOOP, "network_mode: name the task that has the network");
+}
+
+int request_share_hosts(struct nomad_task *task, json_t *request)
+{
+    const json_t *network = json_object_get(request, "netns");
+    json_t *mounts = json_object_get(request, "mounts"), *mount;
+    struct http_answer owner;
+    const char *path;
+    size_t i;
+    int code;
+
+    if (strcmp(json_text(network, "nsmode"), "container") != 0)
+        return 0;
+    code = network_describe_owner(task, json_text(network, "value"), &owner);
+    path = json_text(owner.json, "HostsPath");
+    json_array_foreach (mounts, i, mount)
+        if (mount_has_target(mount, "/etc/hosts"))
+            path = "";
+    if (*path)
+        json_array_append_new(mounts,
+                              json_pack("{s:s,s:s,s:s,s:[s,s,s]}", "destination",
+                                        "/etc/hosts", "type", "bind", "source", path,
+                                        "options", "nosuid", "noexec", "nodev"));
+    json_object_set_new(request, "use_image_hosts", json_true());
+    /* The file resolves only this name. */
+    if (!*json_text(request, "hostname"))
+        json_put_text(request, "hostname",
+                      json_text(json_object_get(owner.json, "Config"), "Hostname"));
+    answer_done(&owner);
+    return code;
 }
 
 /* Returns true if the kernel keeps a container from changing the limits of its own

@@ -652,6 +652,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     if (r == 0)
         r = namespace_wait_for_owner(task, json_object_get(body, "userns"), "userns",
                                      &joins_task);
+    if (r == 0 && !task_is_trusted(task))
+        r = request_share_hosts(task, body);
     if (r == 0)
         r = container_create(task, body, id, size);
     if (r == 0)

@@ -127,6 +127,9 @@ bool images_are_confined(const struct nomad_task *task);
 int request_confine_image(struct nomad_task *task, json_t *request);
 /* Runs the checks of request_confine_image() that need no image. */
 int request_check_confinement(struct nomad_task *task, json_t *request);
+/* Mounts /etc/hosts of the container whose network the request joins. Podman would edit
+ * this file at the start and the end, as root, and a task can make it large. */
+int request_share_hosts(struct nomad_task *task, json_t *request);
 /* Checks the annotations that older versions of Podman copy from the image to a new
  * container. */
 int container_check_annotations(struct nomad_task *task, const char *container_id);

@@ -15,7 +15,7 @@ import termios
 import pytest
 
 from lib import check_contains, check_equal
-from lib.hostile import job_events, shell
+from lib.hostile import job_events, job_submit, shell
 from lib.registry import Registry
 from test_connector import connector_start
 from test_hostile_images import ENGINES, SUCCESS, Node
@@ -251,3 +251,19 @@ def test_account_files_of_images(driver):
         check_contains(node.run(node.registry.add_image(f'refused{number}', **image), namespace='team'), 'not a regular file of at most 1 MiB')
     linked = node.registry.add_image('linked', links={'etc/passwd': '/store/passwd', 'store/passwd': b'app:x:7:8::/:/bin/sh\n'})
     check_contains(node.run(linked, shell('test $(busybox id -u) = 7'), namespace='team', task='user = "app"'), SUCCESS)
+
+
+def test_engine_reads_no_shared_hosts_file(driver):
+    node = TeamNode(driver)
+    image = node.registry.add_image('plain')
+    mode = 'network_mode = "%s"\n' % ('task:p' if driver == 'podman' else 'container:p-${NOMAD_ALLOC_ID}')
+    fill = 'busybox yes "a b" | busybox head -c 10000000 >> /etc/hosts; busybox md5sum /etc/hosts > /alloc/sum; busybox sleep 600'
+    verify = 'tls_verify = false' if driver == 'podman' else ''
+    owner = (f'task "p" {{\n driver = "{driver}"\n kill_timeout = "1s"\n lifecycle {{\n hook = "prestart"\n sidecar = true\n}}\n'
+             f'config {{\n image = "{image}"\n network_mode = "none"\n auth {{\n{verify}\n}}\n{shell(fill)}\n}}\n}}\n')
+    wait = PREPARE.replace('"p"', '"w"').replace('mkfifo -m 666 /alloc/pipe; ln -s /etc /alloc/etc; sleep 1', 'until [ -s /alloc/sum ]; do sleep 0.1; done')
+    script = 'busybox md5sum -c /alloc/sum && busybox grep -q localhost /etc/hosts'
+    job_submit(node.agent, 'joined', f'image = "{image}"\n auth {{\n{verify}\n}}\n{mode}{shell(script)}', driver=driver, namespace='team', group=owner + wait)
+    node.wait_for_alloc('joined', 'complete')
+    peak_kb = int(re.search(r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{node.engine.proc.pid}/status').read_text())[1])
+    assert peak_kb < 300_000
