@@ -171,7 +171,9 @@ static int service_add_sidecar(struct nomad_instance *in,
                  *meta = json_object_get(side, "Meta");
     json_t *to;
 
-    if (!at.outside)
+    /* With a number, Consul would check any port at an address that the job chooses. */
+    if (!at.outside ||
+        (*label && !json_object_get(json_object_get(mesh, "Ports"), label)))
         return nomad_fail(in, -EINVAL,
                           "the group has no port for the proxy of service \"%s\": remove "
                           "`port` from its sidecar_service block, or set it to the label "

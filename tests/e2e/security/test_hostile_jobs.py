@@ -250,6 +250,19 @@ def test_consul_fetches_no_token_for_a_job():
     agent.until(lambda: TOKENS[0] in check_read('token', 'Output'), 'the token for a listed namespace')
 
 
+def test_consul_scans_no_port_for_a_sidecar():
+    ethernet_create()
+    consul = Consul('', mesh=True).start()
+    agent = agent_create(False, CLIENT_CONFIG + f'consul {{\n address = "{consul.addr}"\n}}').start()
+    sleep = {'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}
+    service = {'Name': 'scan', 'PortLabel': '80', 'Address': '169.254.169.254',
+               'Connect': {'SidecarService': {'Port': '${NOMAD_META_port}'}, 'SidecarTask': sleep}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'scan', 'TaskGroups': [{
+        'Name': 'g', 'Meta': {'port': '80'}, 'Networks': [{'Mode': 'bridge'}], 'Services': [service], 'Tasks': [{'Name': 't', **sleep}]}]}})
+    agent.until(lambda: 'no port for the proxy' in str(agent.allocs('scan')), 'the refusal')
+    assert '169.254' not in str(consul.call('GET', 'agent/checks'))
+
+
 def driver_wait(server, name):
     server.until(lambda: any((node['Drivers'] or {}).get(name, {}).get('Healthy') for node in server.get('/v1/nodes')), f'the driver {name}')
 
