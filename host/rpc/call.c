@@ -6,12 +6,21 @@
  *
  * [I1] `cb` and `end` are called from the loop, once, never inside wire_call() or
  *      wire_stream() and never after a cancellation.
- * [I2] `st` is NULL after we have ended the stream. */
+ * [I2] `st` is NULL after we have ended the stream.
+ * [I3] Nobody can take the streams that a node needs for its own work. Requests that it
+ *      forwards have a share of its session, and so have the watches of its jobs
+ *      (client/state/share.c) and the calls of servers (YAMUX_REVERSE_STREAMS_MAX). Only
+ *      methods for nodes can use the last streams. */
 #include "rpc/wire.h"
 
 /* Limits for the messages of a node, which the server decodes on the loop. */
 #define NODE_ANSWER_MAX (32u << 20)
 #define NODE_FRAME_MAX (8u << 20)
+
+/* [I3] */
+#define FORWARDED_WAITS_MAX 2560u /* blocking queries and streams */
+#define FORWARDED_MAX 3072u
+#define NODE_RESERVED_STREAMS 256u
 
 struct yamux_budget wire_stream_budget;
 
@@ -42,6 +51,53 @@ static const char *call_method_name(const struct wire_session *session,
                                     const struct rpc_method *method)
 {
     return !session->dialled && method->to_node ? method->to_node : method->name;
+}
+
+/* Returns the origin that the other side can accept: only that of a server. */
+static const char *session_filter_origin(const struct wire_session *session,
+                                         const char *origin)
+{
+    return yamux_has_stream_limit(session->yamux) ? NULL : origin;
+}
+
+/* Returns false if a node must refuse the call [I3]. `req` is NULL for a stream. */
+static bool session_has_room(const struct yamux *yamux, const struct rpc_method *method,
+                             const void *req, bool is_forwarded)
+{
+    const struct nm_query_options *query =
+        req ? rpc_request_get_options(method->req, req, &nm_query_options_schema) : NULL;
+    bool waits = !req || (query && query->min_query_index);
+
+    if (is_forwarded &&
+        yamux_count_forwarded(yamux) >= (waits ? FORWARDED_WAITS_MAX : FORWARDED_MAX))
+        return false;
+    return method->audience == RPC_NODE ||
+           yamux_count_streams(yamux) < YAMUX_STREAMS_MAX - NODE_RESERVED_STREAMS;
+}
+
+/* Returns a new stream for a call, or NULL and the error. */
+static struct yamux_stream *session_open_stream(struct wire_session *session,
+                                                const struct rpc_method *method,
+                                                const void *req, const char *origin,
+                                                const struct yamux_stream_ops *ops,
+                                                void *arg, struct nm_error *reterr)
+{
+    struct yamux *yamux = session->yamux;
+    bool is_of_node = yamux && session->dialled && yamux_has_stream_limit(yamux);
+    struct yamux_stream *stream;
+
+    if (is_of_node && !session_has_room(yamux, method, req, origin != NULL)) {
+        nm_fail(reterr, NM_ELIMIT,
+                "this agent has too many open requests to the servers: "
+                "try again later, or ask a server");
+        return NULL;
+    }
+    stream = yamux ? yamux_stream_open(yamux, ops, arg) : NULL;
+    if (!stream)
+        nm_fail(reterr, NM_EREMOTE, "rpc error: session shutdown");
+    else if (is_of_node && origin)
+        yamux_stream_set_forwarded(stream);
+    return stream;
 }
 
 static void call_deliver(void *arg)
@@ -140,10 +196,9 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
     pending->cb = cb;
     pending->arg = arg;
     pending->arena = nm_arena_new();
-    pending->st =
-        session->yamux ? yamux_stream_open(session->yamux, &call_ops, pending) : NULL;
+    pending->st = session_open_stream(session, pending->method, req, origin, &call_ops,
+                                      pending, &pending->error);
     if (!pending->st) {
-        nm_fail(&pending->error, NM_EREMOTE, "rpc error: session shutdown");
         call_finish(pending);
         return pending;
     }
@@ -153,7 +208,7 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
         &out,
         &(struct wire_header){ .seq = next_seq++,
                                .method = call_method_name(session, pending->method),
-                               .origin = origin },
+                               .origin = session_filter_origin(session, origin) },
         false);
     nm_msgpack_encode(pending->method->req, req, &out);
     yamux_stream_write(pending->st, out.p, out.n);
@@ -373,13 +428,13 @@ struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env 
     stream->ev = *ev;
     stream->arg = arg;
     stream->handle = rpc_stream_remote(&remote_ops, stream);
-    stream->st =
-        session->yamux ? yamux_stream_open(session->yamux, &stream_ops, stream) : NULL;
+    stream->st = session_open_stream(session, stream->method, NULL, origin, &stream_ops,
+                                     stream, &stream->error);
     if (!stream->st) {
-        nm_fail(&stream->error, NM_EREMOTE, "rpc error: session shutdown");
         stream_finish(stream);
         return stream->handle;
     }
+    origin = session_filter_origin(session, origin);
     yamux_stream_set_budget(stream->st, &wire_stream_budget);
     nm_msgpack_encode(stream->method->req, req, &stream->request);
     if (session->modes)

@@ -729,7 +729,7 @@ struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
     struct caller_waiter *waiter = waiter_new(caller, id, req, cb, arg);
 
     nm_assert_loop();
-    if (origin && (caller->is_server_link || !caller->loop))
+    if (origin)
         waiter->origin = nm_strdup(origin);
     /* A node whose session has no stream left for a heartbeat would be marked as down. */
     if (id == RPC_node_update_status && caller->session && !caller->is_server_link &&
@@ -752,8 +752,7 @@ struct rpc_stream_call *rpc_stream(const char *origin, struct rpc_caller *caller
         return rpc_dispatch_stream(caller->server, rpc_method(id), req, peer, ev, arg);
     if (!caller->session || caller->check_call)
         return NULL;
-    return wire_stream(caller->session, caller->env, id, req,
-                       caller->is_server_link ? origin : NULL, ev, arg);
+    return wire_stream(caller->session, caller->env, id, req, origin, ev, arg);
 }
 
 void rpc_call_cancel(struct rpc_pending *pending)

@@ -14,8 +14,8 @@
  * [I2] After `end` or a cancellation the caller's handle is invalid; after
  *      rpc_stream_end() or on_close() the handler's handle is invalid. The memory is
  *      freed when both handles are invalid.
- * [I3] Authorization is repeated while a stream is open. If the guard refuses, the stream
- *      ends for both sides.
+ * [I3] Authorization is repeated while a stream is open. If the guard refuses, or cannot
+ *      confirm the right for a minute, the stream ends for both sides.
  * [I4] A sender that does not pause can be at most NM_STREAM_UNREAD_MAX bytes ahead of
  *      the receiver. Beyond that, the stream ends for both sides.
  * [I5] No stream outlives its handler: the removal of a handler closes its streams.
@@ -27,6 +27,8 @@
 #include "rpc/remote_error.h"
 
 #define ASK_AGAIN (10 * NM_SECOND)
+#define UNCONFIRMED_MAX 5u /* repetitions without an answer, which outlast an election   \
+                            */
 #define EARLY_TOTAL_MAX (256u << 20)
 #define EARLY_SHORT_MAX 4096u /* bytes that a stream can keep even above that limit */
 #define FRAME_OVERHEAD 32u    /* approximate bytes of memory besides the payload */
@@ -69,7 +71,8 @@ struct rpc_stream_call {
     void (*on_input_pause)(bool pause, void *arg); /* can be NULL */
     void *pause_arg;
     struct nm_timer retry;
-    struct net_charge charge; /* set while only the guard or the observer keeps it */
+    unsigned unconfirmed_count; /* repetitions since the guard has last agreed */
+    struct net_charge charge;   /* set while only the guard or the observer keeps it */
 };
 
 static void queue_push(struct stream_queue *queue, const void *data, size_t size)
@@ -194,34 +197,49 @@ static void stream_ask_guard(struct rpc_stream_call *call, rpc_guard_cb *go)
                         call->server->guard_arg);
 }
 
-static void stream_repeat_guard(void *arg);
+static void stream_revoke(struct rpc_stream_call *call, const struct nm_error *error)
+{
+    call->refused = call->failed = true;
+    call->error = *error;
+    env_timer_cancel(call->server->env, &call->retry);
+    queue_clear(&call->to_caller);
+    stream_schedule(call);
+}
 
 /* Handles the result of a repeated authorization: ends the stream if the guard refuses. A
  * deleted token, an expired token and an identity whose allocation has terminated cause
- * different errors, so every refusal counts. If the servers cannot answer at the moment,
- * the stream continues. */
+ * different errors, so every refusal counts. */
 static void stream_on_guard_repeated(const struct nm_error *error, void *arg)
 {
     struct rpc_stream_call *call = arg;
 
     call->asking = false;
-    if (!call->cancelled && !call->ended) {
-        if (error && !rpc_error_is_unanswered(error)) {
-            call->refused = call->failed = true;
-            call->error = *error;
-            queue_clear(&call->to_caller);
-            stream_schedule(call);
-        } else {
-            env_timer(call->server->env, &call->retry, ASK_AGAIN, stream_repeat_guard,
-                      call);
-        }
-    }
+    if (!error)
+        call->unconfirmed_count = 0;
+    else if (!call->cancelled && !call->ended && !call->refused &&
+             !rpc_error_is_unanswered(error))
+        stream_revoke(call, error);
     nm_arena_unref(call->pub.arena);
 }
 
+/* The holder of a revoked token can cause the errors that hide the answer. */
 static void stream_repeat_guard(void *arg)
 {
-    stream_ask_guard(arg, stream_on_guard_repeated);
+    struct rpc_stream_call *call = arg;
+    struct nm_error error = { 0 };
+
+    if (call->cancelled || call->ended || call->refused)
+        return;
+    if (call->unconfirmed_count++ == UNCONFIRMED_MAX) {
+        nm_fail_http(&error, 503,
+                     "the servers have not confirmed the token for a minute: "
+                     "open the stream again when this agent reaches them");
+        stream_revoke(call, &error);
+        return;
+    }
+    env_timer(call->server->env, &call->retry, ASK_AGAIN, stream_repeat_guard, call);
+    if (!call->asking)
+        stream_ask_guard(call, stream_on_guard_repeated);
 }
 
 /* Handles the first answer of the guard. The stream may have ended meanwhile. */

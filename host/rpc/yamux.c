@@ -59,6 +59,7 @@ struct yamux_stream {
     bool reset, busy, fin_due;
     bool paused;  /* the window of the other side is not extended: yamux_stream_pause() */
     bool limited; /* counts toward YAMUX_UNSENT_MAX */
+    size_t *counter; /* a member of `yamux` that counts this stream, or NULL */
     /* last event reported to the owner: 0 none, 1 the other side's end, 2 a reset */
     uint8_t notified;
 };
@@ -68,9 +69,10 @@ struct yamux {
     struct net_conn *conn;
     const struct yamux_ops *ops;
     void *arg;
-    struct yamux_stream *streams; /* by ID */
-    size_t held;                  /* bytes in the `out` of all streams */
-    size_t unprocessed;           /* bytes in the `in` of all streams */
+    struct yamux_stream *streams;           /* by ID */
+    size_t held;                            /* bytes in the `out` of all streams */
+    size_t unprocessed;                     /* bytes in the `in` of all streams */
+    size_t accepted_count, forwarded_count; /* of `streams` */
     uint32_t next_id, ping_id;
     bool dialler, closing;
     bool is_unlimited; /* yamux_lift_stream_limit() was called */
@@ -166,6 +168,8 @@ static void yamux_stream_free_if_done(struct yamux_stream *stream)
         (!stream->remote_ended && !stream->reset))
         return;
     HASH_DEL(stream->yamux->streams, stream);
+    if (stream->counter)
+        --*stream->counter;
     nm_buf_done(&stream->in);
     yamux_stream_drop_output(stream);
     nm_list_del(&stream->budget_item);
@@ -244,6 +248,27 @@ bool yamux_is_full(const struct yamux *yamux)
 void yamux_lift_stream_limit(struct yamux *yamux)
 {
     yamux->is_unlimited = true;
+}
+
+bool yamux_has_stream_limit(const struct yamux *yamux)
+{
+    return !yamux->is_unlimited;
+}
+
+size_t yamux_count_streams(const struct yamux *yamux)
+{
+    return HASH_COUNT(yamux->streams);
+}
+
+size_t yamux_count_forwarded(const struct yamux *yamux)
+{
+    return yamux->forwarded_count;
+}
+
+void yamux_stream_set_forwarded(struct yamux_stream *stream)
+{
+    stream->counter = &stream->yamux->forwarded_count;
+    ++*stream->counter;
 }
 
 struct yamux_stream *yamux_stream_open(struct yamux *yamux,
@@ -474,9 +499,13 @@ static struct yamux_stream *yamux_accept_stream(struct yamux *yamux, uint32_t id
 {
     struct yamux_stream *stream;
 
-    if (!id || yamux_is_full(yamux))
+    if (!id || yamux_is_full(yamux) ||
+        (yamux->dialler && !yamux->is_unlimited &&
+         yamux->accepted_count >= YAMUX_REVERSE_STREAMS_MAX))
         return NULL;
     stream = yamux_stream_new(yamux, id);
+    stream->counter = &yamux->accepted_count;
+    ++*stream->counter;
     stream->ack_due = stream->busy = true;
     yamux->ops->opened(yamux, stream, yamux->arg);
     stream->busy = false;

@@ -14,7 +14,9 @@
 
 /* bytes that a stream may send before the receiver extends its window */
 #define YAMUX_WINDOW (256u << 10)
-#define YAMUX_STREAMS_MAX 4096 /* open streams in one session */
+#define YAMUX_STREAMS_MAX 8192 /* open streams in one session; call.c divides them */
+/* those of them that the other side opens, if this side has opened the connection */
+#define YAMUX_REVERSE_STREAMS_MAX 2048
 /* unsent bytes of the limited streams of one session: see yamux_stream_set_limited() */
 #define YAMUX_UNSENT_MAX (256u << 20)
 
@@ -68,6 +70,11 @@ bool yamux_is_full(const struct yamux *yamux); /* no further stream can be opene
 /* Removes YAMUX_STREAMS_MAX from a session between servers. Such a session carries the
  * calls of many senders, and one of them must not use up the streams of the others. */
 void yamux_lift_stream_limit(struct yamux *yamux);
+bool yamux_has_stream_limit(const struct yamux *yamux);
+size_t yamux_count_streams(const struct yamux *yamux);
+/* Makes the stream count in yamux_count_forwarded() until both sides have ended it. */
+void yamux_stream_set_forwarded(struct yamux_stream *stream);
+size_t yamux_count_forwarded(const struct yamux *yamux);
 /* Processes input that the previous owner of the connection has received. */
 void yamux_input(struct yamux *yamux, struct nm_buf *in);
 

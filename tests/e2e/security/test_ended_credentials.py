@@ -7,6 +7,7 @@ import hashlib
 import http.client
 import http.server
 import json
+import os
 import re
 import signal
 import ssl
@@ -20,6 +21,7 @@ import uuid
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
+from lib.hostile import job_submit, shell
 from lib.installed import cluster_wait_until_ready, regions_start, tls_context
 from lib.oidc import Key
 from lib.wire_node import Node, Session
@@ -860,3 +862,18 @@ def test_migration_token_ends():
         server.cli('node', 'purge', '-ban', new.id)
         server.until(lambda: pieces.append(response.read(1 << 18)) or not pieces[-1], 'the end of the slow download', 120)
     assert sum(map(len, pieces)) < 80 << 20
+
+
+def test_shell_ends_if_no_server_confirms_its_token():
+    (server,), (client,) = cluster_start(1, 1)
+    job_submit(server, 'web', shell('sleep 3600'), kind='service')
+    command = [client.bin, 'alloc', 'exec', '-t=false', server.wait_for_alloc('web')['ID'], '/bin/sh', '-c', 'echo open; exec sleep 3600']
+    with subprocess.Popen(command, env=os.environ | client.cli_env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as session:
+        try:
+            check_contains(session.stdout.readline(), 'open')
+            server.proc.send_signal(signal.SIGSTOP)
+            session.wait(120)
+        finally:
+            server.proc.send_signal(signal.SIGCONT)
+            session.kill()
+        check_contains(session.stdout.read(), 'have not confirmed the token')

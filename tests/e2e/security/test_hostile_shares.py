@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Work that a job repeats or never ends leaves room for the other jobs of the node."""
+import contextlib
 import http.server
+import resource
 import socket
+import ssl
 import subprocess
 import threading
 
@@ -89,7 +92,7 @@ def test_hanging_downloads_leave_processes():
 
 
 def test_watches_leave_streams_of_the_session():
-    """A session has 4,096 streams. The last variable is beyond the share of its namespace."""
+    """The last variable is beyond the share of its namespace."""
     (server,), (client,) = cluster_start(1, 1)
     server.cli('namespace', 'apply', 'other')
     lists = '{{range $i := loop 4200}}{{range nomadVarList (printf "nomad/jobs/hostile/%d" $i)}}{{.Path}}{{end}}{{end}}'
@@ -102,6 +105,25 @@ def test_watches_leave_streams_of_the_session():
     server.put('/v1/var/nomad/jobs/hostile?namespace=other', {'Items': {'a': 'b'}})
     server.until(lambda: (client.data / 'alloc' / alloc['ID'] / 't0/local/f').read_text() == 'changed', 'the change')
     assert 'session shutdown' not in client.log.read_text()
+
+
+def test_forwarded_queries_leave_streams_of_the_session():
+    (server,), (client,) = cluster_start(1, 1, client_config='limits {\n http_max_conns_per_client = 0\n}')
+    job_submit(server, 'old', SLEEP, kind='service')
+    server.wait_for_alloc('old')
+    resource.setrlimit(resource.RLIMIT_NOFILE, (10_000, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    context = ssl._create_unverified_context()
+    with contextlib.ExitStack() as stack:
+        for _ in range(2600):
+            last = stack.enter_context(context.wrap_socket(socket.create_connection(('127.0.0.1', client.http), timeout=60)))
+            last.sendall(b'GET /v1/acl/auth-methods?index=999999999&wait=10m HTTP/1.1\r\nHost: x\r\n\r\n')
+        check_contains(last.recv(4096).decode(), ' 429 ')
+        assert client.get('/v1/jobs')
+        server.cli('job', 'stop', '-detach', 'old')
+        server.wait_for_alloc('old', 'complete')
+        job_submit(server, 'plain', shell('true'))
+        check_contains(job_events(server, 'plain'), 'Exit Code: 0')
+    client.until(lambda: client.get('/v1/jobs?index=1'), 'a blocking query after the flood')
 
 
 def test_secret_blocks_leave_streams_of_the_session():
