@@ -228,21 +228,34 @@ static void disk_on_moved(const struct launcher_answer *answer, void *arg)
         disk_on_answer(answer, arg);
 }
 
-static void disk_move_folder(struct alloc_disk *disk, const char *folder)
+static void disk_on_local_moved(const struct launcher_answer *answer, void *arg)
+{
+    struct task_runner *task = arg;
+
+    if (answer->code == -ENOENT)
+        task_report_new_folder(task);
+    disk_on_moved(answer, task->alloc->disk);
+}
+
+static void disk_move_folder(struct alloc_disk *disk, const char *folder, launcher_cb *cb,
+                             void *arg)
 {
     _cleanup_free_ char *from = nm_asprintf("%s/%s", disk->unpack_dir, folder);
     _cleanup_free_ char *to = alloc_rel(disk->alloc, folder);
 
-    launcher_rename(disk->alloc->client->launcher, from, to, disk_on_moved, disk);
+    launcher_rename(disk->alloc->client->launcher, from, to, cb, arg);
 }
 
 static void disk_move_folders(struct alloc_disk *disk)
 {
     disk->pending = 1 + disk->alloc->tasks_n;
-    disk_move_folder(disk, "alloc/data");
-    for (size_t i = 0; i < disk->alloc->tasks_n; i++)
-        disk_move_folder(disk, nm_arena_printf(disk->arena, "%s/local",
-                                               disk->alloc->tasks[i]->task->name));
+    disk_move_folder(disk, "alloc/data", disk_on_moved, disk);
+    for (size_t i = 0; i < disk->alloc->tasks_n; i++) {
+        struct task_runner *task = disk->alloc->tasks[i];
+
+        disk_move_folder(disk, nm_arena_printf(disk->arena, "%s/local", task->task->name),
+                         disk_on_local_moved, task);
+    }
 }
 
 /* A step sends one request, unless it sets `pending`. The first step removes the files of

@@ -140,6 +140,17 @@ static void alloc_migrate_report_failure(struct alloc_runner *alloc, const char 
     alloc_report_to_tasks(alloc, "Disk Not Migrated", text);
 }
 
+void task_report_new_folder(struct task_runner *task)
+{
+    _cleanup_free_ char *text =
+        nm_asprintf("The folder local starts empty, because allocation %.8s has no task "
+                    "with this name",
+                    alloc_get_tried_source(task->alloc));
+
+    if (!task->alloc->detached)
+        task_runner_message(task, "Disk Not Migrated", text);
+}
+
 /* A canary runs beside the allocation with its name, so it cannot take over the data. */
 static void alloc_report_empty_canary(struct alloc_runner *run)
 {
@@ -188,7 +199,10 @@ static void alloc_take_folders(struct alloc_runner *alloc, struct alloc_runner *
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         _cleanup_free_ char *local = nm_asprintf("%s/local", alloc->tasks[i]->task->name);
 
-        alloc_migrate_move_folder(alloc, holder, local);
+        if (alloc_runner_task(holder, alloc->tasks[i]->task->name))
+            alloc_migrate_move_folder(alloc, holder, local);
+        else
+            task_report_new_folder(alloc->tasks[i]);
     }
 }
 

@@ -156,6 +156,8 @@ bool alloc_has_started(const struct alloc_runner *alloc);
 const struct alloc_runner *alloc_find_awaited_disk(struct alloc_runner *alloc);
 /* Returns true if an allocation of this node has yet to get this one's sticky disk. */
 bool alloc_disk_is_awaited(const struct alloc_runner *alloc);
+/* Reports in an event that the source of the disk has no folder for the task. */
+void task_report_new_folder(struct task_runner *task);
 
 /* ---- alloc_network.c --------------------------------------------------------------- */
 void alloc_network_create(struct alloc_runner *alloc,

@@ -44,7 +44,8 @@
  * says which instance owns the data.
  *
  * [G11] An allocation with a sticky or migrating disk stays until a successor has
- * started, or until its job needs no successor. Its folder has the only copy of the data.
+ * started, or until its job needs no successor and the last one is no longer retained.
+ * Its folder has the only copy of the data. The successors between stay as links.
  *
  * [G12] A system job keeps its last evaluation, and what `alloc stop` has ended since.
  * A failure without a successor stays while the update of its job is unfinished.
@@ -279,17 +280,23 @@ static bool alloc_expects_successor(const struct store *store,
 }
 
 /* Returns true if a successor can still need the allocation's ephemeral disk [G11]. */
-static bool alloc_disk_is_needed(const struct store *store, const struct nm_alloc *alloc,
+static bool alloc_disk_is_needed(const struct gc_run *run, const struct nm_alloc *alloc,
                                  const struct nm_job *job)
 {
-    if (!job || job->stop || !alloc->job ||
-        alloc->job->create_index != job->create_index ||
-        !jobspec_group_passes_disk(sched_group(alloc->job, alloc->task_group)))
+    const struct store *store = run->store;
+
+    if (!job || !alloc->job || alloc->job->create_index != job->create_index)
+        return false;
+    if (!jobspec_group_passes_disk(sched_group(alloc->job, alloc->task_group)) &&
+        (jobspec_alloc_has_started(alloc) ||
+         !jobspec_group_passes_disk(sched_group(job, alloc->task_group))))
         return false;
     for (int i = 0; i < JOBSPEC_UNSTARTED_SUCCESSORS_MAX; i++) {
+        if (i && sched_alloc_retains_disk(alloc, run->now))
+            return true;
         if (nm_empty(alloc->next_allocation))
-            return !fsm_alloc_is_terminal(alloc) ||
-                   alloc_expects_successor(store, alloc, job);
+            return !job->stop && (!fsm_alloc_is_terminal(alloc) ||
+                                  alloc_expects_successor(store, alloc, job));
         alloc = store_alloc(store, alloc->next_allocation);
         if (!alloc || jobspec_alloc_has_started(alloc))
             return false;
@@ -591,11 +598,11 @@ static bool alloc_has_volume_claim(const struct store *store,
 }
 
 /* Returns true if a successor needs the allocation [G10], [G11], [G12]. */
-static bool alloc_serves_successor(const struct store *store,
-                                   const struct nm_alloc *alloc, const struct nm_job *job)
+static bool alloc_serves_successor(const struct gc_run *run, const struct nm_alloc *alloc,
+                                   const struct nm_job *job)
 {
-    return alloc_has_volume_claim(store, alloc) ||
-           alloc_disk_is_needed(store, alloc, job) || alloc_marks_outage(store, alloc);
+    return alloc_has_volume_claim(run->store, alloc) ||
+           alloc_disk_is_needed(run, alloc, job) || alloc_marks_outage(run->store, alloc);
 }
 
 /* Returns the next terminal allocation. Skips live ones without unpacking them, and then
@@ -645,7 +652,7 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
             older = alloc_is_early_failure(run->store, alloc) &&
                     !alloc_prevents_rerun(run->store, alloc, job) &&
                     !sched_alloc_retains_disk(alloc, run->now);
-        if (!with_job && (alloc_serves_successor(run->store, alloc, job) ||
+        if (!with_job && (alloc_serves_successor(run, alloc, job) ||
                           alloc_has_young_successor(run, alloc)))
             all = false;
         else if (stays ? older && alloc->modify_time <= cutoff &&
@@ -741,7 +748,7 @@ static bool alloc_is_superseded(const struct gc_run *run, const struct nm_alloc 
 
     if (!job || !alloc_has_successors(store, alloc, kept) ||
         !alloc_is_collectable(run, alloc, job, run->now) ||
-        alloc_serves_successor(store, alloc, job) ||
+        alloc_serves_successor(run, alloc, job) ||
         (is_batch && alloc_prevents_rerun(store, alloc, job)))
         return false;
     return !alloc_leads_to_work(store, alloc, is_batch) ||

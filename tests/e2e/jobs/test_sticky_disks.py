@@ -161,3 +161,41 @@ def test_start_that_is_reported_after_the_next_placement_keeps_its_changes():
         middle.proc.send_signal(signal.SIGCONT)
     release(middle, second)
     check_starts(server, last, '0 1 2')
+
+
+def test_renamed_task_reports_its_empty_folder():
+    (server,), clients = cluster_start(1, 2)
+    for name, client in ('near', clients[0]), ('far', clients[1]):
+        first = first_alloc_start(server, name, group=place(MIGRATE, clients[0]))
+        job = server.get(f'/v1/job/{name}')
+        job['TaskGroups'][0]['Tasks'][0]['Name'] = 'renamed'
+        job['TaskGroups'][0]['Constraints'][0]['RTarget'] = client.name
+        server.put('/v1/jobs', {'Job': job})
+        events = server.get(f'/v1/allocation/{wait_for_new_alloc(server, name, first)}')['TaskStates']['renamed']['Events']
+        check_contains(str(events), f'allocation {first[:8]} has no task with this name')
+
+
+def test_collection_follows_successors_that_never_started():
+    (server,), (origin, other) = cluster_start(1, 2)
+    retained = STICKY.replace('sticky = true', 'sticky = true\nretain = "1h"')
+    waiting = 'template {\ndestination = "secrets/x"\ndata = "{{ with nomadVar \\"nomad/jobs\\" }}{{ .x }}{{ end }}"\n}\n'
+    first = {'stopped': first_alloc_start(server, 'stopped', group=place(STICKY, origin)),
+             'linked': first_alloc_start(server, 'linked', group=place(MIGRATE, origin))}
+    plain = first_alloc_start(server, 'plain', group=QUICK_UPDATE)
+    for name, disk in ('stopped', retained), ('linked', QUICK_UPDATE):
+        job_submit(server, name, SCRIPT, group=place(disk.replace('update {', 'update {\nprefetch = false'), other), task=waiting)
+        server.wait_for_alloc(name, 'complete')
+    origin.proc.send_signal(signal.SIGSTOP)
+    try:
+        server.cli('job', 'stop', '-detach', 'stopped')
+        job_submit(server, 'linked', SCRIPT, group=place(MIGRATE, origin))
+        server.until(lambda: all(len(server.allocs(name, 'complete')) == 2 for name in first), 'the end of the successors')
+        for _ in range(3):
+            server.put('/v1/system/gc')
+    finally:
+        origin.proc.send_signal(signal.SIGCONT)
+    server.cli('job', 'stop', '-detach', 'plain')
+    wait_for_collection(server, lambda: not any((client.data / 'alloc' / plain).exists() for client in (origin, other)))
+    job_submit(server, 'stopped', SCRIPT, group=place(retained, origin))
+    for name, alloc in first.items():
+        check_data_arrives(server, name, alloc)
