@@ -676,7 +676,7 @@ void alloc_runner_update(struct alloc_runner *a, const struct nm_alloc *alloc)
     /* Without deployments, a new version repeats the checks of a rejected update. */
     if (new_deployment || (a->prefetch && copy->job->version != old_version)) {
         a->has_health = false;
-        a->health_since_ns = 0;
+        a->health_since_ns = a->watched_since_ns = a->watched_ns = 0;
         alloc_health_stop(a);
     }
     if (nm_state_is(copy->client_status, NM_ALLOC_UNKNOWN))

@@ -4,8 +4,8 @@
  *
  * Healthy: every task that should run has run for min_healthy_time without a restart.
  * With health_check = "checks", also every service is registered, and every check has
- * passed for the same time, and once more after it. Unhealthy: a task has failed, a main
- * task has ended, or healthy_deadline has passed.
+ * passed for the same time, and no answer is outstanding. Unhealthy: a task has failed, a
+ * main task has ended, or healthy_deadline has passed.
  *
  * Each deployment gets one decision. The time that a task ran before the deployment began
  * does not count. Apart from this decision, the servers learn whenever the allocation
@@ -31,8 +31,8 @@ struct alloc_health {
     bool has_failing_probe;  /* a proxy or storage plugin failed at the last check */
     int64_t probes_since_ns; /* wall clock time at which such a failure ended, or 0 */
     int64_t watch_step_ns;   /* monotonic time of the last step of watched_ns, or 0 */
-    /* The `since_ns` for which the checks were repeated after min_ns, or 0. */
-    int64_t repeated_since_ns;
+    /* The `since_ns` for which outstanding answers were awaited after min_ns, or 0. */
+    int64_t awaited_since_ns;
     struct nm_timer healthy, deadline;
 };
 
@@ -236,13 +236,13 @@ static void alloc_health_check(struct alloc_health *health)
 
         remaining = NM_MIN(unwatched_ns, WATCH_STEP_NS);
     }
-    /* The last success can be as old as the interval and the timeout of its check. */
+    /* A probe or a catalog that hangs has not failed yet. */
     if (remaining > 0) {
-        health->repeated_since_ns = 0;
-    } else if (checks_since && health->repeated_since_ns != since) {
-        health->repeated_since_ns = since;
-        alloc_repeat_checks(alloc);
-        if (alloc_find_unconfirmed_check(alloc))
+        health->awaited_since_ns = 0;
+    } else if (health->checks && health->awaited_since_ns != since) {
+        health->awaited_since_ns = since;
+        alloc_await_answers(alloc);
+        if (!alloc_health_services_pass(health, &checks_since))
             return;
     }
     if (remaining <= 0)

@@ -1077,6 +1077,17 @@ registration_has_paused_proxy(const struct services_registration *registration)
     return false;
 }
 
+void catalog_await_sidecar(const struct services_registration *registration)
+{
+    struct catalog_desired_state *desired =
+        registration->outside && registration->mesh
+            ? nm_map_get(registration->outside->wishes, registration->id)
+            : NULL;
+
+    if (desired)
+        desired->is_listed = false;
+}
+
 const char *alloc_find_unconfirmed_sidecar(const struct alloc_runner *alloc,
                                            bool needs_current)
 {
@@ -1263,6 +1274,8 @@ static void catalog_expire_results(struct service_catalog *catalog)
 
         for (size_t i = 0; registration && i < registration->checks_n; i++)
             check_expire_catalog_entry(&registration->checks[i]);
+        if (registration)
+            catalog_await_sidecar(registration);
     }
 }
 

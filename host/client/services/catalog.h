@@ -32,7 +32,7 @@ struct catalog_desired_state {
     const char *conflict, *lasting_conflict;
     /* Whether the lists show that the catalog gives connections to the sidecar. */
     enum { SIDECAR_UNLISTED, SIDECAR_AWAITED, SIDECAR_CONFIRMED } sidecar;
-    bool is_listed;   /* a list has shown this version of the service */
+    bool is_listed;   /* a current list has shown this version of the service */
     bool was_omitted; /* by the last list */
     struct service_catalog *catalog;
 };
@@ -96,6 +96,9 @@ nomad_map catalog_map(struct nm_arena *arena, const nomad_map *map); /* copies a
 /* Returns why the results of the service's checks do not describe its state in the
  * catalog, as the predicate of a sentence, or NULL. */
 const char *catalog_get_conflict(const struct services_registration *registration);
+
+/* Makes the sidecar of a service unconfirmed until the next list. */
+void catalog_await_sidecar(const struct services_registration *registration);
 
 struct service_catalog *catalog_get(struct client *client, struct plugin *plugin);
 void catalog_schedule_run(struct service_catalog *catalog);

@@ -413,7 +413,7 @@ static void check_store_result(struct services_check *check,
     enum check_state old_state = check->state;
     int64_t failures = check->failures;
     bool warned = check->warns;
-    bool is_repeated = check->must_pass_again && !check_is_external(check);
+    bool was_awaited = check->awaits_answer && !check_is_external(check);
     enum probe_kind kind = check_schedule_next(check, result->ok);
 
     check->probe = NULL;
@@ -424,7 +424,7 @@ static void check_store_result(struct services_check *check,
         return;
     }
     check_apply_event(check, event);
-    check->must_pass_again &= !is_repeated;
+    check->awaits_answer &= !was_awaited;
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
     check->warns = result->warns;
     check->status_code = result->code;
@@ -446,7 +446,7 @@ static void check_store_result(struct services_check *check,
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
     if (check_update_fault(check) || check->status != was || check->warns != warned ||
-        check->state != old_state || is_repeated)
+        check->state != old_state || was_awaited)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
@@ -917,10 +917,10 @@ void check_read_catalog_entry(struct services_check *check,
     if (passes && !has_output && check->status != CHECK_SUCCESS)
         check_apply_event(check, CHECK_ON_DOUBT);
     is_doubted = check_state_doubts_catalog(check->state);
-    if (passes && (!check->catalog_confirms || check->must_pass_again))
+    if (passes && (!check->catalog_confirms || check->awaits_answer))
         alloc_runner_changed(alloc);
     check->catalog_confirms = passes;
-    check->must_pass_again = false;
+    check->awaits_answer = false;
     check->listed_watched_ns = alloc->watched_ns;
     if (has_output && !is_doubted)
         check->catalog_wait_ns = 0;
@@ -1461,27 +1461,24 @@ static bool check_decides_health(const struct services_check *check)
              check_lacks_task(check));
 }
 
-static void check_repeat(struct services_check *check, void *arg)
+static void check_await_answer(struct services_check *check, void *arg)
 {
-    struct client *client = arg;
-
-    if (!check_decides_health(check))
-        return;
-    check->must_pass_again = true;
-    if (!check_is_external(check) && !check->probe && !check->script)
-        env_timer(client->env, &check->timer, 0, check_run, check);
+    (void)arg;
+    check->awaits_answer = check_is_external(check) || check->probe || check->script;
 }
 
-void alloc_repeat_checks(struct alloc_runner *alloc)
+void alloc_await_answers(struct alloc_runner *alloc)
 {
-    checks_for_each(alloc, check_repeat, alloc->client);
+    checks_for_each(alloc, check_await_answer, NULL);
+    for (size_t i = 0; alloc->services && i < alloc->services->n; i++)
+        catalog_await_sidecar(&alloc->services->list[i]);
 }
 
 static void check_find_unconfirmed(struct services_check *check, void *arg)
 {
     const struct services_check **found = arg;
 
-    if ((check->obstacle || check->must_pass_again ||
+    if ((check->obstacle || check->awaits_answer ||
          check_state_is_inherited(check->state) ||
          (check_is_external(check) && !check->catalog_confirms)) &&
         check_decides_health(check) && (!*found || check->status == CHECK_FAILURE))

@@ -44,7 +44,7 @@ struct services_check {
     bool catalog_warns;
     bool catalog_confirms;      /* the latest request for a list has returned a success */
     int64_t listed_watched_ns;  /* watched_ns of the allocation at that list */
-    bool must_pass_again;       /* since alloc_repeat_checks() */
+    bool awaits_answer;         /* since alloc_await_answers() */
     int64_t failed_probe_count; /* in a row, while a move waits for the catalog */
     char *catalog_output;
     /* Monotonic time since which the catalog lists a status that can be no result, or 0.
@@ -337,13 +337,13 @@ nomad_map alloc_get_service_states(struct alloc_runner *alloc, struct nm_arena *
 bool alloc_has_due_check(struct alloc_runner *alloc);
 bool alloc_has_paused_task(const struct alloc_runner *alloc);
 bool alloc_checks_pass(struct alloc_runner *alloc, int64_t *ret_since_ns);
-/* Makes each check unconfirmed until its next success, or until the next list of the
- * catalog that runs it. Starts the checks that the client runs. */
-void alloc_repeat_checks(struct alloc_runner *alloc);
+/* Makes checks and sidecars unconfirmed until their probe in progress has a result, or
+ * their catalog has sent another list. Starts no probe: a server can limit their rate. */
+void alloc_await_answers(struct alloc_runner *alloc);
 /* Marks the last list of the catalog that runs the check as outdated. The time since that
  * list no longer counts for min_healthy_time. */
 void check_expire_catalog_entry(struct services_check *check);
-/* Returns a check that is not ignored, and that the client cannot execute or must repeat,
+/* Returns a check that is not ignored, and that the client cannot execute or awaits,
  * or for which the catalog that runs it reports no current success, or NULL. Prefers a
  * failing one; the status can be an old success. */
 const struct services_check *alloc_find_unconfirmed_check(struct alloc_runner *alloc);

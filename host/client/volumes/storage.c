@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Manages the storage plugins of this node and their health.
  *
- * Each plugin is probed every PROBE_INTERVAL_NS, more often while it is unhealthy. If a
- * plugin's task has terminated, the node still reports the plugin, as unhealthy, because
- * its volumes cannot be used until the plugin runs again. */
+ * Each plugin is probed every PROBE_INTERVAL_NS, more often while it is new or unhealthy.
+ * If a plugin's task has terminated, the node still reports the plugin, as unhealthy,
+ * because its volumes cannot be used until the plugin runs again. */
 #include "client/volumes/storage.h"
 #include "client/node/node.h"
 #include "client/volumes/volumes.h"
@@ -21,8 +21,9 @@
 /* interval while a plugin that has just started is not healthy yet */
 #define PROBE_START_INTERVAL_NS (500 * NM_MILLISECOND)
 #define PROBE_OFTEN_NS NM_MINUTE
-/* if it is still unhealthy after PROBE_OFTEN_NS */
-#define PROBE_UNHEALTHY_INTERVAL_NS (5 * NM_SECOND)
+/* if it is still unhealthy after PROBE_OFTEN_NS, or healthy before: its deployment can
+ * depend on the result */
+#define PROBE_DOUBT_INTERVAL_NS (5 * NM_SECOND)
 
 /* ---- health ------------------------------------------------------------------------ */
 static void storage_probe(void *arg);
@@ -82,6 +83,7 @@ static void storage_on_probed(const struct nm_error *error,
                               const struct volume_answer *answer, void *arg)
 {
     struct client_storage *storage = arg;
+    int64_t interval_ns;
     bool known = storage->description != NULL, healthy;
 
     storage->call = NULL;
@@ -96,12 +98,11 @@ static void storage_on_probed(const struct nm_error *error,
         storage->description = is;
     }
     healthy = !error && answer->store && answer->store->healthy;
-    env_timer(storage->client->env, &storage->timer,
-              healthy ? PROBE_INTERVAL_NS
-              : env_mono(storage->client->env) < storage->probe_often_until_ns
-                  ? PROBE_START_INTERVAL_NS
-                  : PROBE_UNHEALTHY_INTERVAL_NS,
-              storage_probe, storage);
+    if (env_mono(storage->client->env) < storage->probe_often_until_ns)
+        interval_ns = healthy ? PROBE_DOUBT_INTERVAL_NS : PROBE_START_INTERVAL_NS;
+    else
+        interval_ns = healthy ? PROBE_INTERVAL_NS : PROBE_DOUBT_INTERVAL_NS;
+    env_timer(storage->client->env, &storage->timer, interval_ns, storage_probe, storage);
     storage_set_health(storage, healthy,
                        error           ? error->what
                        : answer->store ? nm_s(answer->store->health)

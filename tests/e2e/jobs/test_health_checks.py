@@ -91,12 +91,20 @@ def test_unwatched_time_does_not_end_a_deployment(is_restart):
 def test_version_that_hangs_after_its_first_success_passes_no_update():
     agent = Agent().start()
     answer_set(0, '200')
-    web_submit(agent, Checks=[CHECK | {'Interval': 60 * SECOND, 'Timeout': 2 * SECOND}], min_healthy=5 * SECOND)
+    web_submit(agent, Checks=[CHECK | {'Timeout': 10 * SECOND}], min_healthy=6 * SECOND)
     alloc = agent.wait_for_alloc('web')['ID']
     agent.until(lambda: 'success' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'the first success')
     pathlib.Path('/tmp/answer.0').unlink()
     wait_for_health(agent, 'deadline exceeded')
     assert not deployment_has_passed(agent)
+
+
+def test_update_probes_no_more_often_than_the_interval():
+    agent = Agent().start()
+    answer_set(0, '200')
+    once = task_with_status('(429 if os.path.exists("/tmp/asked") else open("/tmp/asked", "w").close() or 200)')
+    web_submit(agent, task=once, Checks=[CHECK | {'Interval': 3600 * SECOND}], min_healthy=3 * SECOND, deadline=30 * SECOND)
+    agent.until(lambda: deployment_has_passed(agent), 'the end of the update')
 
 
 def test_silence_of_consul_passes_no_update():
