@@ -406,7 +406,35 @@ int64_t sched_system_retry_delay(const struct store *store, const struct nm_allo
 
 /* ---- retained disks ---------------------------------------------------------------- */
 
-bool sched_alloc_retains_disk(const struct nm_alloc *alloc, int64_t now_ns)
+/* Returns when a stop or a lower count has ended the allocation's wait for a replacement,
+ * or 0. The scheduler does not change such an allocation, because it has ended before. */
+static int64_t alloc_find_release_time(const struct store *store,
+                                       const struct nm_alloc *alloc)
+{
+    struct store_iter it;
+    const struct nm_job *job;
+    uint64_t first = UINT64_MAX;
+    int64_t release_ns = 0;
+
+    if (!nm_empty(alloc->next_allocation) ||
+        (nm_state_is(alloc->desired_status, NM_DESIRED_STOP) &&
+         !sched_stop_needs_replacement(alloc)))
+        return 0;
+    it = store_job_versions(store, alloc->namespace, alloc->job_id);
+    while ((job = store_next(&it)) != NULL) {
+        const struct nm_task_group *group = sched_group(job, alloc->task_group);
+
+        if (job->version > alloc->job->version && job->version < first &&
+            (job->stop || !group || group->count <= sched_alloc_index(alloc->name))) {
+            first = job->version;
+            release_ns = job->submit_time;
+        }
+    }
+    return release_ns;
+}
+
+bool sched_alloc_retains_disk(const struct store *store, const struct nm_alloc *alloc,
+                              int64_t now_ns)
 {
     const struct nm_task_group *tg = sched_alloc_group(alloc);
     int64_t retain_ns = tg && tg->ephemeral_disk ? tg->ephemeral_disk->retain.ns : 0;
@@ -416,7 +444,9 @@ bool sched_alloc_retains_disk(const struct nm_alloc *alloc, int64_t now_ns)
         return false;
     /* The retention period starts when the client reports that the tasks have terminated.
      */
-    return !sched_alloc_client_terminal(alloc) || now_ns - alloc->modify_time < retain_ns;
+    return !sched_alloc_client_terminal(alloc) ||
+           now_ns - alloc->modify_time < retain_ns ||
+           now_ns - alloc_find_release_time(store, alloc) < retain_ns;
 }
 
 /* ---- the reschedule tracker -------------------------------------------------------- */

@@ -347,7 +347,8 @@ bool sched_alloc_is_healthy_now(const struct nm_alloc *alloc);
 int64_t sched_system_retry_delay(const struct store *store, const struct nm_alloc *alloc);
 /* Returns true until ephemeral_disk.retain of a stopped allocation has passed. A
  * successor does not end this time: only the client knows whether it got the data. */
-bool sched_alloc_retains_disk(const struct nm_alloc *alloc, int64_t now_ns);
+bool sched_alloc_retains_disk(const struct store *store, const struct nm_alloc *alloc,
+                              int64_t now_ns);
 
 /* Status predicates that the server uses, too. */
 bool sched_alloc_server_terminal(const struct nm_alloc *alloc);

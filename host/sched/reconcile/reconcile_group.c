@@ -458,7 +458,8 @@ group_find_retained_disk(const struct reconcile_group *group, const char *name,
 
         if (group->v[*at].index == index && nm_empty(alloc->next_allocation) &&
             !(found && alloc_was_discarded(alloc)) &&
-            sched_alloc_retains_disk(alloc, group->reconciler->context->in->now_ns) &&
+            sched_alloc_retains_disk(group->reconciler->context->st, alloc,
+                                     group->reconciler->context->in->now_ns) &&
             alloc->job->create_index == group->reconciler->job->create_index)
             found = alloc;
     }

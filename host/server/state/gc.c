@@ -292,11 +292,10 @@ static bool alloc_disk_is_needed(const struct gc_run *run, const struct nm_alloc
          !jobspec_group_passes_disk(sched_group(job, alloc->task_group))))
         return false;
     for (int i = 0; i < JOBSPEC_UNSTARTED_SUCCESSORS_MAX; i++) {
-        if (i && sched_alloc_retains_disk(alloc, run->now))
-            return true;
         if (nm_empty(alloc->next_allocation))
-            return !job->stop && (!fsm_alloc_is_terminal(alloc) ||
-                                  alloc_expects_successor(store, alloc, job));
+            return !fsm_alloc_is_terminal(alloc) ||
+                   (i && sched_alloc_retains_disk(run->store, alloc, run->now)) ||
+                   (!job->stop && alloc_expects_successor(store, alloc, job));
         alloc = store_alloc(store, alloc->next_allocation);
         if (!alloc || jobspec_alloc_has_started(alloc))
             return false;
@@ -462,7 +461,7 @@ static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc
         alloc_awaits_held_replacement(run->store, alloc, job))
         return false;
     if (job && alloc->job && alloc->job->create_index == job->create_index &&
-        sched_alloc_retains_disk(alloc, run->now))
+        sched_alloc_retains_disk(run->store, alloc, run->now))
         return false; /* [G7] */
     if (gc_alloc_marks_stopped_node(run->store, alloc, job) ||
         alloc_marks_preempted_node(run->store, alloc, job) ||
@@ -651,7 +650,7 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
         if (stays && !older && alloc->modify_time <= cutoff)
             older = alloc_is_early_failure(run->store, alloc) &&
                     !alloc_prevents_rerun(run->store, alloc, job) &&
-                    !sched_alloc_retains_disk(alloc, run->now);
+                    !sched_alloc_retains_disk(run->store, alloc, run->now);
         if (!with_job && (alloc_serves_successor(run, alloc, job) ||
                           alloc_has_young_successor(run, alloc)))
             all = false;

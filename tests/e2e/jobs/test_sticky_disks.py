@@ -2,6 +2,7 @@
 """The data of a sticky disk reaches the next process, whatever happens between the two."""
 import signal
 import socket
+import time
 
 from lib import check_contains, check_equal, cluster_start, wait_until
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
@@ -198,4 +199,20 @@ def test_collection_follows_successors_that_never_started():
     wait_for_collection(server, lambda: not any((client.data / 'alloc' / plain).exists() for client in (origin, other)))
     job_submit(server, 'stopped', SCRIPT, group=place(retained, origin))
     for name, alloc in first.items():
+        check_data_arrives(server, name, alloc)
+
+
+def test_retention_of_a_failed_service_begins_with_its_stop():
+    (server,), _ = cluster_start(1, 1)
+    group = STICKY.replace('sticky = true', 'sticky = true\nretain = "15s"') + NO_RESTART + NO_RESCHEDULE
+    first = {name: first_alloc_start(server, name, group=group) for name in ('stopped', 'scaled')}
+    for name, alloc in first.items():
+        server.cli('alloc', 'signal', '-s', 'SIGKILL', alloc)
+        server.wait_for_alloc(name, 'failed')
+    wait_until(lambda: all(time.time_ns() > alloc['ModifyTime'] + 16 * 10**9 for alloc in server.get('/v1/allocations')), 'the end of retain')
+    server.cli('job', 'stop', '-detach', 'stopped')
+    server.cli('job', 'scale', '-detach', 'scaled', '0')
+    server.put('/v1/system/gc')
+    for name, alloc in first.items():
+        job_submit(server, name, SCRIPT, group=group)
         check_data_arrives(server, name, alloc)
