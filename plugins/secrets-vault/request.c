@@ -11,6 +11,8 @@
 
 /* Suffices for the accessors of more than a million tokens. */
 #define ACCESSORS_ANSWER_MAX (32u << 20)
+/* A task can write to its cubbyhole, and read it in dozens of threads of this plugin. */
+#define ANSWER_MEMORY_MAX (4u << 20)
 #define CLUSTER(m, d, text) NOMAD_FIELD(struct vault_cluster, m, .dflt = d, .doc = text)
 
 struct vault_settings {
@@ -157,26 +159,27 @@ int vault_call(struct nomad_instance *in, const struct vault_call *call, json_t 
         body = json_dumps(call->body_take, JSON_COMPACT);
     json_decref(call->body_take);
     snprintf(who, sizeof who, "Vault \"%s\"", cluster->name);
-    r = peer_request(in, peer, who,
-                     &(struct nomad_http_request){
-                         .size = sizeof(struct nomad_http_request),
-                         .method = call->method,
-                         .url = url,
-                         .headers = { n, keys, vals },
-                         .body = body,
-                         .body_n = body ? strlen(body) : 0,
-                         .connect_timeout = { 5000000000 },
-                         .timeout = { 30000000000 },
-                         .insecure = cluster->insecure,
-                         .ca_file = text_or_null(cluster->ca_file),
-                         .cert_file = text_or_null(cluster->cert_file),
-                         .key_file = text_or_null(cluster->key_file),
-                         .ca_path = text_or_null(cluster->ca_path),
-                         .server_name = text_or_null(cluster->server_name),
-                         .max = lists_tokens ? ACCESSORS_ANSWER_MAX : 0,
-                         .secret = true,
-                     },
-                     ret_status, &answer);
+    r = peer_request_limited(in, peer, who,
+                             &(struct nomad_http_request){
+                                 .size = sizeof(struct nomad_http_request),
+                                 .method = call->method,
+                                 .url = url,
+                                 .headers = { n, keys, vals },
+                                 .body = body,
+                                 .body_n = body ? strlen(body) : 0,
+                                 .connect_timeout = { 5000000000 },
+                                 .timeout = { 30000000000 },
+                                 .insecure = cluster->insecure,
+                                 .ca_file = text_or_null(cluster->ca_file),
+                                 .cert_file = text_or_null(cluster->cert_file),
+                                 .key_file = text_or_null(cluster->key_file),
+                                 .ca_path = text_or_null(cluster->ca_path),
+                                 .server_name = text_or_null(cluster->server_name),
+                                 .max = lists_tokens ? ACCESSORS_ANSWER_MAX : 0,
+                                 .secret = true,
+                             },
+                             lists_tokens ? SIZE_MAX : ANSWER_MEMORY_MAX, ret_status,
+                             &answer);
     secret_json_free(body);
     if (r == 0 && answer && !json_is_object(answer))
         r = peer_fail_format(in, who);

@@ -74,8 +74,9 @@ static int response_parse(struct nomad_instance *in, const char *who,
     return 0;
 }
 
-int peer_request(struct nomad_instance *in, struct net_peer *peer, const char *who,
-                 const struct nomad_http_request *given, int *ret_status, json_t **ret)
+int peer_request_limited(struct nomad_instance *in, struct net_peer *peer,
+                         const char *who, const struct nomad_http_request *given,
+                         size_t memory_max, int *ret_status, json_t **ret)
 {
     struct nomad_http_response rs = { .size = sizeof rs };
     struct nomad_http_request rq = *given;
@@ -91,9 +92,21 @@ int peer_request(struct nomad_instance *in, struct net_peer *peer, const char *w
     *ret_status = (int)rs.status;
     if (rs.status == 429 || rs.status == 503)
         peer_pause(peer, &rs);
-    r = response_parse(in, who, &rs, ret);
+    if (memory_max < SIZE_MAX && json_estimate_memory(rs.body, rs.body_n) > memory_max)
+        r = nomad_fail(in, -EFBIG,
+                       "%s: the response has too many values, which would need more than "
+                       "%zu MiB: divide it, or store it as one text",
+                       who, memory_max >> 20);
+    else
+        r = response_parse(in, who, &rs, ret);
     in->host->http_free(&rs);
     return r;
+}
+
+int peer_request(struct nomad_instance *in, struct net_peer *peer, const char *who,
+                 const struct nomad_http_request *rq, int *ret_status, json_t **ret)
+{
+    return peer_request_limited(in, peer, who, rq, SIZE_MAX, ret_status, ret);
 }
 
 int peer_fail_format(struct nomad_instance *in, const char *who)

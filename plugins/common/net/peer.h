@@ -28,6 +28,11 @@ struct net_peer *namespace_peers_get(struct namespace_peers *peers, const char *
  * frees *ret. Returns -EAGAIN after nomad_fail if the service itself did not respond. */
 int peer_request(struct nomad_instance *in, struct net_peer *peer, const char *who,
                  const struct nomad_http_request *rq, int *ret_status, json_t **ret);
+/* Like peer_request(), for a response whose structure a job can choose. Returns -EFBIG if
+ * its values would need more than `memory_max` bytes, and does not parse it then. */
+int peer_request_limited(struct nomad_instance *in, struct net_peer *peer,
+                         const char *who, const struct nomad_http_request *rq,
+                         size_t memory_max, int *ret_status, json_t **ret);
 /* Reports that a response has an unexpected form. Returns -EAGAIN. */
 int peer_fail_format(struct nomad_instance *in, const char *who);
 

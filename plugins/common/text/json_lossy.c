@@ -85,3 +85,26 @@ json_t *json_parse_lossy(const char *text, size_t length)
     free(copy);
     return value;
 }
+
+size_t json_estimate_memory(const char *text, size_t size)
+{
+    enum { OBJECT_BYTES = 240, LIST_BYTES = 128, MEMBER_BYTES = 64, ITEM_BYTES = 48 };
+    bool is_in_string = false;
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < size; i++) {
+        if (text[i] == '"')
+            is_in_string = !is_in_string;
+        else if (is_in_string)
+            i += text[i] == '\\';
+        else if (text[i] == '{')
+            bytes += OBJECT_BYTES;
+        else if (text[i] == '[')
+            bytes += LIST_BYTES;
+        else if (text[i] == ':')
+            bytes += MEMBER_BYTES;
+        else if (text[i] == ',')
+            bytes += ITEM_BYTES;
+    }
+    return bytes;
+}

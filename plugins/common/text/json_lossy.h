@@ -14,4 +14,8 @@ json_t *json_parse_wide(const char *text, size_t size, size_t flags);
  * of a text from a check. Returns a new reference, or NULL if the text is invalid. */
 json_t *json_parse_lossy(const char *text, size_t length);
 
+/* Estimates the bytes that Jansson needs for the values of a text, without their strings.
+ * A short value such as "{}" needs about 80 times its length. */
+size_t json_estimate_memory(const char *text, size_t size);
+
 #endif

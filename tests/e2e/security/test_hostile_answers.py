@@ -117,6 +117,15 @@ def test_large_answers_of_vault():
     assert len(list(pathlib.Path(f'/proc/{worker}/task').iterdir())) < 100
 
 
+def test_answers_of_vault_with_many_values():
+    vault, agent = vault_agent_start()
+    vault.call('PUT', 'secret/data/a', {'data': {f'k{i}': [{}] * 9000 for i in range(10)}})
+    reader_submit(agent, '{{ range loop 64 }}{{ with secret (print "secret/data/a?x=" .) }}{{ end }}{{ end }}', 'vault {}')
+    agent.until(lambda: 'too many values' in agent.log.read_text(), 'the refusal')
+    worker = int(subprocess.check_output(['pgrep', '-f', 'nomad-plugin-worker vault']))
+    assert int(pathlib.Path(f'/proc/{worker}/status').read_text().split('VmHWM:')[1].split()[0]) < 100_000
+
+
 def test_saved_answers_are_limited():
     """The template watches one answer at a time, but the client saves each answer to a write."""
     _, agent = vault_agent_start()
