@@ -179,7 +179,7 @@ int request_share_hosts(struct nomad_task *task, json_t *request)
     const json_t *network = json_object_get(request, "netns");
     json_t *mounts = json_object_get(request, "mounts"), *mount;
     struct http_answer owner;
-    const char *path;
+    const char *path, *hostname;
     size_t i;
     int code;
 
@@ -191,15 +191,21 @@ int request_share_hosts(struct nomad_task *task, json_t *request)
         if (mount_has_target(mount, "/etc/hosts"))
             path = "";
     if (*path)
-        json_array_append_new(mounts,
-                              json_pack("{s:s,s:s,s:s,s:[s,s,s]}", "destination",
-                                        "/etc/hosts", "type", "bind", "source", path,
-                                        "options", "nosuid", "noexec", "nodev"));
+        json_array_append_new(
+            mounts,
+            json_pack("{s:s,s:s,s:s,s:[s,s,s,s]}", "destination", "/etc/hosts", "type",
+                      "bind", "source", path, "options", "nosuid", "noexec", "nodev",
+                      json_is_true(json_object_get(request, "read_only_filesystem"))
+                          ? "ro"
+                          : "rw"));
     json_object_set_new(request, "use_image_hosts", json_true());
-    /* The file resolves only this name. */
+    hostname = json_text(json_object_get(owner.json, "Config"), "Hostname");
     if (!*json_text(request, "hostname"))
-        json_put_text(request, "hostname",
-                      json_text(json_object_get(owner.json, "Config"), "Hostname"));
+        json_put_text(request, "hostname", hostname);
+    else if (*path && strcmp(json_text(request, "hostname"), hostname) != 0)
+        task->host->driver->event(task,
+                                  "/etc/hosts does not contain the hostname of this "
+                                  "task: set it in the task that has the network");
     answer_done(&owner);
     return code;
 }
