@@ -245,6 +245,8 @@ static void alloc_health_check(struct alloc_health *health)
         if (!alloc_health_services_pass(health, &checks_since))
             return;
     }
+    if (remaining <= 0 && health->checks && alloc_has_open_storage_probe(alloc))
+        remaining = WATCH_STEP_NS;
     if (remaining <= 0)
         alloc_health_set(alloc, true);
     else

@@ -355,6 +355,18 @@ bool alloc_awaits_storage_probe(const struct alloc_runner *alloc)
     return false;
 }
 
+bool alloc_has_open_storage_probe(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct storage_supervisor *supervisor =
+            alloc->tasks[i]->hook_data[HOOK_storage];
+
+        if (supervisor && supervisor->storage->call)
+            return true;
+    }
+    return false;
+}
+
 bool storages_are_pending(const struct client *client)
 {
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)

@@ -93,6 +93,8 @@ void secret_providers_probe(struct client *client);
 /* Returns true if a storage plugin of the last run has not been probed yet. */
 bool storages_are_pending(const struct client *client);
 bool alloc_awaits_storage_probe(const struct alloc_runner *alloc);
+/* Returns true while a storage plugin of the allocation has not answered a probe. */
+bool alloc_has_open_storage_probe(const struct alloc_runner *alloc);
 /* Returns why a running storage plugin of the allocation does not work, or NULL. During
  * its health_timeout, the text is NM_SERVICE_FAULT_PENDING. The caller frees the text. */
 char *alloc_find_storage_fault(const struct alloc_runner *alloc);

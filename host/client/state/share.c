@@ -32,7 +32,7 @@ static const struct {
     [SHARE_CATALOG_REQUEST] = { "catalog requests of templates", 16384, 1000, 1 },
     /* a thread of a discovery plugin */
     [SHARE_CATALOG_CALL] = { "plugin calls of templates", 768, 200, 1 },
-    /* a stream of the node's session; both kinds leave over 1,000 for other calls */
+    /* a stream of the node's session; rpc/call.c leaves room for both kinds */
     [SHARE_SERVER_WATCH] = { "server watches", 2560, 5000, 0 },
     [SHARE_SERVER_READ] = { "server reads", 256, 1000, 0 },
     /* an answer of any size, in a server and in the agent */

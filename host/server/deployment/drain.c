@@ -33,6 +33,7 @@
 
 #include "base/memory/hash.h"
 #include "jobspec/jobspec.h"
+#include "model/service_fault.h"
 
 /* shortest delay before a pass, so that one pass handles several changes of the state */
 #define PASS_DELAY_NS (100 * NM_MILLISECOND)
@@ -194,6 +195,11 @@ static bool alloc_serves_group(const struct nm_alloc *alloc,
         return survey_is_healthy(alloc) &&
                nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
                !(alloc->unready && alloc_has_crash_loop(alloc));
+    /* In this mode, `unready` ignores them. */
+    if (group->update && nm_streq(group->update->health_check, "task_states") &&
+        !nm_empty(alloc->service_fault) &&
+        !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN))
+        return false;
     return sched_alloc_is_healthy_now(alloc);
 }
 
