@@ -10,7 +10,8 @@
  * [I3] Nobody can take the streams that a node needs for its own work. Requests that it
  *      forwards have a share of its session, and so have the watches of its jobs
  *      (client/state/share.c) and the calls of servers (YAMUX_REVERSE_STREAMS_MAX). Only
- *      methods for nodes can use the last streams. */
+ *      methods for nodes can use the last streams. Likewise, the requests that a server
+ *      forwards to a node leave streams for the methods of servers. */
 #include "rpc/wire.h"
 
 /* Limits for the messages of a node, which the server decodes on the loop. */
@@ -18,8 +19,10 @@
 #define NODE_FRAME_MAX (8u << 20)
 
 /* [I3] */
-#define FORWARDED_WAITS_MAX 2560u /* blocking queries and streams */
-#define FORWARDED_MAX 3072u
+#define TO_SERVER_FORWARDED_MAX 3072u
+#define TO_SERVER_WAITS_MAX 2560u /* of these: blocking queries and streams */
+#define TO_NODE_FORWARDED_MAX (YAMUX_REVERSE_STREAMS_MAX - 256u)
+#define TO_NODE_WAITS_MAX (YAMUX_REVERSE_STREAMS_MAX - 512u)
 #define NODE_RESERVED_STREAMS 256u
 
 struct yamux_budget wire_stream_budget;
@@ -60,19 +63,24 @@ static const char *session_filter_origin(const struct wire_session *session,
     return yamux_has_stream_limit(session->yamux) ? NULL : origin;
 }
 
-/* Returns false if a node must refuse the call [I3]. `req` is NULL for a stream. */
-static bool session_has_room(const struct yamux *yamux, const struct rpc_method *method,
-                             const void *req, bool is_forwarded)
+/* Returns false if the call must be refused [I3]. `req` is NULL for a stream. */
+static bool session_has_room(const struct wire_session *session,
+                             const struct rpc_method *method, const void *req,
+                             bool is_forwarded)
 {
     const struct nm_query_options *query =
         req ? rpc_request_get_options(method->req, req, &nm_query_options_schema) : NULL;
+    size_t forwarded = yamux_count_forwarded(session->yamux);
     bool waits = !req || (query && query->min_query_index);
 
+    if (!session->dialled)
+        return !is_forwarded ||
+               forwarded < (waits ? TO_NODE_WAITS_MAX : TO_NODE_FORWARDED_MAX);
     if (is_forwarded &&
-        yamux_count_forwarded(yamux) >= (waits ? FORWARDED_WAITS_MAX : FORWARDED_MAX))
+        forwarded >= (waits ? TO_SERVER_WAITS_MAX : TO_SERVER_FORWARDED_MAX))
         return false;
-    return method->audience == RPC_NODE ||
-           yamux_count_streams(yamux) < YAMUX_STREAMS_MAX - NODE_RESERVED_STREAMS;
+    return method->audience == RPC_NODE || yamux_count_streams(session->yamux) <
+                                               YAMUX_STREAMS_MAX - NODE_RESERVED_STREAMS;
 }
 
 /* Returns a new stream for a call, or NULL and the error. */
@@ -83,19 +91,22 @@ static struct yamux_stream *session_open_stream(struct wire_session *session,
                                                 void *arg, struct nm_error *reterr)
 {
     struct yamux *yamux = session->yamux;
-    bool is_of_node = yamux && session->dialled && yamux_has_stream_limit(yamux);
+    bool is_divided = yamux && yamux_has_stream_limit(yamux);
+    bool is_forwarded =
+        session->dialled ? origin != NULL : method->audience != RPC_SERVER;
     struct yamux_stream *stream;
 
-    if (is_of_node && !session_has_room(yamux, method, req, origin != NULL)) {
+    if (is_divided && !session_has_room(session, method, req, is_forwarded)) {
         nm_fail(reterr, NM_ELIMIT,
-                "this agent has too many open requests to the servers: "
-                "try again later, or ask a server");
+                "too many requests are open between this node and its server: "
+                "try again later, or ask the %s directly",
+                session->dialled ? "server" : "node");
         return NULL;
     }
     stream = yamux ? yamux_stream_open(yamux, ops, arg) : NULL;
     if (!stream)
         nm_fail(reterr, NM_EREMOTE, "rpc error: session shutdown");
-    else if (is_of_node && origin)
+    else if (is_divided && is_forwarded)
         yamux_stream_set_forwarded(stream);
     return stream;
 }

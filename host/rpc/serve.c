@@ -10,8 +10,9 @@
  * ended, nothing is active, and (kinds 1 and 5) its connection is closed. [I3] The next
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
- * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
- * NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget.
+ * YAMUX_UNSENT_MAX, unless the caller is a server. That limit closes the session, so the
+ * methods of users get an error instead of a long response much earlier. The output of
+ * exec has its own limit, NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget.
  * [I5] The response to a call that a server forwards is charged to the call's origin,
  *      until that server has read it and ends the channel. A forwarded stream is
  *      charged to its origin, too, with the output that waits for that server. */
@@ -26,6 +27,11 @@
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
 /* bytes of input that a channel may buffer even if the buffer limit is exceeded */
 #define SHORT_MAX 4096u
+/* [I4] Unsent bytes of a session above which users get no response longer than
+ * SESSION_SHORT_BYTES. The paced responses for templates have more room. */
+#define SESSION_UNSENT_MAX (48u << 20)
+#define SESSION_PACED_UNSENT_MAX (160u << 20)
+#define SESSION_SHORT_BYTES (16u << 10)
 #define YAMUX_STREAM_BYTES 300 /* approximate memory of an idle stream in yamux.c */
 
 /* The paced answers of one namespace. The queue exists while one of its lists is used.
@@ -151,6 +157,38 @@ static int serve_check_answer(const struct rpc_connection *connection,
     return 0;
 }
 
+static bool method_is_paced(const struct rpc_method *method)
+{
+    return method->id == RPC_service_get || method->id == RPC_service_list ||
+           method->id == RPC_variables_list || method->id == RPC_mesh_view;
+}
+
+static bool method_is_for_users(const struct rpc_method *method)
+{
+    return method && (method->audience == RPC_USER || method->audience == RPC_ANY);
+}
+
+/* Fails if the session has no room for a response with `size` bytes ([I4]). */
+static int serve_check_session(const struct rpc_connection *connection, size_t size,
+                               struct nm_error *reterr)
+{
+    const struct wire_session *session = connection->session;
+
+    if (size <= SESSION_SHORT_BYTES || !method_is_for_users(connection->method) ||
+        !session->yamux || session->dialled || !yamux_has_stream_limit(session->yamux) ||
+        yamux_count_unsent(session->yamux) <= (method_is_paced(connection->method)
+                                                   ? SESSION_PACED_UNSENT_MAX
+                                                   : SESSION_UNSENT_MAX))
+        return 0;
+    if (serve_is_read(connection))
+        return nm_fail_http(reterr, 429,
+                            "too many long answers wait on the connection to this agent: "
+                            "try again later, or ask a server");
+    return nm_fail_http(reterr, 503,
+                        "the request was processed, but its answer is lost, because too "
+                        "many long answers wait on the connection to this agent");
+}
+
 static void serve_write_answer(struct rpc_connection *connection,
                                const struct nm_buf *answer)
 {
@@ -233,9 +271,7 @@ static void serve_process_input(struct rpc_connection *connection);
  * work. */
 static struct nm_buf_limit serve_make_limit(const struct rpc_connection *connection)
 {
-    const struct rpc_method *method = connection->method;
-    bool is_limited =
-        method && (method->audience == RPC_USER || method->audience == RPC_ANY);
+    bool is_limited = method_is_for_users(connection->method);
     size_t bytes = net_get_answer_limit(connection->session->loop);
 
     return (struct nm_buf_limit){ .total_bytes_max = is_limited ? bytes : SIZE_MAX };
@@ -258,11 +294,11 @@ static void serve_send_answer(struct rpc_connection *connection,
         wire_answer_write(&out, connection->method, resp);
     if (limit.is_exceeded)
         nm_buf_limit_fail(&limit, &refusal);
-    else
+    else if (error || serve_check_session(connection, out.n, &refusal) == 0)
         serve_write_answer(connection, &out);
     nm_buf_done(&out);
     nm_buf_limit_release(&limit);
-    if (limit.is_exceeded)
+    if (refusal.code)
         serve_send_answer(connection, &refusal, NULL);
 }
 
@@ -304,12 +340,6 @@ struct long_answer {
     struct nm_buf out;
     struct nm_buf_limit limit;
 };
-
-static bool method_is_paced(const struct rpc_method *method)
-{
-    return method->id == RPC_service_get || method->id == RPC_service_list ||
-           method->id == RPC_variables_list || method->id == RPC_mesh_view;
-}
 
 static bool serve_has_unsent(const struct rpc_connection *connection)
 {
@@ -407,7 +437,8 @@ static void long_answer_send_to(const struct long_answer *answer,
     if (answer->limit.is_exceeded)
         nm_buf_limit_fail(&answer->limit, &error);
     if (!connection->ended &&
-        (error.code || serve_check_answer(connection, &error) < 0)) {
+        (error.code || serve_check_answer(connection, &error) < 0 ||
+         serve_check_session(connection, answer->out.n, &error) < 0)) {
         serve_send_answer(connection, &error, NULL);
     } else if (!connection->ended) {
         wire_header_write(&head, &header, true);

@@ -260,6 +260,11 @@ size_t yamux_count_streams(const struct yamux *yamux)
     return HASH_COUNT(yamux->streams);
 }
 
+size_t yamux_count_unsent(const struct yamux *yamux)
+{
+    return yamux->held + net_backlog(yamux->conn);
+}
+
 size_t yamux_count_forwarded(const struct yamux *yamux)
 {
     return yamux->forwarded_count;
@@ -499,9 +504,7 @@ static struct yamux_stream *yamux_accept_stream(struct yamux *yamux, uint32_t id
 {
     struct yamux_stream *stream;
 
-    if (!id || yamux_is_full(yamux) ||
-        (yamux->dialler && !yamux->is_unlimited &&
-         yamux->accepted_count >= YAMUX_REVERSE_STREAMS_MAX))
+    if (!id || yamux_is_full(yamux))
         return NULL;
     stream = yamux_stream_new(yamux, id);
     stream->counter = &yamux->accepted_count;
@@ -537,7 +540,10 @@ static bool yamux_on_frame(struct yamux *yamux, const uint8_t *h, const uint8_t 
     if (type == T_GOAWAY)
         return false;
     HASH_FIND(hh, yamux->streams, &id, sizeof id, stream);
-    if (flags & F_SYN) {
+    if ((flags & F_SYN) && !stream && yamux->dialler && !yamux->is_unlimited &&
+        yamux->accepted_count >= YAMUX_REVERSE_STREAMS_MAX) {
+        yamux_send_frame(yamux, T_WINDOW, F_RST, id, 0, NULL);
+    } else if (flags & F_SYN) {
         if (stream || (stream = yamux_accept_stream(yamux, id)) == NULL)
             return false;
     }

@@ -15,7 +15,8 @@
 /* bytes that a stream may send before the receiver extends its window */
 #define YAMUX_WINDOW (256u << 10)
 #define YAMUX_STREAMS_MAX 8192 /* open streams in one session; call.c divides them */
-/* those of them that the other side opens, if this side has opened the connection */
+/* those of them that the other side opens, if this side has opened the connection.
+ * Further streams are reset. */
 #define YAMUX_REVERSE_STREAMS_MAX 2048
 /* unsent bytes of the limited streams of one session: see yamux_stream_set_limited() */
 #define YAMUX_UNSENT_MAX (256u << 20)
@@ -72,6 +73,8 @@ bool yamux_is_full(const struct yamux *yamux); /* no further stream can be opene
 void yamux_lift_stream_limit(struct yamux *yamux);
 bool yamux_has_stream_limit(const struct yamux *yamux);
 size_t yamux_count_streams(const struct yamux *yamux);
+/* Returns about the bytes that all streams have yet to send. */
+size_t yamux_count_unsent(const struct yamux *yamux);
 /* Makes the stream count in yamux_count_forwarded() until both sides have ended it. */
 void yamux_stream_set_forwarded(struct yamux_stream *stream);
 size_t yamux_count_forwarded(const struct yamux *yamux);

@@ -2,11 +2,14 @@
 """Work that a job repeats or never ends leaves room for the other jobs of the node."""
 import contextlib
 import http.server
+import os
 import resource
 import socket
 import ssl
 import subprocess
 import threading
+
+import pytest
 
 from lib import Agent, check_contains, cluster_start, free_ports
 from lib.hostile import job_events, job_submit, shell
@@ -166,3 +169,37 @@ def test_hanging_lookups_leave_descriptors():
     is_open.set()
     agent.until(lambda: len(asked) == 100, 'the lookups that have waited')
     hostile_stop(agent)
+
+
+def requests_open(stack, agent, path, count):
+    """Sends a request with the management token on each of many connections, and returns these."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (10_000, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    context = ssl._create_unverified_context()
+    opened = [stack.enter_context(context.wrap_socket(socket.create_connection(('127.0.0.1', agent.http), timeout=120))) for _ in range(count)]
+    for connection in opened:
+        connection.sendall(f'GET {path} HTTP/1.1\r\nHost: x\r\nX-Nomad-Token: {agent.cli_env["NOMAD_TOKEN"]}\r\n\r\n'.encode())
+    return opened
+
+
+@pytest.mark.parametrize('load', ['answers', 'logs'])
+def test_excess_of_one_user_ends_no_other_stream(load):
+    limits = 'limits {\n http_max_conns_per_client = 0\n}'
+    (server,), (client,) = cluster_start(1, 1, server_config=limits, client_config=limits)
+    job_submit(server, 'web', shell('echo up; exec sleep 3600'), kind='service')
+    alloc = server.wait_for_alloc('web')['ID']
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'},
+            'Templates': [{'DestPath': f'local/{i}', 'EmbeddedTmpl': 'x' * 100_000} for i in range(80)]}
+    server.put('/v1/jobs', {'Job': {'ID': 'big', 'Type': 'batch', 'ParameterizedJob': {}, 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    with contextlib.ExitStack() as stack:
+        session = stack.enter_context(subprocess.Popen([server.bin, 'alloc', 'exec', '-t=false', alloc, '/bin/cat'], env=os.environ | server.cli_env,
+                                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1))
+        stack.callback(session.kill)
+        session.stdin.write('before\n')
+        check_contains(session.stdout.readline(), 'before')
+        if load == 'answers':
+            opened = requests_open(stack, client, '/v1/job/big', 150)
+        else:
+            opened = requests_open(stack, server, f'/v1/client/fs/logs/{alloc}?task=t&type=stdout&follow=true', 2100)
+        assert {connection.recv(12).decode()[9:] for connection in opened} == {'200', '429'}
+        session.stdin.write('after\n')
+        check_contains(session.stdout.readline(), 'after')
