@@ -16,6 +16,8 @@
  *      it, their requests are served and only counted, unless they obtain a token.
  * [A4] Before an event is cut or omitted, the servers confirm that the caller has no
  *      right: this server may lack a new token, and anonymous callers can have rights.
+ *      If they do not answer, an enforced sink refuses the request. So it does if a
+ *      client cannot look up the user.
  * [A5] Other callers have larger budgets (budget.h). Beyond these, their requests are
  *      refused and counted, so that none of their actions is missing in the log.
  * [A6] One member can use up the budget of its team. So each token and allocation has a
@@ -27,10 +29,14 @@
 #include "agent/audit/sink.h"
 #include "agent/controllers/controllers.h"
 #include "base/logging/log.h"
+#include "rpc/remote_error.h"
 
 #define REFUSAL                                                                          \
     "The agent refuses this request because it cannot be recorded in the audit log. "    \
     "The reason is in the log of the agent."
+#define UNVERIFIED                                                                       \
+    "The agent refuses this request because the audit log needs its user, and the "      \
+    "servers do not answer. Try again later."
 #define OVER_BUDGET                                                                      \
     "The agent refuses this request because the caller has used up its share of the "    \
     "audit log. Send fewer requests, or ask the operator to omit them with a filter in " \
@@ -38,9 +44,9 @@
 #define WARNING_INTERVAL_NS NM_HOUR
 #define ROTATE_NS (24 * NM_HOUR)
 
-static const struct audit_rate strangers_rate = { 1 << 20, 256 };    /* [A3] */
-static const struct audit_rate caller_rate = { 64 << 20, 64 << 10 }; /* [A5] */
-static const struct audit_rate reserve_rate = { 64 << 10, 256 };     /* [A6] */
+static const struct audit_rate strangers_rate = { 1 << 20, 256 };         /* [A3] */
+static const struct audit_rate caller_rate = { 64 << 20, 64 << 10 };      /* [A5] */
+static const struct audit_rate reserve_rate = { 64 << 10, 256 };          /* [A6] */
 static const struct audit_rate team_reserve_rate = { 8 << 20, 16 << 10 }; /* [A6] */
 
 struct audit {
@@ -54,10 +60,10 @@ struct audit {
         struct audit_sink *sink;
         bool enforced;
     } sinks[AUDIT_SINKS_MAX];
-    struct audit_budget strangers; /* [A3] */
-    struct nm_map *callers;        /* [A5] */
+    struct audit_budget strangers;           /* [A3] */
+    struct nm_map *callers;                  /* [A5] */
     struct nm_map *reserves, *team_reserves; /* [A6] */
-    uint64_t omitted;              /* requests without events, since the last event */
+    uint64_t omitted; /* requests without events, since the last event */
     /* monotonic times from which the next warnings are logged */
     int64_t warn_strangers_ns, warn_caller_ns;
     void (*closed)(void *arg);
@@ -310,12 +316,35 @@ static void record_accept_token(struct audit_record *rec)
     event->user_agent = audit_redact(event->user_agent, rec->token, rec->arena);
 }
 
+/* [A4] Refuses the request and returns true if `error` says nothing about the caller. */
+static bool record_refuse_unverified(struct audit_record *rec,
+                                     const struct nm_error *error)
+{
+    struct audit *audit = rec->ag->audit;
+    bool is_enforced = false;
+
+    if (!error || !rpc_error_is_unanswered(error) || rec->state == RECORD_CLOSED ||
+        !rec->ag->cfg->acl->enabled)
+        return false;
+    for (uint32_t i = 0; audit && i < audit->n; i++)
+        is_enforced |= audit->sinks[i].enforced;
+    if (!is_enforced)
+        return false;
+    if (rec->request)
+        http_on_close(rec->request, NULL, NULL);
+    audit->omitted++;
+    rec->go(UNVERIFIED, rec->arg);
+    return true;
+}
+
 static void record_on_rights(const struct nm_error *error, void *resp, void *arg)
 {
     struct audit_record *rec = arg;
 
     (void)resp;
     rec->pending = NULL;
+    if (record_refuse_unverified(rec, error))
+        return;
     if (!error)
         rec->event.is_of_stranger = false;
     if (rec->state == RECORD_CLOSED || !record_write_received(rec))
@@ -354,6 +383,8 @@ static void record_on_user(const struct nm_error *error, void *resp, void *arg)
     struct audit_record *rec = arg;
 
     rec->pending = NULL;
+    if (!rec->ag->server && record_refuse_unverified(rec, error))
+        return;
     rec->event.auth = audit_auth_text(identity, error, rec->arena);
     /* Without access control, the servers accept every text as a token. */
     if (identity && (!identity->acl_token ||

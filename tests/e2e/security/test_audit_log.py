@@ -356,6 +356,15 @@ def test_refused_file_is_no_success():
         check_equal(events_read(agent.data / 'audit/audit.log')[-1]['response'], {'status_code': status, 'error': answer[1]})
 
 
+def test_client_refuses_a_request_whose_user_it_cannot_look_up():
+    (server,), (client,) = cluster_start(1, 1, client_config='audit {\n enabled = true\n}')
+    server.stop()
+    with pytest.raises(Failure, match='audit log needs its user'):
+        client.get('/v1/agent/self')
+    server.start(node=False)
+    client.until(lambda: client.get('/v1/agent/self'), 'an answer')
+
+
 def test_delivery_guarantee():
     """A request that cannot be recorded is rejected, unless the sink has the guarantee "best-effort"."""
     full = '''
