@@ -29,7 +29,6 @@
 #include "agent/audit/sink.h"
 #include "agent/controllers/controllers.h"
 #include "base/logging/log.h"
-#include "rpc/remote_error.h"
 
 #define REFUSAL                                                                          \
     "The agent refuses this request because it cannot be recorded in the audit log. "    \
