@@ -341,6 +341,10 @@ bool sched_should_reschedule(const struct nm_alloc *alloc, int64_t failed_at_ns)
 /* Returns true if the allocation has become healthy, and still works: its tasks run, and
  * its checks pass. DeploymentStatus alone is the verdict of its first seconds. */
 bool sched_alloc_is_healthy_now(const struct nm_alloc *alloc);
+/* The same for drains and rebalancing: the block `migrate` of `group` decides whether
+ * checks count, and not its block `update`. */
+bool sched_alloc_serves_move(const struct nm_alloc *alloc,
+                             const struct nm_task_group *group);
 
 /* Returns the delay after which a failed allocation of a system job is replaced. The
  * delay grows with the number of its predecessors that failed soon after their start. */

@@ -131,7 +131,8 @@ static void balance_count_alloc(struct rebalance_state *state,
         return;
     load = balance_get_node(state, alloc->node_id);
     load->count++;
-    if (!sched_alloc_works(state->context->sched, alloc))
+    if (!sched_alloc_serves_move(alloc, state->tg) ||
+        sched_node_is_absent(state->context->sched, alloc->node_id))
         return;
     state->healthy++;
     nm_list_push(state->context->arena, &load->movable, (void *)(uintptr_t)alloc);

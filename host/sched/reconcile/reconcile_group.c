@@ -12,6 +12,7 @@
 #include "sched/reconcile/reconcile.h"
 #include "sched/reschedule.h"
 #include "base/memory/hash.h"
+#include "model/service_fault.h"
 
 /* ---- canaries ---------------------------------------------------------------------- */
 
@@ -249,6 +250,42 @@ bool sched_alloc_is_healthy_now(const struct nm_alloc *alloc)
     return !sched_alloc_terminal(alloc) &&
            nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
            alloc_get_health(alloc) == ALLOC_HEALTHY && !alloc->unready;
+}
+
+/* Returns true if each task that must keep running does so, outside of a crash loop. */
+static bool alloc_tasks_are_steady(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_alloc_group(alloc);
+
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (task->lifecycle && !task->lifecycle->sidecar)
+            continue;
+        if (state && nm_has_suffix(nm_s(state->paused), "_pause"))
+            continue;
+        if (!state || !nm_state_is(state->state, NM_TASK_RUNNING) ||
+            jobspec_task_is_in_crash_loop(&state->events, state->restarts))
+            return false;
+    }
+    return true;
+}
+
+bool sched_alloc_serves_move(const struct nm_alloc *alloc,
+                             const struct nm_task_group *group)
+{
+    /* `unready` includes the checks, unless `update` ignores them. */
+    if (group->migrate && nm_streq(group->migrate->health_check, "task_states"))
+        return !sched_alloc_terminal(alloc) &&
+               nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+               alloc_get_health(alloc) == ALLOC_HEALTHY &&
+               (!alloc->unready || alloc_tasks_are_steady(alloc));
+    if (group->update && nm_streq(group->update->health_check, "task_states") &&
+        !nm_empty(alloc->service_fault) &&
+        !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN))
+        return false;
+    return sched_alloc_is_healthy_now(alloc);
 }
 
 bool alloc_uses_update_slot(const struct nm_alloc *alloc)

@@ -33,7 +33,6 @@
 
 #include "base/memory/hash.h"
 #include "jobspec/jobspec.h"
-#include "model/service_fault.h"
 
 /* shortest delay before a pass, so that one pass handles several changes of the state */
 #define PASS_DELAY_NS (100 * NM_MILLISECOND)
@@ -175,34 +174,6 @@ static bool alloc_has_health(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
-static bool alloc_has_crash_loop(const struct nm_alloc *alloc)
-{
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-
-        if (task && !nm_state_is(task->state, NM_TASK_DEAD) &&
-            jobspec_task_is_in_crash_loop(&task->events, task->restarts))
-            return true;
-    }
-    return false;
-}
-
-static bool alloc_serves_group(const struct nm_alloc *alloc,
-                               const struct nm_task_group *group)
-{
-    /* `unready` includes the checks, which such a group ignores. */
-    if (group->migrate && nm_streq(group->migrate->health_check, "task_states"))
-        return survey_is_healthy(alloc) &&
-               nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-               !(alloc->unready && alloc_has_crash_loop(alloc));
-    /* In this mode, `unready` ignores them. */
-    if (group->update && nm_streq(group->update->health_check, "task_states") &&
-        !nm_empty(alloc->service_fault) &&
-        !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN))
-        return false;
-    return sched_alloc_is_healthy_now(alloc);
-}
-
 static char *job_make_key(const struct store_alloc *row)
 {
     return nm_asprintf("%s\n%s", row->namespace, row->job_id);
@@ -233,7 +204,7 @@ static bool alloc_is_only_counted(const struct nm_alloc *alloc, void *arg)
     return at == NM_NOWHERE ||
            (!nm_map_get(pass->drainer->nodes, alloc->node_id) &&
             alloc_has_health(alloc) ==
-                alloc_serves_group(alloc, pass->j->task_groups.v[at]));
+                sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]));
 }
 
 /* Counts an allocation of a service job in its group's tally. */
@@ -250,7 +221,7 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
     if (at == NM_NOWHERE)
         return;
     tally = &pass->tally[at];
-    serves = alloc_serves_group(alloc, pass->j->task_groups.v[at]);
+    serves = sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]);
     tally->settled += alloc_has_health(alloc);
     tally->healthy += serves && !is_absent;
     if (nm_map_get(pass->drainer->nodes, alloc->node_id))

@@ -402,26 +402,33 @@ def test_frozen_container_stays_down_after_a_restart():
     agent.until(lambda: 'timeout' in str(agent.get(f'/v1/client/allocation/{alloc}/checks')), 'a new failure')
 
 
-def test_drain_waits_for_checks_that_updates_ignore():
+@pytest.mark.parametrize('mode', ['checks', 'task_states'])
+def test_drain_waits_for_the_health_that_migrate_defines(mode):
     (server,), (drained, spare) = cluster_start(1, 2)
     ids = {node['Name']: node['ID'] for node in server.get('/v1/nodes')}
     server.cli('node', 'eligibility', '-disable', ids[spare.name])
     for index in 0, 1:
         answer_set(index, '200')
+    sidecar = {'Name': 'side', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'Lifecycle': {'Hook': 'prestart', 'Sidecar': True}}
     group = {'Name': 'g', 'Count': 2, 'Update': {'HealthCheck': 'task_states', 'MinHealthyTime': SECOND // 10, 'MaxParallel': 2},
-             'Migrate': {'MinHealthyTime': SECOND // 10}, 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}], 'Tasks': [{'Name': 't', **TASK}],
+             'Migrate': {'MinHealthyTime': SECOND // 10, 'HealthCheck': mode}, 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}],
+             'Tasks': [{'Name': 't', **TASK}, sidecar], 'RestartPolicy': {'Attempts': 1, 'Delay': 600 * SECOND, 'Interval': 3600 * SECOND},
              'Services': [{'Name': 'web', 'Provider': 'nomad', 'PortLabel': 'p', 'Checks': [CHECK]}]}
     spread = [{'Operand': 'distinct_hosts'}]
     server.put('/v1/jobs', {'Job': {'ID': 'marker', 'TaskGroups': [group | {'Count': 1, 'Services': []}]}})
     server.wait_for_alloc('marker')
     server.cli('node', 'eligibility', '-enable', ids[spare.name])
     server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group], 'Constraints': spread}})
-    server.until(lambda: all(health['State'] == 'healthy' for health in server.get('/v1/jobs/health')), 'the health of both jobs')
+    server.until(lambda: [health['State'] for health in server.get('/v1/jobs/health')] == ['healthy'] * 2, 'the health of both jobs')
     other = next(alloc for alloc in server.allocs('web') if alloc['NodeName'] == spare.name)
-    answer_set(other['Name'][-2], '503')
+    if mode == 'checks':
+        answer_set(other['Name'][-2], '503')
+    else:
+        server.cli('alloc', 'signal', '-s', 'SIGKILL', other['ID'], 't')
     server.until(lambda: 'degraded' in str(server.get('/v1/jobs/health')), 'the failure')
     server.cli('node', 'drain', '-enable', '-no-deadline', '-yes', '-detach', ids[drained.name])
     server.until(lambda: [alloc['NodeName'] for alloc in server.allocs('marker', 'running')] == [spare.name], 'the move of the other job')
     assert [alloc['DesiredStatus'] for alloc in server.allocs('web')] == ['run'] * 2
-    answer_set(other['Name'][-2], '200')
-    server.wait_for_alloc('web', 'complete')
+    if mode == 'checks':
+        answer_set(other['Name'][-2], '200')
+        server.wait_for_alloc('web', 'complete')
