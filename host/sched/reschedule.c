@@ -406,14 +406,21 @@ int64_t sched_system_retry_delay(const struct store *store, const struct nm_allo
 
 /* ---- retained disks ---------------------------------------------------------------- */
 
-/* Returns when a stop or a lower count has ended the allocation's wait for a replacement,
- * or 0. The scheduler does not change such an allocation, because it has ended before. */
+static int64_t job_count_wanted(const struct nm_job *job, const char *group_name)
+{
+    const struct nm_task_group *group = sched_group(job, group_name);
+
+    return job->stop || !group ? -1 : group->count;
+}
+
+/* Returns the time of the last stop or reduction of the count, if that can have ended the
+ * allocation's wait for a replacement, or 0. A reduction can do so for any index. The
+ * scheduler does not change such an allocation, because it has ended before. */
 static int64_t alloc_find_release_time(const struct store *store,
                                        const struct nm_alloc *alloc)
 {
     struct store_iter it;
     const struct nm_job *job;
-    uint64_t first = UINT64_MAX;
     int64_t release_ns = 0;
 
     if (!nm_empty(alloc->next_allocation) ||
@@ -422,13 +429,14 @@ static int64_t alloc_find_release_time(const struct store *store,
         return 0;
     it = store_job_versions(store, alloc->namespace, alloc->job_id);
     while ((job = store_next(&it)) != NULL) {
-        const struct nm_task_group *group = sched_group(job, alloc->task_group);
+        const struct nm_job *before;
 
-        if (job->version > alloc->job->version && job->version < first &&
-            (job->stop || !group || group->count <= sched_alloc_index(alloc->name))) {
-            first = job->version;
-            release_ns = job->submit_time;
-        }
+        if (job->version <= alloc->job->version)
+            continue;
+        before = store_job_version(store, job->namespace, job->id, job->version - 1);
+        if (job_count_wanted(job, alloc->task_group) <
+            job_count_wanted(before ? before : alloc->job, alloc->task_group))
+            release_ns = NM_MAX(release_ns, job->submit_time);
     }
     return release_ns;
 }

@@ -209,9 +209,14 @@ def test_retention_of_a_failed_service_begins_with_its_stop():
     for name, alloc in first.items():
         server.cli('alloc', 'signal', '-s', 'SIGKILL', alloc)
         server.wait_for_alloc(name, 'failed')
-    wait_until(lambda: all(time.time_ns() > alloc['ModifyTime'] + 16 * 10**9 for alloc in server.get('/v1/allocations')), 'the end of retain')
+    server.put('/v1/operator/scheduler/configuration', {'PauseEvalBroker': True})  # The failed allocation outlasts an earlier reduction.
+    for count in 0, 1:
+        server.put('/v1/job/stopped/scale', {'Count': count, 'Target': {'Group': 'g'}})
+    changed_ns = time.time_ns()
+    wait_until(lambda: time.time_ns() > changed_ns + 16 * 10**9, 'the end of retain')
     server.cli('job', 'stop', '-detach', 'stopped')
     server.cli('job', 'scale', '-detach', 'scaled', '0')
+    server.put('/v1/operator/scheduler/configuration', {'PauseEvalBroker': False})
     server.put('/v1/system/gc')
     for name, alloc in first.items():
         job_submit(server, name, SCRIPT, group=group)
