@@ -285,7 +285,8 @@ static int proxy_write_start(struct nomad_instance *in,
         envoy_start.cert = pem.cert;
         envoy_start.key = pem.key;
         start = envoy_new_start(&envoy_start, &invalid);
-        text = start ? json_dumps(start, JSON_INDENT(2)) : NULL;
+        /* Indentation would multiply the deeply nested values of a job. */
+        text = start ? json_dumps(start, 0) : NULL;
         r = text ? 0
                  : nomad_fail(in, -EINVAL,
                               "service \"%s\": the proxy setting %s is not valid or not "

@@ -751,8 +751,8 @@ static void catalog_apply_budgets(struct service_catalog *catalog, struct nm_are
                 catalog, wish,
                 nm_arena_printf(arena,
                                 "the services of its namespace exceed %.3g MiB on this "
-                                "node: use fewer services or checks, or shorter tags and "
-                                "metadata",
+                                "node: use fewer services or checks, or shorter tags, "
+                                "metadata and proxy settings",
                                 (double)budget / (1 << 20)));
             continue;
         }

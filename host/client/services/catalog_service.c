@@ -248,6 +248,21 @@ static size_t check_size(const struct nomad_check *check)
     return bytes;
 }
 
+/* Estimates the memory that the values of a JSON text need after parsing. Also counts the
+ * contents of strings, because some settings of a proxy are JSON themselves. */
+static size_t json_text_get_parsed_size(const char *text)
+{
+    enum { CONTAINER_BYTES = 192, ITEM_BYTES = 16 };
+    size_t bytes = 0;
+
+    for (; *text; text++)
+        if (*text == '{' || *text == '[')
+            bytes += CONTAINER_BYTES;
+        else if (*text == ',')
+            bytes += ITEM_BYTES;
+    return bytes;
+}
+
 size_t catalog_service_size(const struct nomad_service *service)
 {
     const char *texts[] = { service->id,
@@ -268,5 +283,5 @@ size_t catalog_service_size(const struct nomad_service *service)
     bytes *= 1 + service->checks.n + (service->mesh.json ? SIDECAR_ENTRIES : 0);
     for (uint32_t i = 0; i < service->checks.n; i++)
         bytes += check_size(service->checks.v[i]);
-    return bytes;
+    return bytes + json_text_get_parsed_size(nm_s(service->mesh.json));
 }

@@ -263,6 +263,21 @@ def test_consul_scans_no_port_for_a_sidecar():
     assert '169.254' not in str(consul.call('GET', 'agent/checks'))
 
 
+@pytest.mark.parametrize('config', [{'envoy_extra_static_clusters_json': '{"a":' + '[' * 2000 + '0,' * 40_000 + '0' + ']' * 2000 + '}'},
+                                    {f'k{i}': [{}] * 1000 for i in range(32)}], ids=['nested', 'objects'])
+def test_settings_of_a_sidecar_do_not_exhaust_the_plugin(config):
+    ethernet_create()
+    consul = Consul('', mesh=True).start()
+    agent = agent_create(False, CLIENT_CONFIG + f'consul {{\n address = "{consul.addr}"\n}}').start()
+    sleep = {'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'Resources': {'CPU': 20, 'MemoryMB': 32}}
+    service = {'Name': 'big', 'PortLabel': '80', 'Connect': {'SidecarService': {'Proxy': {'Config': config}}, 'SidecarTask': sleep}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'big', 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'Mode': 'bridge'}], 'Count': 2, 'Services': [service], 'Tasks': [{'Name': 't', **sleep}]}]}})
+    agent.until(lambda: 'exceed 8 MiB' in agent.log.read_text() if 'k0' in config else 'Task started' in str(agent.allocs('big')), 'the refusal or the start')
+    worker = int(subprocess.check_output(['pgrep', '-f', 'nomad-plugin-worker consul']))
+    assert int(pathlib.Path(f'/proc/{worker}/status').read_text().split('VmHWM:')[1].split()[0]) < 100_000
+
+
 def driver_wait(server, name):
     server.until(lambda: any((node['Drivers'] or {}).get(name, {}).get('Healthy') for node in server.get('/v1/nodes')), f'the driver {name}')
 
