@@ -21,10 +21,10 @@
 
 #include "client/allocation/allocation.h"
 #include "client/ingress/ingress.h"
+#include "client/task/task.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
 
-#define SECRETS_BYTES (INT64_C(1) << 20)
 #define NOBODY "65534:65534"
 #define FOLDERS_OF_TASK 5
 /* The folders in memory of an allocation can always have a part of its reserved memory,

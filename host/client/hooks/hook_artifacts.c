@@ -29,6 +29,7 @@
 #define IDLE_TIMEOUT (2 * NM_MINUTE)
 
 #define SUMS_BYTES_MAX (1 << 20)
+#define MEASURED_ENTRIES_MAX 4096 /* of a download for secrets/; the loop reads them */
 
 enum purpose {
     FOR_START,    /* the hook: all steps, or steps 4 and 5 for a staged download */
@@ -51,7 +52,8 @@ struct artifacts_hook {
     struct client_artifact *running[ARTIFACTS_PARALLEL_MAX];
     size_t running_n;
     bool cancelled;
-    struct nm_error err; /* the first error */
+    int64_t secrets_bytes; /* that the prefetched files will need in secrets/ */
+    struct nm_error err;   /* the first error */
 };
 struct client_artifact {
     struct artifacts_hook *all;
@@ -517,6 +519,44 @@ static bool artifact_is_unchanged(const struct client_artifact *artifact,
            task_digest_equals(artifact->task, DIGEST_ARTIFACT, artifact->index, digest);
 }
 
+/* Returns at most the bytes that the files at `path` need in a folder in memory. */
+static int64_t download_measure_pages(const char *path)
+{
+    char *const roots[] = { (char *)(uintptr_t)path, NULL };
+    FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
+    int64_t page = sysconf(_SC_PAGESIZE), bytes = 0;
+    const FTSENT *entry;
+
+    if (!tree)
+        return 0;
+    for (int i = 0; i < MEASURED_ENTRIES_MAX && (entry = fts_read(tree)) != NULL; i++)
+        if (entry->fts_info == FTS_F && entry->fts_statp->st_nlink == 1)
+            bytes +=
+                (NM_MIN(entry->fts_statp->st_size, entry->fts_statp->st_blocks * 512) +
+                 page - 1) /
+                page * page;
+    fts_close(tree);
+    return bytes;
+}
+
+/* Fails a prefetch and returns false if the files cannot fit into secrets/. `contents` is
+ * relative to alloc_dir. */
+static bool artifact_check_space(struct client_artifact *artifact, const char *contents)
+{
+    struct artifacts_hook *all = artifact->all;
+    struct nm_error error = { 0 };
+
+    if (all->purpose != FOR_PREFETCH || all->cancelled ||
+        !hook_destination_is_in_memory(artifact->spec->relative_dest))
+        return true;
+    all->secrets_bytes += download_measure_pages(nm_arena_printf(
+        artifact->arena, "%s/%s", artifact->task->alloc->client->o.alloc_dir, contents));
+    if (hook_check_secrets_size(artifact->task->task, all->secrets_bytes, &error) == 0)
+        return true;
+    artifact_fail(artifact, &error);
+    return false;
+}
+
 static void artifact_stage(struct client_artifact *artifact)
 {
     struct artifact_slot *slot;
@@ -557,6 +597,8 @@ static void artifact_on_trial_removed(const struct launcher_answer *answer, void
  * name can have a variable that is still unknown. */
 static void artifact_stage_unpacked(struct client_artifact *artifact)
 {
+    if (!artifact_check_space(artifact, artifact_unpack_folder(artifact)))
+        return;
     artifact->is_unpacked = !artifact->as_file;
     if (artifact->is_unpacked)
         artifact_stage(artifact);
@@ -588,7 +630,7 @@ static void artifact_on_verified(struct client_artifact *artifact)
              !nm_empty(artifact->src.archive))
         artifact_create_folder(artifact, artifact_unpack_folder(artifact),
                                artifact_unpack);
-    else
+    else if (artifact_check_space(artifact, artifact_get_download(artifact)))
         artifact_stage(artifact);
 }
 
@@ -1091,21 +1133,14 @@ void artifacts_abandon(struct artifacts_hook *all)
 
 /* ---- hook -------------------------------------------------------------------------- */
 
-static bool artifact_is_in_memory(const struct nm_task_artifact *artifact)
-{
-    const char *destination = nm_s(artifact->relative_dest);
-
-    destination += strspn(destination, "./");
-    return nm_streq(destination, "secrets") || nm_has_prefix(destination, "secrets/") ||
-           nm_has_prefix(destination, "${NOMAD_SECRETS_DIR}");
-}
-
 static bool artifact_is_due(const struct task_runner *task, uint32_t index)
 {
     const struct nm_task_artifact *artifact =
         NM_AT(nm_task_artifact, task->task->artifacts, index);
     /* The machine can have restarted since an earlier process of the agent has run. */
-    uint32_t done = artifact_is_in_memory(artifact) ? task->hooks_run : task->hooks_done;
+    uint32_t done = hook_destination_is_in_memory(artifact->relative_dest)
+                        ? task->hooks_run
+                        : task->hooks_done;
 
     return !(done & (1u << HOOK_artifacts)) || artifact_is_staged(task, index) ||
            nm_streq(artifact->refresh, "restart");

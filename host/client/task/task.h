@@ -113,6 +113,12 @@ void task_runner_report_invalid(struct task_runner *task, const struct nm_error 
 const char *hook_path(struct task_runner *task, const struct task_env *env,
                       struct nm_arena *arena, const char *path, bool join,
                       struct nm_error *reterr);
+#define SECRETS_BYTES (INT64_C(1) << 20) /* least size of a folder in memory */
+/* Returns true if the destination of an artifact or a template is in secrets/. */
+bool hook_destination_is_in_memory(const char *destination);
+/* Fails if files with this many bytes cannot fit into secrets/. Runs on any thread. */
+int hook_check_secrets_size(const struct nm_task *task, int64_t bytes,
+                            struct nm_error *reterr);
 /* Returns hook_path() of dispatch_payload.file, or NULL if the task has no such file. */
 const char *task_payload_path(struct task_runner *task, const struct task_env *env,
                               struct nm_arena *arena, struct nm_error *reterr);

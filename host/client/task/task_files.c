@@ -147,3 +147,25 @@ void hook_write_secret(struct task_runner *task, const char *rel, const char *te
 
     hook_write(task, rel, text, strlen(text), hook_secret_mode(owner), owner, done);
 }
+
+bool hook_destination_is_in_memory(const char *destination)
+{
+    destination = nm_s(destination);
+    destination += strspn(destination, "./");
+    return nm_streq(destination, "secrets") || nm_has_prefix(destination, "secrets/") ||
+           nm_has_prefix(destination, "${NOMAD_SECRETS_DIR}");
+}
+
+int hook_check_secrets_size(const struct nm_task *task, int64_t bytes,
+                            struct nm_error *reterr)
+{
+    int64_t size_mb =
+        NM_MAX(task->resources ? task->resources->secrets_mb : 0, SECRETS_BYTES >> 20);
+
+    if (task->ingress_plugin || (bytes - 1) >> 20 < size_mb)
+        return 0;
+    return nm_fail(reterr, -ENOSPC,
+                   "the files need more than the %lld MB of the folder secrets/: raise "
+                   "secrets in the block resources, or use the folder local/",
+                   (long long)size_mb);
+}

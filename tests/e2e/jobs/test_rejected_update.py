@@ -551,6 +551,30 @@ def test_unknown_capability_of_exec_keeps_the_old_task():
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
+def test_files_that_exceed_the_secrets_folder_keep_the_old_task():
+    os.makedirs('/tmp/served/many')
+    pathlib.Path('/tmp/served/big').write_bytes(os.urandom(1_500_000))
+    for i in range(300):
+        pathlib.Path(f'/tmp/served/many/{i}').write_text('x')
+    shutil.make_archive('/tmp/served/many', 'gztar', '/tmp/served/many')
+    url, agent = folder_serve('/tmp/served'), Agent().start()
+
+    def submit(**members):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8} | members
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next(a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), 'the allocation')
+
+    old = submit()
+    wait_for_event(agent, old, 'Started')
+    downloads = [{'Artifacts': [{'GetterSource': f'{url}/{name}', 'RelativeDest': 'secrets/'}]} for name in ('big', 'many.tar.gz')]
+    for members in *downloads, {'Templates': [{'EmbeddedTmpl': '{{ range loop 1500 }}' + 'x' * 1000 + '{{ end }}', 'DestPath': 'secrets/a'}]}:
+        new = submit(**members)
+        agent.until(lambda: 'raise secrets in the block resources' in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), 'the refusal')
+        check_equal(agent.get(f'/v1/allocation/{old}')['ClientStatus'], 'running')
+    wait_for_event(agent, submit(Resources={'SecretsMB': 4}, **downloads[0]), 'Started')
+
+
 def test_template_that_cannot_render_keeps_the_old_task():
     os.mkdir('/tmp/secrets')
     pathlib.Path('/tmp/secrets/db').write_text('{"user": "app"}')
