@@ -56,13 +56,6 @@ static const char *call_method_name(const struct wire_session *session,
     return !session->dialled && method->to_node ? method->to_node : method->name;
 }
 
-/* Returns the origin that the other side can accept: only that of a server. */
-static const char *session_filter_origin(const struct wire_session *session,
-                                         const char *origin)
-{
-    return yamux_has_stream_limit(session->yamux) ? NULL : origin;
-}
-
 /* Returns false if the call must be refused [I3]. `req` is NULL for a stream. */
 static bool session_has_room(const struct wire_session *session,
                              const struct rpc_method *method, const void *req,
@@ -219,7 +212,7 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
         &out,
         &(struct wire_header){ .seq = next_seq++,
                                .method = call_method_name(session, pending->method),
-                               .origin = session_filter_origin(session, origin) },
+                               .origin = origin },
         false);
     nm_msgpack_encode(pending->method->req, req, &out);
     yamux_stream_write(pending->st, out.p, out.n);
@@ -445,7 +438,6 @@ struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env 
         stream_finish(stream);
         return stream->handle;
     }
-    origin = session_filter_origin(session, origin);
     yamux_stream_set_budget(stream->st, &wire_stream_budget);
     nm_msgpack_encode(stream->method->req, req, &stream->request);
     if (session->modes)

@@ -11,8 +11,10 @@
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. That limit closes the session, so the
- * methods of users get an error instead of a long response much earlier. The output of
- * exec has its own limit, NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget.
+ * methods of users get an error instead of a long response much earlier, and their
+ * streams end. A node marks the calls that it forwards with an origin, which is otherwise
+ * ignored; its own calls have more room. The output that waits in streams does not count,
+ * because a reader can pause them: all streams share wire_stream_budget instead.
  * [I5] The response to a call that a server forwards is charged to the call's origin,
  *      until that server has read it and ends the channel. A forwarded stream is
  *      charged to its origin, too, with the output that waits for that server. */
@@ -27,10 +29,10 @@
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
 /* bytes of input that a channel may buffer even if the buffer limit is exceeded */
 #define SHORT_MAX 4096u
-/* [I4] Unsent bytes of a session above which users get no response longer than
- * SESSION_SHORT_BYTES. The paced responses for templates have more room. */
-#define SESSION_UNSENT_MAX (48u << 20)
-#define SESSION_PACED_UNSENT_MAX (160u << 20)
+/* [I4] Unsent bytes of a session above which users get no response or frame longer than
+ * SESSION_SHORT_BYTES, and the same for the reads of a node for its tasks. */
+#define SESSION_USERS_UNSENT_MAX (48u << 20)
+#define SESSION_TASKS_UNSENT_MAX (192u << 20)
 #define SESSION_SHORT_BYTES (16u << 10)
 #define YAMUX_STREAM_BYTES 300 /* approximate memory of an idle stream in yamux.c */
 
@@ -157,12 +159,6 @@ static int serve_check_answer(const struct rpc_connection *connection,
     return 0;
 }
 
-static bool method_is_paced(const struct rpc_method *method)
-{
-    return method->id == RPC_service_get || method->id == RPC_service_list ||
-           method->id == RPC_variables_list || method->id == RPC_mesh_view;
-}
-
 static bool method_is_for_users(const struct rpc_method *method)
 {
     return method && (method->audience == RPC_USER || method->audience == RPC_ANY);
@@ -173,14 +169,17 @@ static int serve_check_session(const struct rpc_connection *connection, size_t s
                                struct nm_error *reterr)
 {
     const struct wire_session *session = connection->session;
+    const struct rpc_method *method = connection->method;
+    bool is_of_user;
 
-    if (size <= SESSION_SHORT_BYTES || !method_is_for_users(connection->method) ||
-        !session->yamux || session->dialled || !yamux_has_stream_limit(session->yamux) ||
-        yamux_count_unsent(session->yamux) <= (method_is_paced(connection->method)
-                                                   ? SESSION_PACED_UNSENT_MAX
-                                                   : SESSION_UNSENT_MAX))
+    if (size <= SESSION_SHORT_BYTES || !method_is_for_users(method) || !session->yamux ||
+        session->dialled || !yamux_has_stream_limit(session->yamux))
         return 0;
-    if (serve_is_read(connection))
+    is_of_user = connection->origin || method->audience == RPC_USER;
+    if (yamux_count_unsent(session->yamux) <=
+        (is_of_user ? SESSION_USERS_UNSENT_MAX : SESSION_TASKS_UNSENT_MAX))
+        return 0;
+    if (serve_is_read(connection) || connection->state == AT_STREAM)
         return nm_fail_http(reterr, 429,
                             "too many long answers wait on the connection to this agent: "
                             "try again later, or ask a server");
@@ -340,6 +339,12 @@ struct long_answer {
     struct nm_buf out;
     struct nm_buf_limit limit;
 };
+
+static bool method_is_paced(const struct rpc_method *method)
+{
+    return method->id == RPC_service_get || method->id == RPC_service_list ||
+           method->id == RPC_variables_list || method->id == RPC_mesh_view;
+}
 
 static bool serve_has_unsent(const struct rpc_connection *connection)
 {
@@ -837,10 +842,10 @@ static bool serve_stream_on_header(struct rpc_connection *connection)
         serve_stream_ack(connection, text);
         return false;
     }
-    if (connection->ch.stream && connection->method->id == RPC_allocations_exec)
-        yamux_stream_set_limited(connection->ch.stream, false); /* [I4] */
-    if (connection->ch.stream)
+    if (connection->ch.stream) { /* [I4] */
+        yamux_stream_set_limited(connection->ch.stream, false);
         yamux_stream_set_budget(connection->ch.stream, &wire_stream_budget);
+    }
     serve_stream_ack(connection, "");
     connection->state = AT_STREAM_BODY;
     return true;
@@ -858,15 +863,23 @@ static void serve_stream_count_output(struct rpc_connection *connection, size_t 
     serve_update_charge(connection);
 }
 
+static void serve_stream_on_end(const struct nm_error *error, void *arg);
+
 static size_t serve_stream_on_data(const void *data, size_t size, void *arg)
 {
     struct rpc_connection *connection = arg;
     struct nm_buf out = { 0 };
+    struct nm_error error = { 0 };
     size_t backlog;
     bool event = connection->method->id == RPC_event_stream;
 
     if (connection->ended)
         return 0;
+    if (serve_check_session(connection, size, &error) < 0) {
+        rpc_stream_cancel(connection->stream);
+        serve_stream_on_end(&error, connection);
+        return 0;
+    }
     nm_msgpack_put_map(&out, 2);
     serve_put_text(&out, "Error");
     nm_msgpack_put_nil(&out);

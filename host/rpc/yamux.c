@@ -260,11 +260,6 @@ size_t yamux_count_streams(const struct yamux *yamux)
     return HASH_COUNT(yamux->streams);
 }
 
-size_t yamux_count_unsent(const struct yamux *yamux)
-{
-    return yamux->held + net_backlog(yamux->conn);
-}
-
 size_t yamux_count_forwarded(const struct yamux *yamux)
 {
     return yamux->forwarded_count;
@@ -348,19 +343,25 @@ static void yamux_budget_enforce(void *arg)
     }
 }
 
+size_t yamux_count_unsent(const struct yamux *yamux)
+{
+    size_t total = net_backlog(yamux->conn);
+
+    for (const struct yamux_stream *stream = yamux->streams; stream;
+         stream = stream->hh.next)
+        if (stream->limited)
+            total += yamux_stream_count_unsent(stream);
+    return total;
+}
+
 /* Returns true if the session cannot store `size` more bytes for this stream. The stream
  * itself does not count, so that a single message can have any length. */
 static bool yamux_stream_exceeds_limit(const struct yamux_stream *stream, size_t size)
 {
-    size_t total = net_backlog(stream->yamux->conn);
+    size_t own = yamux_stream_count_unsent(stream);
 
-    if (!stream->limited || yamux_stream_count_unsent(stream) + size <= SHORT_MAX)
-        return false;
-    for (const struct yamux_stream *other = stream->yamux->streams; other;
-         other = other->hh.next)
-        if (other != stream && other->limited)
-            total += yamux_stream_count_unsent(other);
-    return total > YAMUX_UNSENT_MAX;
+    return stream->limited && own + size > SHORT_MAX &&
+           yamux_count_unsent(stream->yamux) - own > YAMUX_UNSENT_MAX;
 }
 
 size_t yamux_stream_write(struct yamux_stream *stream, const void *data, size_t size)
@@ -368,6 +369,8 @@ size_t yamux_stream_write(struct yamux_stream *stream, const void *data, size_t 
     assert(!stream->local_ended);
     if (!stream->reset && !stream->yamux->closing &&
         yamux_stream_exceeds_limit(stream, size)) {
+        log_warn("rpc", "closing a connection: too many of its answers are unread",
+                 "peer", net_peer(stream->yamux->conn), NULL);
         stream->yamux->err = -ENOBUFS;
         yamux_close(stream->yamux);
     }

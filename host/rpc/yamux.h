@@ -73,7 +73,7 @@ bool yamux_is_full(const struct yamux *yamux); /* no further stream can be opene
 void yamux_lift_stream_limit(struct yamux *yamux);
 bool yamux_has_stream_limit(const struct yamux *yamux);
 size_t yamux_count_streams(const struct yamux *yamux);
-/* Returns about the bytes that all streams have yet to send. */
+/* Returns the bytes that count toward YAMUX_UNSENT_MAX. Visits each stream. */
 size_t yamux_count_unsent(const struct yamux *yamux);
 /* Makes the stream count in yamux_count_forwarded() until both sides have ended it. */
 void yamux_stream_set_forwarded(struct yamux_stream *stream);

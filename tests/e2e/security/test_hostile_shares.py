@@ -181,7 +181,7 @@ def requests_open(stack, agent, path, count):
     return opened
 
 
-@pytest.mark.parametrize('load', ['answers', 'logs'])
+@pytest.mark.parametrize('load', ['answers', 'logs', 'events'])
 def test_excess_of_one_user_ends_no_other_stream(load):
     limits = 'limits {\n http_max_conns_per_client = 0\n}'
     (server,), (client,) = cluster_start(1, 1, server_config=limits, client_config=limits)
@@ -198,8 +198,15 @@ def test_excess_of_one_user_ends_no_other_stream(load):
         check_contains(session.stdout.readline(), 'before')
         if load == 'answers':
             opened = requests_open(stack, client, '/v1/job/big', 150)
+        elif load == 'events':
+            opened = requests_open(stack, client, '/v1/event/stream?topic=Job&index=1', 60)
         else:
             opened = requests_open(stack, server, f'/v1/client/fs/logs/{alloc}?task=t&type=stdout&follow=true', 2100)
-        assert {connection.recv(12).decode()[9:] for connection in opened} == {'200', '429'}
+        statuses = {connection.recv(12).decode()[9:] for connection in opened}
+        assert statuses == {'200', '429'} or (load, statuses) == ('events', {'200'})
+        server.put('/v1/var/nomad/jobs/reader', {'Items': {'a': 'x' * 20_000}})
+        job_submit(server, 'reader', shell('test -s /local/f'),
+                   task='template {\n destination = "local/f"\n data = "{{ with nomadVar `nomad/jobs/reader` }}{{ .a }}{{ end }}"\n}')
+        check_contains(job_events(server, 'reader'), 'Exit Code: 0')
         session.stdin.write('after\n')
         check_contains(session.stdout.readline(), 'after')
