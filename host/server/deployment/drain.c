@@ -179,10 +179,16 @@ static char *job_make_key(const struct store_alloc *row)
     return nm_asprintf("%s\n%s", row->namespace, row->job_id);
 }
 
+/* A canary runs in addition to the count of its group, and replaces no instance yet. */
+static bool alloc_is_canary(const struct nm_alloc *alloc)
+{
+    return alloc->deployment_status && alloc->deployment_status->canary;
+}
+
 static bool alloc_stays_with_health(const struct nm_alloc *alloc)
 {
     return !fsm_alloc_is_terminal(alloc) && !alloc_is_migrating(alloc) &&
-           alloc_has_health(alloc);
+           !alloc_is_canary(alloc) && alloc_has_health(alloc);
 }
 
 /* Returns the position of the allocation's tally, or NM_NOWHERE if it does not count. */
@@ -203,8 +209,9 @@ static bool alloc_is_only_counted(const struct nm_alloc *alloc, void *arg)
 
     return at == NM_NOWHERE ||
            (!nm_map_get(pass->drainer->nodes, alloc->node_id) &&
-            alloc_has_health(alloc) ==
-                sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]));
+            (alloc_is_canary(alloc) ||
+             alloc_has_health(alloc) ==
+                 sched_alloc_serves_move(alloc, pass->j->task_groups.v[at])));
 }
 
 /* Counts an allocation of a service job in its group's tally. */
@@ -220,6 +227,11 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
         census_settle(pass->census, alloc);
     if (at == NM_NOWHERE)
         return;
+    if (alloc_is_canary(alloc)) {
+        if (nm_map_get(pass->drainer->nodes, alloc->node_id))
+            nm_strings_push(pass->arena, &pass->go, alloc->id);
+        return;
+    }
     tally = &pass->tally[at];
     serves = sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]);
     tally->settled += alloc_has_health(alloc);

@@ -432,3 +432,22 @@ def test_drain_waits_for_the_health_that_migrate_defines(mode):
     if mode == 'checks':
         answer_set(other['Name'][-2], '200')
         server.wait_for_alloc('web', 'complete')
+
+
+def test_drain_counts_no_canary():
+    (server,), (drained, spare) = cluster_start(1, 2)
+    ids = {node['Name']: node['ID'] for node in server.get('/v1/nodes')}
+
+    def submit(version):
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': [f'60{version}']}}
+        group = {'Name': 'g', 'Count': 2, 'Tasks': [task], 'Update': {'Canary': 2, 'MinHealthyTime': SECOND // 10, 'MaxParallel': 2},
+                 'Constraints': [{'LTarget': '${node.unique.name}', 'Operand': '=', 'RTarget': (drained, spare)[version].name}]}
+        server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
+        server.until(lambda: (d := server.get('/v1/job/web/deployment'))['JobVersion'] == version and d['TaskGroups']['g']['HealthyAllocs'] == 2, 'the health')
+
+    submit(0)
+    server.until(lambda: deployment_has_passed(server), 'the first deployment')
+    submit(1)
+    server.cli('node', 'drain', '-enable', '-no-deadline', '-yes', '-detach', ids[drained.name])
+    server.wait_for_alloc('web', 'complete')
+    assert sorted(alloc['DesiredStatus'] for alloc in server.allocs('web') if alloc['NodeName'] == drained.name) == ['run', 'stop']
