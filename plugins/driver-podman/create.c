@@ -43,6 +43,28 @@ static void put_true(json_t *object, const char *key, bool is)
 }
 
 /* ---- limits ------------------------------------------------------------------------ */
+/* The engine would refuse these values only after an update has stopped the old task. */
+static int memory_check_options(struct nomad_task *task, const json_t *memory)
+{
+    json_int_t limit = json_int(memory, "limit"), swap = json_int(memory, "swap");
+
+    if (swap > 0 && swap < limit)
+        return nomad_fail(
+            task, -EINVAL,
+            "memory_swap includes the memory, so it needs at least the %lld "
+            "MB of resources: raise it, or remove it",
+            limit >> 20);
+    if (json_int(memory, "reservation") > limit)
+        return nomad_fail(
+            task, -EINVAL,
+            "memory_reservation exceeds the %lld MB of resources: lower it, "
+            "or raise memory",
+            limit >> 20);
+    if (json_int(memory, "swappiness") > 100)
+        return nomad_fail(task, -EINVAL, "memory_swappiness must be from 0 to 100");
+    return 0;
+}
+
 static int limits_set_memory(struct nomad_task *task, const struct config *config,
                              json_t *limits)
 {
@@ -61,7 +83,8 @@ static int limits_set_memory(struct nomad_task *task, const struct config *confi
         json_object_set_new(m, "swappiness", json_integer(config->memory_swappiness));
     e = put_size(task, m, "reservation", "memory_reservation",
                  config->memory_reservation);
-    return e < 0 ? e : put_size(task, m, "swap", "memory_swap", config->memory_swap);
+    e = e < 0 ? e : put_size(task, m, "swap", "memory_swap", config->memory_swap);
+    return e < 0 ? e : memory_check_options(task, m);
 }
 
 json_t *engine_cpus(const char *cpus)

@@ -16,7 +16,6 @@
  *
  * The launcher does all of this, because only the launcher may be privileged. */
 #include <fcntl.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "client/allocation/allocation.h"
@@ -205,25 +204,6 @@ static int alloc_dir_check_names(const struct nm_task_group *group,
     return 0;
 }
 
-bool alloc_dir_has_noexec_secrets(const struct client *client)
-{
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        const struct alloc_runner *alloc = iter.val;
-        _cleanup_free_ char *path = NULL;
-        _cleanup_close_ int folder = -1;
-        struct statvfs status;
-
-        if (alloc->phase != ALLOC_RUNNING || !alloc->tg->tasks.n)
-            continue;
-        path = nm_asprintf("%s/%s/%s/secrets", client->o.alloc_dir, alloc->id,
-                           NM_AT(nm_task, alloc->tg->tasks, 0)->name);
-        folder = open(path, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        if (folder >= 0)
-            return fstatvfs(folder, &status) == 0 && (status.f_flag & ST_NOEXEC);
-    }
-    return false;
-}
-
 /* Returns the MB by which secrets/ and private/ of all tasks exceed the assured size. */
 static int64_t group_get_secrets_excess(const struct nm_task_group *group)
 {
@@ -239,8 +219,8 @@ static int64_t group_get_secrets_excess(const struct nm_task_group *group)
 /* Limits the sum of the folders in memory. Their files outlive the control group of a
  * task, and the kernel cannot free them by killing a process. The inodes can need as much
  * memory as the contents, so all folders can take two thirds of the node's memory. */
-static int alloc_dir_check_memory(const struct alloc_runner *alloc,
-                                  struct nm_error *reterr)
+int alloc_dir_check_memory(const struct alloc_runner *alloc, bool counts_others,
+                           struct nm_error *reterr)
 {
     const struct client *client = alloc->client;
     int64_t sum_mb = group_get_secrets_excess(alloc->tg), pool_mb;
@@ -253,8 +233,8 @@ static int alloc_dir_check_memory(const struct alloc_runner *alloc,
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         const struct alloc_runner *other = iter.val;
 
-        if (other != alloc && other->phase >= ALLOC_PRERUN && other->phase < ALLOC_DEAD &&
-            (other->ran || !other->failure.code))
+        if (counts_others && other != alloc && other->phase >= ALLOC_PRERUN &&
+            other->phase < ALLOC_DEAD && (other->ran || !other->failure.code))
             sum_mb += group_get_secrets_excess(other->tg);
     }
     if (sum_mb <= pool_mb)
@@ -269,7 +249,7 @@ static int alloc_dir_check_memory(const struct alloc_runner *alloc,
 void alloc_dir_admit_memory(struct alloc_runner *alloc,
                             void (*done)(struct alloc_runner *alloc))
 {
-    (void)alloc_dir_check_memory(alloc, &alloc->failure);
+    (void)alloc_dir_check_memory(alloc, true, &alloc->failure);
     done(alloc);
 }
 

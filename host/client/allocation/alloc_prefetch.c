@@ -683,7 +683,8 @@ static void prefetch_check_network(struct alloc_runner *alloc)
 
     if (!alloc->tasks_n)
         return;
-    if (alloc_network_check(alloc, &error) < 0) {
+    if (alloc_dir_check_memory(alloc, false, &error) < 0 ||
+        alloc_network_check(alloc, &error) < 0) {
         prefetch_reject(download->task, &error);
         return;
     }

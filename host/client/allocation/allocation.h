@@ -55,15 +55,15 @@ void alloc_dir_create(struct alloc_runner *alloc,
 /* Fails the allocation if its folders in memory exceed the limit of a hardened node. */
 void alloc_dir_admit_memory(struct alloc_runner *alloc,
                             void (*done)(struct alloc_runner *alloc));
+/* Runs that check. Without `counts_others`, its failure is certain. */
+int alloc_dir_check_memory(const struct alloc_runner *alloc, bool counts_others,
+                           struct nm_error *reterr);
 /* Mounts those folders in memory that are not mounted. Changes no other folder. */
 void alloc_dir_mount_memory(struct alloc_runner *alloc,
                             void (*done)(struct alloc_runner *alloc));
 /* Removes the folders in memory of a dead allocation, because the scheduler gives its
  * memory to other jobs. */
 void alloc_dir_release_memory(struct alloc_runner *alloc);
-/* Returns true if a running allocation shows that this node mounts secrets/ with noexec.
- * A launcher that cannot mount creates plain folders. */
-bool alloc_dir_has_noexec_secrets(const struct client *client);
 void alloc_dir_remove(struct alloc_runner *alloc,
                       void (*done)(struct alloc_runner *alloc));
 /* Counts a request to the launcher. alloc_request_end() calls pending_done when all

@@ -52,8 +52,7 @@ struct artifacts_hook {
     struct client_artifact *running[ARTIFACTS_PARALLEL_MAX];
     size_t running_n;
     bool cancelled;
-    int64_t secrets_bytes; /* that the prefetched files will need in secrets/ */
-    struct nm_error err;   /* the first error */
+    struct nm_error err; /* the first error */
 };
 struct client_artifact {
     struct artifacts_hook *all;
@@ -519,24 +518,25 @@ static bool artifact_is_unchanged(const struct client_artifact *artifact,
            task_digest_equals(artifact->task, DIGEST_ARTIFACT, artifact->index, digest);
 }
 
-/* Returns at most the bytes that the files at `path` need in a folder in memory. */
-static int64_t download_measure_pages(const char *path)
+/* Returns at most the size that a folder in memory needs for a copy of `path`. Such a
+ * folder has one inode for each KiB, and a copy has neither holes nor hard links. */
+static int64_t download_measure_copy(const char *path)
 {
     char *const roots[] = { (char *)(uintptr_t)path, NULL };
     FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
-    int64_t page = sysconf(_SC_PAGESIZE), bytes = 0;
+    int64_t page = sysconf(_SC_PAGESIZE), bytes = 0, count = 0;
     const FTSENT *entry;
 
     if (!tree)
         return 0;
-    for (int i = 0; i < MEASURED_ENTRIES_MAX && (entry = fts_read(tree)) != NULL; i++)
-        if (entry->fts_info == FTS_F && entry->fts_statp->st_nlink == 1)
-            bytes +=
-                (NM_MIN(entry->fts_statp->st_size, entry->fts_statp->st_blocks * 512) +
-                 page - 1) /
-                page * page;
+    while (count < MEASURED_ENTRIES_MAX && (entry = fts_read(tree)) != NULL) {
+        count += entry->fts_info != FTS_DP;
+        if (entry->fts_info == FTS_F)
+            bytes += (NM_MIN(entry->fts_statp->st_size, INT64_C(1) << 48) + page - 1) /
+                     page * page;
+    }
     fts_close(tree);
-    return bytes;
+    return NM_MAX(bytes, count << 10);
 }
 
 /* Fails a prefetch and returns false if the files cannot fit into secrets/. `contents` is
@@ -545,13 +545,15 @@ static bool artifact_check_space(struct client_artifact *artifact, const char *c
 {
     struct artifacts_hook *all = artifact->all;
     struct nm_error error = { 0 };
+    int64_t bytes;
 
     if (all->purpose != FOR_PREFETCH || all->cancelled ||
-        !hook_destination_is_in_memory(artifact->spec->relative_dest))
+        !hook_destination_is_in_memory(artifact->spec->relative_dest) ||
+        !alloc_dir_has_noexec_secrets(artifact->task->alloc->client))
         return true;
-    all->secrets_bytes += download_measure_pages(nm_arena_printf(
+    bytes = download_measure_copy(nm_arena_printf(
         artifact->arena, "%s/%s", artifact->task->alloc->client->o.alloc_dir, contents));
-    if (hook_check_secrets_size(artifact->task->task, all->secrets_bytes, &error) == 0)
+    if (hook_check_secrets_size(artifact->task->task, bytes, &error) == 0)
         return true;
     artifact_fail(artifact, &error);
     return false;

@@ -151,7 +151,10 @@ void hook_write_secret(struct task_runner *task, const char *rel, const char *te
 bool hook_destination_is_in_memory(const char *destination)
 {
     destination = nm_s(destination);
-    destination += strspn(destination, "./");
+    while (*destination == '/' || nm_has_prefix(destination, "./"))
+        destination++;
+    if (strstr(destination, "/.."))
+        return false;
     return nm_streq(destination, "secrets") || nm_has_prefix(destination, "secrets/") ||
            nm_has_prefix(destination, "${NOMAD_SECRETS_DIR}");
 }

@@ -25,7 +25,7 @@ struct template_trial {
     struct task_runner *task; /* own reference */
     struct nm_arena *arena;   /* owns the trial; only the loop allocates from it */
     const struct task_env *env;
-    const struct nm_task *spec;
+    const struct nm_task *spec; /* NULL if secrets/ has no limit on this node */
     const nm_list *templates;
     int64_t secrets_bytes; /* of the complete results for secrets/ */
     const nomad_strings *denied;
@@ -134,7 +134,7 @@ static void trial_render(struct template_trial *trial, const struct nm_template 
                      &lacks_data, &trial->error) == 0 &&
         template->envvars && !lacks_data)
         (void)envfile_parse(nm_buf_cstr(&out), out.n, arena, &variables, &trial->error);
-    if (!trial->error.code && !trial->must_stop && !lacks_data &&
+    if (trial->spec && !trial->error.code && !trial->must_stop && !lacks_data &&
         hook_destination_is_in_memory(template->dest_path)) {
         trial->secrets_bytes += (int64_t)out.n;
         (void)hook_check_secrets_size(trial->spec, trial->secrets_bytes, &trial->error);
@@ -217,7 +217,7 @@ struct template_trial *template_trial_start(struct task_runner *task,
     trial->task = task;
     trial->arena = arena;
     trial->env = task_runner_env(task, arena);
-    trial->spec = task->task;
+    trial->spec = alloc_dir_has_noexec_secrets(client) ? task->task : NULL;
     trial->templates = &task->task->templates;
     trial->denied = client->o.template_deny;
     trial->can_get = can_get;

@@ -541,6 +541,18 @@ def test_unknown_capability_keeps_the_old_task_if_privileges_are_allowed(driver)
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
+def test_memory_options_of_podman_keep_the_old_task():
+    Podman().start().create_image('localhost/web:1')
+    agent = Agent().start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    for option, value in ('memory_swap', '48m'), ('memory_reservation', '100m'), ('memory_swappiness', 200):
+        config = {'image': 'localhost/web:1', 'network_mode': 'none', 'command': 'true', option: value}
+        new = update_submit(agent, {'Driver': 'podman', 'Config': config, 'Resources': {'MemoryMB': 64}})
+        check_contains(wait_for_event(agent, new, 'Failed Validation'), option)
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+
 def test_unknown_capability_of_exec_keeps_the_old_task():
     launcher_allow(capabilities='any')
     agent = Agent(config='plugin "exec" {\n config { allow_caps = ["all"] }\n}').start()
@@ -557,7 +569,7 @@ def test_files_that_exceed_the_secrets_folder_keep_the_old_task():
     for i in range(300):
         pathlib.Path(f'/tmp/served/many/{i}').write_text('x')
     shutil.make_archive('/tmp/served/many', 'gztar', '/tmp/served/many')
-    url, agent = folder_serve('/tmp/served'), Agent().start()
+    url, agent = folder_serve('/tmp/served'), Agent(config='client {\n options {\n "secrets.pool_mb" = "100"\n}\n}').start()
 
     def submit(**members):
         task = {'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8} | members
@@ -572,6 +584,8 @@ def test_files_that_exceed_the_secrets_folder_keep_the_old_task():
         new = submit(**members)
         agent.until(lambda: 'raise secrets in the block resources' in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), 'the refusal')
         check_equal(agent.get(f'/v1/allocation/{old}')['ClientStatus'], 'running')
+    new = submit(Resources={'MemoryMB': 1000, 'SecretsMB': 900})
+    check_contains(wait_for_event(agent, new, 'Failed Validation'), 'secrets.pool_mb')
     wait_for_event(agent, submit(Resources={'SecretsMB': 4}, **downloads[0]), 'Started')
 
 
