@@ -97,7 +97,8 @@ struct nomad_service {
      *   Connect  the `connect` block in the format of the API
      *   Name     name of the service before its variables were replaced
      *   Port     label of the service's port
-     *   Ports    ports of the group by label: Address and Value on the node, and To, the
+     *   Ports    the ports that Connect or Port name, and those that were added for the
+     *            proxy, by label: Address and Value on the node, and To, the
      *            port in the network of the group */
     nomad_any mesh;
     /* If true, the operator has not given the agent's credential to the job's namespace.

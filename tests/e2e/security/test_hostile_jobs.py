@@ -278,6 +278,18 @@ def test_settings_of_a_sidecar_do_not_exhaust_the_plugin(config):
     assert int(pathlib.Path(f'/proc/{worker}/status').read_text().split('VmHWM:')[1].split()[0]) < 100_000
 
 
+def test_services_and_ports_do_not_multiply():
+    consul = Consul('', mesh=True).start()
+    agent = agent_create(False, f'consul {{\n address = "{consul.addr}"\n}}').start()
+    ports = [{'Label': f'port_with_long_name_{i}', 'Value': 10_000 + i, 'IgnoreCollision': True} for i in range(2000)]
+    services = [{'Name': f's{i}', 'PortLabel': ports[i]['Label'], 'TaskName': 't', 'Connect': {'Native': True}} for i in range(500)]
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'many', 'TaskGroups': [{
+        'Name': 'g', 'Count': 3, 'Networks': [{'Mode': 'host', 'ReservedPorts': ports}], 'Services': services, 'Tasks': [task]}]}})
+    agent.until(lambda: consul.call('GET', 'agent/services') and len(agent.allocs('many')) == 3, 'a registration')
+    assert int(pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text().split('VmHWM:')[1].split()[0]) < 200_000
+
+
 def driver_wait(server, name):
     server.until(lambda: any((node['Drivers'] or {}).get(name, {}).get('Healthy') for node in server.get('/v1/nodes')), f'the driver {name}')
 
