@@ -212,6 +212,18 @@ static void output_enforce_limit(struct net_loop *loop)
     }
 }
 
+bool net_output_has_room(const struct net_conn *conn, size_t bytes)
+{
+    struct net_loop *loop = conn->u.h.loop->data;
+
+    if (conn_count_unsent(conn) + bytes <= UNSENT_ADDRESS_MIN)
+        return true;
+    bytes = 0;
+    NM_LIST_EACH (item, &loop->limited_outputs)
+        bytes += conn_count_unsent(NM_CONTAINER(item, struct net_conn, limited));
+    return bytes <= net_get_buffer_limit(loop) / 2;
+}
+
 static void conn_on_output_grown(struct net_conn *conn, size_t bytes)
 {
     struct net_loop *loop = conn->u.h.loop->data;

@@ -110,6 +110,9 @@ void net_throttle(struct net_conn *conn, bool pause);
  * any of them. This function reports how many further bytes wait in the owner's queues.
  */
 void net_set_held_output(struct net_conn *conn, size_t bytes);
+/* Returns false if the connection would have much output with `bytes` more, while all
+ * connections together use over half of their common limit. Can visit all of them. */
+bool net_output_has_room(const struct net_conn *conn, size_t bytes);
 /* Exempts the connection of a trusted peer from that limit. */
 void net_exempt_output(struct net_conn *conn);
 /* Stops or resumes reading, to slow the sender down. */

@@ -11,8 +11,8 @@
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. That limit closes the session, so the
- * methods of users get an error instead of a long response much earlier, and their
- * streams end. A node marks the calls that it forwards with an origin, which is otherwise
+ * methods of users get an error instead of a long response much earlier.
+ * A node marks the calls that it forwards with an origin, which is otherwise
  * ignored; its own calls have more room. The output that waits in streams does not count,
  * because a reader can pause them: all streams share wire_stream_budget instead.
  * [I5] The response to a call that a server forwards is charged to the call's origin,
@@ -29,7 +29,7 @@
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
 /* bytes of input that a channel may buffer even if the buffer limit is exceeded */
 #define SHORT_MAX 4096u
-/* [I4] Unsent bytes of a session above which users get no response or frame longer than
+/* [I4] Unsent bytes of a session above which users get no response longer than
  * SESSION_SHORT_BYTES, and the same for the reads of a node for its tasks. */
 #define SESSION_USERS_UNSENT_MAX (48u << 20)
 #define SESSION_TASKS_UNSENT_MAX (192u << 20)
@@ -171,15 +171,19 @@ static int serve_check_session(const struct rpc_connection *connection, size_t s
     const struct wire_session *session = connection->session;
     const struct rpc_method *method = connection->method;
     bool is_of_user;
+    size_t unsent;
 
     if (size <= SESSION_SHORT_BYTES || !method_is_for_users(method) || !session->yamux ||
         session->dialled || !yamux_has_stream_limit(session->yamux))
         return 0;
     is_of_user = connection->origin || method->audience == RPC_USER;
-    if (yamux_count_unsent(session->yamux) <=
-        (is_of_user ? SESSION_USERS_UNSENT_MAX : SESSION_TASKS_UNSENT_MAX))
+    unsent = yamux_count_unsent(session->yamux);
+    if (is_of_user ? unsent <= SESSION_USERS_UNSENT_MAX &&
+                         (unsent <= SESSION_SHORT_BYTES ||
+                          net_output_has_room(session->conn, size))
+                   : unsent <= SESSION_TASKS_UNSENT_MAX)
         return 0;
-    if (serve_is_read(connection) || connection->state == AT_STREAM)
+    if (serve_is_read(connection))
         return nm_fail_http(reterr, 429,
                             "too many long answers wait on the connection to this agent: "
                             "try again later, or ask a server");
@@ -863,23 +867,15 @@ static void serve_stream_count_output(struct rpc_connection *connection, size_t 
     serve_update_charge(connection);
 }
 
-static void serve_stream_on_end(const struct nm_error *error, void *arg);
-
 static size_t serve_stream_on_data(const void *data, size_t size, void *arg)
 {
     struct rpc_connection *connection = arg;
     struct nm_buf out = { 0 };
-    struct nm_error error = { 0 };
     size_t backlog;
     bool event = connection->method->id == RPC_event_stream;
 
     if (connection->ended)
         return 0;
-    if (serve_check_session(connection, size, &error) < 0) {
-        rpc_stream_cancel(connection->stream);
-        serve_stream_on_end(&error, connection);
-        return 0;
-    }
     nm_msgpack_put_map(&out, 2);
     serve_put_text(&out, "Error");
     nm_msgpack_put_nil(&out);

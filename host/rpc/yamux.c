@@ -28,6 +28,9 @@ enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 #define JOINED_MAX 4096
 /* bytes that a stream can keep even above YAMUX_UNSENT_MAX or UNPROCESSED_MAX */
 #define SHORT_MAX (16u << 10)
+/* Above this backlog of the connection, long output stays in its stream and its budget.
+ * The windows of thousands of streams would exceed the limits of the connection. */
+#define BUDGET_BACKLOG_MAX (8u << 20)
 /* unprocessed input of an accepted session: the unfinished answers of a node */
 #define UNPROCESSED_MAX (128u << 20)
 /* Interval for pinging the peer: TCP does not report a peer that has disappeared. */
@@ -69,9 +72,9 @@ struct yamux {
     struct net_conn *conn;
     const struct yamux_ops *ops;
     void *arg;
-    struct yamux_stream *streams;           /* by ID */
-    size_t held;                            /* bytes in the `out` of all streams */
-    size_t unprocessed;                     /* bytes in the `in` of all streams */
+    struct yamux_stream *streams; /* by ID */
+    size_t held;                  /* bytes in the `out` of streams without a budget */
+    size_t unprocessed;           /* bytes in the `in` of all streams */
     size_t accepted_count, forwarded_count; /* of `streams` */
     uint32_t next_id, ping_id;
     bool dialler, closing;
@@ -143,9 +146,11 @@ void yamux_buffer_shrink(struct nm_buf *buffer)
 static void yamux_stream_report_buffers(struct yamux_stream *stream)
 {
     struct yamux *yamux = stream->yamux;
+    /* A budget ends only the stream, but the limit for held output closes the session. */
+    size_t held = stream->budget ? 0 : stream->out.n;
 
-    yamux->held += stream->out.n - stream->held;
-    stream->held = stream->out.n;
+    yamux->held += held - stream->held;
+    stream->held = held;
     yamux->unprocessed += stream->in.n - stream->unprocessed;
     stream->unprocessed = stream->in.n;
     net_set_held_output(yamux->conn, yamux->held + yamux->unprocessed);
@@ -206,6 +211,9 @@ bool yamux_stream_is_blocked(const struct yamux_stream *stream)
  * without reading, so an enlarged window counts only while the connection keeps up. */
 static size_t yamux_stream_get_frame_max(const struct yamux_stream *stream)
 {
+    if (stream->budget && yamux_stream_count_unsent(stream) > SHORT_MAX &&
+        net_backlog(stream->yamux->conn) >= BUDGET_BACKLOG_MAX)
+        return 0;
     if (stream->window_out <= YAMUX_WINDOW)
         return stream->window_out;
     return net_backlog(stream->yamux->conn) < NET_HIGH ? YAMUX_WINDOW : 0;

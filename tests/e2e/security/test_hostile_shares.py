@@ -208,5 +208,5 @@ def test_excess_of_one_user_ends_no_other_stream(load):
         job_submit(server, 'reader', shell('test -s /local/f'),
                    task='template {\n destination = "local/f"\n data = "{{ with nomadVar `nomad/jobs/reader` }}{{ .a }}{{ end }}"\n}')
         check_contains(job_events(server, 'reader'), 'Exit Code: 0')
-        session.stdin.write('after\n')
+        session.stdin.write('x' * 60_000 + 'after\n')
         check_contains(session.stdout.readline(), 'after')
