@@ -28,9 +28,10 @@ enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 #define JOINED_MAX 4096
 /* bytes that a stream can keep even above YAMUX_UNSENT_MAX or UNPROCESSED_MAX */
 #define SHORT_MAX (16u << 10)
-/* Above this backlog of the connection, long output stays in its stream and its budget.
- * The windows of thousands of streams would exceed the limits of the connection. */
-#define BUDGET_BACKLOG_MAX (8u << 20)
+/* Streams with a budget send in rounds of this size while the connection has at least as
+ * much to send. The windows of thousands of them would exceed its limits. A round ends
+ * when its bytes have left, so other output cannot stop these streams. */
+#define ROUND_BYTES (8u << 20)
 /* unprocessed input of an accepted session: the unfinished answers of a node */
 #define UNPROCESSED_MAX (128u << 20)
 /* Interval for pinging the peer: TCP does not report a peer that has disappeared. */
@@ -76,6 +77,10 @@ struct yamux {
     size_t held;                  /* bytes in the `out` of streams without a budget */
     size_t unprocessed;           /* bytes in the `in` of all streams */
     size_t accepted_count, forwarded_count; /* of `streams` */
+    uint64_t written_bytes;                 /* of all frames */
+    uint64_t round_end;    /* written_bytes after the last frame of the round */
+    size_t round_bytes;    /* see ROUND_BYTES */
+    uint32_t resume_count; /* varies the stream that continues first */
     uint32_t next_id, ping_id;
     bool dialler, closing;
     bool is_unlimited; /* yamux_lift_stream_limit() was called */
@@ -110,6 +115,7 @@ static void yamux_send_frame(struct yamux *yamux, int type, int flags, uint32_t 
 
     if (yamux->closing)
         return;
+    yamux->written_bytes += HEADER + (data ? length : 0);
     frame[0] = frame[2] = 0;
     frame[1] = (uint8_t)type;
     frame[3] = (uint8_t)flags;
@@ -212,7 +218,8 @@ bool yamux_stream_is_blocked(const struct yamux_stream *stream)
 static size_t yamux_stream_get_frame_max(const struct yamux_stream *stream)
 {
     if (stream->budget && yamux_stream_count_unsent(stream) > SHORT_MAX &&
-        net_backlog(stream->yamux->conn) >= BUDGET_BACKLOG_MAX)
+        stream->yamux->round_bytes >= ROUND_BYTES &&
+        net_backlog(stream->yamux->conn) >= ROUND_BYTES)
         return 0;
     if (stream->window_out <= YAMUX_WINDOW)
         return stream->window_out;
@@ -230,6 +237,10 @@ static void yamux_stream_flush(struct yamux_stream *stream)
                          stream->id, n, stream->out.p + stream->sent);
         stream->sent += n;
         stream->window_out -= n;
+        if (stream->budget && stream->yamux->round_bytes < ROUND_BYTES) {
+            stream->yamux->round_bytes += n;
+            stream->yamux->round_end = stream->yamux->written_bytes;
+        }
     }
     /* Compact the buffer only if at least as many bytes were sent as remain. This keeps
      * the total time linear. */
@@ -617,31 +628,23 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
 }
 
 /* ---- sessions ---------------------------------------------------------------------- */
-static void yamux_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
-{
-    struct yamux *yamux = arg;
-
-    yamux_input(yamux, in);
-    if (yamux->batch_frame_count < BATCH_FRAMES_MAX)
-        return;
-    /* libuv reads up to 32 times before it serves the next connection. */
-    yamux->batch_frame_count = 0;
-    net_yield(conn);
-}
-
+/* Begins a new round, and lets the streams continue. */
 static void yamux_on_drain(struct net_conn *conn, void *arg)
 {
     struct yamux *yamux = arg;
     uint32_t n = 0, *ids = nm_alloc((HASH_COUNT(yamux->streams) + 1) * sizeof *ids);
+    /* A round has room for at least this many windows. */
+    uint32_t first = yamux->resume_count++ * (ROUND_BYTES / YAMUX_WINDOW - 1);
 
     (void)conn;
+    yamux->round_bytes = 0;
     /* [I5] The callbacks may end any stream of the session. */
     for (struct yamux_stream *stream = yamux->streams; stream; stream = stream->hh.next)
         ids[n++] = stream->id;
     for (uint32_t i = 0; i < n; i++) {
         struct yamux_stream *stream;
 
-        HASH_FIND(hh, yamux->streams, &ids[i], sizeof ids[i], stream);
+        HASH_FIND(hh, yamux->streams, &ids[(first % n + i) % n], sizeof *ids, stream);
         if (stream) {
             yamux_stream_flush(stream);
             yamux_stream_notify_drain(stream);
@@ -649,6 +652,21 @@ static void yamux_on_drain(struct net_conn *conn, void *arg)
         }
     }
     free(ids);
+}
+
+static void yamux_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
+{
+    struct yamux *yamux = arg;
+
+    yamux_input(yamux, in);
+    if (!yamux->closing && yamux->round_bytes >= ROUND_BYTES &&
+        yamux->round_end + net_backlog(conn) <= yamux->written_bytes)
+        yamux_on_drain(conn, yamux);
+    if (yamux->batch_frame_count < BATCH_FRAMES_MAX)
+        return;
+    /* libuv reads up to 32 times before it serves the next connection. */
+    yamux->batch_frame_count = 0;
+    net_yield(conn);
 }
 
 static void yamux_on_closed(struct net_conn *conn, int err, void *arg)
