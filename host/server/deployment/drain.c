@@ -62,6 +62,10 @@ struct drain_tally {
     /* IDs on draining nodes: of settled allocations that do not work, and of all others
      */
     nomad_strings broken, drainable;
+    int64_t
+        drained_count; /* the highest count in the job versions of these allocations */
+    int64_t healthy_canaries;
+    nomad_strings canaries; /* working ones on draining nodes */
 };
 
 /* One pass visits the nodes one after another, and on each node the jobs. */
@@ -209,17 +213,18 @@ static bool alloc_is_only_counted(const struct nm_alloc *alloc, void *arg)
 
     return at == NM_NOWHERE ||
            (!nm_map_get(pass->drainer->nodes, alloc->node_id) &&
-            (alloc_is_canary(alloc) ||
-             alloc_has_health(alloc) ==
-                 sched_alloc_serves_move(alloc, pass->j->task_groups.v[at])));
+            !alloc_is_canary(alloc) &&
+            alloc_has_health(alloc) ==
+                sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]));
 }
 
 /* Counts an allocation of a service job in its group's tally. */
 static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *alloc)
 {
     uint32_t at = alloc_find_tally(pass, alloc);
+    const struct nm_task_group *version;
     struct drain_tally *tally;
-    bool serves,
+    bool serves, is_drained,
         is_absent = at != NM_NOWHERE &&
                     sched_node_is_absent(pass->drainer->server->sched, alloc->node_id);
 
@@ -227,41 +232,69 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
         census_settle(pass->census, alloc);
     if (at == NM_NOWHERE)
         return;
-    if (alloc_is_canary(alloc)) {
-        if (nm_map_get(pass->drainer->nodes, alloc->node_id))
-            nm_strings_push(pass->arena, &pass->go, alloc->id);
-        return;
-    }
     tally = &pass->tally[at];
     serves = sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]);
+    is_drained = nm_map_get(pass->drainer->nodes, alloc->node_id) != NULL;
+    if (alloc_is_canary(alloc)) {
+        tally->healthy_canaries += serves && !is_absent;
+        if (is_drained)
+            nm_strings_push(pass->arena, serves ? &tally->canaries : &pass->go,
+                            alloc->id);
+        return;
+    }
     tally->settled += alloc_has_health(alloc);
     tally->healthy += serves && !is_absent;
-    if (nm_map_get(pass->drainer->nodes, alloc->node_id))
-        nm_strings_push(pass->arena,
-                        alloc_has_health(alloc) && !serves ? &tally->broken
-                                                           : &tally->drainable,
-                        alloc->id);
+    if (!is_drained)
+        return;
+    nm_strings_push(pass->arena,
+                    alloc_has_health(alloc) && !serves ? &tally->broken
+                                                       : &tally->drainable,
+                    alloc->id);
+    version = alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+    tally->drained_count =
+        NM_MAX(tally->drained_count, version ? version->count : INT64_MAX);
+}
+
+/* Moves the first `count` allocations of the list, and returns the rest of `count`. */
+static int64_t drain_choose_first(struct drain_pass *pass, const nomad_strings *ids,
+                                  int64_t count)
+{
+    for (uint32_t i = 0; i < ids->n && count > 0; i++, count--)
+        nm_strings_push(pass->arena, &pass->go, ids->v[i]);
+    return count;
 }
 
 /* Moves max_parallel allocations of each group at a time, the broken ones first. The
- * others move only as long as count - max_parallel healthy ones remain. */
+ * others move only as long as count - max_parallel healthy ones remain. The same holds
+ * for its canaries, as long as their deployment replaces them. */
 static void job_choose_allocs(struct drain_pass *pass)
 {
+    const struct nm_deployment *deployment =
+        store_latest_deployment(pass->store, pass->j->namespace, pass->j->id);
+
     for (uint32_t i = 0; i < pass->j->task_groups.n; i++) {
         const struct nm_task_group *group = NM_AT(nm_task_group, pass->j->task_groups, i);
+        const struct nm_deployment_state *state =
+            deployment ? nm_dict_get(&deployment->task_groups, group->name) : NULL;
         const struct drain_tally *tally = &pass->tally[i];
-        int64_t staying, moves;
+        int64_t parallel = group->migrate ? group->migrate->max_parallel : 1, count,
+                moves;
+        bool awaits_promotion = state && state->desired_canaries > 0 && !state->promoted;
 
+        drain_choose_first(pass, &tally->canaries,
+                           awaits_promotion && fsm_deployment_is_active(deployment)
+                               ? tally->healthy_canaries - state->desired_canaries +
+                                     parallel
+                               : INT64_MAX);
         if (!tally->broken.n && !tally->drainable.n)
             continue;
-        staying = sched_get_group_count(pass->store, pass->j, group) -
-                  (group->migrate ? group->migrate->max_parallel : 1);
-        moves = tally->settled - staying;
-        for (uint32_t k = 0; k < tally->broken.n && moves > 0; k++, moves--)
-            nm_strings_push(pass->arena, &pass->go, tally->broken.v[k]);
-        moves = NM_MIN(moves, tally->healthy - staying);
-        for (uint32_t k = 0; k < tally->drainable.n && moves > 0; k++, moves--)
-            nm_strings_push(pass->arena, &pass->go, tally->drainable.v[k]);
+        count = sched_get_group_count(pass->store, pass->j, group);
+        if (awaits_promotion) /* The group grows only afterward. */
+            count = NM_MIN(count, tally->drained_count);
+        moves =
+            drain_choose_first(pass, &tally->broken, tally->settled - count + parallel);
+        drain_choose_first(pass, &tally->drainable,
+                           NM_MIN(moves, tally->healthy - count + parallel));
     }
 }
 

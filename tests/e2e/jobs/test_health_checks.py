@@ -434,14 +434,16 @@ def test_drain_waits_for_the_health_that_migrate_defines(mode):
         server.wait_for_alloc('web', 'complete')
 
 
-def test_drain_counts_no_canary():
-    (server,), (drained, spare) = cluster_start(1, 2)
+@pytest.mark.parametrize('count, version', [(2, 0), (4, 0), (2, 1)], ids=['originals', 'higher count', 'canaries'])
+def test_drain_limits_canaries_and_originals_separately(count, version):
+    (server,), clients = cluster_start(1, 2)
+    drained = clients[version]
     ids = {node['Name']: node['ID'] for node in server.get('/v1/nodes')}
 
     def submit(version):
         task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': [f'60{version}']}}
-        group = {'Name': 'g', 'Count': 2, 'Tasks': [task], 'Update': {'Canary': 2, 'MinHealthyTime': SECOND // 10, 'MaxParallel': 2},
-                 'Constraints': [{'LTarget': '${node.unique.name}', 'Operand': '=', 'RTarget': (drained, spare)[version].name}]}
+        group = {'Name': 'g', 'Count': count if version else 2, 'Tasks': [task], 'Update': {'Canary': 2, 'MinHealthyTime': SECOND // 10, 'MaxParallel': 2},
+                 'Constraints': [{'LTarget': '${node.unique.name}', 'Operand': '=', 'RTarget': clients[version].name}]}
         server.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [group]}})
         server.until(lambda: (d := server.get('/v1/job/web/deployment'))['JobVersion'] == version and d['TaskGroups']['g']['HealthyAllocs'] == 2, 'the health')
 
