@@ -366,7 +366,7 @@ static struct template_files task_list_template_files(struct task_runner *task,
     const nm_list *templates = &task->task->templates;
     const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
     bool has_noexec_secrets =
-        templates->n && alloc_dir_has_noexec_secrets(task->alloc->client);
+        templates->n && alloc_dir_has_noexec_secrets(task->alloc->client, false);
     struct template_files files = { 0 };
 
     for (uint32_t i = 0; i < templates->n; i++) {
@@ -449,7 +449,7 @@ void task_predict_scripts(struct task_runner *task, struct driver_task *handle,
     }
     if (scripts.n)
         program_set_scripts(handle, &scripts, !task_can_get_path(task),
-                            alloc_dir_has_noexec_secrets(task->alloc->client));
+                            alloc_dir_has_noexec_secrets(task->alloc->client, false));
 }
 
 /* Returns true if a template with env = true has the text, or is not in the job. */

@@ -549,7 +549,7 @@ static bool artifact_check_space(struct client_artifact *artifact, const char *c
 
     if (all->purpose != FOR_PREFETCH || all->cancelled ||
         !hook_destination_is_in_memory(artifact->spec->relative_dest) ||
-        !alloc_dir_has_noexec_secrets(artifact->task->alloc->client))
+        !alloc_dir_has_noexec_secrets(artifact->task->alloc->client, true))
         return true;
     bytes = download_measure_copy(nm_arena_printf(
         artifact->arena, "%s/%s", artifact->task->alloc->client->o.alloc_dir, contents));

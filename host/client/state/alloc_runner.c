@@ -139,7 +139,7 @@ bool alloc_task_runs_as_agent(const struct alloc_runner *alloc,
            task_has_isolation(alloc, task, NOMAD_FS_NONE);
 }
 
-bool alloc_dir_has_noexec_secrets(const struct client *client)
+bool alloc_dir_has_noexec_secrets(const struct client *client, bool if_unknown)
 {
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         const struct alloc_runner *alloc = iter.val;
@@ -155,5 +155,5 @@ bool alloc_dir_has_noexec_secrets(const struct client *client)
         if (folder >= 0)
             return fstatvfs(folder, &status) == 0 && (status.f_flag & ST_NOEXEC);
     }
-    return false;
+    return if_unknown;
 }

@@ -69,9 +69,10 @@ bool task_has_isolation(const struct alloc_runner *alloc, const struct nm_task *
                         enum nomad_isolation isolation);
 /* Reports that a check or the registration of a service has a new result. */
 void alloc_runner_note_checks(struct alloc_runner *alloc);
-/* Returns true if a running allocation shows that this node mounts secrets/ with noexec.
- * A launcher that cannot mount creates plain folders. */
-bool alloc_dir_has_noexec_secrets(const struct client *client);
+/* Returns true if this node mounts secrets/, with noexec and a size. A launcher that
+ * cannot mount creates plain folders. Returns `if_unknown` if no running allocation shows
+ * it. */
+bool alloc_dir_has_noexec_secrets(const struct client *client, bool if_unknown);
 /* Returns the port of the group with this label, or NULL. */
 const struct nm_allocated_port_mapping *alloc_find_port(const struct alloc_runner *alloc,
                                                         const char *label);

@@ -217,7 +217,7 @@ struct template_trial *template_trial_start(struct task_runner *task,
     trial->task = task;
     trial->arena = arena;
     trial->env = task_runner_env(task, arena);
-    trial->spec = alloc_dir_has_noexec_secrets(client) ? task->task : NULL;
+    trial->spec = alloc_dir_has_noexec_secrets(client, true) ? task->task : NULL;
     trial->templates = &task->task->templates;
     trial->denied = client->o.template_deny;
     trial->can_get = can_get;
