@@ -62,8 +62,6 @@ struct drain_tally {
     /* IDs on draining nodes: of settled allocations that do not work, and of all others
      */
     nomad_strings broken, drainable;
-    int64_t
-        drained_count; /* the highest count in the job versions of these allocations */
     int64_t healthy_canaries;
     nomad_strings canaries; /* working ones on draining nodes */
 };
@@ -222,7 +220,6 @@ static bool alloc_is_only_counted(const struct nm_alloc *alloc, void *arg)
 static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *alloc)
 {
     uint32_t at = alloc_find_tally(pass, alloc);
-    const struct nm_task_group *version;
     struct drain_tally *tally;
     bool serves, is_drained,
         is_absent = at != NM_NOWHERE &&
@@ -250,9 +247,28 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
                     alloc_has_health(alloc) && !serves ? &tally->broken
                                                        : &tally->drainable,
                     alloc->id);
-    version = alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
-    tally->drained_count =
-        NM_MAX(tally->drained_count, version ? version->count : INT64_MAX);
+}
+
+/* Returns the number of instances that the group has besides its canaries, including
+ * those that wait for a replacement. Reads all its allocations. */
+static int64_t group_count_instances(const struct drain_pass *pass,
+                                     const char *group_name)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_places_done) struct nm_places names = { 0 };
+    struct store_iter it =
+        store_allocs_by_job(pass->store, pass->j->namespace, pass->j->id);
+    const struct nm_alloc *alloc;
+    uint32_t count = 0;
+
+    store_iter_set_transient(&it);
+    while ((alloc = store_next(&it)) != NULL)
+        if (nm_streq(alloc->task_group, group_name) && !alloc_is_canary(alloc) &&
+            (!fsm_alloc_is_terminal(alloc) ||
+             sched_alloc_awaits_replacement(pass->store, alloc, pass->j)))
+            count +=
+                nm_places_put(&names, nm_arena_str(arena, alloc->name), count) == count;
+    return count;
 }
 
 /* Moves the first `count` allocations of the list, and returns the rest of `count`. */
@@ -289,8 +305,11 @@ static void job_choose_allocs(struct drain_pass *pass)
         if (!tally->broken.n && !tally->drainable.n)
             continue;
         count = sched_get_group_count(pass->store, pass->j, group);
-        if (awaits_promotion) /* The group grows only afterward. */
-            count = NM_MIN(count, tally->drained_count);
+        if (awaits_promotion) { /* The group grows only afterward. */
+            int64_t instances = group_count_instances(pass, group->name);
+
+            count = NM_MIN(count, instances);
+        }
         moves =
             drain_choose_first(pass, &tally->broken, tally->settled - count + parallel);
         drain_choose_first(pass, &tally->drainable,
