@@ -432,6 +432,8 @@ static void mount_convert_empty_dir(const struct kubernetes_mount *mount,
     bool can_use_tmpfs = is_user_writer && sharing.overlap_count == 1;
     const char *folder = NULL;
 
+    if (input_get(mount->pod->spec, "securityContext.fsGroup"))
+        input_report(mount->origin, DIFFERENCE_EMPTY_DIR_GROUP);
     input_accept(node, "medium", "");
     if (sharing.mount_count == 1 && input_accept(node, "medium", "Memory")) {
         output_number(mount_add_tmpfs(mount), "size",

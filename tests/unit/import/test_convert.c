@@ -1047,6 +1047,11 @@ static const struct {
                                                                    "ca-key: private}}",
       IMPORT_CHANGED,
       { "v-0/ca\" perms = \"0440\"", "!private" } },
+    { POD("securityContext: {fsGroup: 1}, dnsConfig: {options: [{name: use-vc}]}, "
+          "volumes: [{name: v, emptyDir: {}}]",
+          "volumeMounts: [{name: v, mountPath: /e}]"),
+      IMPORT_CHANGED,
+      { "fsGroup does not apply", "set dns_options" } },
     { POD("securityContext: {fsGroup: 1}, volumes: [{name: v, persistentVolumeClaim: "
           "{claimName: c}}]",
           "volumeMounts: [{name: v, mountPath: /v, subPath: a}, {name: v, mountPath: /w, "
