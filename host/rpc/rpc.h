@@ -324,7 +324,8 @@ void rpc_caller_free(
 struct rpc_pending *rpc_call(struct rpc_caller *caller, enum rpc_method_id id,
                              const void *req, rpc_local_cb *cb, void *arg);
 /* Like rpc_call(), on behalf of the caller at the address `origin`. A server accepts this
- * address only from its own process and from other servers. */
+ * address only from its own process and from other servers. On a node, the call counts
+ * toward the share of forwarded requests, and can fail with NM_ELIMIT. */
 struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
                                  enum rpc_method_id id, const void *req, rpc_local_cb *cb,
                                  void *arg);

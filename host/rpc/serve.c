@@ -11,10 +11,10 @@
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. That limit closes the session, so the
- * methods of users get an error instead of a long response much earlier.
- * A node marks the calls that it forwards with an origin, which is otherwise
- * ignored; its own calls have more room. The output that waits in streams does not count,
- * because a reader can pause them: all streams share wire_stream_budget instead.
+ * methods of users get an error instead of a long response much earlier. A node marks the
+ * calls that it forwards with an origin, which is otherwise ignored; its own calls have
+ * more room. The output that waits in streams does not count, because a reader can pause
+ * them: all streams share wire_stream_budget instead.
  * [I5] The response to a call that a server forwards is charged to the call's origin,
  *      until that server has read it and ends the channel. A forwarded stream is
  *      charged to its origin, too, with the output that waits for that server. */

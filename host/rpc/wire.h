@@ -46,7 +46,7 @@ void chan_end(struct wire_chan *ch); /* closes after the queued data is sent */
 struct wire_header {
     uint64_t seq;
     const char *method, *error;
-    const char *origin; /* of a request between servers, as in struct rpc_peer */
+    const char *origin; /* of a forwarded request, as in struct rpc_peer */
 };
 int wire_header_read(const void *data, size_t size, struct nm_arena *arena,
                      struct wire_header *ret);

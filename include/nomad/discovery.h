@@ -98,8 +98,8 @@ struct nomad_service {
      *   Name     name of the service before its variables were replaced
      *   Port     label of the service's port
      *   Ports    the ports that Connect or Port name, and those that were added for the
-     *            proxy, by label: Address and Value on the node, and To, the
-     *            port in the network of the group */
+     *            proxy, by label: Address and Value on the node, and To, the port in the
+     *            network of the group */
     nomad_any mesh;
     /* If true, the operator has not given the agent's credential to the job's namespace.
      * A plugin with login must then not register the service with this credential. */
