@@ -182,7 +182,7 @@ static char *job_make_key(const struct store_alloc *row)
 }
 
 /* A canary runs in addition to the count of its group, and replaces no instance yet. */
-static bool alloc_is_canary(const struct nm_alloc *alloc)
+static bool alloc_is_unpromoted(const struct nm_alloc *alloc)
 {
     return alloc->deployment_status && alloc->deployment_status->canary;
 }
@@ -190,7 +190,7 @@ static bool alloc_is_canary(const struct nm_alloc *alloc)
 static bool alloc_stays_with_health(const struct nm_alloc *alloc)
 {
     return !fsm_alloc_is_terminal(alloc) && !alloc_is_migrating(alloc) &&
-           !alloc_is_canary(alloc) && alloc_has_health(alloc);
+           !alloc_is_unpromoted(alloc) && alloc_has_health(alloc);
 }
 
 /* Returns the position of the allocation's tally, or NM_NOWHERE if it does not count. */
@@ -211,7 +211,7 @@ static bool alloc_is_only_counted(const struct nm_alloc *alloc, void *arg)
 
     return at == NM_NOWHERE ||
            (!nm_map_get(pass->drainer->nodes, alloc->node_id) &&
-            !alloc_is_canary(alloc) &&
+            !alloc_is_unpromoted(alloc) &&
             alloc_has_health(alloc) ==
                 sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]));
 }
@@ -232,7 +232,7 @@ static void group_count_alloc(struct drain_pass *pass, const struct nm_alloc *al
     tally = &pass->tally[at];
     serves = sched_alloc_serves_move(alloc, pass->j->task_groups.v[at]);
     is_drained = nm_map_get(pass->drainer->nodes, alloc->node_id) != NULL;
-    if (alloc_is_canary(alloc)) {
+    if (alloc_is_unpromoted(alloc)) {
         tally->healthy_canaries += serves && !is_absent;
         if (is_drained)
             nm_strings_push(pass->arena, serves ? &tally->canaries : &pass->go,
@@ -263,7 +263,7 @@ static int64_t group_count_instances(const struct drain_pass *pass,
 
     store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL)
-        if (nm_streq(alloc->task_group, group_name) && !alloc_is_canary(alloc) &&
+        if (nm_streq(alloc->task_group, group_name) && !alloc_is_unpromoted(alloc) &&
             (!fsm_alloc_is_terminal(alloc) ||
              sched_alloc_awaits_replacement(pass->store, alloc, pass->j)))
             count +=
