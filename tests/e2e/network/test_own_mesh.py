@@ -301,12 +301,13 @@ socketserver.ThreadingTCPServer.daemon_threads = True
 socketserver.ThreadingTCPServer(('127.0.0.1', 9001), Echo).serve_forever()
 '''
 
-# Connects to its upstream when it starts, and again when it is asked to stop.
+# Connects to its upstream when it starts, and again when it is asked to stop. Unbuffered output needs one write for
+# each argument of print(), so a reader could see half of a line with several arguments.
 CALLER = '''
 import os, signal, socket, time
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
 address = ('127.0.0.1', int(os.environ['NOMAD_UPSTREAM_PORT_api_own']))
-print('first connection:', socket.socket().connect_ex(address))
+print(f'first connection: {socket.socket().connect_ex(address)}')
 signal.sigwait([signal.SIGINT])
 while True:
     try:
@@ -418,7 +419,7 @@ def check_start(mesh):
         log = mesh.clients[node].wait_for_log(alloc['ID'], 'first connection:', '-task', 'main')
         if 'first connection: 0' not in log:  # the client waits only for a limited time, and then says so
             mesh.until(lambda alloc=alloc: 'does not report' in json.dumps(mesh.server.get(f'/v1/allocation/{alloc["ID"]}')['TaskStates']),
-                       'a task that waits for its proxy')
+                       f'a task that waits for its proxy (the task on node {node} has printed {log!r})')
 
 
 def check_streams(mesh):
