@@ -46,7 +46,7 @@ struct story {
 
 static void story_check(struct story *story, const char *found, const char *pattern)
 {
-    if (!story->failure && fnmatch(pattern, found, 0) != 0)
+    if (!story->failure && fnmatch(pattern, found, FNM_EXTMATCH) != 0)
         story->failure =
             nm_arena_printf(story->arena, "expected '%s', found '%s'", pattern, found);
 }
