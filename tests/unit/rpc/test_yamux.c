@@ -318,6 +318,39 @@ static void budget_resets_the_largest_streams(void **state)
     assert_int_equal(budget.bytes, 0);
 }
 
+/* Other streams write as much as the peer reads, so the connection never drains. */
+static void waiting_stream_continues_on_a_busy_connection(void **state)
+{
+    enum { STREAM_COUNT = 64 };
+    static const uint8_t ping[12] = { 0, 2, 0, 1 };
+    static char text[YAMUX_WINDOW];
+    struct yamux_budget budget = { .limit = SIZE_MAX };
+    struct yamux_stream *last = NULL;
+    struct session session;
+
+    (void)state;
+    session_open(&session);
+    for (int i = 0; i < STREAM_COUNT; i++) {
+        last = yamux_stream_open(session.yamux, &silent_ops, NULL);
+        yamux_stream_set_budget(last, &budget);
+        yamux_stream_write(last, text, sizeof text);
+    }
+    assert_true(yamux_stream_is_blocked(last));
+    for (int i = 0; yamux_stream_is_blocked(last); i++) {
+        assert_true(i < 4 * STREAM_COUNT);
+        yamux_stream_write(yamux_stream_open(session.yamux, &silent_ops, NULL), text,
+                           sizeof text);
+        for (size_t taken = 0; taken < sizeof text;) {
+            ssize_t n = recv(session.peer, text, sizeof text - taken, MSG_DONTWAIT);
+
+            taken += n > 0 ? (size_t)n : 0;
+            assert_int_equal(write(session.peer, ping, sizeof ping), sizeof ping);
+            net_loop_run_once(session.loop);
+        }
+    }
+    session_close(&session);
+}
+
 static void stream_store_code(const struct nm_error *error, void *arg)
 {
     *(int *)arg = error->code;
@@ -603,6 +636,7 @@ int main(void)
         cmocka_unit_test(ended_stream_extends_the_window),
         cmocka_unit_test(unsent_data_of_a_session_is_limited),
         cmocka_unit_test(budget_resets_the_largest_streams),
+        cmocka_unit_test(waiting_stream_continues_on_a_busy_connection),
         cmocka_unit_test(small_machine_keeps_less_input_of_streams),
         cmocka_unit_test(huge_message_of_a_node_fails_only_its_call),
         cmocka_unit_test(unfinished_answers_of_a_node_are_limited),
