@@ -249,8 +249,8 @@ static int64_t group_free_update_slots(const struct system_eval *eval,
     *ret_canaries = group->vacant + group->inherited_canaries;
     if (reconciler->paused || reconciler->failed)
         return 0;
-    for (uint32_t i = 0; reconciler->rolls_out_data && i < group->inplace.n; i++)
-        n -= reconciler_inherits_outage(
+    for (uint32_t i = 0; i < group->inplace.n; i++)
+        n -= reconciler_inplace_takes_slot(
             reconciler,
             store_alloc(eval->context->st, NM_AT(nm_alloc, group->inplace, i)->id));
     for (const struct system_node *node = eval->first; node; node = node->next) {

@@ -112,6 +112,11 @@ static inline bool reconciler_inherits_outage(const struct reconciler *reconcile
     return reconciler->rolls_out_data && !sched_alloc_is_healthy_now(alloc);
 }
 
+/* Returns true if an allocation that this plan updates in place counts toward
+ * max_parallel at once. Otherwise it counts only from the next evaluation. */
+bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,
+                                   const struct nm_alloc *alloc);
+
 struct reconcile_names;
 
 /* One task group and its allocations. */

@@ -301,6 +301,14 @@ bool alloc_uses_update_slot(const struct nm_alloc *alloc)
     return !(group && group->update && nm_streq(group->update->health_check, "manual"));
 }
 
+bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,
+                                   const struct nm_alloc *alloc)
+{
+    return reconciler_inherits_outage(reconciler, alloc) ||
+           (alloc_get_health(alloc) == ALLOC_UNHEALTHY &&
+            !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN));
+}
+
 /* Returns true if the deployment has updated the allocation in place, and neither a
  * health report nor a replacement can arrive while its node is disconnected. */
 static bool alloc_is_out_of_reach(const struct nm_alloc *alloc,
@@ -323,17 +331,19 @@ static int64_t group_free_update_slots(const struct reconcile_group *group)
         !(group_count_live(group, RA_DESTRUCTIVE) + group_count_live(group, RA_MIGRATE)))
         return group->tg->count;
     n = group->tg->update->max_parallel;
-    for (size_t i = 0; reconciler->rolls_out_data && i < group->n; i++)
+    for (size_t i = 0; i < group->n; i++)
         n -= (group->v[i].marks & RA_INPLACE) &&
-             reconciler_inherits_outage(reconciler, group->v[i].alloc);
+             reconciler_inplace_takes_slot(reconciler, group->v[i].alloc);
     if (!reconciler->deployment)
         return NM_MAX(n, 0);
     if (reconciler->paused || reconciler->failed || group_has_unpromoted_canaries(group))
         return 0;
     for (size_t i = 0; i < group->n; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
+        /* The replacement of a moved allocation inherits its slot. */
+        bool is_moving = (group->v[i].marks & (RA_MIGRATE | RA_STOP)) == RA_MIGRATE;
 
-        if (!group_counts_alloc(group, &group->v[i]) ||
+        if (!(is_moving || group_counts_alloc(group, &group->v[i])) ||
             !nm_streq(alloc->deployment_id, reconciler->deployment->id))
             continue;
         if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
