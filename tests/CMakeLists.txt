@@ -68,6 +68,9 @@ set_tests_properties(modules.appends PROPERTIES LABELS "fast;modules")
 add_test(NAME modules.bounds COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/bounds.py ${CMAKE_SOURCE_DIR})
 set_tests_properties(modules.bounds PROPERTIES LABELS "fast;modules")
+add_test(NAME modules.searches COMMAND ${Python3_EXECUTABLE}
+  ${CMAKE_CURRENT_SOURCE_DIR}/modules/searches.py ${CMAKE_SOURCE_DIR})
+set_tests_properties(modules.searches PROPERTIES LABELS "fast;modules")
 add_test(NAME modules.errors COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/errors.py
   ${CMAKE_SOURCE_DIR}/host ${CMAKE_SOURCE_DIR}/sdk ${CMAKE_CURRENT_SOURCE_DIR})

@@ -36,8 +36,8 @@ static void type_error_write(const struct nomad_schema *schema, const char *what
 {
     static const char field[] = " into Go struct field ",
                       value[] = " into Go value of type ";
-    const char *of = strstr(what, field),
-               *type = strstr(what, parsed ? " of type " : value);
+    const char *of = nm_find_text(what, field),
+               *type = nm_find_text(what, parsed ? " of type " : value);
     const struct go_type *go_type = NULL;
     size_t n = strlen(schema->name);
 

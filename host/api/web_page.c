@@ -105,7 +105,7 @@ void ui_page(struct api *api, struct http_request *request)
     http_set_header(request, "Cache-Control",
                     lasting ? "public, max-age=31536000, immutable" : "no-cache");
     known = http_header(request, "If-None-Match");
-    if (known && strstr(known, file->etag))
+    if (known && nm_find_text(known, file->etag))
         http_reply(request, 304, NULL, NULL, 0);
     else
         http_reply_gzip(request, file->type, file->gzip, file->gzip_n, file->plain_n);

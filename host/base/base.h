@@ -251,6 +251,9 @@ bool nm_strcaseeq(const char *left,
 int nm_strcmp(const char *left, const char *right); /* NULL sorts like "" */
 bool nm_has_prefix(const char *text, const char *prefix);
 bool nm_has_suffix(const char *text, const char *suffix);
+/* Works like strstr(), in a time that is linear in the length of `part` and in the
+ * position of the result. Use it unless `part` is a literal. */
+char *nm_find_text(const char *text, const char *part);
 /* Returns true if the pattern matches the whole string. '*' stands for any characters,
  * also none (the rules of ryanuber/go-glob). */
 bool nm_glob(const char *pattern, const char *text);

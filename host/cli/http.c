@@ -270,7 +270,7 @@ static bool error_is_lost_response(const char *text)
                                          "the leader was lost while" };
 
     for (size_t i = 0; i < NM_COUNT(words); i++)
-        if (strstr(text, words[i]))
+        if (nm_find_text(text, words[i]))
             return true;
     return false;
 }

@@ -114,7 +114,7 @@ static void compose_check_overrides(struct compose *compose)
     if (compose->is_piped)
         import_report(import, NULL, DIFFERENCE_PIPED, NULL);
     if (!nm_empty(files) &&
-        (is_default || (!compose->is_piped && strstr(files, import->path))) &&
+        (is_default || (!compose->is_piped && nm_find_text(files, import->path))) &&
         !nm_streq(input_resolve_path(import, files),
                   input_resolve_path(import, import->path)))
         import_report(import, NULL, DIFFERENCE_OVERRIDE, "the files of COMPOSE_FILE");

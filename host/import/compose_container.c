@@ -359,7 +359,7 @@ static const char *signal_convert(struct nm_arena *arena, struct input *field)
     text = unicode_map(arena, text, strlen(text), unicode_upper, &length);
     if (!nm_has_prefix(text, "SIG"))
         text = nm_arena_printf(arena, "SIG%s", text);
-    if (!strstr("," NM_SIGNAL_NAMES ",", nm_arena_printf(arena, ",%s,", text)))
+    if (!nm_find_text("," NM_SIGNAL_NAMES ",", nm_arena_printf(arena, ",%s,", text)))
         input_reject(field,
                      "No node offers this signal. Write one of these: " NM_SIGNAL_NAMES);
     return text;

@@ -651,7 +651,7 @@ static bool service_has_storage(struct compose_service *service, const char *fol
         if (nm_has_prefix(mount->target, folder))
             return true;
         INPUT_EACH (item, input_get(service->node, "environment"))
-            if (strstr(input_peek(item, ""), mount->target))
+            if (nm_find_text(input_peek(item, ""), mount->target))
                 return true;
     }
     return false;

@@ -49,7 +49,7 @@ static nomad_strings earlier_find_all(const struct earlier_job *earlier, const c
     struct nm_arena *arena = earlier->import->arena;
     nomad_strings found = { 0 };
 
-    for (const char *at = earlier->text; (at = strstr(at, mark));) {
+    for (const char *at = earlier->text; (at = nm_find_text(at, mark));) {
         size_t length;
 
         at += strlen(mark);

@@ -67,7 +67,7 @@ void variable_init(struct import_variable *variable, struct import *import,
     if (access(path, F_OK) == 0) {
         if (!variable_parse(variable, input_read_file(import, path, INPUT_FILE_MAX)))
             import_report(import, NULL, DIFFERENCE_VALUES_INVALID, variable->file);
-    } else if (strstr(variable->earlier_job, variable->path)) {
+    } else if (nm_find_text(variable->earlier_job, variable->path)) {
         variable_report_missing(variable);
     } else {
         variable->is_new = true;
@@ -140,7 +140,7 @@ static bool variable_keep(struct import_variable *variable, const char *name,
 /* Keeps each item whose name follows `mark` in the previous job, which probably runs. */
 static void variable_keep_used(struct import_variable *variable, const char *mark)
 {
-    for (const char *at = variable->earlier_job; (at = strstr(at, mark));) {
+    for (const char *at = variable->earlier_job; (at = nm_find_text(at, mark));) {
         const char *name, *value;
 
         at += strlen(mark);

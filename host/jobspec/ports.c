@@ -273,7 +273,7 @@ static void text_find_inserted(struct ports_group *group, const char *text)
     static const char prefix[] = "NOMAD_PORT_";
     struct nm_arena *arena = group->faults->arena;
 
-    for (const char *at = text; (at = strstr(at, prefix)) != NULL;) {
+    for (const char *at = text; (at = nm_find_text(at, prefix)) != NULL;) {
         const char *label = at + strlen(prefix);
         size_t length = strcspn(label, "}\"`$ \n");
 

@@ -46,7 +46,7 @@ static bool hierarchy_restricts_process(const struct group_hierarchy *hierarchy,
 {
     char text[CGROUP_TEXT];
     const char *path =
-        strstr(cgroup_read_file("/proc/self", "cgroup", text), hierarchy->marker);
+        nm_find_text(cgroup_read_file("/proc/self", "cgroup", text), hierarchy->marker);
     _cleanup_free_ char *group = NULL;
 
     if (!path)

@@ -11,7 +11,7 @@ bool nm_labels_add_job(struct nm_labels *labels, struct nm_arena *arena, const c
     nm_labels_add(labels, "job", job_id);
     nm_labels_add(labels, "namespace", ns);
     for (size_t i = 0; i < NM_COUNT(kinds); i++) {
-        const char *at = strstr(job_id, kinds[i].infix);
+        const char *at = nm_find_text(job_id, kinds[i].infix);
 
         if (!at)
             continue;

@@ -158,7 +158,7 @@ static void plugin_print_warning(const struct pw_plugin *plugin, const char *tex
     _cleanup_free_ char *line =
         nm_asprintf("WARNING: plugin \"%s\": %s\n", plugin->name, text);
 
-    if (strstr(nm_buf_cstr(&printed), line))
+    if (nm_find_text(nm_buf_cstr(&printed), line))
         return;
     nm_buf_puts(&printed, line);
     fputs(line, stderr);

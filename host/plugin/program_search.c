@@ -213,7 +213,7 @@ static const char *path_in_task_folder(const struct program_search *search,
 {
     const char *folder =
         nm_arena_printf(search->arena, "/%s/%s/", task->alloc_id, task->name);
-    const char *inside = strstr(path, folder);
+    const char *inside = nm_find_text(path, folder);
 
     if (!inside || !nm_empty(search->spec->root))
         return NULL;
@@ -247,7 +247,7 @@ static const char *command_find_own_file(const struct program_search *search,
 {
     const char *command = search->spec->command, *path;
 
-    if (strstr(command, task->alloc_id))
+    if (nm_find_text(command, task->alloc_id))
         return path_in_task_folder(search, task, command);
     if (*command == '/' && task_can_see(search, command))
         return nm_empty(search->spec->root) ? NULL
@@ -295,7 +295,7 @@ static bool env_can_find(const struct program_search *search,
     for (uint32_t i = 0; i < env->n; i++)
         if (nm_has_prefix(env->v[i], "PATH="))
             folders = nm_arena_str(search->arena, env->v[i] + strlen("PATH="));
-    if (!folders || !task->is_path_known || strstr(folders, task->m.alloc_id) ||
+    if (!folders || !task->is_path_known || nm_find_text(folders, task->m.alloc_id) ||
         strlen(folders) >= PATH_MAX || !*name || *name == '-' || strpbrk(name, "/= \t"))
         return true;
     for (const char *folder; (folder = strsep(&folders, ":")) != NULL;)
@@ -356,7 +356,7 @@ int program_predict_search(const struct driver_task *task, const struct exec_spe
                                      .work = &work,
                                      .has_unusable = &has_unusable };
     const char *command = nm_s(spec->command);
-    bool is_in_alloc = strstr(command, task->m.alloc_id);
+    bool is_in_alloc = nm_find_text(command, task->m.alloc_id);
     bool has_root = !nm_empty(spec->root);
 
     /* Other processes are helpers of their driver. */

@@ -110,7 +110,7 @@ enum rpc_why rpc_error_reason(const struct nm_error *error)
     if (why != RPC_WHY_OTHER)
         return why;
     for (size_t i = 0; i < NM_COUNT(method_texts); i++)
-        if (strstr(error->what, method_texts[i].text))
+        if (nm_find_text(error->what, method_texts[i].text))
             return method_texts[i].why;
     return error->code == -NM_ENOTFOUND ? RPC_WHY_NOT_FOUND : RPC_WHY_OTHER;
 }

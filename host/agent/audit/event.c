@@ -116,9 +116,9 @@ const char *audit_redact(const char *text, const char *token, struct nm_arena *a
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
     const char *at;
 
-    if (!text || nm_empty(token) || !strstr(text, token))
+    if (!text || nm_empty(token) || !nm_find_text(text, token))
         return text;
-    for (; (at = strstr(text, token)); text = at + strlen(token)) {
+    for (; (at = nm_find_text(text, token)); text = at + strlen(token)) {
         nm_buf_put(&out, text, (size_t)(at - text));
         nm_buf_puts(&out, REDACTED);
     }

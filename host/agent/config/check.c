@@ -73,7 +73,7 @@ static bool text_is_one_of(const char *text, const char *words)
 {
     size_t n = strlen(text);
 
-    for (const char *p = words; (p = strstr(p, text)) != NULL; p += n)
+    for (const char *p = words; (p = nm_find_text(p, text)) != NULL; p += n)
         if ((p == words || p[-1] == ' ') && (!p[n] || p[n] == ' '))
             return true;
     return false;

@@ -115,7 +115,7 @@ static void telemetry_name_key(const struct nm_agent_telemetry *telemetry,
 
     for (size_t i = 0; i < keys->n; i++)
         if (keys->v[i]->type == NM_STRING &&
-            strstr(error->what, nm_arena_printf(arena, "'%s'", keys->v[i]->s))) {
+            nm_find_text(error->what, nm_arena_printf(arena, "'%s'", keys->v[i]->s))) {
             snprintf(error->where, sizeof error->where, "telemetry.%s", keys->k[i]);
             return;
         }

@@ -170,7 +170,7 @@ static int re2_read_posix_class(struct re2_reader *reader)
         return 0;
     text += 2 + (text[2] == '^');
     snprintf(name, sizeof name, " %.*s ", (int)NM_MIN(end - text, 12), text);
-    if (!strstr(names, name) || end == text) {
+    if (!nm_find_text(names, name) || end == text) {
         re2_fail(reader, "invalid character class range", reader->s, end + 2);
         return -1;
     }

@@ -46,29 +46,45 @@ int nm_text_compare(const void *left, const void *right)
     return strcmp(*(const char *const *)left, *(const char *const *)right);
 }
 
+char *nm_find_text(const char *text, const char *part)
+{
+    enum { SHORT_MAX = 32 };
+    size_t length = strlen(part);
+
+    if (length <= SHORT_MAX)
+        return strstr(text, part);
+    /* Doubles the searched range, so that an early result does not cost the length of the
+     * whole text. */
+    for (size_t range = 2 * length;; range *= 2) {
+        size_t size = strnlen(text, range);
+        char *at = memmem(text, size, part, length);
+
+        if (at || size < range)
+            return at;
+    }
+}
+
 bool nm_glob(const char *pattern, const char *text)
 {
-    const char *star = NULL, *back = NULL;
+    const char *star = strchr(pattern, '*'), *end;
+    size_t length;
 
-    /* Matches greedily and keeps only one backtracking position, so the time is linear in
-     * practice. */
-    while (*text) {
-        if (*pattern == '*') {
-            star = pattern++;
-            back = text;
-        } else if (*pattern == *text) {
-            pattern++;
-            text++;
-        } else if (star) {
-            pattern = star + 1;
-            text = ++back;
-        } else {
+    if (!star)
+        return !strcmp(pattern, text);
+    length = (size_t)(star - pattern);
+    if (strncmp(pattern, text, length) != 0)
+        return false;
+    text += length;
+    end = text + strlen(text);
+    /* The first occurrence of each inner part leaves the most text for the later ones. */
+    for (pattern = star + 1; (star = strchr(pattern, '*')); pattern = star + 1) {
+        length = (size_t)(star - pattern);
+        text = memmem(text, (size_t)(end - text), pattern, length);
+        if (!text)
             return false;
-        }
+        text += length;
     }
-    while (*pattern == '*')
-        pattern++;
-    return !*pattern;
+    return nm_has_suffix(text, pattern);
 }
 
 /* Returns the edit distance, or a value above `max` if it is larger. An inserted, missing

@@ -37,7 +37,7 @@ static bool words_contain(const char *words, const char *word)
 {
     size_t n = strlen(word);
 
-    for (const char *p = words; (p = strstr(p, word)) != NULL; p++)
+    for (const char *p = words; (p = nm_find_text(p, word)) != NULL; p++)
         if ((p == words || p[-1] == ' ') && (p[n] == ' ' || !p[n]))
             return true;
     return false;

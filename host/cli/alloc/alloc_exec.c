@@ -413,9 +413,9 @@ static void session_hint_no_program(const struct alloc_exec_session *session,
                                     const char *program)
 {
     static const char missing[] = "executable file";
-    bool is_missing = strstr(session->close_reason, missing) ||
+    bool is_missing = nm_find_text(session->close_reason, missing) ||
                       (strstr(session->first_output, "OCI runtime") &&
-                       strstr(session->first_output, missing));
+                       nm_find_text(session->first_output, missing));
 
     if (is_missing && cli_hints_enabled())
         fprintf(stderr,

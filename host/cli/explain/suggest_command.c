@@ -170,7 +170,7 @@ void cli_hint_nothing(struct cli *cli, const char *what, const char *list)
 void cli_hint_bootstrapped(struct cli *cli)
 {
     static const char before[] = "reset index: ";
-    const char *index = strstr(cli->err.what, before);
+    const char *index = nm_find_text(cli->err.what, before);
 
     if (!index || !cli_hints_enabled())
         return;
@@ -264,7 +264,7 @@ static const char *meta_options_format(struct cli *cli, const char *keys)
 void cli_hint_not_dispatched(struct cli *cli, const char *job)
 {
     static const char lacks[] = "required meta keys: ";
-    const char *keys = strstr(cli->err.what, lacks);
+    const char *keys = nm_find_text(cli->err.what, lacks);
     const char *add = keys ? meta_options_format(cli, keys + strlen(lacks)) : "";
     bool payload = strstr(cli->err.what, "Payload is not provided") != NULL;
 
@@ -302,7 +302,7 @@ static bool has_plugin(struct cli *cli, const json_t *node, const char *wanted,
         if (!strcmp(dot, ".version")) {
             if (!strcmp(name, wanted))
                 return true;
-            if (!strstr(*there, name))
+            if (!nm_find_text(*there, name))
                 *there = nm_arena_printf(cli->arena, "%s%s%s", *there,
                                          **there ? ", " : "", name);
         } else if (!strcmp(name, wanted)) {

@@ -156,7 +156,7 @@ const char *cli_label_to_variable(struct nm_arena *arena, const char *label)
 static void hint_undefined_port(struct cli *cli, const char *what)
 {
     static const char begin[] = "port label \"";
-    const char *at = strstr(what, begin), *label;
+    const char *at = nm_find_text(what, begin), *label;
 
     if (!at)
         return;
@@ -172,9 +172,9 @@ static void hint_undefined_port(struct cli *cli, const char *what)
 /* Adds a line to `rules`, unless they contain it. */
 static const char *policy_add_rule(struct cli *cli, const char *rules, const char *rule)
 {
-    return strstr(rules, rule) ? rules
-                               : nm_arena_printf(cli->arena, "%s    %s\n", rules,
-                                                 cli_printable(cli, rule));
+    return nm_find_text(rules, rule) ? rules
+                                     : nm_arena_printf(cli->arena, "%s    %s\n", rules,
+                                                       cli_printable(cli, rule));
 }
 
 /* Returns the name, or a placeholder if it would widen a suggested policy. */

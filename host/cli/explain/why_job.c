@@ -317,7 +317,7 @@ static void add_reasons(struct cli *cli, struct placement_reasons *all, char *sa
     static const char arrow[] = "\n==> ";
 
     for (char *next; said; said = next) {
-        next = *said ? strstr(said + 1, arrow) : NULL; /* the text can be empty */
+        next = *said ? nm_find_text(said + 1, arrow) : NULL; /* the text can be empty */
         if (next)
             *next = '\0';
         if (*said)

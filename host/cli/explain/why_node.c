@@ -19,7 +19,7 @@ static void names_add(struct node_names *names, const char *name)
 {
     size_t len = strlen(name);
 
-    for (const char *at = names->text; (at = strstr(at, name)); at += len)
+    for (const char *at = names->text; (at = nm_find_text(at, name)); at += len)
         if ((at == names->text || at[-1] == ' ') && (!at[len] || at[len] == ','))
             return;
     if (names->n < NAMES_MAX)

@@ -169,7 +169,7 @@ void cli_hint_refused(struct cli *cli)
     } else if (strstr(what, "No path to region")) {
         fputc('\n', stderr);
         cli_hint_region(cli);
-    } else if (strstr(what, nm_code_text(NM_ENONODE))) {
+    } else if (nm_find_text(what, nm_code_text(NM_ENONODE))) {
         fputs("\n==> The node is not connected to a server. Find it with nomad node "
               "status, and check its agent and its network\n",
               stderr);

@@ -16,7 +16,7 @@ static const char *missing_variable_parse_next(struct cli *cli, const char *text
                                                struct missing_dependency *ret)
 {
     static const char begin[] = "nomad.var.block(";
-    const char *at = strstr(text, begin), *end;
+    const char *at = nm_find_text(text, begin), *end;
     size_t n;
 
     if (!at || !(end = strchr(at, ')')))

@@ -37,7 +37,7 @@ static json_t *job_regions(const json_t *job)
 static const char *job_format_purge(struct cli *cli, const json_t *job)
 {
     static const char lead[] = "region \"";
-    const char *region = strstr(cli->err.what, lead);
+    const char *region = nm_find_text(cli->err.what, lead);
     bool is_global = json_array_size(job_regions(job));
     struct cli target = *cli;
 
@@ -296,7 +296,8 @@ static const char *plan_find_warning(const json_t *plan, const char *lead)
 {
     static const char item[] = "\n* ";
 
-    for (const char *at = json_text(plan, "Warnings"); (at = strstr(at, item)) != NULL;) {
+    for (const char *at = json_text(plan, "Warnings");
+         (at = nm_find_text(at, item)) != NULL;) {
         at += strlen(item);
         if (nm_has_prefix(at, lead))
             return at;

@@ -288,7 +288,7 @@ static const char *task_find_wait(struct cli *cli, const json_t *task,
         const json_t *event = json_array_get(events, count);
 
         if (nm_streq(json_text(event, "Type"), "Rollout Waiting") &&
-            strstr(json_text(event, "DisplayMessage"), id))
+            nm_find_text(json_text(event, "DisplayMessage"), id))
             return json_text(event, "DisplayMessage");
     }
     return NULL;

@@ -42,7 +42,7 @@ const char *cli_var_path(struct cli *cli, const char *path)
  * an error message. */
 static const char *output_format_get(struct cli *cli, const char *pipe, const char *valid)
 {
-    const char *out = cli_value(cli, "out"), *at = out ? strstr(valid, out) : NULL;
+    const char *out = cli_value(cli, "out"), *at = out ? nm_find_text(valid, out) : NULL;
     size_t n = out ? strlen(out) : 0;
 
     if (!out && cli_value(cli, "t")) { /* like the other commands with -t */

@@ -419,7 +419,7 @@ int cli_volume_delete(struct cli *cli)
                                                             cli_esc(cli, id)));
     if (r < 0) {
         cli_fail("Error deleting volume: %s", cli->err.what);
-        if (host && strstr(cli->err.what, nm_code_text(NM_ENONODE)) &&
+        if (host && nm_find_text(cli->err.what, nm_code_text(NM_ENONODE)) &&
             cli_hints_enabled())
             fputs("\n==> If the node will never return, add -force. The data then stays "
                   "on the node.\n",

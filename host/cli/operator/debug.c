@@ -449,7 +449,7 @@ static int choose_servers(struct debug_capture *capture)
 
         capture->servers_found++;
         if (strstr(list, ",all,") ||
-            strstr(list, nm_arena_printf(cli->arena, ",%s,", name)) ||
+            nm_find_text(list, nm_arena_printf(cli->arena, ",%s,", name)) ||
             (strstr(list, ",leader,") && !strcmp(rpc, address)))
             nm_strings_push(cli->arena, &capture->servers, name);
     }

@@ -86,7 +86,7 @@ static bool setup_object_exists(struct setup_run *run, const struct setup_object
 {
     return object->get_path &&
            service_request(run, "GET", object->get_path, NULL, ret_answer) == 0 &&
-           (!object->marker || strstr(nm_buf_cstr(ret_answer), object->marker));
+           (!object->marker || nm_find_text(nm_buf_cstr(ret_answer), object->marker));
 }
 
 /* Prints a warning if an existing object has a setting of HashiCorp's command that does

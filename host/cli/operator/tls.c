@@ -197,7 +197,7 @@ static const char *path_insert_domain(struct cli *cli, const char *path,
                                       const char *domain)
 {
     static const char mark[] = "#DOMAIN#";
-    const char *at = strstr(path, mark);
+    const char *at = nm_find_text(path, mark);
 
     return at ? nm_arena_printf(cli->arena, "%.*s%s%s", (int)(at - path), path, domain,
                                 at + sizeof mark - 1)

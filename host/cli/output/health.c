@@ -308,7 +308,7 @@ static bool health_hint_check(struct cli *cli, const json_t *health)
         _cleanup_free_ char *name =
             nm_asprintf("\"%s\"", json_text(instance, "ServiceName"));
 
-        if (!strstr(json_text(health, "Reason"), name))
+        if (!nm_find_text(json_text(health, "Reason"), name))
             continue;
         check = cli_read_failing_check(cli, json_text(instance, "AllocID"));
         break;

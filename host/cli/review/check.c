@@ -80,7 +80,7 @@ static bool signal_prevents_placement(struct nm_arena *arena,
     const char *item = nm_arena_printf(arena, ",%s,", setting->text);
 
     if (setting_is(setting, "kill_signal"))
-        return !strstr(offered, item);
+        return !nm_find_text(offered, item);
     return !setting_is(setting, "identity.change_signal") && !strcasestr(offered, item);
 }
 
@@ -180,7 +180,7 @@ static bool template_check_variables(struct job_review *review,
 
     if (!template->envvars)
         return false;
-    if (strstr(data->text, left))
+    if (nm_find_text(data->text, left))
         return template_check_fixed_lines(review, data);
     if (envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
                       &error) == 0)
@@ -201,10 +201,10 @@ static const struct job_setting *config_find_culprit(struct nm_arena *arena,
     for (uint32_t i = 0; i < block->children.n; i++) {
         const struct job_setting *child = block->children.v[i];
 
-        if (strstr(message, nm_arena_printf(arena, "'%s' is not", child->name)))
+        if (nm_find_text(message, nm_arena_printf(arena, "'%s' is not", child->name)))
             return child;
-        if (strstr(message, nm_arena_printf(arena, " %s: ", child->name)) ||
-            strstr(message, nm_arena_printf(arena, " %s.", child->name)))
+        if (nm_find_text(message, nm_arena_printf(arena, " %s: ", child->name)) ||
+            nm_find_text(message, nm_arena_printf(arena, " %s.", child->name)))
             return config_find_culprit(arena, child, message);
     }
     return block;

@@ -246,7 +246,7 @@ static bool setting_mentions_text(const struct job_setting *setting, const char 
             return true;
     return review_pattern_matches("!^(image|command|args|entrypoint|target)$",
                                   nm_s(setting->name)) &&
-           strstr(nm_s(setting->text), text);
+           nm_find_text(nm_s(setting->text), text);
 }
 
 /* Returns true if a driver of the group can mount or read the file `name` of a task. */
@@ -450,7 +450,8 @@ static void script_check(struct job_review *review, const struct job_setting *bl
     const struct job_setting *data = setting_find_child(block, "data");
     const char *text = nm_s(template->embedded_tmpl), *driver = block->task->driver;
     const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
-    const char *action = strstr(text, left), *line_end = text + strcspn(text, "\r\n");
+    const char *action = nm_find_text(text, left),
+               *line_end = text + strcspn(text, "\r\n");
 
     if (review_pattern_matches("^(docker|podman)$", driver)) {
         if (!review_pattern_matches("[1357][0-7]{0,2}$|\\$", nm_s(template->perms)))

@@ -67,7 +67,7 @@ static const char *port_find_failure(const struct reference_scope *scope,
         "the port \"%s\", which no network block defines, so the job will fail. ", label);
 
     for (uint32_t i = 0; i < scope->port_warnings.n; i++) {
-        const char *at = strstr(scope->port_warnings.v[i], cause);
+        const char *at = nm_find_text(scope->port_warnings.v[i], cause);
 
         if (at)
             return at + strlen(cause);
@@ -469,7 +469,7 @@ static void text_check(const struct reference_scope *scope,
 static void script_check_ports(const struct reference_scope *scope,
                                const struct job_setting *setting, const char *lead)
 {
-    for (const char *at = setting->text; (at = strstr(at, lead)) != NULL;) {
+    for (const char *at = setting->text; (at = nm_find_text(at, lead)) != NULL;) {
         const char *start = at + strlen(lead), *name;
 
         at = start;
@@ -492,8 +492,8 @@ static void template_check_secrets(struct job_review *review,
         const struct nm_secret *secret = setting->task->secrets.v[i];
         const char *name = secret ? nm_s(secret->name) : "";
 
-        if (strstr(setting->text,
-                   nm_arena_printf(review->cli->arena, "${secret.%s.", name)))
+        if (nm_find_text(setting->text,
+                         nm_arena_printf(review->cli->arena, "${secret.%s.", name)))
             review_report(review, HCL_WARNING, setting,
                           "A template does not replace ${secret.%s.KEY}, so the task "
                           "gets this text. Write {{ env \"secret.%s.KEY\" }}.",

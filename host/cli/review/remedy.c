@@ -17,7 +17,7 @@ static const struct review_remedy *remedy_find(const char *message, bool of_vali
 
     for (size_t i = 0; i < NM_COUNT(remedies); i++)
         if (nm_empty(remedies[i].names) != of_validation &&
-            strstr(message, remedies[i].part))
+            nm_find_text(message, remedies[i].part))
             return &remedies[i];
     return NULL;
 }
@@ -182,7 +182,7 @@ static const struct job_setting *message_find_setting(const struct job_review *r
         if (dot && setting_find_child(setting, dot + 1))
             setting = setting_find_child(setting, dot + 1);
         any = settings_find_common(any, setting);
-        if (setting->text && strstr(message, nm_quoted(arena, setting->text)))
+        if (setting->text && nm_find_text(message, nm_quoted(arena, setting->text)))
             quoted = settings_find_common(quoted, setting);
     }
     if (quoted)

@@ -350,7 +350,7 @@ static bool token_key_is_removed(const char *token, const nomad_strings *key_ids
     if (!token || nm_unbase64(&header, token, strcspn(token, "."), true) < 0)
         return false;
     for (uint32_t i = 0; i < key_ids->n; i++)
-        if (strstr(nm_buf_cstr(&header), key_ids->v[i]))
+        if (nm_find_text(nm_buf_cstr(&header), key_ids->v[i]))
             return false;
     return true;
 }

@@ -335,7 +335,7 @@ static const char *template_get_script_line(const struct nm_template *template,
 
     if (!nm_has_prefix(text, "#!") || !end || end - text > SCRIPT_LINE_MAX)
         return NULL;
-    action = strstr(text, left);
+    action = nm_find_text(text, left);
     /* An action with "-" removes the line break before it. */
     if (action && (action <= end || (action <= end + strspn(end, " \t\r\n") &&
                                      action[strlen(left)] == '-')))
@@ -458,8 +458,8 @@ static bool task_templates_mention(const struct nm_task *spec, const char *text)
     for (uint32_t i = 0; i < spec->templates.n; i++) {
         const struct nm_template *template = spec->templates.v[i];
 
-        if (template->envvars &&
-            (nm_empty(template->embedded_tmpl) || strstr(template->embedded_tmpl, text)))
+        if (template->envvars && (nm_empty(template->embedded_tmpl) ||
+                                  nm_find_text(template->embedded_tmpl, text)))
             return true;
     }
     return false;

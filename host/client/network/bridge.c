@@ -15,7 +15,8 @@ static bool network_mode_is_used(const struct client *client, const char *part)
         const struct alloc_runner *alloc = iter.val;
 
         if (alloc->phase != ALLOC_DEAD && alloc->network && alloc->tg->networks.n &&
-            strstr(nm_s(NM_AT(nm_network_resource, alloc->tg->networks, 0)->mode), part))
+            nm_find_text(nm_s(NM_AT(nm_network_resource, alloc->tg->networks, 0)->mode),
+                         part))
             return true;
     }
     return false;

@@ -112,7 +112,7 @@ static char *digest_find(const struct task_runner *task, enum task_digest kind,
                          uint32_t index)
 {
     _cleanup_free_ char *key = nm_asprintf(" %c%u=", kind, index);
-    char *at = task->changes.digests ? strstr(task->changes.digests, key) : NULL;
+    char *at = task->changes.digests ? nm_find_text(task->changes.digests, key) : NULL;
 
     return at && strlen(at + strlen(key)) >= TASK_DIGEST_LEN ? at + strlen(key) : NULL;
 }

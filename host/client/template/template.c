@@ -49,7 +49,7 @@ static bool source_names_versioned_data(const char *source)
 {
     static const char member[] = ".Data.data";
 
-    while ((source = strstr(source, member)) != NULL) {
+    while ((source = nm_find_text(source, member)) != NULL) {
         source += strlen(member);
         if (!isalnum((unsigned char)*source) && *source != '_')
             return true;
@@ -701,7 +701,8 @@ bool renderer_can_set(const char *source, const struct renderer_options *options
 static void error_hide_values(struct nm_error *error)
 {
     static const char call[] = ">: error calling ", range[] = ">: range can't iterate";
-    char *in_call = strstr(error->what, call), *in_range = strstr(error->what, range);
+    char *in_call = nm_find_text(error->what, call),
+         *in_range = nm_find_text(error->what, range);
     char *end = NULL;
 
     if (in_range && (!in_call || in_range < in_call))

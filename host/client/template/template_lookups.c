@@ -574,7 +574,7 @@ static const char *health_check_filter(struct nm_arena *arena, const char *filte
 
     *ret_in = !*filter && nm_streq(nm_s(status), "passing");
     for (char *word; *filter && (word = strsep(&at, ","));) {
-        if (*word && !strstr(known, nm_arena_printf(arena, " %s ", word)))
+        if (*word && !nm_find_text(known, nm_arena_printf(arena, " %s ", word)))
             return word;
         *ret_in |= nm_streq(word, "any") || (status && nm_streq(word, status));
     }

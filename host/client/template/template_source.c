@@ -57,7 +57,7 @@ static bool task_can_read_file(const struct task_runner *task, int fd)
 
     if (readlink(link, path, sizeof path - 1) < 0)
         return false;
-    inside = strstr(path, task->alloc->id);
+    inside = nm_find_text(path, task->alloc->id);
     if (!inside)
         return false;
     inside += strlen(task->alloc->id);

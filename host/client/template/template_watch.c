@@ -759,7 +759,7 @@ void template_report_no_value(struct task_templates *templates,
     _cleanup_free_ char *text = NULL;
 
     if (file->no_value_reported || !out->n ||
-        !memmem(out->p, out->n, none, sizeof none - 1) || strstr(file->text, none))
+        !memmem(out->p, out->n, none, sizeof none - 1) || nm_find_text(file->text, none))
         return;
     file->no_value_reported = true;
     text = nm_asprintf(NM_EVENT_NO_VALUE_PREFIX

@@ -299,7 +299,7 @@ static bool guarded_path_has_mark(const struct guarded_path *guarded,
                                   const nomad_strings *marks)
 {
     for (uint32_t i = 0; i < marks->n; i++)
-        if (strstr(guarded->stops, marks->v[i]))
+        if (nm_find_text(guarded->stops, marks->v[i]))
             return true;
     return false;
 }

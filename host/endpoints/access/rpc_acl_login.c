@@ -343,8 +343,8 @@ static int binding_rule_check_certain(const struct nm_acl_binding_rule *rule,
         const struct uncertain_variable *variable = uncertain->v[i];
 
         if ((filter && nm_filter_names_key(filter, "value", variable->key)) ||
-            strstr(login_trim_variables(arena, rule->bind_name),
-                   nm_arena_printf(arena, "${value.%s}", variable->key)))
+            nm_find_text(login_trim_variables(arena, rule->bind_name),
+                         nm_arena_printf(arena, "${value.%s}", variable->key)))
             return nm_fail_http(reterr, 500, "%s", variable->reason);
     }
     return 0;

@@ -248,7 +248,7 @@ static void kept_reset_for_policy(struct fsm_tx *tx, const struct nm_acl_policy 
             !nm_streq(to->job_id, job->parent_id))
             continue;
         if (kept_has_own_path(tx, variable) &&
-            !strstr(nm_s(policy->rules), variable->path))
+            !nm_find_text(nm_s(policy->rules), variable->path))
             continue;
         if (job->stable && v->modify_time != variable->rejected_time)
             kept_put(tx, v, job->id, NULL);

@@ -595,7 +595,7 @@ static const char *task_env_replace_proxy_version(const struct task_env_input *i
     static const char reference[] = "${NOMAD_envoy_version}";
     const char *version =
         in->hook_env ? nm_map_value(in->hook_env, "NOMAD_envoy_version") : NULL;
-    const char *at = version && meta ? strstr(meta, reference) : NULL;
+    const char *at = version && meta ? nm_find_text(meta, reference) : NULL;
 
     return at ? nm_arena_printf(arena, "%.*s%s%s", (int)(at - meta), meta, version,
                                 at + sizeof reference - 1)

@@ -60,7 +60,7 @@ static void reads_add_template(struct variable_reads *reads, const char *text,
 {
     static const char function[] = "nomadVar";
 
-    while ((text = strstr(text, function)) != NULL) {
+    while ((text = nm_find_text(text, function)) != NULL) {
         text += strlen(function);
         if (*text >= 'A' && *text <= 'Z')
             continue; /* another function, such as nomadVarList */

@@ -209,7 +209,8 @@ static void template_add_warnings(const struct nm_task *task, uint32_t index,
     static const char begin[] = "${", own[] = "NOMAD_", input[] = "NOMAD_VAR_";
     const struct nm_template *template = NM_AT(nm_template, task->templates, index);
 
-    for (const char *at = nm_s(template->embedded_tmpl); (at = strstr(at, begin)); at++) {
+    for (const char *at = nm_s(template->embedded_tmpl); (at = nm_find_text(at, begin));
+         at++) {
         const char *name = at + sizeof begin - 1;
         bool is_input = nm_has_prefix(name, input);
         size_t n = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"

@@ -73,7 +73,7 @@ static bool process_runs_program(int process, const char *name)
     ssize_t size = readlinkat(process, "exe", path, sizeof path - 1);
 
     path[NM_MAX(size, 0)] = '\0';
-    return strstr(nm_s(strrchr(path, '/')), name);
+    return nm_find_text(nm_s(strrchr(path, '/')), name);
 }
 
 /* Opens /proc/PID and reads the command line, if the process is a trusted supervisor.

@@ -148,7 +148,7 @@ static int cni_add_argument(struct network_attachment *attachment, const char *a
         return nm_fail(reterr, -E2BIG, "the CNI arguments are longer than %u bytes",
                        ARGS_BYTES_MAX);
     /* Programs differ in which of two values they use. */
-    if (strstr(nm_buf_cstr(args), nm_arena_printf(attachment->arena, ";%s=", name)))
+    if (nm_find_text(nm_buf_cstr(args), nm_arena_printf(attachment->arena, ";%s=", name)))
         return nm_fail(reterr, -EINVAL, "the CNI argument '%s' is set twice", name);
     if (!nm_has_prefix(name, "NOMAD_"))
         code = POLICY_CHECK_NAME(attachment->launcher->policy, cni_args,
@@ -425,7 +425,7 @@ static void cni_collect_rules(struct network_attachment *attachment)
                     attachment->netns, error.what);
 
         for (const char *rule; (rule = strtok_r(rest, "\n", &rest));)
-            if (strstr(rule, mark))
+            if (nm_find_text(rule, mark))
                 nm_value_add(arena, own, nm_value_str(arena, rule));
         nm_value_put(arena, attachment->rules, rule_listers[six], own);
     }
@@ -440,12 +440,12 @@ static void cni_put_missing_rules(const struct network_attachment *attachment, i
     for (size_t i = 0; rules && i < rules->n; i++) {
         const char *rule = rules->v[i]->s, *chain = strstr(rule, " CNI-");
 
-        if (strstr(present, rule))
+        if (nm_find_text(present, rule))
             continue;
         if (chain) {
             chain = nm_arena_printf(attachment->arena, ":%.*s - ",
                                     (int)strcspn(chain + 1, " "), chain + 1);
-            if (!strstr(present, chain) && !strstr(nm_buf_cstr(out), chain))
+            if (!nm_find_text(present, chain) && !nm_find_text(nm_buf_cstr(out), chain))
                 nm_buf_printf(out, "%s[0:0]\n", chain);
         }
         nm_buf_printf(out, "%s\n", rule);

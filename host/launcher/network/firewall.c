@@ -204,7 +204,7 @@ bool firewall_nft_prints(const char *command, const char *part)
         return false;
     output = dup(work.result);
     return firewall_wait(&work, NM_UNREAD) == 0 &&
-           pread(output, text, sizeof text - 1, 0) > 0 && strstr(text, part);
+           pread(output, text, sizeof text - 1, 0) > 0 && nm_find_text(text, part);
 }
 
 /* Runs one iptables command. Reports only whether it succeeded. */

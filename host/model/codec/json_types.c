@@ -79,7 +79,7 @@ bool nm_go_needs_object(const struct nomad_schema *schema,
 void nm_error_add_path(struct nm_error *error)
 {
     static const char mark[] = "Go struct field ";
-    char *field = error ? strstr(error->what, mark) : NULL, *dot, *rest;
+    char *field = error ? nm_find_text(error->what, mark) : NULL, *dot, *rest;
     char text[sizeof error->what];
 
     if (!field || !*error->where ||

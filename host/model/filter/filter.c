@@ -88,7 +88,7 @@ static void filter_add_error(struct filter_parser *parser, size_t at, const char
         return;
     line = nm_arena_printf(parser->arena, "%s: rule \"%s\": %s",
                            filter_format_position(parser, at), rule, what);
-    if (parser->messages.n && strstr(nm_buf_cstr(&parser->messages), line))
+    if (parser->messages.n && nm_find_text(nm_buf_cstr(&parser->messages), line))
         return;
     if (parser->messages.n)
         nm_buf_putc(&parser->messages, '\n');

@@ -541,7 +541,7 @@ static int ref_contains(struct filter_match_evaluation *evaluation,
     case K_SLICE:
         return ref_list_contains(evaluation, ref, node->raw, ret);
     case K_STRING:
-        *ret = strstr(ref->str, node->raw) != NULL;
+        *ret = nm_find_text(ref->str, node->raw) != NULL;
         return 0;
     case K_BOOL:
     case K_INT:

@@ -258,7 +258,7 @@ static bool eval_waits_for_volume(const struct nm_eval *eval, const char *id)
                  ->constraint_filtered;
 
         for (uint32_t k = 0; k < why->n; k++)
-            if (strstr(why->k[k], "CSI volume") && strstr(why->k[k], id))
+            if (strstr(why->k[k], "CSI volume") && nm_find_text(why->k[k], id))
                 return true;
     }
     return false;
@@ -316,9 +316,8 @@ static bool eval_may_have_lost_nodes(const struct blocked_evals *blocked,
                                      const struct nm_eval *eval, uint64_t count,
                                      struct unblock_position than)
 {
-    if (!count ||
-        (nm_streq(eval->type, "sysbatch") &&
-         blocked->o.delays_steps(blocked->o.arg, eval)))
+    if (!count || (nm_streq(eval->type, "sysbatch") &&
+                   blocked->o.delays_steps(blocked->o.arg, eval)))
         return false;
     if (!nm_empty(eval->node_id))
         return unblock_is_later(unblock_find(blocked, NODE, eval->node_id), than);

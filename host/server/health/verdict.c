@@ -2652,7 +2652,8 @@ static struct health_verdict group_judge_allocs(struct health_tally *tally,
 {
     struct health_verdict verdict = group->worst, kept = group->kept;
 
-    if (verdict.state >= DEGRADED && kept.reason && !strstr(verdict.reason, kept.reason))
+    if (verdict.state >= DEGRADED && kept.reason &&
+        !nm_find_text(verdict.reason, kept.reason))
         return VERDICT(tally, NM_MAX(kept.state, verdict.state), "%s. %s", kept.reason,
                        verdict.reason);
     verdict_merge(&verdict, kept);

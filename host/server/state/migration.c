@@ -291,7 +291,7 @@ int migration_check_losses(const struct store *store, const char *accepted,
         if (losses[table].is_minor || !loss_count_rows(store, table))
             continue;
         nm_buf_printf(&needed, "%s%s", needed.n ? "," : "", loss_get_name(table));
-        is_accepted &= strstr(list, item) != NULL;
+        is_accepted &= nm_find_text(list, item) != NULL;
     }
     if (is_accepted)
         return 0;

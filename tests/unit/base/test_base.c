@@ -247,9 +247,28 @@ static void globs_match_wildcards(void **state)
     assert_true(nm_glob("edge-*", "edge-eu"));
     assert_true(nm_glob("*", ""));
     assert_true(nm_glob("a*b*c", "aXbYbZc"));
+    assert_true(nm_glob("a**b*", "ab"));
+    assert_false(nm_glob("ab*bc", "abc"));
+    assert_false(nm_glob("*ab*b", "ab"));
     assert_false(nm_glob("a*b", "ac"));
     assert_false(nm_glob("", "a"));
     assert_true(nm_glob("", ""));
+}
+
+static void long_texts_are_found_at_each_position(void **state)
+{
+    char text[400], part[50];
+
+    (void)state;
+    memset(part, 'b', sizeof part - 1);
+    part[sizeof part - 1] = '\0';
+    for (size_t at = 0; at + sizeof part <= sizeof text; at++) {
+        memset(text, 'a', sizeof text - 1);
+        text[sizeof text - 1] = '\0';
+        assert_null(nm_find_text(text, part));
+        memcpy(text + at, part, sizeof part - 1);
+        assert_ptr_equal(nm_find_text(text, part), text + at);
+    }
 }
 
 static void invalid_numbers_are_rejected(void **state)
@@ -443,6 +462,7 @@ int main(void)
         cmocka_unit_test(map_grows_and_shrinks),
         cmocka_unit_test(errors_contain_their_path),
         cmocka_unit_test(globs_match_wildcards),
+        cmocka_unit_test(long_texts_are_found_at_each_position),
         cmocka_unit_test(invalid_numbers_are_rejected),
         cmocka_unit_test(similar_names_are_suggested),
         cmocka_unit_test(invalid_utf8_is_rejected),
