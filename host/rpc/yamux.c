@@ -57,7 +57,8 @@ struct yamux_stream {
     /* set while the stream has no owner and waits for the end of the other side */
     struct net_charge charge;
     size_t budget_bytes; /* share of budget->bytes */
-    uint32_t window_in, window_out, consumed;
+    uint32_t window_in, window_out;
+    struct nm_list waiting_item; /* in yamux->waiting */
     bool ack_due; /* opened by the other side: our first frame must carry ACK */
     bool local_ended, remote_ended; /* we have ended it; they have ended it */
     bool reset, busy, fin_due;
@@ -78,9 +79,10 @@ struct yamux {
     size_t unprocessed;           /* bytes in the `in` of all streams */
     size_t accepted_count, forwarded_count; /* of `streams` */
     uint64_t written_bytes;                 /* of all frames */
-    uint64_t round_end;    /* written_bytes after the last frame of the round */
-    size_t round_bytes;    /* see ROUND_BYTES */
-    uint32_t resume_count; /* varies the stream that continues first */
+    uint64_t round_end; /* written_bytes after the last frame of the round */
+    size_t round_bytes; /* see ROUND_BYTES */
+    /* streams whose output waits for the connection, the longest waiting one first */
+    struct nm_list waiting;
     uint32_t next_id, ping_id;
     bool dialler, closing;
     bool is_unlimited; /* yamux_lift_stream_limit() was called */
@@ -184,6 +186,7 @@ static void yamux_stream_free_if_done(struct yamux_stream *stream)
     nm_buf_done(&stream->in);
     yamux_stream_drop_output(stream);
     nm_list_del(&stream->budget_item);
+    nm_list_del(&stream->waiting_item);
     net_charge_release(&stream->charge);
     env_timer_cancel(net_loop_env(stream->yamux->loop), &stream->budget_check);
     free(stream);
@@ -237,11 +240,16 @@ static void yamux_stream_flush(struct yamux_stream *stream)
                          stream->id, n, stream->out.p + stream->sent);
         stream->sent += n;
         stream->window_out -= n;
+        nm_list_del(&stream->waiting_item);
         if (stream->budget && stream->yamux->round_bytes < ROUND_BYTES) {
             stream->yamux->round_bytes += n;
             stream->yamux->round_end = stream->yamux->written_bytes;
         }
     }
+    if (!yamux_stream_count_unsent(stream) || !stream->window_out)
+        nm_list_del(&stream->waiting_item);
+    else if (!stream->waiting_item.next)
+        nm_list_add(&stream->yamux->waiting, &stream->waiting_item);
     /* Compact the buffer only if at least as many bytes were sent as remain. This keeps
      * the total time linear. */
     if (stream->sent >= yamux_stream_count_unsent(stream)) {
@@ -453,23 +461,16 @@ static void yamux_stream_notify_drain(struct yamux_stream *stream)
     stream->busy = false;
 }
 
-/* Lets the other side send more once half of the window was processed. */
+/* Lets the other side send more once it has used half of the window. Unprocessed input
+ * does not count, because the rest of a large message could never arrive. */
 static void yamux_stream_update_window(struct yamux_stream *stream)
 {
-    if (stream->reset || stream->remote_ended || stream->paused)
-        return;
-    if (stream->local_ended)
-        stream->consumed = YAMUX_WINDOW - stream->window_in;
-    /* Extend the window although the input is not processed yet. Otherwise the rest of a
-     * large message could never arrive. */
-    if (stream->in.n >= YAMUX_WINDOW / 2 && stream->window_in < YAMUX_WINDOW / 2)
-        stream->consumed = YAMUX_WINDOW - stream->window_in;
-    if (stream->consumed < YAMUX_WINDOW / 2)
+    if (stream->reset || stream->remote_ended || stream->paused ||
+        stream->window_in > YAMUX_WINDOW / 2)
         return;
     yamux_send_frame(stream->yamux, T_WINDOW, yamux_stream_take_ack_flag(stream),
-                     stream->id, stream->consumed, NULL);
-    stream->window_in += stream->consumed;
-    stream->consumed = 0;
+                     stream->id, YAMUX_WINDOW - stream->window_in, NULL);
+    stream->window_in = YAMUX_WINDOW;
 }
 
 void yamux_stream_pause(struct yamux_stream *stream, bool pause)
@@ -496,15 +497,12 @@ static void yamux_stream_on_flags(struct yamux_stream *stream, int flags)
 static void yamux_stream_on_data(struct yamux_stream *stream, const uint8_t *data,
                                  uint32_t size)
 {
-    size_t before;
-
     stream->window_in -= size;
     if (stream->local_ended) {
         yamux_stream_update_window(stream); /* [I6] */
         return;
     }
     nm_buf_put(&stream->in, data, size);
-    before = stream->in.n;
     stream->busy = true;
     stream->ops->data(stream, &stream->in, stream->arg);
     stream->busy = false;
@@ -513,7 +511,6 @@ static void yamux_stream_on_data(struct yamux_stream *stream, const uint8_t *dat
     yamux_stream_report_buffers(stream);
     if (stream->local_ended)
         return;
-    stream->consumed += (uint32_t)(before - stream->in.n);
     yamux_buffer_shrink(&stream->in);
     yamux_stream_update_window(stream);
 }
@@ -621,30 +618,33 @@ void yamux_input(struct yamux *yamux, struct nm_buf *in)
             break;
         at += HEADER + body;
         yamux->batch_frame_count++;
-        if (!yamux_on_frame(yamux, h, h + HEADER))
+        if (!yamux_on_frame(yamux, h, h + HEADER)) {
+            yamux->err = h[1] == T_GOAWAY ? 0 : -EPROTO;
             yamux_close(yamux);
+        }
     }
     nm_buf_drop(in, at);
 }
 
 /* ---- sessions ---------------------------------------------------------------------- */
-/* Begins a new round, and lets the streams continue. */
+/* Begins a new round. The streams that have waited send first. */
 static void yamux_on_drain(struct net_conn *conn, void *arg)
 {
     struct yamux *yamux = arg;
     uint32_t n = 0, *ids = nm_alloc((HASH_COUNT(yamux->streams) + 1) * sizeof *ids);
-    /* A round has room for at least this many windows. */
-    uint32_t first = yamux->resume_count++ * (ROUND_BYTES / YAMUX_WINDOW - 1);
 
     (void)conn;
     yamux->round_bytes = 0;
     /* [I5] The callbacks may end any stream of the session. */
+    NM_LIST_EACH (item, &yamux->waiting)
+        ids[n++] = NM_CONTAINER(item, struct yamux_stream, waiting_item)->id;
     for (struct yamux_stream *stream = yamux->streams; stream; stream = stream->hh.next)
-        ids[n++] = stream->id;
+        if (!stream->waiting_item.next)
+            ids[n++] = stream->id;
     for (uint32_t i = 0; i < n; i++) {
         struct yamux_stream *stream;
 
-        HASH_FIND(hh, yamux->streams, &ids[(first % n + i) % n], sizeof *ids, stream);
+        HASH_FIND(hh, yamux->streams, &ids[i], sizeof *ids, stream);
         if (stream) {
             yamux_stream_flush(stream);
             yamux_stream_notify_drain(stream);
@@ -750,6 +750,7 @@ struct yamux *yamux_new(struct net_loop *loop, struct net_conn *conn, bool diall
     yamux->ops = ops;
     yamux->arg = arg;
     yamux->next_id = dialler ? 1 : 2;
+    nm_list_init(&yamux->waiting);
     yamux_set_ping_interval(yamux, PING_EVERY);
     net_set_ops(conn, &conn_ops, yamux);
     return yamux;

@@ -262,6 +262,46 @@ static void ended_stream_extends_the_window(void **state)
     session_close(&session);
 }
 
+static void stream_take_long_messages(struct yamux_stream *stream, struct nm_buf *in,
+                                      void *arg)
+{
+    (void)stream;
+    (void)arg;
+    if (in->n >= 3 * YAMUX_WINDOW / 2)
+        nm_buf_drop(in, in->n);
+}
+
+/* The bytes of a message that exceeds the window are granted once, and not again when the
+ * message is processed. */
+static void long_messages_do_not_enlarge_the_window(void **state)
+{
+    static const struct yamux_stream_ops ops = { stream_take_long_messages, NULL,
+                                                 stream_ignore_end };
+    static const uint8_t half_window[12] = { 0, 0, 0, 0, 0, 0, 0, 1, 0, 2, 0, 0 };
+    static char text[YAMUX_WINDOW / 2];
+    struct session session;
+    uint8_t frame[12];
+    uint64_t granted = 0;
+
+    (void)state;
+    session_open(&session);
+    yamux_stream_open(session.yamux, &ops, NULL);
+    for (int i = 0; i < 6; i++) {
+        struct nm_buf in = { 0 };
+
+        nm_buf_put(&in, half_window, sizeof half_window);
+        nm_buf_put(&in, text, sizeof text);
+        yamux_input(session.yamux, &in);
+        nm_buf_done(&in);
+    }
+    while (recv(session.peer, frame, sizeof frame, MSG_DONTWAIT) == sizeof frame)
+        if (frame[1] == 1)
+            granted +=
+                (uint64_t)frame[8] << 24 | frame[9] << 16 | frame[10] << 8 | frame[11];
+    assert_int_equal(granted, 6 * sizeof text);
+    session_close(&session);
+}
+
 static void unsent_data_of_a_session_is_limited(void **state)
 {
     static char text[YAMUX_UNSENT_MAX / 8];
@@ -637,6 +677,7 @@ int main(void)
         cmocka_unit_test(unsent_data_of_a_session_is_limited),
         cmocka_unit_test(budget_resets_the_largest_streams),
         cmocka_unit_test(waiting_stream_continues_on_a_busy_connection),
+        cmocka_unit_test(long_messages_do_not_enlarge_the_window),
         cmocka_unit_test(small_machine_keeps_less_input_of_streams),
         cmocka_unit_test(huge_message_of_a_node_fails_only_its_call),
         cmocka_unit_test(unfinished_answers_of_a_node_are_limited),
