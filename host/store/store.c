@@ -292,6 +292,22 @@ void store_touch(struct store *store, enum store_table table)
     watch_touch_table(store, table);
 }
 
+/* The reset index of a region that has only copies of ACL objects. No bootstrap has this
+ * index, and logins do not change it. */
+#define COPIED_RESET_INDEX 1
+
+/* Replication copies no record of the bootstrap, but its region can become authoritative.
+ * The index of a table also counts if all its rows were deleted. */
+uint64_t store_acl_reset_index(const struct store *store)
+{
+    if (store_index(store, STORE_ACL_BOOTSTRAP))
+        return store_index(store, STORE_ACL_BOOTSTRAP);
+    if (store_index(store, STORE_ACL_TOKENS) || store_index(store, STORE_ACL_POLICIES) ||
+        store_index(store, STORE_ACL_AUTH_METHODS))
+        return COPIED_RESET_INDEX;
+    return 0;
+}
+
 void store_set_index(struct store *store, enum store_table table, uint64_t index)
 {
     store->index[table] = index;

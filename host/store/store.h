@@ -313,6 +313,8 @@ bool store_delete(struct store *store, enum store_table table, const void *obj);
 /* Sets the table's index to that of the entry without a change of its rows, as Nomad does
  * for some commands. */
 void store_touch(struct store *store, enum store_table table);
+/* Returns the reset index that another ACL bootstrap needs, or 0 if the first is open. */
+uint64_t store_acl_reset_index(const struct store *store);
 /* Sets the table's index to the given number (for restores). */
 void store_set_index(struct store *store, enum store_table table, uint64_t index);
 /* Returns the index of the entry between store_begin and store_end, else 0. */

@@ -12,9 +12,7 @@
 /* Limits for the valid one-time tokens of one ACL token, and of the region. */
 #define ONE_TIME_OWN_MAX 16
 #define ONE_TIME_ALL_MAX 4096
-/* The reset index of a region that has only copies of ACL objects. No bootstrap has this
- * index, and logins do not change it. */
-#define COPIED_RESET_INDEX 1
+#define RESET_FILE "acl-bootstrap-reset"
 
 /* ---- reads ------------------------------------------------------------------------- */
 static void acl_token_watch(struct endpoint_call *call, struct store_watch *watch)
@@ -421,8 +419,13 @@ static void acl_bootstrap_on_applied(struct endpoint_call *call, uint64_t index,
 {
     const struct nm_acl_token_bootstrap_request *req = call->state;
     struct nm_acl_token_upsert_response *response = call->resp;
+    struct nm_env *env = server_env(call->server);
 
     (void)res;
+    if (req->reset_index) /* The file has no effect any more, but could regain it. */
+        (void)env->fs.unlink(env,
+                             nm_arena_printf(call->arena, "%s/" RESET_FILE,
+                                             server_get_options(call->server)->data_dir));
     nm_list_push(call->arena, &response->tokens,
                  endpoint_acl_token_view(call, store_acl_token(endpoint_store(call),
                                                                req->token->accessor_id)));
@@ -448,26 +451,13 @@ static void data_file_read_word(struct server *server, const char *name, char *r
     ret[strcspn(ret, " \r\n\t")] = '\0';
 }
 
-/* Returns the reset index that another bootstrap needs, or 0 if the first one is open.
- * Replication copies no record of the bootstrap, but its region can become authoritative.
- * The index of a table also counts if all its rows were deleted. */
-static uint64_t acl_bootstrap_get_index(const struct store *store)
-{
-    if (store_index(store, STORE_ACL_BOOTSTRAP))
-        return store_index(store, STORE_ACL_BOOTSTRAP);
-    if (store_index(store, STORE_ACL_TOKENS) || store_index(store, STORE_ACL_POLICIES) ||
-        store_index(store, STORE_ACL_AUTH_METHODS))
-        return COPIED_RESET_INDEX;
-    return 0;
-}
-
 /* Returns the index that the operator wrote into the file acl-bootstrap-reset, or 0. */
 static uint64_t acl_bootstrap_read_reset_index(struct server *server)
 {
     char text[32];
     uint64_t index = 0;
 
-    data_file_read_word(server, "acl-bootstrap-reset", text, sizeof text);
+    data_file_read_word(server, RESET_FILE, text, sizeof text);
     return nm_parse_u64(text, &index) == 0 ? index : 0;
 }
 
@@ -493,7 +483,7 @@ static void acl_bootstrap(struct endpoint_call *call)
     const struct nm_acl_token_bootstrap_request *in = call->req;
     struct nm_acl_token_bootstrap_request *req =
         NM_NEW(call->arena, nm_acl_token_bootstrap_request);
-    uint64_t done = acl_bootstrap_get_index(endpoint_store(call));
+    uint64_t done = store_acl_reset_index(endpoint_store(call));
 
     /* The command checks only the record, and strangers must not fill the log. */
     req->reset_index = acl_bootstrap_read_reset_index(call->server);

@@ -102,6 +102,14 @@ static void backup_mark_as_restored(struct store *backup, const struct server *s
     nm_unref(marked);
 }
 
+/* Gives the backup a new reset index for "nomad acl bootstrap". With the saved one, the
+ * file of an earlier reset would let anybody create a management token. */
+static void backup_renew_reset_index(struct store *backup, uint64_t index)
+{
+    if (store_acl_reset_index(backup))
+        store_set_index(backup, STORE_ACL_BOOTSTRAP, index);
+}
+
 static int backup_restore_encode(void *arg, uint64_t log_index, struct nm_buf *out)
 {
     struct backup_restore *restore = arg;
@@ -115,6 +123,7 @@ static int backup_restore_encode(void *arg, uint64_t log_index, struct nm_buf *o
         fsm_restore_keep_rows(restore->server->store, state->store);
         backup_mark_as_restored(state->store, restore->server, index);
         tombstones_mark_restore(restore->server, state->store, index);
+        backup_renew_reset_index(state->store, index);
         state->encoder = fsm_snapshot_begin(state->store, index);
     }
     if (fsm_snapshot_next(state->encoder, out, PIECE_BYTES) > 0)

@@ -324,6 +324,24 @@ def test_ban_survives_the_loss_of_all_servers():
             certificate.register(server)
 
 
+def test_restore_revives_no_bootstrap_reset():
+    """The operator has replaced the admin token, and a copy of the reset file is left. Then an older snapshot is restored."""
+    server = Agent(jobs=False).start(node=False)
+    server.cli('operator', 'snapshot', 'save', 'before.snap')
+    index = re.search(r'reset index: (\d+)', server.cli('acl', 'bootstrap', code=1))[1]
+    file = server.data / 'server/acl-bootstrap-reset'
+    file.write_text(index)
+    server.cli('acl', 'bootstrap')
+    assert not file.exists()
+    file.write_text(index)
+    server.cli('operator', 'snapshot', 'restore', 'before.snap')
+    check_contains(server.cli('acl', 'bootstrap', code=1), 'already done')
+    server.stop()
+    server.start(node=False)
+    file.write_text(re.search(r'reset index: (\d+)', server.cli('acl', 'bootstrap', code=1))[1])
+    check_contains(server.cli('acl', 'bootstrap'), 'management')
+
+
 def test_restore_after_ban_of_shared_certificate():
     """Two nodes have shared a certificate. After the ban of one and a restore, the other returns with its new certificate."""
     server = Agent(name='server', jobs=False, config='server {\n  min_heartbeat_ttl = "1s"\n}').start(node=False)
