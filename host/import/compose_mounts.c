@@ -143,6 +143,8 @@ static void mount_read_map(struct compose_mount *mount, struct input *item)
     mount->size = compose_read_bytes(item, "tmpfs.size");
     mount->mode = input_mode(item, "tmpfs.mode", 0);
     input_accept(item, "bind.create_host_path", "true");
+    if (nm_empty(mount->label) && nm_empty(mount->propagation))
+        mount->must_exist = input_accept(item, "bind.create_host_path", "false");
 }
 
 static void service_read_volume(struct compose_service *service, struct input *item)

@@ -35,7 +35,7 @@
 #define NOT_RESTRICTED "These restrictions would not apply."
 
 FOUND(INVALID, INVALID, "")
-FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spelling and their form, such as \"- NAME=value\" in a list, or remove them.")
+FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields or values are unknown or not supported. Remove them, or correct their spelling and their form, such as \"- NAME=value\" in a list.")
 
 /* both formats */
 FOUND(ONE_NODE, CHANGED, "All groups, except for a DaemonSet without claims, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
@@ -307,6 +307,7 @@ UNREAD("Service.spec.ports.*.appProtocol", NULL, CHANGED, "The proxy sends plain
 UNREAD("Ingress.spec.ingressClassName|tls", NULL, CHANGED, "The proxy of the cluster serves all routes, with its own certificates.")
 UNREAD_RISK(EXACT_PATH, "Ingress.spec.rules.*.http.paths.*.pathType", "Exact", ACCESS, "The route would include the paths below this one. Write Prefix.")
 UNREAD("pod.nodeSelector.*kubernetes?io/os|*kubernetes?io/arch", NULL, CHANGED, NOT_PLACED)
+UNREAD("pod.nodeName|runtimeClassName", "", SAME, NO_EFFECT)
 UNREAD_RISK(ALL_NODES, "pod.nodeSelector.*", NULL, ACCESS, ANY_NODE)
 UNREAD_RISK(ALL_NODES, "pod.nodeName", NULL, ACCESS, ANY_NODE)
 UNREAD_RISK(ALL_NODES, "pod.affinity.*.required*", NULL, ACCESS, ANY_NODE)
@@ -314,7 +315,8 @@ UNREAD("pod.nodeSelector|affinity|tolerations|topologySpreadConstraints|priority
 UNREAD("pod.hostname", NULL, SAME, "As in Kubernetes, this field has no effect on a pod with a number or with hostNetwork.")
 UNREAD("pod.imagePullSecrets", NULL, SETUP, "Give the plugin \"docker\" of the node the credentials for the registry.")
 UNREAD_RISK(NAME_SERVERS, "pod.dnsConfig.nameservers|searches.*", NULL, ACCESS, "Names would resolve as on the node, and could lead to other servers or bypass a filter. " EDIT_JOB "set dns_servers and dns_search_domains in the job.")
-UNREAD("pod.dnsConfig", NULL, CHANGED, "The resolver uses its default options. " EDIT_JOB "set dns_options in the job.")
+UNREAD("pod.dnsConfig", NULL, CHANGED, "The resolver uses its default options. After each import, set dns_options in the job.")
+UNREAD("pod.shareProcessNamespace", "true", CHANGED, "The containers do not see each other's processes.")
 UNREAD("pod.dnsPolicy|subdomain|shareProcessNamespace", NULL, CHANGED, NO_SETTING)
 UNREAD("pod.securityContext.fsGroupChangePolicy", NULL, CHANGED, NO_SETTING)
 UNREAD("pod|container.securityContext.runAsUser|runAsGroup|runAsNonRoot", NULL, SAME, NOT_USED)

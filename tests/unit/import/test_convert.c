@@ -137,6 +137,13 @@ static const struct {
     { POD("volumes: [name: v]", "volumeMounts: [{name: v, mountPath: /v, readOnly: y}]"),
       IMPORT_ACCESS,
       { "all instances share them" } },
+    { POD("nodeName: '', dnsConfig: {options: [name: a]}", ""),
+      IMPORT_CHANGED,
+      { "!accept this risk" } },
+    { SERVICE("volumes: [{type: bind, source: /x, target: /x, read_only: true, "
+              "bind: {create_host_path: false}}]"),
+      IMPORT_SETUP,
+      { "must exist on the node" } },
     { AWAITED("test: [NONE]"), IMPORT_DATA, { "[health-of-image]" } },
     { AWAITED("test: t, disable: true"), IMPORT_DATA, { "[health-of-image]" } },
     { AWAITED("test: t, disable: false"), IMPORT_CHANGED, { "check {" } },
