@@ -56,6 +56,9 @@
     V(WARNING, names, "^docker$", value, "@network", "^" GROUP_NETWORK "$", \
       "This setting has no effect in the network of the group. Remove it" remedy)
 #define GROUP_HAS(name) IN_GROUP_NETWORK("task.config." name, ".", "; the network block has hostname and dns.")
+#define ALSO_IN_GROUP(name, member) \
+    V(WARNING, "task.config." name, "^docker$", ".", "../../network/dns/" #member, ".", \
+      "The network block of the group also has this setting, and only one of them applies. Remove one.")
 #define NAMED_NETWORK(modes, name) \
     V(WARNING, "task.config." name, "^docker$", ".", "@network", modes, \
       "This setting needs a user-defined network. Write its name in network_mode, or remove the setting.")
@@ -317,6 +320,9 @@ GROUP_HAS("dns_servers")
 GROUP_HAS("dns_options")
 GROUP_HAS("dns_search_domains")
 GROUP_HAS("mac_address")
+ALSO_IN_GROUP("dns_servers", servers)
+ALSO_IN_GROUP("dns_options", options)
+ALSO_IN_GROUP("dns_search_domains", searches)
 V(WARNING, "service.address", ANY, "^\\$\\{NOMAD_(HOST_|ALLOC_)?ADDR_", ALWAYS,
   "This variable contains a port. Write ${NOMAD_IP_LABEL}.")
 V(WARNING, "service.port", ANY, "^([1-9]\\d{5,}|[7-9]\\d{4}|6[6-9]\\d{3}|65[6-9]\\d\\d|655[4-9]\\d|6553[6-9])$", ALWAYS,
@@ -472,6 +478,7 @@ SIZE("memory_reservation")
 #undef ON_EACH_NODE
 #undef IN_GROUP_NETWORK
 #undef GROUP_HAS
+#undef ALSO_IN_GROUP
 #undef NAMED_NETWORK
 #undef ADDRESS
 #undef NOT_IN_MACHINE
