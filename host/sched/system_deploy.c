@@ -296,8 +296,7 @@ static void group_sort_updates(const struct system_eval *eval, struct system_gro
         struct nm_alloc *alloc = group->update.v[i];
         bool is_canary = alloc->deployment_status && alloc->deployment_status->canary;
 
-        if (!(eval->rec.rolls_out_data && is_canary) &&
-            !reconciler_inherits_outage(&eval->rec, alloc))
+        if (!(eval->rec.rolls_out_data && is_canary) && sched_alloc_is_healthy_now(alloc))
             continue;
         group->update.v[i] = group->update.v[first];
         group->update.v[first++] = alloc;

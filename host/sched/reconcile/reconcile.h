@@ -104,14 +104,6 @@ struct reconciler {
     nm_list removed_groups; /* those that only older versions have */
 };
 
-/* Returns true if a rollout of data must count this allocation of an older version as
- * down. The rollout replaces such allocations first. */
-static inline bool reconciler_inherits_outage(const struct reconciler *reconciler,
-                                              const struct nm_alloc *alloc)
-{
-    return reconciler->rolls_out_data && !sched_alloc_is_healthy_now(alloc);
-}
-
 /* Returns true if an allocation that this plan updates in place counts toward
  * max_parallel at once. Otherwise it counts only from the next evaluation. */
 bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,

@@ -304,8 +304,9 @@ bool alloc_uses_update_slot(const struct nm_alloc *alloc)
 bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,
                                    const struct nm_alloc *alloc)
 {
-    return reconciler_inherits_outage(reconciler, alloc) ||
-           (alloc_get_health(alloc) == ALLOC_UNHEALTHY &&
+    /* A disconnected node sends no report that would free the slot. */
+    return !sched_alloc_is_healthy_now(alloc) &&
+           (reconciler->rolls_out_data ||
             !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN));
 }
 
@@ -319,6 +320,13 @@ static bool alloc_is_out_of_reach(const struct nm_alloc *alloc,
            !task_group_replaces_lost(sched_alloc_group(alloc));
 }
 
+static bool group_alloc_is_moving(const struct group_alloc *alloc)
+{
+    return (alloc->marks & (RA_MIGRATE | RA_STOP)) == RA_MIGRATE;
+}
+
+/* Returns how many allocations the update can replace now. Each instance that has yet to
+ * prove its health takes a slot, also if this plan only begins to move it. */
 static int64_t group_free_update_slots(const struct reconcile_group *group)
 {
     struct reconciler *reconciler = group->reconciler;
@@ -332,23 +340,23 @@ static int64_t group_free_update_slots(const struct reconcile_group *group)
         return group->tg->count;
     n = group->tg->update->max_parallel;
     for (size_t i = 0; i < group->n; i++)
-        n -= (group->v[i].marks & RA_INPLACE) &&
-             reconciler_inplace_takes_slot(reconciler, group->v[i].alloc);
+        n -= group_alloc_is_moving(&group->v[i]) ||
+             ((group->v[i].marks & RA_INPLACE) &&
+              reconciler_inplace_takes_slot(reconciler, group->v[i].alloc));
     if (!reconciler->deployment)
         return NM_MAX(n, 0);
     if (reconciler->paused || reconciler->failed || group_has_unpromoted_canaries(group))
         return 0;
     for (size_t i = 0; i < group->n; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
-        /* The replacement of a moved allocation inherits its slot. */
-        bool is_moving = (group->v[i].marks & (RA_MIGRATE | RA_STOP)) == RA_MIGRATE;
+        bool is_moving = group_alloc_is_moving(&group->v[i]);
 
         if (!(is_moving || group_counts_alloc(group, &group->v[i])) ||
             !nm_streq(alloc->deployment_id, reconciler->deployment->id))
             continue;
         if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
             return 0; /* an unhealthy allocation stops the update */
-        if (alloc_is_out_of_reach(alloc, reconciler->deployment))
+        if (is_moving || alloc_is_out_of_reach(alloc, reconciler->deployment))
             continue;
         n -= alloc_uses_update_slot(alloc);
     }
@@ -813,8 +821,8 @@ static int64_t group_count_lenders(const struct reconcile_group *group,
     return old ? NM_MIN(NM_MAX(group->tg->count - old->count, 0), group->missing) : 0;
 }
 
-/* Replaces the outdated allocations for which reconciler_inherits_outage() returns
- * `is_down`. Returns how many updates are still possible. */
+/* Replaces the outdated allocations that work, or with `is_down` the others. Returns how
+ * many updates are still possible. */
 static int64_t group_add_destructive_updates(struct reconcile_group *group, int64_t slots,
                                              bool is_down)
 {
@@ -825,7 +833,7 @@ static int64_t group_add_destructive_updates(struct reconcile_group *group, int6
         struct reconcile_placement placement;
 
         if (!(alloc->marks & RA_DESTRUCTIVE) || (alloc->marks & RA_STOP) ||
-            reconciler_inherits_outage(reconciler, alloc->alloc) != is_down)
+            sched_alloc_is_healthy_now(alloc->alloc) == is_down)
             continue;
         if (slots > 0)
             group->desired->destructive_update++;
@@ -855,7 +863,7 @@ static void group_migrate_allocs(struct reconcile_group *group)
         const struct nm_alloc *alloc = group->v[i].alloc;
         struct reconcile_placement placement;
 
-        if (!(group->v[i].marks & RA_MIGRATE) || (group->v[i].marks & RA_STOP))
+        if (!group_alloc_is_moving(&group->v[i]))
             continue;
         group->desired->migrate++;
         reconciler_stop_alloc(group->reconciler, alloc, "", WHY_MIGRATING, "");

@@ -19,7 +19,7 @@ enum settled_kind reconciler_classify_settled(const struct reconciler *reconcile
         return SETTLED_NONE;
     if (alloc->job->version != reconciler->job->version) {
         if (is_deployed || !task_group_uses_deployments(tg) ||
-            reconciler_inherits_outage(reconciler, alloc) ||
+            !sched_alloc_is_healthy_now(alloc) ||
             !update_is_destructive(reconciler->context, alloc->job, tg))
             return SETTLED_NONE;
         return SETTLED_OUTDATED;
