@@ -306,11 +306,12 @@ int cluster_write_machine(const struct cluster_setup *setup, const json_t *setti
     if (nm_streq(json_text(settings, "Role"), "server") &&
         access(nm_arena_printf(setup->cli->arena, "%s/server/raft", setup->data), F_OK) ==
             0)
-        cli_warn("Warning: %s/server has the state of an earlier server. The agent "
-                 "continues with its jobs, tokens and peers. If that state belongs to "
-                 "another cluster, stop the agent, move %s/server to another place, and "
-                 "repeat this command",
-                 setup->data, setup->data);
+        cli_warn(
+            "Warning: %s/server has the state of an earlier server. The agent "
+            "continues with its jobs, tokens and peers. If that state belongs to "
+            "another cluster, start again: stop the agent, and move %s/cluster.json, "
+            "%s/tls and %s/server to another place",
+            setup->data, setup->dir, setup->dir, setup->data);
     if (r == 0)
         r = cluster_write_certificates(setup, settings);
     if (r == 0 && *json_text(settings, "Token"))

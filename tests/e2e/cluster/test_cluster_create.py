@@ -222,6 +222,10 @@ def test_input_and_existing_files():
     key.rename(m.etc / 'tls/agent-key.pem')
     check_contains(m.cli(*create, *aliases), 'replaces /etc/nomad/tls/agent-key.pem', 'the state of an earlier server')
     assert b'name30.example' in subprocess.check_output(['openssl', 'x509', '-text', '-in', m.etc / 'tls/agent.pem'])
+    for path in m.etc / 'cluster.json', m.etc / 'tls', m.data / 'server':  # the remedy of the warning
+        shutil.move(path, m.dir / f'old-{path.name}')
+    assert 'earlier server' not in m.cli(*create)
+    assert (m.data / 'server/acl-bootstrap-token').read_text() in (m.etc / 'env').read_text()
 
 
 @pytest.mark.parametrize('reads_other_folder', [False, True])
