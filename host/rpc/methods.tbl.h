@@ -147,6 +147,7 @@ M(deployment_set_alloc_health, "Deployment.SetAllocHealth", nm_deployment_alloc_
 
 /* Not in Nomad: replication and rollouts between regions. */
 M(region_differences, "Region.Differences", nm_region_difference_request, nm_region_difference_response, BLOCKING, MANAGEMENT, ANY)
+M(region_revocations, "Region.Revocations", nm_region_difference_request, nm_region_difference_response, READ, NONE, REGION)
 M(region_uses, "Region.Uses", nm_region_use_request, nm_region_use_response, READ, NONE, REGION)
 M(rollout_prepare, "Job.PrepareRollout", nm_job_register_request, nm_rollout_prepare_response, READ, REGISTER_JOB, USER,
   .names = NAMES(BY(SAME_NS, "Job.Namespace"), BY(UNREAD, "Submission.Namespace"),

@@ -22,6 +22,10 @@
  *        Earlier versions know only the Hash, and neither send nor return a NextToken.
  *   [P8] NextToken is the position at which a comparison continues. So it ends even if
  *        rows stay different, because a region does not know one of their members.
+ *   [P9] A revocation must not depend on the replication token, which can be the revoked
+ *        one. After each failure, a region that has copied before calls
+ *        Region.Revocations, for which its certificate suffices. The answer is the same,
+ *        but has no rows with secrets: it lists the changed ones as deleted.
  */
 #include "base/backoff.h"
 #include "endpoints/internal.h"
@@ -85,6 +89,11 @@ static bool row_is_shared(const struct replicate_kind *kind, const void *row)
 {
     return kind->table != STORE_ACL_TOKENS ||
            ((const struct nm_acl_token *)row)->global; /* [P3] */
+}
+
+static bool kind_has_secrets(const struct replicate_kind *kind)
+{
+    return kind->table == STORE_ACL_TOKENS || kind->table == STORE_ACL_AUTH_METHODS;
 }
 
 static const void *kind_next_row(const struct replicate_kind *kind, struct store_iter *it)
@@ -240,6 +249,8 @@ static void differences_find(struct endpoint_call *call,
     struct store_iter it = kind_scan_rows(endpoint_store(call), kind);
     uint64_t first = 0;
     bool of_contents = nm_parse_u64(nm_s(in->opt.next_token), &first) == 0;
+    bool withholds_rows =
+        call->rpc->method->id == RPC_region_revocations && kind_has_secrets(kind);
     const void *row;
 
     for (uint32_t i = 0; i < in->have.n; i++)
@@ -252,7 +263,11 @@ static void differences_find(struct endpoint_call *call,
             (theirs && nm_streq(theirs, row_format_digest(call->arena, call->server, kind,
                                                           row, of_contents))))
             continue;
-        if (ret->n < SLICE) {
+        if (withholds_rows) { /* [P9] */
+            if (theirs)
+                nm_strings_push(call->arena, &response->gone,
+                                nm_arena_str(call->arena, key));
+        } else if (ret->n < SLICE) {
             nm_list_push(call->arena, ret, endpoint_keep(call, row));
         } else {
             response->more = true; /* [P2] */
@@ -321,6 +336,7 @@ struct replicate_copier {
     uint64_t index;
     int64_t pause;
     bool comparing, putting, more;
+    bool only_revokes; /* [P9] */
     bool of_contents;  /* the last answer had a NextToken [P7] */
     uint64_t position; /* its value [P8] */
     /* keys of rows to delete after the others are written; allocated in `arena` */
@@ -416,14 +432,35 @@ static void copier_schedule(struct replicate_copier *copier, int64_t in)
               copier_send_request, copier);
 }
 
+/* Starts a new comparison after a pause, or with `only_revokes` at once. */
+static void copier_start_over(struct replicate_copier *copier, bool only_revokes)
+{
+    copier->index = 0; /* The next servers can have another history. */
+    copier->position = 0;
+    copier->comparing = true;
+    copier->only_revokes = only_revokes;
+    if (!only_revokes)
+        copier->pause = nm_backoff_double(copier->pause, NM_SECOND, PAUSE_MAX);
+    copier_schedule(copier, only_revokes ? 0 : copier->pause);
+}
+
+static bool server_has_copied(struct server *server)
+{
+    const struct nm_cluster_metadata *own = store_cluster_meta(server_store(server));
+
+    return own && own->copied_from &&
+           nm_streq(own->copied_from->region,
+                    server_get_options(server)->authoritative_region);
+}
+
 static void copier_on_error(struct replicate_copier *copier, const struct nm_error *error)
 {
     struct replicate_replica *replica = copier->replica;
 
-    copier->index = 0; /* The next servers can have another history. */
-    copier->position = 0;
-    copier->comparing = true;
-    copier->pause = nm_backoff_double(copier->pause, NM_SECOND, PAUSE_MAX);
+    if (copier->only_revokes) { /* The log has the first error. */
+        copier_start_over(copier, false);
+        return;
+    }
     if (strncmp(replica->logged, error->what, sizeof replica->logged - 1))
         log_warn("replication",
                  "the objects that all regions share cannot be "
@@ -431,7 +468,8 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
                  "from", server_get_options(replica->server)->authoritative_region,
                  "reason", error->what, NULL);
     snprintf(replica->logged, sizeof replica->logged, "%s", error->what);
-    copier_schedule(copier, copier->pause);
+    copier_start_over(copier,
+                      error->code != -ESTALE && server_has_copied(replica->server));
 }
 
 /* Returns true if the row is built in, or is in use in this region [P4]. */
@@ -478,6 +516,10 @@ static void copier_finish_step(struct replicate_copier *copier)
         return;
     }
     nm_arena_free(nm_take(&copier->arena));
+    if (copier->only_revokes && !copier->more) {
+        copier_start_over(copier, false);
+        return;
+    }
     copier->comparing = copier->more; /* compare again if rows are left */
     copier_schedule(copier, PAUSE);
 }
@@ -566,9 +608,13 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
         copier_on_error(copier, error);
         return;
     }
-    copier->pause = 0;
     copier->of_contents =
         nm_parse_u64(nm_s(response->meta.next_token), &copier->position) == 0;
+    if (copier->only_revokes) {
+        copier_apply_response(copier, response);
+        return;
+    }
+    copier->pause = 0;
     if (*copier->replica->logged && copier->comparing) {
         log_info("replication",
                  "the objects that all regions share are replicated "
@@ -623,7 +669,8 @@ static void copier_send_request(void *arg)
     req = NM_MAKE(nm_region_difference_request);
     req->kind = copier->kind->name;
     req->opt.region = server_get_options(server)->authoritative_region;
-    req->opt.auth_token = server_replication_token(server);
+    if (!copier->only_revokes)
+        req->opt.auth_token = server_replication_token(server);
     req->opt.allow_stale = !copier->comparing; /* [P5] */
     if (copier->of_contents)
         req->opt.next_token = nm_arena_printf(nm_arena_of(req), "%llu",
@@ -632,7 +679,9 @@ static void copier_send_request(void *arg)
         copier_add_own_rows(copier, req);
     else
         req->opt.min_query_index = copier->index;
-    copier->call = rpc_call(to, RPC_region_differences, req, copier_on_response, copier);
+    copier->call = rpc_call(
+        to, copier->only_revokes ? RPC_region_revocations : RPC_region_differences, req,
+        copier_on_response, copier);
     nm_unref(req);
 }
 
@@ -650,6 +699,7 @@ static void replicate_start(struct server *server, void *arg)
 
         copier->index = copier->position = 0;
         copier->pause = 0;
+        copier->only_revokes = false;
         copier->comparing = true; /* The answer contains the history. */
         if (!server_get_options(server)->acl_enabled &&
             nm_has_prefix(store_table_name(copier->kind->table), "acl"))
@@ -761,8 +811,10 @@ bool replicate_forward_call(struct endpoint_call *call)
 /* ---- life -------------------------------------------------------------------------- */
 void replicate_init(struct server *server)
 {
-    static const struct endpoint_row methods[] = { { RPC_region_differences,
-                                                     differences_get } };
+    static const struct endpoint_row methods[] = {
+        { RPC_region_differences, differences_get },
+        { RPC_region_revocations, differences_get },
+    };
     struct replicate_replica *replica =
         nm_arena_get(server_arena(server), sizeof *replica);
 

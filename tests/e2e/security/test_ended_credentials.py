@@ -324,6 +324,27 @@ def test_ban_survives_the_loss_of_all_servers():
             certificate.register(server)
 
 
+def test_deleted_replication_token_ends_in_other_regions():
+    """The region still learns of deletions and of new rules, but gets no further secret."""
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], 1, 0)
+    replication = west.get('/v1/acl/token/self')
+    kept, later = (west.put('/v1/acl/token', {'Type': 'management', 'Global': True}) for _ in range(2))
+    west.token = east.token = kept['SecretID']
+
+    def list_tokens():
+        return {token['AccessorID'] for token in east.get('/v1/acl/tokens')}
+
+    east.until(lambda: later['AccessorID'] in list_tokens(), 'the copies')
+    west.call('DELETE', '/v1/acl/token/' + replication['AccessorID'])
+    east.until(lambda: replication['AccessorID'] not in list_tokens(), 'the end of the replication token')
+    west.put('/v1/acl/token', {'Type': 'management', 'Global': True})
+    west.call('DELETE', '/v1/acl/token/' + later['AccessorID'])
+    west.put('/v1/acl/policy/reader', {'Name': 'reader', 'Rules': 'node { policy = "read" }'})
+    east.until(lambda: later['AccessorID'] not in list_tokens() and east.get('/v1/acl/policies'), 'the later changes', 90)
+    check_equal(list_tokens(), {kept['AccessorID']})
+    assert 'are replicated again' not in east.log.read_text().rpartition('cannot be replicated')[2]
+
+
 def test_restore_revives_no_bootstrap_reset():
     """The operator has replaced the admin token, and a copy of the reset file is left. Then an older snapshot is restored."""
     server = Agent(jobs=False).start(node=False)
