@@ -18,7 +18,7 @@
 
 /* Limits of the search for a misspelled label, and of the maps in "port_map". They keep
  * the time for a hostile job short. */
-enum { UNUSED_MAX = 64, PORT_MAPS_MAX = 16 };
+enum { UNUSED_MAX = 64, PORT_MAPS_MAX = 16, LABEL_PARTS_MAX = 16 };
 
 struct ports_group {
     struct nm_task_group *tg;
@@ -29,6 +29,7 @@ struct ports_group {
     struct nm_places
         inserted; /* labels whose NOMAD_PORT_ the node inserts for `scanned` */
     const struct nm_task *scanned;
+    struct nm_places env; /* names in `env` of the task whose config is examined */
     const struct nm_value *own_config; /* the last copy of the config of a task */
     const char *unused[UNUSED_MAX];    /* labels of ports that nothing names */
     size_t unused_n;
@@ -209,6 +210,15 @@ static bool label_is_undefined(const struct ports_group *group, const char *labe
 
     return !nm_empty(label) && !strstr(label, "${") && nm_parse_i64(label, &number) < 0 &&
            nm_places_get(&group->defined, label) == NM_NOWHERE;
+}
+
+/* Returns a similar label of an unused port, or NULL. The search is slow, so it ends with
+ * the last warning. */
+static const char *group_find_similar(const struct ports_group *group, const char *label)
+{
+    return faults_are_full(group->faults)
+               ? NULL
+               : nm_did_you_mean(label, group->unused, group->unused_n);
 }
 
 static void config_add_used_port(struct ports_group *group, struct nm_task *task,
@@ -414,7 +424,7 @@ static void container_create_port(struct ports_group *group, struct nm_task *tas
                              mapping_format_remedy(arena, label));
         return;
     }
-    similar = nm_did_you_mean(label, group->unused, group->unused_n);
+    similar = group_find_similar(group, label);
     if (similar) {
         group_warn_undefined(
             group, user, label, similar,
@@ -478,7 +488,7 @@ static void service_create_port(struct ports_group *group,
         return;
     user = nm_arena_printf(group->faults->arena, "service %s has",
                            name_quote(group->faults->arena, service->name));
-    similar = nm_did_you_mean(label, group->unused, group->unused_n);
+    similar = group_find_similar(group, label);
     leads = similar ? NULL : service_find_listener(group, service, label);
     if (leads) {
         group_add_port(group, label, 0);
@@ -500,15 +510,16 @@ static void service_create_port(struct ports_group *group,
 /* ---- variables --------------------------------------------------------------------- */
 /* Returns whether a variable such as NOMAD_PORT_http exists. Nomad also sets those of the
  * other tasks of a group: NOMAD_PORT_<task>_<label>. */
-static bool variable_is_defined(const struct ports_group *group,
-                                const struct nm_task *task, const char *name,
+static bool variable_is_defined(const struct ports_group *group, const char *name,
                                 const char *label)
 {
-    if (nm_map_value(&task->env, name) ||
+    const char *end = label + strlen(label);
+
+    if (nm_places_get(&group->env, name) != NM_NOWHERE ||
         nm_places_get(&group->variables, label) != NM_NOWHERE)
         return true;
-    for (const char *p = label; (p = strchr(p, '_')) != NULL;)
-        if (nm_places_get(&group->variables, ++p) != NM_NOWHERE)
+    for (int i = 0; i < LABEL_PARTS_MAX && (end = memrchr(label, '_', end - label)); i++)
+        if (nm_places_get(&group->variables, end + 1) != NM_NOWHERE)
             return true;
     return false;
 }
@@ -522,13 +533,12 @@ static void variable_create_port(struct ports_group *group, const struct nm_task
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
     const char *similar, *user;
 
-    if (label[strspn(label, characters)] ||
-        variable_is_defined(group, task, name, label) ||
+    if (label[strspn(label, characters)] || variable_is_defined(group, name, label) ||
         !label_is_undefined(group, label))
         return; /* an expression, such as ${NOMAD_PORT_a == "1"}, is left to the driver */
     user = nm_arena_printf(group->faults->arena, "the config of task %s needs",
                            name_quote(group->faults->arena, task->name));
-    similar = nm_did_you_mean(label, group->unused, group->unused_n);
+    similar = group_find_similar(group, label);
     if (similar) {
         group_warn_undefined(group, user, label, similar,
                              nm_arena_printf(group->faults->arena,
@@ -574,6 +584,15 @@ static void value_create_ports(struct ports_group *group, const struct nm_task *
             value_create_ports(group, task, value->v[i]);
 }
 
+static void config_create_ports(struct ports_group *group, const struct nm_task *task)
+{
+    for (uint32_t i = 0; i < task->env.n; i++)
+        nm_places_insert(&group->env, task->env.k[i]);
+    value_create_ports(group, task, task->config);
+    nm_places_done(&group->env);
+    group->env = (struct nm_places){ 0 };
+}
+
 /* ---- virtual machines and pods ----------------------------------------------------- */
 /* Warns about an undefined port of a virtual machine, but does not create it. The machine
  * runs without the port, as in Nomad, and a new port would change its network card. */
@@ -605,7 +624,7 @@ static void pod_warn_port(struct ports_group *group, struct nm_task *task,
         group_warn_undefined(
             group,
             nm_arena_printf(arena, "task %s publishes", name_quote(arena, task->name)),
-            label, nm_did_you_mean(label, group->unused, group->unused_n),
+            label, group_find_similar(group, label),
             nm_arena_printf(arena,
                             "write in the network block of the group: port %s { to = "
                             "<port in the container> }",
@@ -659,7 +678,7 @@ static void group_create_ports(struct nm_task_group *tg, struct validation_fault
         struct nm_task *task = NM_AT(nm_task, tg->tasks, i);
 
         if (task_is_container(task) || ONE_OF(task->driver, "exec", "raw_exec", "java"))
-            value_create_ports(&group, task, task->config);
+            config_create_ports(&group, task);
         else if (nm_streq(task->driver, "qemu"))
             config_for_each_port(&group, task, machine_warn_port);
         else if (nm_streq(task->driver, "kubernetes"))
