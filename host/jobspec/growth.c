@@ -12,6 +12,10 @@
 #define EXCESS_MAX_BYTES (UINT64_C(1) << 20)
 #define KEYS_FREE_BYTES 128u /* replaces FREE_BYTES for the keys that lead to a value */
 #define REGIONS_MAX 1024u
+/* The scheduler prepares the placement rules of a job once for each of its groups. */
+#define RULE_BYTES 64u /* in addition to the texts of a rule */
+#define RULES_FREE_BYTES 4096u
+#define RULES_EXCESS_MAX_BYTES (UINT64_C(16) << 20)
 
 /* the lengths of the names of a block's parents, in bytes */
 struct growth_parents {
@@ -168,6 +172,29 @@ static uint64_t block_get_excess(const struct nomad_schema *schema, const void *
     return excess;
 }
 
+static uint64_t rules_count_bytes(const struct nomad_schema *schema, const nm_list *rules)
+{
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < rules->n; i++)
+        bytes += RULE_BYTES + block_count_bytes(schema, rules->v[i]);
+    return bytes;
+}
+
+static bool job_repeats_too_many_rules(const struct nm_job *job)
+{
+    uint64_t bytes = rules_count_bytes(&nm_constraint_schema, &job->constraints) +
+                     rules_count_bytes(&nm_affinity_schema, &job->affinities) +
+                     rules_count_bytes(&nm_spread_schema, &job->spreads);
+
+    for (uint32_t i = 0; i < job->spreads.n; i++)
+        if (job->spreads.v[i])
+            bytes += rules_count_bytes(&nm_spread_target_schema,
+                                       &NM_AT(nm_spread, job->spreads, i)->spread_target);
+    return bytes > RULES_FREE_BYTES &&
+           (bytes - RULES_FREE_BYTES) * job->task_groups.n > RULES_EXCESS_MAX_BYTES;
+}
+
 int jobspec_check_growth(const struct nm_job *job, struct nm_error *reterr)
 {
     struct growth_parents parents = {
@@ -184,6 +211,11 @@ int jobspec_check_growth(const struct nm_job *job, struct nm_error *reterr)
     if (job->multiregion && job->multiregion->regions.n > REGIONS_MAX)
         return nm_fail_http(reterr, 400, "the job has %u regions: the limit is %u",
                             job->multiregion->regions.n, REGIONS_MAX);
+    if (job_repeats_too_many_rules(job))
+        return nm_fail_http(reterr, 400,
+                            "the constraints, affinities and spreads of the job are too "
+                            "large for %u groups: shorten them, or split the job",
+                            job->task_groups.n);
     excess += block_get_excess(&nm_job_schema, job, 0);
     parents_add_name(&parents, job->namespace);
     for (uint32_t i = 0; i < job->task_groups.n && excess < EXCESS_MAX_BYTES; i++)

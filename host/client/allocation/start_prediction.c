@@ -11,6 +11,7 @@
 #include "plugin/facts.h"
 #include "plugin/program_search.h"
 
+#define EXAMINED_REFERENCES_MAX 1024 /* with more, the result counts as unknown */
 #define SEARCHED_BYTES_MAX (64u << 10)
 #define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 #define PROVIDED_PATHS_BYTES_MAX (16u << 10)
@@ -621,9 +622,11 @@ bool task_artifacts_are_known(struct task_runner *task)
     for (uint32_t i = 0; i < artifacts->n; i++)
         nm_json_encode(&nm_task_artifact_schema, artifacts->v[i], NM_JSON_FULL, &text);
     at = task_env_replace(task_runner_env(task, arena), arena, nm_buf_cstr(&text));
-    while ((at = strstr(at, "${")) != NULL) {
+    if (strstr(at, "${") && task_can_get_any_variable(task))
+        return false;
+    for (int count = 0; (at = strstr(at, "${")) != NULL; count++) {
         at += 2;
-        if (task_can_get_any_variable(task) ||
+        if (count == EXAMINED_REFERENCES_MAX ||
             variable_can_appear(task, nm_arena_strn(arena, at, strcspn(at, "}$"))))
             return false;
     }

@@ -55,6 +55,7 @@ GROUP(LONGEST_NAME, "bytes in the job ID, or in a group or task name", 2048, NUL
 GROUP(NETWORK_BYTES, "bytes of text in networks", 64u << 10, NULL)
 GROUP(ENTRIES, "entries in all lists and maps", 32768, NULL)
 GROUP(TEXT_BYTES, "bytes of text", 32u << 20, NULL)
+GROUP(REFERENCES, "references that begin with \"${\"", 65536, NULL)
 GROUP(VARIABLES, "environment variables in all tasks", 50000, NULL)
 GROUP(VARIABLE_BYTES, "bytes of environment variables in all tasks", 8u << 20, NULL)
 GROUP(SIGNATURES, "renewals of identities per minute (raise the shortest ttl)", 600, NULL)

@@ -59,6 +59,8 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
 static void size_add_text(struct validate_size *size, const char *text)
 {
     size->of[TEXT_BYTES] += strlen(nm_s(text));
+    for (const char *at = nm_s(text); (at = strchr(at, '$')) != NULL;)
+        size->of[REFERENCES] += *++at == '{';
 }
 
 static bool text_is_utf8(const char *text)

@@ -231,11 +231,46 @@ static void large_template_with_script_is_accepted(void **state)
     assert_int_equal(jobspec_check_growth(job_new(task, arena), NM_UNREAD), 0);
 }
 
+static void groups_do_not_repeat_large_rules(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_job *job = job_new(NM_NEW(arena, nm_task), arena);
+    struct nm_spread *spread = NM_NEW(arena, nm_spread);
+
+    (void)state;
+    nm_list_push(arena, &job->spreads, spread);
+    for (int i = 0; i < 4000; i++)
+        nm_list_push(arena, &spread->spread_target, NM_NEW(arena, nm_spread_target));
+    assert_int_equal(jobspec_check_growth(job, NM_UNREAD), 0);
+    for (int i = 0; i < 1000; i++)
+        nm_list_push(arena, &job->task_groups, job->task_groups.v[0]);
+    assert_true(jobspec_check_growth(job, NM_UNREAD) < 0);
+    spread->spread_target.n = 50;
+    assert_int_equal(jobspec_check_growth(job, NM_UNREAD), 0);
+}
+
+static void references_are_limited(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    struct nm_task *task = NM_NEW(arena, nm_task);
+    struct nm_error error = { 0 };
+
+    (void)state;
+    for (int i = 0; i <= 65536; i++)
+        nm_buf_puts(&text, "${");
+    task->user = nm_buf_cstr(&text);
+    assert_true(jobspec_check_size(job_new(task, arena), &error) < 0);
+    assert_non_null(strstr(error.what, "65537 references"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(diff_does_not_repeat_long_keys),
         cmocka_unit_test(large_template_with_script_is_accepted),
+        cmocka_unit_test(groups_do_not_repeat_large_rules),
+        cmocka_unit_test(references_are_limited),
         cmocka_unit_test(entries_do_not_repeat_long_texts),
     };
 
