@@ -7,6 +7,7 @@
 #include "endpoints/call_memory.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
+#include "model/service_fault.h"
 
 #define DELIVERY_BYTES_MAX (32u << 20) /* of the jobs in one answer of GetAllocs */
 #define DELIVERY_CLAIMS_MAX (4u << 20) /* bytes of the claims in such an answer */
@@ -84,6 +85,14 @@ static bool alloc_is_listed(struct endpoint_page *page, const void *row)
     return endpoint_ns_is_listed(page->call, ((const struct nm_alloc *)row)->namespace);
 }
 
+/* `unready` leaves out the checks if `update` ignores them. */
+static bool alloc_has_failing_check(const struct nm_alloc *alloc)
+{
+    return nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+           !nm_empty(alloc->service_fault) &&
+           !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN);
+}
+
 static void alloc_add_to_list(struct endpoint_page *page, const void *row)
 {
     const struct nm_alloc_list_request *in = page->call->req;
@@ -93,7 +102,7 @@ static void alloc_add_to_list(struct endpoint_page *page, const void *row)
         endpoint_alloc_stub(page->call, alloc, in->fields && in->fields->resources,
                             !in->fields || in->fields->task_states);
 
-    stub->unready = in->health && alloc->unready;
+    stub->unready = in->health && (alloc->unready || alloc_has_failing_check(alloc));
     nm_list_push(page->call->arena, &response->allocations, stub);
 }
 
