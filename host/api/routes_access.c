@@ -158,7 +158,7 @@ static void right_on_answer(const struct nm_error *error, void *resp, void *arg)
     http_on_close(request->request, NULL, NULL);
     if (!error)
         request->go(request->api, request->request);
-    else if (nm_error_http(error) == 403)
+    else if (nm_error_http(error) == 403 || rpc_error_is_unanswered(error))
         http_reply_error(request->request, error);
     else
         http_reply_text(request->request, nm_error_http(error),
