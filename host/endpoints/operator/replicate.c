@@ -347,7 +347,8 @@ struct replicate_copier {
 struct replicate_replica {
     struct server *server;
     bool enabled;
-    bool is_rejecting; /* [P6] */
+    bool is_rejecting;         /* [P6] */
+    bool has_logged_rejection; /* of an answer of Region.Revocations */
     struct replicate_copier all[KINDS];
     char logged[300]; /* last logged error, to log each error once */
 };
@@ -458,6 +459,10 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
     struct replicate_replica *replica = copier->replica;
 
     if (copier->only_revokes) { /* The log has the first error. */
+        if (error->code == -ESTALE && !replica->has_logged_rejection)
+            log_warn("replication", "deleted tokens stay valid in this region", "reason",
+                     error->what, NULL);
+        replica->has_logged_rejection |= error->code == -ESTALE;
         copier_start_over(copier, false);
         return;
     }
@@ -608,6 +613,7 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
         copier_on_error(copier, error);
         return;
     }
+    copier->replica->has_logged_rejection = false;
     copier->of_contents =
         nm_parse_u64(nm_s(response->meta.next_token), &copier->position) == 0;
     if (copier->only_revokes) {
