@@ -86,3 +86,5 @@ C(job_order, 141, nm_job_order_update_request)
 C(machine_ban, 153, nm_machine_ban_request)
 /* The leader proposes the next command only if all servers support it. */
 C(job_health, 142, nm_job_health_update_request)
+/* The leader proposes the next command only if all servers support it. */
+C(kept_variable_rekey, 154, nm_kept_variable)

@@ -5,8 +5,9 @@
  *   prepublished --publish time--> active --rotation--> inactive --unused, old--> deleted
  *                                         --full rotation--> rekeying --> inactive
  *
- * A full rotation encrypts every variable again with the new key. The leader periodically
- * activates prepublished keys, rotates old ones, and deletes unused ones
+ * A full rotation encrypts every variable and kept value again with the new key, also
+ * those of inactive keys. The replaced key stays in "rekeying" until then. The leader
+ * periodically activates prepublished keys, rotates old ones, and deletes unused ones
  * (server/keep.tbl.h). */
 #include "base/logging/log.h"
 #include "endpoints/internal.h"
@@ -44,31 +45,50 @@ static void keywatch_propose(struct server *server, enum fsm_command cmd, const 
 
 /* ---- full rotation ----------------------------------------------------------------- */
 
+/* Replaces *data and *key_id by their form with the active key, in `arena`. */
+static bool value_encrypt_again(struct server *server, const char *path,
+                                struct nm_arena *arena, const char **key_id,
+                                nm_bytes *data)
+{
+    struct keyring *keyring = server_keyring(server);
+    _cleanup_(nm_buf_done) struct nm_buf plain = { 0 }, sealed = { 0 };
+    const char *id = NULL;
+
+    if (keyring_decrypt(keyring, *key_id, data, &plain) == 0)
+        id = keyring_encrypt(keyring, plain.p, plain.n, &sealed);
+    nm_wipe(plain.p, plain.n);
+    if (!id) {
+        log_error("keyring", "cannot encrypt a variable with the new key", "path", path,
+                  "key", *key_id, NULL);
+        return false;
+    }
+    *key_id = nm_arena_str(arena, id);
+    *data = (nm_bytes){ (uint32_t)sealed.n, nm_arena_mem(arena, sealed.p, sealed.n) };
+    return true;
+}
+
 static void variable_encrypt_again(struct server *server,
                                    const struct nm_variable_encrypted *variable)
 {
-    struct keyring *keyring = server_keyring(server);
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct nm_var_apply_state_request *req = NM_NEW(arena, nm_var_apply_state_request);
-    struct nm_buf plain = { 0 }, sealed = { 0 };
-    const char *id;
 
-    if (keyring_decrypt(keyring, variable->key_id, &variable->data, &plain) == 0 &&
-        (id = keyring_encrypt(keyring, plain.p, plain.n, &sealed)) != NULL) {
-        req->op = "cas";
-        req->var = NM_COPY(arena, nm_variable_encrypted, variable);
-        req->var->key_id = nm_arena_str(arena, id);
-        req->var->data = (nm_bytes){ (uint32_t)sealed.n, sealed.p };
+    req->op = "cas";
+    req->var = NM_COPY(arena, nm_variable_encrypted, variable);
+    if (value_encrypt_again(server, variable->path, arena, &req->var->key_id,
+                            &req->var->data))
         keywatch_propose(server, FSM_variable_apply, req);
-    } else {
-        log_error("keyring",
-                  "cannot encrypt a variable with the new "
-                  "key",
-                  "path", variable->path, "key", variable->key_id, NULL);
-    }
-    nm_wipe(plain.p, plain.n);
-    nm_buf_done(&plain);
-    nm_buf_done(&sealed);
+}
+
+static void kept_value_encrypt_again(struct server *server,
+                                     const struct nm_kept_variable *kept)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_kept_variable *req = NM_COPY(arena, nm_kept_variable, kept);
+
+    if (server_all_speak(server, SERVER_SPEAKS_KEPT_REKEY) &&
+        value_encrypt_again(server, kept->path, arena, &req->key_id, &req->data))
+        keywatch_propose(server, FSM_kept_variable_rekey, req);
 }
 
 static void root_key_set_state(struct server *server,
@@ -156,21 +176,57 @@ static bool root_key_is_used(struct server *server,
            root_key_encrypts_kept_value(server, key_id);
 }
 
-/* Re-encrypts, with the active key, the variables that are still encrypted with `key`,
- * which is in the state "rekeying". When no variable is left, marks the old key as
- * inactive. */
-static void root_key_replace(struct server *server,
-                             const struct nm_wrapped_root_keys *key)
+static const struct nm_wrapped_root_keys *root_key_find(struct server *server,
+                                                        enum nm_state state)
 {
+    struct store_iter it = store_root_keys(server_store(server));
+    const struct nm_wrapped_root_keys *key;
+
+    do
+        key = store_next(&it);
+    while (key && !nm_state_is(key->state, state));
+    return key;
+}
+
+/* Returns false for the active key, and for one that was removed by force. */
+static bool root_key_is_replaced(struct server *server, const char *key_id)
+{
+    const struct nm_wrapped_root_keys *key = store_root_key(server_store(server), key_id);
+
+    return key && !nm_state_is(key->state, NM_KEY_ACTIVE);
+}
+
+/* Encrypts the values of all earlier keys with the active one. Retires the keys that were
+ * prepublished before the active one, because they would undo the rotation. Returns true
+ * if nothing was left to do. */
+static bool keywatch_rekey_all(struct server *server)
+{
+    const struct nm_wrapped_root_keys *active = root_key_find(server, NM_KEY_ACTIVE),
+                                      *key;
     struct store_iter it = store_variables(server_store(server), NULL, NULL);
     const struct nm_variable_encrypted *variable;
+    const struct nm_kept_variable *kept;
+    bool is_done = true;
 
-    while ((variable = store_next(&it)) != NULL) {
-        if (nm_streq(variable->key_id, key->key_id))
+    while ((variable = store_next(&it)) != NULL)
+        if (root_key_is_replaced(server, variable->key_id)) {
             variable_encrypt_again(server, variable);
-    }
-    if (!root_key_count_secrets(server, key->key_id))
-        root_key_set_state(server, key, nm_state_text(NM_KEY_INACTIVE));
+            is_done = false;
+        }
+    it = store_scan(server_store(server), STORE_BY_KEPT_VARIABLES, 0, NULL, NULL, NULL);
+    while ((kept = store_next(&it)) != NULL)
+        if (root_key_is_replaced(server, kept->key_id)) {
+            kept_value_encrypt_again(server, kept);
+            is_done = false;
+        }
+    it = store_root_keys(server_store(server));
+    while (active && (key = store_next(&it)) != NULL)
+        if (nm_state_is(key->state, NM_KEY_PREPUBLISHED) &&
+            key->create_index < active->create_index) {
+            root_key_set_state(server, key, nm_state_text(NM_KEY_INACTIVE));
+            is_done = false;
+        }
+    return is_done;
 }
 
 /* ---- periodic checks --------------------------------------------------------------- */
@@ -187,7 +243,8 @@ static void keywatch_on_rotated(void *arg, const struct nm_error *error, uint64_
 }
 
 static void keywatch_check_key(struct keyring_watch *watch,
-                               const struct nm_wrapped_root_keys *key, int64_t now)
+                               const struct nm_wrapped_root_keys *key, int64_t now,
+                               bool is_rekeying)
 {
     static const struct keyring_new how = { 0 };
     const struct server_retention *keep = &server_get_options(watch->server)->keep;
@@ -196,9 +253,10 @@ static void keywatch_check_key(struct keyring_watch *watch,
         root_key_encrypts_authority(watch->server, key->key_id))
         keywatch_move_authority(watch->server);
     if (nm_state_is(key->state, NM_KEY_REKEYING)) {
-        root_key_replace(watch->server, key);
+        if (!is_rekeying && !root_key_encrypts_authority(watch->server, key->key_id))
+            root_key_set_state(watch->server, key, nm_state_text(NM_KEY_INACTIVE));
     } else if (nm_state_is(key->state, NM_KEY_PREPUBLISHED)) {
-        if (key->publish_time <= now)
+        if (!is_rekeying && key->publish_time <= now)
             root_key_set_state(watch->server, key, nm_state_text(NM_KEY_ACTIVE));
     } else if (nm_state_is(key->state, NM_KEY_ACTIVE)) {
         if (now - key->create_time > keep->key_active_ns && !watch->rotating) {
@@ -240,11 +298,14 @@ static void keywatch_check_keys(void *arg)
     const struct nm_wrapped_root_keys *key;
     int64_t now = server_now(watch->server);
     bool busy = watch->busy || keyring_has_pending_deletion(watch->server), soon = busy;
+    bool is_rekeying = false;
 
-    while (!busy && (key = store_next(&it)) != NULL) {
-        keywatch_check_key(watch, key, now);
-        soon = soon || nm_state_is(key->state, NM_KEY_REKEYING);
+    if (!busy && root_key_find(watch->server, NM_KEY_REKEYING)) {
+        soon = true;
+        is_rekeying = !keywatch_rekey_all(watch->server);
     }
+    while (!busy && (key = store_next(&it)) != NULL)
+        keywatch_check_key(watch, key, now, is_rekeying);
     env_timer(server_env(watch->server), &watch->timer,
               soon ? NM_SECOND : keywatch_get_interval(watch->server),
               keywatch_check_keys, watch);

@@ -199,6 +199,22 @@ void kept_variables_on_write(struct fsm_tx *tx,
             kept_put(tx, variable, kept_variable->job_id, kept_variable);
 }
 
+/* Replaces the encrypted form of a kept value, unless it was changed or erased since. */
+int apply_kept_variable_rekey(struct fsm_tx *tx, struct nm_kept_variable *req)
+{
+    const struct nm_kept_variable *old =
+        store_kept_variable(tx->store, req->namespace, req->path, req->job_id);
+    struct nm_kept_variable *changed;
+
+    if (!old || nm_empty(old->key_id) || old->modify_time != req->modify_time)
+        return 0;
+    changed = NM_SHALLOW(tx->arena, nm_kept_variable, old);
+    changed->data = req->data;
+    changed->key_id = req->key_id;
+    tx_put_silent(tx, STORE_KEPT_VARIABLES, NM_COPY(NULL, nm_kept_variable, changed));
+    return 0;
+}
+
 /* Returns true if the variable has the path of its job, or the path of a possible group
  * or task of that job. Tasks can read these paths unless a policy has a rule for exactly
  * the path. */

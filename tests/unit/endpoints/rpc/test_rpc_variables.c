@@ -190,6 +190,51 @@ static const char *root_key_state(struct world *world, const char *id)
     return store_root_key(world->server->store, id)->state;
 }
 
+static void full_rotation_replaces_all_earlier_keys(void **state)
+{
+    struct world *world = *state;
+    struct nm_keyring_rotate_request *req = REQ(world, nm_keyring_rotate_request);
+    struct store *store = world->server->store;
+    const struct nm_variable_encrypted *variable;
+    struct nm_kept_variable *kept;
+    const char *prepublished, *last;
+
+    world_wait_root_key(world);
+    {
+        VARIABLE_REQUEST(world, "set", "app", var);
+        request_add_item(var, "x", "y");
+        request_apply(world, var);
+    }
+    variable = store_variable(store, "default", "app");
+    kept = NM_MAKE(nm_kept_variable);
+    nm_arena_keep(nm_arena_of(kept), nm_arena_of(variable));
+    kept->namespace = "default";
+    kept->path = "app";
+    kept->job_id = "j";
+    kept->data = variable->data;
+    kept->key_id = variable->key_id;
+    store_begin(store, store_latest_index(store));
+    store_put_quiet(store, STORE_KEPT_VARIABLES, kept);
+    store_end(store);
+    nm_unref(kept);
+    CALL(world, nm_keyring_rotate_root_key_response, RPC_keyring_rotate, req);
+    req = REQ(world, nm_keyring_rotate_request);
+    req->publish_time = env_now(&world->node->env) + NM_MINUTE;
+    prepublished =
+        CALL(world, nm_keyring_rotate_root_key_response, RPC_keyring_rotate, req)
+            ->key->key_id;
+    req = REQ(world, nm_keyring_rotate_request);
+    req->full = true;
+    last = CALL(world, nm_keyring_rotate_root_key_response, RPC_keyring_rotate, req)
+               ->key->key_id;
+    world_advance(world, 3 * NM_MINUTE);
+    assert_string_equal(root_key_state(world, last), "active");
+    assert_string_equal(root_key_state(world, prepublished), "inactive");
+    assert_string_equal(store_variable(store, "default", "app")->key_id, last);
+    assert_string_equal(store_kept_variable(store, "default", "app", "j")->key_id, last);
+    assert_string_equal(nm_map_value(&variable_read(world, "app")->items, "x"), "y");
+}
+
 static void rotation_rekeys_variables(void **state)
 {
     struct world *world = *state;
@@ -281,6 +326,7 @@ int main(void)
         WORLD_TEST(invalid_variables_are_rejected),
         WORLD_TEST(lock_expires_without_renewal),
         WORLD_TEST(variables_are_listed_with_filters),
+        WORLD_TEST(full_rotation_replaces_all_earlier_keys),
         WORLD_TEST(rotation_rekeys_variables),
         WORLD_TEST(deleted_root_key_does_not_return),
         WORLD_TEST(write_waits_for_the_first_root_key),
