@@ -257,8 +257,9 @@ static void check_complete_job(struct job_admit_check *check)
         job->node_pool = check->pool;
     jobspec_canonicalize(job, check->arena);
     job_set_default_clusters(job, check->vault, check->consul);
-    if (jobspec_check_size(job, NM_UNREAD) == 0) /* The validation reports the error. */
-        jobspec_complete(job, &check->admission, check->arena, &check->found.warnings);
+    if (jobspec_check_size(job, NM_UNREAD) < 0)
+        return; /* The validation reports this error. */
+    jobspec_complete(job, &check->admission, check->arena, &check->found.warnings);
     job_set_default_clusters(job, check->vault, ""); /* for implied blocks */
     (void)jobspec_admit_by(job, &check->admission, check->arena, &check->e);
     job_set_template_cluster(job, check->template_cluster, check->arena);

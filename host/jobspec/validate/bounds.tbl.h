@@ -5,6 +5,7 @@
  * GROUP(name, what, max, block)  a limit of each task group, which validate_size.c
  *                                enforces. It counts the blocks of a schema, if any.
  * LIST(object, member, limit)    a list or map, and the GROUP row that limits its length
+ * TEXT(object, member)           a text that can exceed LONGEST_TEXT: nothing repeats it
  * NUMBER(object, member, bound)  a number or a duration
  * OPTION(driver, name, bound)    a number or a duration in the config of a driver
  * OUTPUT(what, bound)            something that a running task produces or causes
@@ -19,7 +20,7 @@
  * SERVERS         The node does not use the value.
  * OPEN(remedy)    There is no bound by default. The operator can apply this remedy.
  *
- * Texts need no rows: each one counts toward TEXT_BYTES. Each duration also has the limit
+ * Other texts need no rows: each counts toward TEXT_BYTES. Each duration also has the limit
  * of validate_size.c. tests/unit/jobspec/test_bounds.c and tests/modules/bounds.py fail
  * if a row is missing. */
 #ifndef GROUP
@@ -27,6 +28,9 @@
 #endif
 #ifndef LIST
 #define LIST(...)
+#endif
+#ifndef TEXT
+#define TEXT(...)
 #endif
 #ifndef NUMBER
 #define NUMBER(...)
@@ -52,6 +56,7 @@ GROUP(MOUNTS, "volume mounts", 1024, &nm_volume_mount_schema)
 GROUP(LONGEST_LIST, "entries in one list or map", 4096, NULL)
 GROUP(LONGEST_KEY, "bytes in one key of a map", 1024, NULL)
 GROUP(LONGEST_NAME, "bytes in the job ID, or in a group or task name", 2048, NULL)
+GROUP(LONGEST_TEXT, "bytes in one setting", 4096, NULL)
 GROUP(NETWORK_BYTES, "bytes of text in networks", 64u << 10, NULL)
 GROUP(ENTRIES, "entries in all lists and maps", 32768, NULL)
 GROUP(TEXT_BYTES, "bytes of text", 32u << 20, NULL)
@@ -59,6 +64,13 @@ GROUP(REFERENCES, "references that begin with \"${\"", 65536, NULL)
 GROUP(VARIABLES, "environment variables in all tasks", 50000, NULL)
 GROUP(VARIABLE_BYTES, "bytes of environment variables in all tasks", 8u << 20, NULL)
 GROUP(SIGNATURES, "renewals of identities per minute (raise the shortest ttl)", 600, NULL)
+
+/* ---- long texts -------------------------------------------------------------------- */
+TEXT(nm_template, embedded_tmpl)
+TEXT(nm_service_check, body)
+TEXT(nm_task_artifact, getter_source)
+TEXT(nm_constraint, r_target)
+TEXT(nm_affinity, r_target)
 
 /* ---- lists whose entries cause work on the node ------------------------------------ */
 LIST(nm_consul_proxy, upstreams, UPSTREAMS)
@@ -341,6 +353,7 @@ OUTPUT("memory of the agent for all allocations",
 
 #undef GROUP
 #undef LIST
+#undef TEXT
 #undef NUMBER
 #undef OPTION
 #undef OUTPUT

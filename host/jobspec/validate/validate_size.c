@@ -39,6 +39,7 @@ struct validate_size {
     uint64_t longest_task_name; /* in bytes; part of the names of variables for ports */
     int64_t shortest_ttl_ns;    /* of the identities */
     const char *long_duration;  /* API name of a member above DURATION_MAX_NS, or NULL */
+    const char *long_text;      /* API name of the member with LONGEST_TEXT */
     /* API names of members that do not fit their type, or NULL. The command line and the
      * clients of Nomad could not decode any response with this job, such as the
      * allocations of a node. */
@@ -264,6 +265,26 @@ static void size_check_type(struct validate_size *size, const struct nomad_schem
             size->huge_number = field->api;
 }
 
+static bool member_can_be_long(const struct nomad_schema *schema, uint32_t row)
+{
+#define TEXT(object, member)                                                             \
+    if (schema == &object##_schema && row == object##_F_##member)                        \
+        return true;
+#include "jobspec/validate/bounds.tbl.h"
+    return false;
+}
+
+/* Names, paths and the like are copied for groups, tasks, services or nodes. */
+static void size_check_text(struct validate_size *size, const struct nomad_schema *schema,
+                            uint32_t row, const char *const *text)
+{
+    if (nm_row(schema, row)->kind != NM_K_STRING || member_can_be_long(schema, row) ||
+        strlen(nm_s(*text)) <= size->of[LONGEST_TEXT])
+        return;
+    size->of[LONGEST_TEXT] = strlen(*text);
+    size->long_text = nm_row(schema, row)->api;
+}
+
 /* Adds an object, which can be NULL, with everything in it. Omits the groups and the
  * author of a job. */
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
@@ -284,6 +305,7 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
         const struct nomad_field *field = nm_row(schema, i);
 
         size_check_type(size, schema, i, NM_CAT_OFFSET(object, field));
+        size_check_text(size, schema, i, NM_CAT_OFFSET(object, field));
         if (field->sub != &nm_task_group_schema && field->sub != &nm_acl_token_schema)
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
@@ -353,6 +375,13 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
         size.of[VARIABLE_BYTES] += size.of[TASKS] * size.shared_bytes;
         size.of[SIGNATURES] = size.of[IDENTITIES] * NM_MINUTE /
                               (uint64_t)NM_MAX(size.shortest_ttl_ns / 2, RENEWAL_MIN_NS);
+        if (size.of[LONGEST_TEXT] > limits[LONGEST_TEXT].max &&
+            size.of[LONGEST_NAME] <= limits[LONGEST_NAME].max)
+            return nm_fail_http(reterr, 400,
+                                "task group \"%.128s\": the text %s is too long. Write "
+                                "at most %llu bytes",
+                                nm_s(group->name), size.long_text,
+                                (unsigned long long)limits[LONGEST_TEXT].max);
         for (size_t k = 0; k < MEASURE_COUNT; k++)
             if (size.of[k] > limits[k].max)
                 return nm_fail_http(reterr, 400,

@@ -1449,7 +1449,8 @@ static void large_jobs_are_delivered_in_parts(void **state)
 
     nm_map_set(nm_arena_of(node), &node->node->attributes, "nomad.revision", "0.1.0");
     world_call(world, RPC_node_register, node);
-    NM_AT(nm_task, group->tasks, 0)->user = long_text_new(job, 7u << 20);
+    nm_map_add(nm_arena_of(job), &NM_AT(nm_task, group->tasks, 0)->env, "A",
+               long_text_new(job, 7u << 20));
     world_call(world, RPC_job_register, job);
     world_advance(world, 2 * NM_SECOND);
     allocs = store_allocs_by_job(world->server->store, "default", "big");

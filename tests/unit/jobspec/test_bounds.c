@@ -107,6 +107,16 @@ static void *member_add_block(const struct nomad_field *field, void *member)
     return block;
 }
 
+/* Returns the shortest text that the member must refuse. */
+static char *member_get_long_text(const struct nomad_schema *schema, uint32_t index)
+{
+#define TEXT(object, member)                                                             \
+    if (schema == &object##_schema && index == object##_F_##member)                      \
+        return long_text;
+#include "jobspec/validate/bounds.tbl.h"
+    return long_text + TEXT_BYTES - LONGEST_TEXT;
+}
+
 static void object_check_members(const struct nomad_schema *schema, void *object)
 {
     for (uint32_t i = 0; i < schema->n; i++) {
@@ -118,7 +128,9 @@ static void object_check_members(const struct nomad_schema *schema, void *object
             field->sub == &nm_acl_token_schema)
             continue;
         if (field->kind == NM_K_STRING)
-            value_check_refused(field, member, &long_text, sizeof long_text);
+            value_check_refused(field, member,
+                                &(char *){ member_get_long_text(schema, i) },
+                                sizeof(char *));
         else if (field->kind != NM_K_BLOCK && field->kind != NM_K_EMBED)
             member_check_limit(field, member, row_get_length(schema, i) + 1);
         if (field->sub)

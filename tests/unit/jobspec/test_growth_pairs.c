@@ -259,7 +259,7 @@ static void references_are_limited(void **state)
     (void)state;
     for (int i = 0; i <= 65536; i++)
         nm_buf_puts(&text, "${");
-    task->user = nm_buf_cstr(&text);
+    nm_map_add(arena, &task->env, "A", nm_buf_cstr(&text));
     assert_true(jobspec_check_size(job_new(task, arena), &error) < 0);
     assert_non_null(strstr(error.what, "65537 references"));
 }
