@@ -2,6 +2,7 @@
 /* Method Job.Dispatch: creates a job from a parameterized one, with a payload and
  * metadata. A repeated request with the same idempotency token returns the job of the
  * first request. */
+#include "base/memory/hash.h"
 #include "acl/acl.h"
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
@@ -35,8 +36,13 @@ static int dispatch_check_meta(struct endpoint_call *call,
     bool is_author =
         endpoint_may(call, endpoint_ns(call),
                      ACL_BIT(ACL_NS_SUBMIT_JOB) | ACL_BIT(ACL_NS_REGISTER_JOB));
+    _cleanup_(nm_places_done) struct nm_places allowed = { 0 }, given = { 0 };
     nomad_strings extra = { 0 }, missing = { 0 };
 
+    for (uint32_t i = 0; in->meta.n && i < config->meta_required.n; i++)
+        nm_places_insert(&allowed, config->meta_required.v[i]);
+    for (uint32_t i = 0; in->meta.n && i < config->meta_optional.n; i++)
+        nm_places_insert(&allowed, config->meta_optional.v[i]);
     for (uint32_t i = 0; i < in->meta.n && extra.n < EXTRA_KEYS_MAX; i++) {
         /* Clients replace variables in these values, also by the secrets of the task. */
         if (!is_author && strstr(in->meta.v[i], "${"))
@@ -44,8 +50,8 @@ static int dispatch_check_meta(struct endpoint_call *call,
                            "the value of the metadata \"%.128s\" contains \"${\", which "
                            "needs the capability submit-job: send it in the payload",
                            in->meta.k[i]);
-        if (!nm_strings_has(&config->meta_required, in->meta.k[i]) &&
-            !nm_strings_has(&config->meta_optional, in->meta.k[i]))
+        nm_places_insert(&given, in->meta.k[i]);
+        if (nm_places_get(&allowed, in->meta.k[i]) == NM_NOWHERE)
             nm_strings_push(call->arena, &extra, in->meta.k[i]);
     }
     if (extra.n)
@@ -53,7 +59,7 @@ static int dispatch_check_meta(struct endpoint_call *call,
                        "Dispatch request included unpermitted metadata keys: %s",
                        strings_format_go(call, &extra));
     for (uint32_t i = 0; i < config->meta_required.n; i++) {
-        if (!nm_map_value(&in->meta, config->meta_required.v[i]))
+        if (nm_places_get(&given, config->meta_required.v[i]) == NM_NOWHERE)
             nm_strings_push(call->arena, &missing, config->meta_required.v[i]);
     }
     if (missing.n)
@@ -177,7 +183,8 @@ static struct nm_job *dispatch_make_job(struct endpoint_call *call,
     if (in->priority)
         job->priority = in->priority;
     for (uint32_t i = 0; i < in->meta.n; i++)
-        nm_map_set(call->arena, &job->meta, in->meta.k[i], in->meta.v[i]);
+        nm_map_add(call->arena, &job->meta, in->meta.k[i], in->meta.v[i]);
+    nm_map_normalize(&job->meta, NM_K_MAP);
     job_set_payload(call, job, &in->payload);
     return job;
 }
