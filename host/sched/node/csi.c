@@ -11,11 +11,13 @@
  * The client claims a volume when it starts the allocation, so two jobs can be placed for
  * one volume at the same moment; the second claim then fails. Rules and texts are those
  * of Nomad 2.0.5. */
+#include "base/memory/hash.h"
 #include "jobspec/jobspec.h"
 #include "sched/sched.h"
 #include "sched/node/volumes.h"
 
 #define MISSING "missing CSI volume(s) "
+#define MISSING_BYTES_MAX 4096 /* Each node can get a copy of this reason. */
 
 const char *sched_csi_volume_id(struct nm_arena *arena, const char *alloc_name,
                                 const struct nm_volume_request *request)
@@ -30,7 +32,8 @@ const char *sched_csi_volume_id(struct nm_arena *arena, const char *alloc_name,
 
 /* Returns the volume with the current health of its plugin, or NULL. */
 static const struct nm_csi_volume *
-csi_volume_get_current(const struct group_request *request, const char *id)
+csi_volume_get_current(const struct group_request *request, const char *id,
+                       struct nm_arena *arena)
 {
     const struct nm_csi_volume *volume =
         request->st ? store_csi_volume(request->st, request->job->namespace, id) : NULL;
@@ -38,48 +41,45 @@ csi_volume_get_current(const struct group_request *request, const char *id)
 
     if (!volume)
         return NULL;
-    now = NM_GET(request->arena, struct nm_csi_volume);
+    now = NM_GET(arena, struct nm_csi_volume);
     /* The stored volume outlives this check, so the copy can share its members. */
-    nm_object_assign(&nm_csi_volume_schema, now, volume, request->arena);
+    nm_object_assign(&nm_csi_volume_schema, now, volume, arena);
     jobspec_csi_with_plugin(now, store_csi_plugin(request->st, volume->plugin_id), NULL);
     return now;
 }
 
 /* ---- volumes in use on the node ---------------------------------------------------- */
 
-static void alloc_collect_volumes(struct group_request *request,
-                                  const struct store_alloc *row, const char *plugin,
-                                  nm_int_map *seen)
+/* Counts the volumes of each plugin that the allocations of the node use. */
+static nm_int_map node_count_volumes(struct group_request *request,
+                                     const struct nm_node *node, struct nm_arena *arena)
 {
-    const struct nm_task_group *tg = alloc_find_group(request, row);
-
-    for (uint32_t i = 0; tg && i < tg->volumes.n; i++) {
-        const struct nm_volume_request *volume_request = tg->volumes.v[i];
-        const char *id = sched_csi_volume_id(request->arena, store_alloc_open(row)->name,
-                                             volume_request);
-        const struct nm_csi_volume *volume =
-            id ? store_csi_volume(request->st, row->namespace, id) : NULL;
-
-        if (volume && nm_streq(volume->plugin_id, plugin))
-            nm_int_map_put(
-                request->arena, seen,
-                nm_arena_printf(request->arena, "%s/%s", volume->namespace, volume->id),
-                1);
-    }
-}
-
-static int64_t node_count_volumes(struct group_request *request,
-                                  const struct nm_node *node, const char *plugin)
-{
+    _cleanup_(nm_places_done) struct nm_places seen = { 0 };
     uint32_t slot = view_find_slot(request->v, node->id);
     const struct view_node *view_node =
         slot == VIEW_NONE ? NULL : &request->v->node[slot];
-    nm_int_map seen = { 0 };
+    nm_int_map counts = { 0 };
 
-    for (uint32_t i = 0; view_node && i < view_node->n; i++)
-        if (!replacement_awaits_alloc(request, node, view_node->allocs[i]))
-            alloc_collect_volumes(request, view_node->allocs[i], plugin, &seen);
-    return seen.n;
+    for (uint32_t i = 0; view_node && i < view_node->n; i++) {
+        const struct store_alloc *row = view_node->allocs[i];
+        const struct nm_task_group *tg = replacement_awaits_alloc(request, node, row)
+                                             ? NULL
+                                             : alloc_find_group(request, row);
+        const char *name = tg && tg->volumes.n ? store_alloc_open(row)->name : NULL;
+
+        for (uint32_t k = 0; tg && k < tg->volumes.n; k++) {
+            const char *id = sched_csi_volume_id(arena, name, tg->volumes.v[k]);
+            const struct nm_csi_volume *volume =
+                id ? store_csi_volume(request->st, row->namespace, id) : NULL;
+
+            request->volume_work += WORK_INSPECT;
+            if (volume && nm_places_insert(
+                              &seen, nm_arena_printf(arena, "%p", (const void *)volume)))
+                nm_int_map_put(arena, &counts, volume->plugin_id,
+                               nm_int_map_get(&counts, volume->plugin_id) + 1);
+        }
+    }
+    return counts;
 }
 
 /* ---- writer claims ----------------------------------------------------------------- */
@@ -114,7 +114,8 @@ static const char *csi_volume_check_writer(struct group_request *request,
 static const char *csi_volume_check_node(struct group_request *request,
                                          const struct nm_node *node,
                                          const struct nm_volume_request *volume_request,
-                                         const struct nm_csi_volume *volume)
+                                         const struct nm_csi_volume *volume,
+                                         const nm_int_map *counts)
 {
     const struct nm_csi_info *info =
         nm_dict_get(&node->csi_node_plugins, volume->plugin_id);
@@ -125,8 +126,8 @@ static const char *csi_volume_check_node(struct group_request *request,
     if (!info->healthy)
         return nm_arena_printf(request->arena, "CSI plugin %s is unhealthy on client %s",
                                volume->plugin_id, node->id);
-    if (!info->node_info || node_count_volumes(request, node, volume->plugin_id) >=
-                                info->node_info->max_volumes)
+    if (!info->node_info ||
+        nm_int_map_get(counts, volume->plugin_id) >= info->node_info->max_volumes)
         return nm_arena_printf(
             request->arena,
             "CSI plugin %s has the maximum number of volumes on client %s",
@@ -148,26 +149,30 @@ static const char *csi_volume_check_node(struct group_request *request,
 
 const char *csi_check_node(struct group_request *request, const struct nm_node *node)
 {
-    const struct nm_csi_volume **v = NM_GET_N(request->arena, request->tg->volumes.n + 1,
-                                              const struct nm_csi_volume *);
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct nm_csi_volume **v =
+        NM_GET_N(arena, request->tg->volumes.n + 1, const struct nm_csi_volume *);
     _cleanup_(nm_buf_done) struct nm_buf missing = { 0 };
     const char *reason = NULL;
+    nm_int_map counts;
 
     assert(request->st && request->tg->volumes.n);
     for (uint32_t i = 0; i < request->tg->volumes.n; i++) {
-        const char *id = sched_csi_volume_id(request->arena, request->alloc_name,
-                                             request->tg->volumes.v[i]);
+        const char *id =
+            sched_csi_volume_id(arena, request->alloc_name, request->tg->volumes.v[i]);
 
-        v[i] = id ? csi_volume_get_current(request, id) : NULL;
-        if (id && !v[i])
+        request->volume_work += WORK_INSPECT;
+        v[i] = id ? csi_volume_get_current(request, id, arena) : NULL;
+        if (id && !v[i] && missing.n < MISSING_BYTES_MAX)
             nm_buf_printf(&missing, "%s%s", missing.n ? ", " : MISSING, id);
     }
     if (missing.n)
         return nm_arena_str(request->arena, nm_buf_cstr(&missing));
+    counts = node_count_volumes(request, node, arena);
     for (uint32_t i = 0; i < request->tg->volumes.n && !reason; i++)
-        reason =
-            v[i] ? csi_volume_check_node(request, node, request->tg->volumes.v[i], v[i])
-                 : NULL;
+        if (v[i])
+            reason = csi_volume_check_node(request, node, request->tg->volumes.v[i], v[i],
+                                           &counts);
     return reason;
 }
 

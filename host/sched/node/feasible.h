@@ -70,7 +70,8 @@ struct group_request {
     bool has_network, has_task_network, has_devices, has_volumes;
     /* placing one allocation changes which nodes can take the next */
     bool volumes_change;
-    bool quiet; /* do not cache negative answers */
+    uint64_t volume_work; /* not counted yet, because a pause would change the store */
+    bool quiet;           /* do not cache negative answers */
     /* the reason for the last refusal is not part of the computed class [F1] */
     bool refusal_can_pass;
     bool distinct_job, distinct_group;

@@ -90,7 +90,7 @@ const struct nm_task_group *alloc_find_group(const struct group_request *request
     return job ? sched_group(job, row->task_group) : NULL;
 }
 
-static bool alloc_writes_volume(const struct group_request *request,
+static bool alloc_writes_volume(struct group_request *request,
                                 const struct store_alloc *row, const char *volume)
 {
     const struct nm_task_group *tg = alloc_find_group(request, row);
@@ -98,6 +98,7 @@ static bool alloc_writes_volume(const struct group_request *request,
     for (uint32_t i = 0; tg && i < tg->volumes.n; i++) {
         const struct nm_volume_request *volume_request = tg->volumes.v[i];
 
+        request->volume_work += WORK_VISIT;
         if (!volume_request->read_only &&
             sched_request_names_volume(store_alloc_open(row)->name, volume_request,
                                        volume))
@@ -116,7 +117,7 @@ bool replacement_awaits_alloc(const struct group_request *request,
            nm_streq(store_alloc_open(row)->name, request->alloc_name);
 }
 
-static bool host_volume_has_writer(const struct group_request *request,
+static bool host_volume_has_writer(struct group_request *request,
                                    const struct nm_host_volume *volume)
 {
     uint32_t slot = view_find_slot(request->v, volume->node_id);
@@ -193,7 +194,7 @@ static enum claim_user claim_get_user(const struct group_request *request,
 
 /* Returns true if a sticky request can use this volume: the unused volume of the group
  * with the closest user, or, if there is none, a volume without a claim of the group. */
-static bool host_volume_is_allowed_for_sticky(const struct group_request *request,
+static bool host_volume_is_allowed_for_sticky(struct group_request *request,
                                               const struct nm_host_volume *volume)
 {
     struct store_iter it = store_scan(request->st, STORE_VOLUME_CLAIMS_BY_JOB, 2,
@@ -209,6 +210,7 @@ static bool host_volume_is_allowed_for_sticky(const struct group_request *reques
         const struct nm_host_volume *host_volume =
             host_volume_find(request, claim->volume_id);
 
+        request->volume_work += WORK_INSPECT;
         if (!host_volume || !nm_streq(claim->task_group_name, request->tg->name) ||
             !nm_streq(claim->volume_name, volume->name))
             continue;
@@ -245,7 +247,7 @@ node_find_host_volume(const struct group_request *request, const struct nm_node 
     return NULL;
 }
 
-static bool node_has_host_volume(const struct group_request *request,
+static bool node_has_host_volume(struct group_request *request,
                                  const struct nm_node *node,
                                  const struct nm_volume_request *volume_request)
 {
@@ -267,19 +269,34 @@ static bool node_has_host_volume(const struct group_request *request,
     return !volume_request->sticky || host_volume_is_allowed_for_sticky(request, volume);
 }
 
+/* Can pause the evaluation, so the caller must hold no row of the store. */
+static void volumes_count_work(struct group_request *request)
+{
+    uint64_t work = request->volume_work;
+
+    request->volume_work = 0;
+    if (request->context)
+        ctx_count_work(request->context, work);
+}
+
 const char *volumes_check_node(struct group_request *request, const struct nm_node *node)
 {
+    const char *reason = NULL;
     bool csi = false;
 
-    for (uint32_t i = 0; i < request->tg->volumes.n; i++) {
+    for (uint32_t i = 0; i < request->tg->volumes.n && !reason; i++) {
         const struct nm_volume_request *volume_request = request->tg->volumes.v[i];
 
         if (nm_streq(volume_request->type, "csi"))
             csi = true;
         else if (!node_has_host_volume(request, node, volume_request))
-            return "missing compatible host volumes";
+            reason = "missing compatible host volumes";
+        volumes_count_work(request);
     }
-    return csi ? csi_check_node(request, node) : NULL;
+    if (csi && !reason)
+        reason = csi_check_node(request, node);
+    volumes_count_work(request);
+    return reason;
 }
 
 bool group_volumes_change(const struct nm_task_group *tg)
