@@ -235,27 +235,29 @@ struct nm_alloc_deployment_status *system_new_canary_status(struct system_eval *
 
 /* ---- rolling updates --------------------------------------------------------------- */
 
-/* Returns how many allocations can be replaced now. Each new allocation that does not
- * work now uses one of the max_parallel slots; an unhealthy one stops the update. */
-static int64_t group_free_update_slots(const struct system_eval *eval,
-                                       const struct system_group *group,
-                                       int64_t *ret_canaries)
+/* Each allocation of the deployment that does not work now takes a slot. An unhealthy one
+ * takes all. */
+static struct update_slots group_free_update_slots(const struct system_eval *eval,
+                                                   const struct system_group *group,
+                                                   int64_t *ret_canaries)
 {
     const struct reconciler *reconciler = &eval->rec;
     int64_t n = group->tg->update->max_parallel - group->vacant -
                 group->settled->count[SETTLED_STARTING];
+    struct update_slots slots = { n, n };
 
     assert(reconciler->deployment); /* group->ds is a part of it */
     *ret_canaries = group->vacant + group->inherited_canaries;
     if (reconciler->paused || reconciler->failed)
-        return 0;
+        return (struct update_slots){ 0 };
     for (uint32_t i = 0; i < group->inplace.n; i++)
-        n -= reconciler_inplace_takes_slot(
+        slots.any -= reconciler_inplace_takes_slot(
             reconciler,
             store_alloc(eval->context->st, NM_AT(nm_alloc, group->inplace, i)->id));
     for (const struct system_node *node = eval->first; node; node = node->next) {
         for (uint32_t i = 0; i < node->live.n; i++) {
             const struct nm_alloc *alloc = node->live.v[i];
+            bool is_new = alloc->create_index >= reconciler->deployment->create_index;
 
             if (!nm_streq(alloc->task_group, group->tg->name) ||
                 !nm_streq(alloc->deployment_id, reconciler->deployment->id))
@@ -263,13 +265,19 @@ static int64_t group_free_update_slots(const struct system_eval *eval,
             /* If this plan stops it, the next evaluation can use its slot. */
             eval->context->unfinished |= group->update.n && !node->eligible &&
                                          !view_alloc_is_live(eval->context->v, alloc->id);
-            if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
-                return 0;
-            n -= alloc_uses_update_slot(alloc);
+            if (alloc_get_health(alloc) == ALLOC_UNHEALTHY) {
+                if (is_new)
+                    return (struct update_slots){ 0 };
+                slots.any = NM_MIN(slots.any, 0);
+            }
+            slots.any -= alloc_uses_update_slot(alloc);
+            /* SETTLED_STARTING also includes allocations that are not new. */
+            if (is_new || alloc_get_health(alloc) == ALLOC_HEALTH_UNKNOWN)
+                slots.broken -= alloc_uses_update_slot(alloc);
             *ret_canaries += alloc->deployment_status && alloc->deployment_status->canary;
         }
     }
-    return NM_MAX(n, 0);
+    return slots;
 }
 
 static void system_replace_alloc(struct system_eval *eval, struct system_group *group,
@@ -288,19 +296,23 @@ static void system_replace_alloc(struct system_eval *eval, struct system_group *
     system_add_placement(eval, system_get_node(eval, alloc->node_id), &placement);
 }
 
-/* A rollout of data begins with the allocations that are down, and with the canaries of
- * the update that it interrupts. Other canaries would spread that update. */
+/* Sorts by rank. A rollout of data also begins with the canaries of the update that it
+ * interrupts. Other canaries would spread that update. */
 static void group_sort_updates(const struct system_eval *eval, struct system_group *group)
 {
-    for (uint32_t i = 0, first = 0; i < group->update.n; i++) {
-        struct nm_alloc *alloc = group->update.v[i];
-        bool is_canary = alloc->deployment_status && alloc->deployment_status->canary;
+    uint32_t first = 0;
 
-        if (!(eval->rec.rolls_out_data && is_canary) && sched_alloc_is_healthy_now(alloc))
-            continue;
-        group->update.v[i] = group->update.v[first];
-        group->update.v[first++] = alloc;
-    }
+    for (enum update_rank rank = UPDATE_BROKEN; rank < UPDATE_HEALTHY; rank++)
+        for (uint32_t i = first; i < group->update.n; i++) {
+            struct nm_alloc *alloc = group->update.v[i];
+            bool is_canary = alloc->deployment_status && alloc->deployment_status->canary;
+
+            if (!(eval->rec.rolls_out_data && is_canary) &&
+                alloc_get_update_rank(alloc) != rank)
+                continue;
+            group->update.v[i] = group->update.v[first];
+            group->update.v[first++] = alloc;
+        }
 }
 
 /* Lets the deployment wait for the node of `alloc`, and reports the reason. */
@@ -343,18 +355,19 @@ static bool alloc_node_is_impaired(struct system_eval *eval,
 
 static void group_update_next_nodes(struct system_eval *eval, struct system_group *group)
 {
-    int64_t canaries = 0, remaining = group->update.n;
+    struct update_slots slots = { group->update.n, group->update.n };
+    int64_t canaries = 0, used = 0, allowed = INT64_MAX;
     bool checks_nodes = group->ds ? !eval->rec.paused && !eval->rec.failed
                                   : group_checks_immediate_update(eval, group);
 
     assert(!group->unpromoted || group->ds);
     if (group->ds)
-        remaining = group_free_update_slots(eval, group, &canaries);
+        slots = group_free_update_slots(eval, group, &canaries);
     else if ((eval->rec.paused || eval->rec.failed) &&
              task_group_uses_deployments(group->tg))
-        remaining = 0; /* its schedule was closed when the deployment began */
+        allowed = 0; /* its schedule was closed when the deployment began */
     if (group->unpromoted)
-        remaining = NM_MIN(remaining, NM_MAX(group->ds->desired_canaries - canaries, 0));
+        allowed = group->ds->desired_canaries - canaries;
     group->desired->destructive_update +=
         group->update.n + (uint64_t)group->settled->count[SETTLED_OUTDATED];
     group->busy |= group->settled->count[SETTLED_OUTDATED] > 0;
@@ -371,8 +384,10 @@ static void group_update_next_nodes(struct system_eval *eval, struct system_grou
             /* The node is infeasible, so the replacement is dropped later and the
              * allocation only stops. */
             system_replace_alloc(eval, group, alloc, false);
-        } else if (remaining > 0) {
-            remaining--;
+        } else if (used < allowed &&
+                   used < (alloc_get_update_rank(alloc) == UPDATE_BROKEN ? slots.broken
+                                                                         : slots.any)) {
+            used++;
             group->desired->canary += group->unpromoted;
             system_replace_alloc(eval, group, alloc, group->unpromoted);
         } else {

@@ -104,6 +104,21 @@ struct reconciler {
     nm_list removed_groups; /* those that only older versions have */
 };
 
+/* An update replaces the outdated allocations in this order. */
+enum update_rank {
+    UPDATE_BROKEN,   /* does not work now */
+    UPDATE_UNPROVEN, /* works, but was not judged as healthy */
+    UPDATE_HEALTHY,
+};
+enum update_rank alloc_get_update_rank(const struct nm_alloc *alloc);
+
+/* How many allocations an update can replace now. Slots protect working instances. Only
+ * the allocations that the update has created count against the broken ones: otherwise a
+ * revert could wait for an instance that the bad version keeps from working. */
+struct update_slots {
+    int64_t any, broken; /* any <= broken */
+};
+
 /* Returns true if an allocation that this plan updates in place counts toward
  * max_parallel at once. Otherwise it counts only from the next evaluation. */
 bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,

@@ -301,6 +301,17 @@ bool alloc_uses_update_slot(const struct nm_alloc *alloc)
     return !(group && group->update && nm_streq(group->update->health_check, "manual"));
 }
 
+enum update_rank alloc_get_update_rank(const struct nm_alloc *alloc)
+{
+    if (sched_alloc_is_healthy_now(alloc))
+        return UPDATE_HEALTHY;
+    /* An allocation on a disconnected node can still work. */
+    return alloc->unready || sched_alloc_terminal(alloc) ||
+                   nm_state_is(alloc->client_status, NM_ALLOC_PENDING)
+               ? UPDATE_BROKEN
+               : UPDATE_UNPROVEN;
+}
+
 bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,
                                    const struct nm_alloc *alloc)
 {
@@ -325,42 +336,40 @@ static bool group_alloc_is_moving(const struct group_alloc *alloc)
     return (alloc->marks & (RA_MIGRATE | RA_STOP)) == RA_MIGRATE;
 }
 
-/* Returns how many allocations the update can replace now. Each instance that has yet to
- * prove its health takes a slot, also if this plan only begins to move it. */
-static int64_t group_free_update_slots(const struct reconcile_group *group)
+/* Each instance that has yet to prove its health takes a slot, also if this plan only
+ * begins to move it. An unhealthy one takes all. */
+static struct update_slots group_free_update_slots(const struct reconcile_group *group)
 {
     struct reconciler *reconciler = group->reconciler;
-    int64_t n;
+    const struct nm_deployment *deployment = reconciler->deployment;
+    int64_t limit, taken = 0, taken_by_new = 0;
 
-    assert(!reconciler->failed ||
-           reconciler->deployment); /* reconciler->failed is the status of
-                                       reconciler->deployment */
+    assert(!reconciler->failed || deployment); /* `failed` is the deployment's status */
     if (!task_group_uses_deployments(group->tg) ||
         !(group_count_live(group, RA_DESTRUCTIVE) + group_count_live(group, RA_MIGRATE)))
-        return group->tg->count;
-    n = group->tg->update->max_parallel;
-    for (size_t i = 0; i < group->n; i++)
-        n -= group_alloc_is_moving(&group->v[i]) ||
-             ((group->v[i].marks & RA_INPLACE) &&
-              reconciler_inplace_takes_slot(reconciler, group->v[i].alloc));
-    if (!reconciler->deployment)
-        return NM_MAX(n, 0);
-    if (reconciler->paused || reconciler->failed || group_has_unpromoted_canaries(group))
-        return 0;
-    for (size_t i = 0; i < group->n; i++) {
+        return (struct update_slots){ group->tg->count, group->tg->count };
+    if (deployment && (reconciler->paused || reconciler->failed ||
+                       group_has_unpromoted_canaries(group)))
+        return (struct update_slots){ 0 };
+    limit = group->tg->update->max_parallel;
+    for (size_t i = 0; i < group->n && taken_by_new < limit; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
         bool is_moving = group_alloc_is_moving(&group->v[i]);
+        int64_t n = is_moving || ((group->v[i].marks & RA_INPLACE) &&
+                                  reconciler_inplace_takes_slot(reconciler, alloc));
 
-        if (!(is_moving || group_counts_alloc(group, &group->v[i])) ||
-            !nm_streq(alloc->deployment_id, reconciler->deployment->id))
-            continue;
-        if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
-            return 0; /* an unhealthy allocation stops the update */
-        if (is_moving || alloc_is_out_of_reach(alloc, reconciler->deployment))
-            continue;
-        n -= alloc_uses_update_slot(alloc);
+        if (deployment && nm_streq(alloc->deployment_id, deployment->id) &&
+            (is_moving || group_counts_alloc(group, &group->v[i]))) {
+            if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
+                n = limit;
+            else if (!alloc_is_out_of_reach(alloc, deployment))
+                n |= alloc_uses_update_slot(alloc);
+            if (alloc->create_index >= deployment->create_index)
+                taken_by_new += NM_MIN(n, limit - taken_by_new);
+        }
+        taken += NM_MIN(n, limit - taken);
     }
-    return NM_MAX(n, 0);
+    return (struct update_slots){ limit - taken, limit - taken_by_new };
 }
 
 /* ---- placements -------------------------------------------------------------------- */
@@ -821,10 +830,10 @@ static int64_t group_count_lenders(const struct reconcile_group *group,
     return old ? NM_MIN(NM_MAX(group->tg->count - old->count, 0), group->missing) : 0;
 }
 
-/* Replaces the outdated allocations that work, or with `is_down` the others. Returns how
- * many updates are still possible. */
+/* Replaces the outdated allocations of one rank. Returns how many updates are still
+ * possible. */
 static int64_t group_add_destructive_updates(struct reconcile_group *group, int64_t slots,
-                                             bool is_down)
+                                             enum update_rank rank)
 {
     struct reconciler *reconciler = group->reconciler;
 
@@ -833,7 +842,7 @@ static int64_t group_add_destructive_updates(struct reconcile_group *group, int6
         struct reconcile_placement placement;
 
         if (!(alloc->marks & RA_DESTRUCTIVE) || (alloc->marks & RA_STOP) ||
-            sched_alloc_is_healthy_now(alloc->alloc) == is_down)
+            alloc_get_update_rank(alloc->alloc) != rank)
             continue;
         if (slots > 0)
             group->desired->destructive_update++;
@@ -1226,7 +1235,8 @@ bool group_reconcile(struct reconcile_group *group)
     bool delayed = false, canaries, ready, quiet;
     size_t before, destroyed_before = reconciler->n_destroy;
     size_t stopped_before = reconciler->n_stop;
-    int64_t slots;
+    struct update_slots slots;
+    int64_t left;
 
     assert(group->tg && !sched_job_stopped(reconciler->job));
     group_load_deployment_state(group);
@@ -1257,11 +1267,13 @@ bool group_reconcile(struct reconcile_group *group)
             !group_count_live(group, RA_DESTRUCTIVE | RA_INPLACE | RA_MIGRATE | RA_NOW |
                                          RA_LATER);
     group_count_step(group);
-    slots = group_add_placements(group, &places, ready, slots);
+    left = group_add_placements(group, &places, ready, slots.broken);
     if (ready) {
         group_stop_unknown_excess(group, &excess);
-        slots = group_add_destructive_updates(group, slots, true);
-        (void)group_add_destructive_updates(group, slots, false);
+        left = group_add_destructive_updates(group, left, UPDATE_BROKEN);
+        left -= slots.broken - slots.any;
+        left = group_add_destructive_updates(group, left, UPDATE_UNPROVEN);
+        (void)group_add_destructive_updates(group, left, UPDATE_HEALTHY);
     } else {
         group->desired->ignore += (int64_t)group_count_live(group, RA_DESTRUCTIVE);
         group->desired->ignore += excess.n;
