@@ -568,26 +568,63 @@ static void pass_find_updates(struct pass *pass)
     }
 }
 
-int64_t group_update_limit(const struct nm_task_group *group,
-                           const struct nm_deployment *deployment,
-                           const struct allocs *instances)
+static bool alloc_is_judged(const struct nm_alloc *alloc, bool healthy)
 {
+    const struct nm_alloc_deployment_status *status = alloc->deployment_status;
+
+    return status && NM_HAS(nm_alloc_deployment_status, status, healthy) &&
+           status->healthy == healthy;
+}
+
+bool alloc_is_broken(const struct nm_alloc *alloc)
+{
+    return !alloc_is_live(alloc) || nm_streq(alloc->client_status, "pending");
+}
+
+static bool alloc_is_proven(const struct nm_alloc *alloc)
+{
+    return !alloc_is_broken(alloc) && alloc_is_judged(alloc, true);
+}
+
+int64_t group_update_limit(const struct update_state *state, bool for_broken)
+{
+    const struct nm_task_group *group = state->group;
+    const struct nm_deployment *deployment = state->deployment;
     int64_t limit = group->update ? group->update->max_parallel : INT32_MAX;
 
     if (APPLIES(HALTED, deployment_is_halted(deployment)))
         return 0;
-    FOR_EACH (nm_alloc, alloc, *instances) {
-        const struct nm_alloc_deployment_status *status = alloc->deployment_status;
+    FOR_EACH (nm_alloc, alloc, state->instances) {
+        bool is_deployed = deployment && nm_streq(alloc->deployment_id, deployment->id);
+        bool is_new = is_deployed && alloc->create_index >= deployment->create_index;
+        bool is_waiting = is_deployed && !alloc_is_judged(alloc, true) &&
+                          !alloc_is_judged(alloc, false);
 
-        if (!group->update || !deployment ||
-            !nm_streq(alloc->deployment_id, deployment->id))
+        if (!group->update ||
+            (for_broken && !is_new && !(is_waiting && state->is_system)))
             continue;
-        if (!status || !NM_HAS(nm_alloc_deployment_status, status, healthy))
-            limit--;
-        else if (APPLIES(UNHEALTHY, !status->healthy))
+        if (APPLIES(UNHEALTHY, is_deployed && alloc_is_judged(alloc, false)))
             return 0;
+        limit -=
+            is_waiting ||
+            APPLIES(SLOT_OF_MOVE, state->moving && allocs_has(state->moving, alloc)) ||
+            APPLIES(SLOT_IN_PLACE,
+                    allocs_has(state->in_place, alloc) && !alloc_is_proven(alloc));
     }
     return limit;
+}
+
+/* Returns the outdated allocation that an update replaces next. */
+static const struct nm_alloc *allocs_next_outdated(const struct allocs *outdated)
+{
+    struct allocs broken, unproven;
+
+    broken.n = unproven.n = 0;
+    FOR_EACH (nm_alloc, alloc, *outdated)
+        if (!alloc_is_proven(alloc))
+            allocs_add(alloc_is_broken(alloc) ? &broken : &unproven, alloc);
+    APPLIES(BROKEN_FIRST, broken.n && allocs_first(&broken) != allocs_first(outdated));
+    return allocs_first(broken.n ? &broken : unproven.n ? &unproven : outdated);
 }
 
 /* Added instances can lend their slots to any update of a live allocation. Other missing
@@ -604,20 +641,27 @@ static bool pass_can_lend_slots(const struct pass *pass, const struct nm_alloc *
 
 static void pass_replace_outdated(struct pass *pass)
 {
+    struct update_state state = { .group = pass->group,
+                                  .deployment = pass->deployment,
+                                  .moving = &pass->migrating,
+                                  .in_place = &pass->decision->in_place };
+    /* New allocations of this evaluation are not healthy yet either. */
+    int64_t used = pass->n_missing;
     struct allocs left;
-    int64_t limit;
 
     if (!pass->outdated.n || pass->is_canarying)
         return;
-    limit = group_update_limit(pass->group, pass->deployment, &pass->staying);
-    /* New allocations of this evaluation are not healthy yet either. */
-    limit = (limit > 0 ? limit : 0) - pass->n_missing;
-    APPLIES(MAX_PARALLEL, limit > 0 && limit < pass->outdated.n);
+    allocs_copy(&state.instances, &pass->staying);
+    FOR_EACH (nm_alloc, alloc, pass->migrating)
+        allocs_add(&state.instances, alloc);
     allocs_copy(&left, &pass->outdated);
     while (left.n) {
-        const struct nm_alloc *alloc = allocs_first(&left);
-        int64_t needed = limit > 0 ? 0 : 1 - limit;
+        const struct nm_alloc *alloc = allocs_next_outdated(&left);
+        int64_t limit = group_update_limit(&state, alloc_is_broken(alloc));
+        int64_t needed = used + 1 - NM_MAX(limit, 0);
 
+        needed = NM_MAX(needed, 0);
+        APPLIES(MAX_PARALLEL, needed && used > pass->n_missing);
         allocs_remove(&left, alloc);
         if (needed && !pass_can_lend_slots(pass, alloc, needed))
             continue;
@@ -625,7 +669,7 @@ static void pass_replace_outdated(struct pass *pass)
         pass_place(pass, (struct placement){ .previous = alloc,
                                              .is_update = true,
                                              .needs_unplaced = needed });
-        limit--;
+        used++;
     }
 }
 

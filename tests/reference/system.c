@@ -223,10 +223,13 @@ static bool group_needs_deployment(const struct cluster *cluster,
 static void group_replace_outdated(const struct cluster *cluster,
                                    struct decision *decision,
                                    const struct nm_task_group *group,
-                                   const struct allocs *outdated, int64_t limit,
+                                   const struct allocs *outdated, const int64_t limits[2],
                                    bool is_halted)
 {
-    for (int turn = 0; turn < 2; turn++) /* any of them: first those of the scheduler */
+    int64_t used = 0;
+
+    /* The broken ones go first. Among equals, those of the scheduler go first. */
+    for (int turn = 0; turn < 4; turn++)
         FOR_EACH (nm_alloc, alloc, *outdated) {
             struct placement placement = { .job = cluster->job,
                                            .group = group,
@@ -235,12 +238,16 @@ static void group_replace_outdated(const struct cluster *cluster,
                                                               alloc->node_id) };
 
             if (!nm_streq(alloc->task_group, group->name) ||
-                (plan_find_stop(cluster->plan, alloc) != NULL) != (turn == 0))
+                turn !=
+                    2 * !alloc_is_broken(alloc) + !plan_find_stop(cluster->plan, alloc))
                 continue;
-            if ((is_halted || node_is_suitable(placement.node, &placement)) &&
-                APPLIES(SYSTEM_MAX_PARALLEL, limit-- <= 0)) {
-                decision->may_succeed = false;
-                continue;
+            if (is_halted || node_is_suitable(placement.node, &placement)) {
+                if (APPLIES(SYSTEM_MAX_PARALLEL,
+                            used >= limits[alloc_is_broken(alloc)])) {
+                    decision->may_succeed = false;
+                    continue;
+                }
+                used++;
             }
             EXERCISE(SYSTEM_DESTRUCTIVE);
             decision_stop(cluster, decision, alloc);
@@ -257,22 +264,24 @@ static void system_reconcile_group(const struct cluster *cluster,
     bool is_deployed = deployment
                            ? nm_dict_get(&deployment->task_groups, group->name) != NULL
                            : group_needs_deployment(cluster, decision, group, outdated);
-    struct allocs live;
+    struct update_state state = { .group = group,
+                                  .deployment = deployment,
+                                  .in_place = &decision->in_place,
+                                  .is_system = true };
+    int64_t limits[2] = { INT32_MAX, INT32_MAX }; /* the second: for broken allocations */
 
-    live.n = 0;
     FOR_EACH (nm_alloc, alloc, cluster->own)
         if (alloc_is_live(alloc) && nm_streq(alloc->task_group, group->name))
-            allocs_add(&live, alloc);
+            allocs_add(&state.instances, alloc);
+    for (int i = 0; is_deployed && i < 2; i++)
+        limits[i] = group_update_limit(&state, i) -
+                    group_count_vacant_nodes(cluster, group, deployment);
     decision->creates_deployment |= is_deployed && !deployment;
     if (is_deployed && group_update_is_impossible(cluster, group, outdated))
         decision->may_succeed = false;
     else
-        group_replace_outdated(
-            cluster, decision, group, outdated,
-            is_deployed ? group_update_limit(group, deployment, &live) -
-                              group_count_vacant_nodes(cluster, group, deployment)
-                        : INT32_MAX,
-            is_deployed && deployment_is_halted(deployment));
+        group_replace_outdated(cluster, decision, group, outdated, limits,
+                               is_deployed && deployment_is_halted(deployment));
     FOR_EACH (nm_node, node, cluster->nodes)
         if (node_is_ready(node) && node_is_in_scope(node, cluster->job))
             system_reconcile_node(cluster, decision, node, group, deployment);
