@@ -234,15 +234,20 @@ static void needs_add_bridge(const struct nm_task_group *tg, struct admit_needs 
 }
 
 /* Every group gets a constraint for each secret provider that any task of the job uses.
- * Providers beyond this limit get no constraint: no node has that many, and with many
+ * Providers beyond these limits get no constraint: no node has that many, and with many
  * groups the constraints would only make the job large. */
-enum { SECRET_PROVIDERS_MAX = 64 };
+enum {
+    SECRET_PROVIDERS_MAX = 64,
+    CONSTRAINT_BYTES = 128,
+    ALL_GROUPS_BYTES_MAX = 4 << 20
+};
 
 static nomad_strings job_secret_providers(const struct nm_job *job,
                                           struct nm_arena *arena)
 {
     struct nm_places seen = { 0 };
     nomad_strings out = { 0 };
+    uint64_t bytes = 0;
 
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *tg = NM_AT(nm_task_group, job->task_groups, i);
@@ -251,7 +256,10 @@ static nomad_strings job_secret_providers(const struct nm_job *job,
             for (uint32_t s = 0; s < task->secrets.n && out.n < SECRET_PROVIDERS_MAX;
                  s++) {
                 const char *name = NM_AT(nm_secret, task->secrets, s)->provider;
-                if (nm_places_insert(&seen, name))
+                if (!nm_places_insert(&seen, name))
+                    continue;
+                bytes += (CONSTRAINT_BYTES + strlen(name)) * job->task_groups.n;
+                if (bytes <= ALL_GROUPS_BYTES_MAX)
                     nm_strings_push(arena, &out, name);
             }
         }

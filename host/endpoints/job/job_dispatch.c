@@ -19,7 +19,7 @@ static char *strings_format_go(struct endpoint_call *call, const nomad_strings *
 
     nm_buf_putc(&buffer, '[');
     for (uint32_t i = 0; i < strings->n; i++)
-        nm_buf_printf(&buffer, "%s%s", i ? " " : "", strings->v[i]);
+        nm_buf_printf(&buffer, "%s%.1024s", i ? " " : "", strings->v[i]);
     nm_buf_putc(&buffer, ']');
     text = nm_arena_str(call->arena, nm_buf_cstr(&buffer));
     nm_buf_done(&buffer);
@@ -58,7 +58,7 @@ static int dispatch_check_meta(struct endpoint_call *call,
         return nm_fail(error, NM_EVALIDATION,
                        "Dispatch request included unpermitted metadata keys: %s",
                        strings_format_go(call, &extra));
-    for (uint32_t i = 0; i < config->meta_required.n; i++) {
+    for (uint32_t i = 0; i < config->meta_required.n && missing.n < EXTRA_KEYS_MAX; i++) {
         if (nm_places_get(&given, config->meta_required.v[i]) == NM_NOWHERE)
             nm_strings_push(call->arena, &missing, config->meta_required.v[i]);
     }

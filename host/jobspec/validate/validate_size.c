@@ -39,7 +39,7 @@ struct validate_size {
     uint64_t longest_task_name; /* in bytes; part of the names of variables for ports */
     int64_t shortest_ttl_ns;    /* of the identities */
     const char *long_duration;  /* API name of a member above DURATION_MAX_NS, or NULL */
-    const char *long_text;      /* API name of the member with LONGEST_TEXT */
+    const char *long_text;      /* name of the member with LONGEST_TEXT */
     /* API names of members that do not fit their type, or NULL. The command line and the
      * clients of Nomad could not decode any response with this job, such as the
      * allocations of a node. */
@@ -182,6 +182,14 @@ static void size_share_meta(struct validate_size *size, const nomad_map *meta)
     size->shared_bytes += META_VARIABLES * map_count_bytes(meta);
 }
 
+/* Counts names that become keys of `meta` in a dispatched job. */
+static void size_add_keys(struct validate_size *size, const nomad_strings *keys)
+{
+    for (uint32_t i = 0; i < keys->n; i++)
+        size->of[LONGEST_KEY] =
+            NM_MAX(size->of[LONGEST_KEY], (uint64_t)strlen(nm_s(keys->v[i])));
+}
+
 /* Counts the environment variables that result from an object. */
 static void size_add_variables(struct validate_size *size,
                                const struct nomad_schema *schema, const void *object)
@@ -210,6 +218,8 @@ static void size_add_variables(struct validate_size *size,
     } else if (schema == &nm_parameterized_job_config_schema) {
         const struct nm_parameterized_job_config *config = object;
 
+        size_add_keys(size, &config->meta_optional);
+        size_add_keys(size, &config->meta_required);
         for (uint32_t i = 0; i < config->meta_optional.n; i++)
             size_share_name(size, META_VARIABLES, config->meta_optional.v[i]);
     } else if (schema == &nm_port_schema) {
@@ -282,7 +292,8 @@ static void size_check_text(struct validate_size *size, const struct nomad_schem
         strlen(nm_s(*text)) <= size->of[LONGEST_TEXT])
         return;
     size->of[LONGEST_TEXT] = strlen(*text);
-    size->long_text = nm_row(schema, row)->api;
+    size->long_text =
+        nm_row(schema, row)->name ? nm_row(schema, row)->name : nm_row(schema, row)->api;
 }
 
 /* Adds an object, which can be NULL, with everything in it. Omits the groups and the

@@ -211,11 +211,11 @@ def test_client_keeps_only_its_group():
 @pytest.mark.full
 def test_large_ended_allocations_are_removed():
     agent = Agent(config=SMALL_NODE).start()
-    submit(agent, 'ended', group(8, {'Config': {'command': '/bin/true'}, 'Actions': [{'Name': 'a', 'Command': 'x' * 10**7}]}, memory=160))
+    submit(agent, 'ended', group(8, {'Config': {'command': '/bin/true'}, 'Actions': [{'Name': 'a', 'Command': 'a', 'Args': ['x' * 10**7]}]}, memory=160))
     agent.until(lambda: len(agent.allocs('ended', 'complete')) == 8, 'the end of the tasks', 120)
     agent.until(lambda: len(list((agent.data / 'alloc').glob('*-*'))) == 7, 'the removal of one folder')
     agent.cli('namespace', 'apply', 'other')
-    failing = {'Config': {'command': '/bin/false'}, 'Actions': [{'Name': 'a', 'Command': 'x' * 10**7}]}
+    failing = {'Config': {'command': '/bin/false'}, 'Actions': [{'Name': 'a', 'Command': 'a', 'Args': ['x' * 10**7]}]}
     neighbor = run_neighbor(agent, group(1, failing, memory=160), 'failed')
     agent.until(lambda: len(list((agent.data / 'alloc').glob('*-*'))) == 7, 'the removal of another folder')
     assert (agent.data / 'alloc' / neighbor / 'alloc/logs').is_dir()

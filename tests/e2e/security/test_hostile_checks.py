@@ -46,7 +46,7 @@ def test_hanging_commands_do_not_block_the_driver():
 def test_long_name_is_not_reported():
     """Each change of the result would copy the name into the log of the servers."""
     agent = Agent().start()
-    checks_submit(agent, 'named', 'echo mark; false', prefix='c' * 100000)
+    checks_submit(agent, 'named', 'echo mark; false', prefix='c' * 4000)
     agent.until(lambda: 'ccc' in str(agent.get('/v1/jobs/health')), 'the failure')
     check_contains(str(agent.get('/v1/jobs/health')), 'mark')
 

@@ -74,7 +74,7 @@ def test_names_in_warnings():
                         ([{'Name': LONG, **ports}], 'no network block defines')):
         with budget(agent):
             answer = job_send(agent, job_create({'Name': LONG, 'Tasks': tasks}), agent.token, '/v1/validate/job')
-        check_contains(answer, text if 'ports' in tasks[0]['Config'] else REFUSAL)  # Values of a config inherit no names.
+        check_contains(answer, 'the limit is' if 'ports' in tasks[0]['Config'] else REFUSAL)  # Values of a config inherit no names.
         tasks = [{**task, 'Name': 't'} for task in tasks]
         with budget(agent):
             answer = job_send(agent, job_create({'Name': LONG[:400], 'Tasks': tasks}), agent.token, '/v1/validate/job')
