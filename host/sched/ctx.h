@@ -119,6 +119,8 @@ struct sched_context {
     uint32_t kept;        /* allocations that store_keep_open_allocs() keeps alive */
     /* paused: has paused at least once; canceled: the result is no longer needed */
     bool paused, canceled;
+    bool is_too_large;   /* canceled because of SCHED_MEMORY_MAX_MIB */
+    size_t reason_bytes; /* of the keys in all placement metrics */
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
     /* The job changed during a pause: the evaluation ends early with a stale result. */
     bool job_changed;
@@ -151,6 +153,8 @@ enum {
     WORK_PREPARE = 64,   /* prepare a group: its resources and the feasible nodes */
     WORK_CONSTRAINT = 2, /* check a constraint, affinity or spread of a job on one node */
 };
+/* Groups, rules and nodes multiply, so no limit of a job bounds the memory. */
+#define SCHED_MEMORY_MAX_MIB 1024u
 void pace_begin(struct sched_context *context);
 void pace_pause(struct sched_context *context);
 /* Keeps alive all stored objects that the plan refers to, if the plan can outlive them.

@@ -5,6 +5,7 @@
 
 /* A reason can quote the job, and each allocation stores its reasons. */
 #define REASON_BYTES_MAX 2048
+#define ALL_REASONS_BYTES_MAX (32u << 20) /* of one evaluation */
 
 static void metric_count(struct sched_context *context, nm_int_map *m, const char *key,
                          int64_t n)
@@ -15,6 +16,11 @@ static void metric_count(struct sched_context *context, nm_int_map *m, const cha
         length--;
     if (key[length])
         key = nm_arena_strn(context->arena, key, length);
+    if (!nm_int_map_get(m, key)) {
+        context->reason_bytes += length;
+        if (context->reason_bytes > ALL_REASONS_BYTES_MAX)
+            key = "other";
+    }
     nm_int_map_put(context->arena, m, key, nm_int_map_get(m, key) + n);
 }
 

@@ -34,6 +34,12 @@ void pace_begin(struct sched_context *context)
     sched->busy = true;
 }
 
+static size_t ctx_count_memory(const struct sched_context *context)
+{
+    return (context->arena ? nm_arena_size(context->arena) : 0) +
+           (context->scratch ? nm_arena_size(context->scratch) : 0);
+}
+
 void pace_pause(struct sched_context *context)
 {
     const struct sched_pace *pace = context->in->pace;
@@ -42,6 +48,8 @@ void pace_pause(struct sched_context *context)
     context->work_before += context->work;
     context->work = 0;
     context->paused = true;
+    if (ctx_count_memory(context) >> 20 >= SCHED_MEMORY_MAX_MIB)
+        context->canceled = context->is_too_large = true;
     if (context->arena)
         store_keep_open_allocs(context->sched->store, &context->kept, context->arena);
     if (pace->pause(pace->arg)) {

@@ -211,8 +211,8 @@ static const char *constraint_check_node(struct group_request *request,
     if (pace_node_meets(request->context, node, constraint->operand, constraint->l_target,
                         constraint->r_target))
         return NULL;
-    /* Each rejected node can get a copy of the reason. */
-    return nm_arena_printf(request->arena, "%.1024s %.64s %.1024s", constraint->l_target,
+    /* Each rejected node can get a copy. metric.c cuts it between two characters. */
+    return nm_arena_printf(request->arena, "%.2052s %.64s %.2052s", constraint->l_target,
                            constraint->operand, constraint->r_target);
 }
 
