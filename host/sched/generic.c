@@ -326,10 +326,8 @@ static bool alloc_is_working(const struct nm_alloc *alloc)
     return nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
 }
 
-/* Returns the allocation that does the work of `alloc` now: `alloc` itself, or the
- * predecessor for which it waits. Returns NULL if none runs, or if `alloc` is NULL. */
-static const struct nm_alloc *alloc_find_working(const struct sched_context *context,
-                                                 const struct nm_alloc *alloc)
+const struct nm_alloc *alloc_find_working(const struct sched_context *context,
+                                          const struct nm_alloc *alloc)
 {
     while (alloc && !alloc_is_working(alloc)) {
         if (!nm_state_is(alloc->client_status, NM_ALLOC_PENDING) &&

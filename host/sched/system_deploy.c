@@ -271,12 +271,13 @@ static struct update_slots group_free_update_slots(const struct system_eval *eva
                 slots.any = NM_MIN(slots.any, 0);
             }
             slots.any -= alloc_uses_update_slot(alloc);
-            /* SETTLED_STARTING also includes allocations that are not new. */
-            if (is_new || alloc_get_health(alloc) == ALLOC_HEALTH_UNKNOWN)
+            if (is_new)
                 slots.broken -= alloc_uses_update_slot(alloc);
             *ret_canaries += alloc->deployment_status && alloc->deployment_status->canary;
         }
     }
+    if (slots.any < slots.broken && !group_returns_to_stable(eval->context, group->tg))
+        slots.broken = slots.any;
     return slots;
 }
 
@@ -308,7 +309,7 @@ static void group_sort_updates(const struct system_eval *eval, struct system_gro
             bool is_canary = alloc->deployment_status && alloc->deployment_status->canary;
 
             if (!(eval->rec.rolls_out_data && is_canary) &&
-                alloc_get_update_rank(alloc) != rank)
+                alloc_get_update_rank(eval->context, alloc) != rank)
                 continue;
             group->update.v[i] = group->update.v[first];
             group->update.v[first++] = alloc;
@@ -385,8 +386,9 @@ static void group_update_next_nodes(struct system_eval *eval, struct system_grou
              * allocation only stops. */
             system_replace_alloc(eval, group, alloc, false);
         } else if (used < allowed &&
-                   used < (alloc_get_update_rank(alloc) == UPDATE_BROKEN ? slots.broken
-                                                                         : slots.any)) {
+                   used < (alloc_get_update_rank(eval->context, alloc) == UPDATE_BROKEN
+                               ? slots.broken
+                               : slots.any)) {
             used++;
             group->desired->canary += group->unpromoted;
             system_replace_alloc(eval, group, alloc, group->unpromoted);

@@ -576,14 +576,34 @@ static bool alloc_is_judged(const struct nm_alloc *alloc, bool healthy)
            status->healthy == healthy;
 }
 
-bool alloc_is_broken(const struct nm_alloc *alloc)
+bool alloc_is_broken(const struct cluster *cluster, const struct nm_alloc *alloc)
 {
-    return !alloc_is_live(alloc) || nm_streq(alloc->client_status, "pending");
+    if (!alloc_is_live(alloc))
+        return true;
+    while (alloc && nm_streq(alloc->client_status, "pending"))
+        alloc = store_alloc(cluster->store, nm_s(alloc->previous_allocation));
+    return !alloc || !nm_streq(alloc->client_status, "running");
 }
 
 static bool alloc_is_proven(const struct nm_alloc *alloc)
 {
-    return !alloc_is_broken(alloc) && alloc_is_judged(alloc, true);
+    return alloc_is_live(alloc) && nm_streq(alloc->client_status, "running") &&
+           alloc_is_judged(alloc, true);
+}
+
+static bool update_is_revert(const struct update_state *state)
+{
+    const struct nm_job *job = state->cluster->job;
+
+    for (uint64_t number = job->version + 1; number-- > 0;) {
+        const struct nm_job *version =
+            store_job_version(state->cluster->store, job->namespace, job->id, number);
+
+        if (version && version->stable && !version->stop)
+            return job_find_group(version, state->group->name) &&
+                   !jobspec_group_is_destructive(version, job, state->group->name, NULL);
+    }
+    return false;
 }
 
 int64_t group_update_limit(const struct update_state *state, bool for_broken)
@@ -600,8 +620,7 @@ int64_t group_update_limit(const struct update_state *state, bool for_broken)
         bool is_waiting = is_deployed && !alloc_is_judged(alloc, true) &&
                           !alloc_is_judged(alloc, false);
 
-        if (!group->update ||
-            (for_broken && !is_new && !(is_waiting && state->is_system)))
+        if (!group->update || (for_broken && !is_new && update_is_revert(state)))
             continue;
         if (APPLIES(UNHEALTHY, is_deployed && alloc_is_judged(alloc, false)))
             return 0;
@@ -615,14 +634,15 @@ int64_t group_update_limit(const struct update_state *state, bool for_broken)
 }
 
 /* Returns the outdated allocation that an update replaces next. */
-static const struct nm_alloc *allocs_next_outdated(const struct allocs *outdated)
+static const struct nm_alloc *allocs_next_outdated(const struct cluster *cluster,
+                                                   const struct allocs *outdated)
 {
     struct allocs broken, unproven;
 
     broken.n = unproven.n = 0;
     FOR_EACH (nm_alloc, alloc, *outdated)
         if (!alloc_is_proven(alloc))
-            allocs_add(alloc_is_broken(alloc) ? &broken : &unproven, alloc);
+            allocs_add(alloc_is_broken(cluster, alloc) ? &broken : &unproven, alloc);
     APPLIES(BROKEN_FIRST, broken.n && allocs_first(&broken) != allocs_first(outdated));
     return allocs_first(broken.n ? &broken : unproven.n ? &unproven : outdated);
 }
@@ -641,7 +661,8 @@ static bool pass_can_lend_slots(const struct pass *pass, const struct nm_alloc *
 
 static void pass_replace_outdated(struct pass *pass)
 {
-    struct update_state state = { .group = pass->group,
+    struct update_state state = { .cluster = pass->cluster,
+                                  .group = pass->group,
                                   .deployment = pass->deployment,
                                   .moving = &pass->migrating,
                                   .in_place = &pass->decision->in_place };
@@ -656,8 +677,8 @@ static void pass_replace_outdated(struct pass *pass)
         allocs_add(&state.instances, alloc);
     allocs_copy(&left, &pass->outdated);
     while (left.n) {
-        const struct nm_alloc *alloc = allocs_next_outdated(&left);
-        int64_t limit = group_update_limit(&state, alloc_is_broken(alloc));
+        const struct nm_alloc *alloc = allocs_next_outdated(pass->cluster, &left);
+        int64_t limit = group_update_limit(&state, alloc_is_broken(pass->cluster, alloc));
         int64_t needed = used + 1 - NM_MAX(limit, 0);
 
         needed = NM_MAX(needed, 0);

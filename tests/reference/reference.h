@@ -290,16 +290,16 @@ void decision_stop(const struct cluster *cluster, struct decision *decision,
 const struct nm_deployment *job_choose_deployment(const struct cluster *cluster,
                                                   struct decision *decision);
 struct update_state {
+    const struct cluster *cluster;
     const struct nm_task_group *group;
     const struct nm_deployment *deployment; /* can be NULL */
     struct allocs instances;
     const struct allocs *moving, *in_place; /* in this evaluation; `moving` can be NULL */
-    bool is_system;
 };
 /* Returns how many allocations of the group can be replaced by the new version now,
  * beside the `instances` that exist. */
 int64_t group_update_limit(const struct update_state *state, bool for_broken);
-bool alloc_is_broken(const struct nm_alloc *alloc);
+bool alloc_is_broken(const struct cluster *cluster, const struct nm_alloc *alloc);
 void job_decide(const struct cluster *cluster, struct decision *decision);
 void system_job_decide(const struct cluster *cluster, struct decision *decision);
 

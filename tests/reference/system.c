@@ -238,12 +238,12 @@ static void group_replace_outdated(const struct cluster *cluster,
                                                               alloc->node_id) };
 
             if (!nm_streq(alloc->task_group, group->name) ||
-                turn !=
-                    2 * !alloc_is_broken(alloc) + !plan_find_stop(cluster->plan, alloc))
+                turn != 2 * !alloc_is_broken(cluster, alloc) +
+                            !plan_find_stop(cluster->plan, alloc))
                 continue;
             if (is_halted || node_is_suitable(placement.node, &placement)) {
                 if (APPLIES(SYSTEM_MAX_PARALLEL,
-                            used >= limits[alloc_is_broken(alloc)])) {
+                            used >= limits[alloc_is_broken(cluster, alloc)])) {
                     decision->may_succeed = false;
                     continue;
                 }
@@ -264,10 +264,10 @@ static void system_reconcile_group(const struct cluster *cluster,
     bool is_deployed = deployment
                            ? nm_dict_get(&deployment->task_groups, group->name) != NULL
                            : group_needs_deployment(cluster, decision, group, outdated);
-    struct update_state state = { .group = group,
+    struct update_state state = { .cluster = cluster,
+                                  .group = group,
                                   .deployment = deployment,
-                                  .in_place = &decision->in_place,
-                                  .is_system = true };
+                                  .in_place = &decision->in_place };
     int64_t limits[2] = { INT32_MAX, INT32_MAX }; /* the second: for broken allocations */
 
     FOR_EACH (nm_alloc, alloc, cluster->own)

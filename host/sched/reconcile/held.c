@@ -20,6 +20,15 @@ static const struct nm_job *job_find_stable_version(const struct store *store,
     return version;
 }
 
+bool group_returns_to_stable(struct sched_context *context,
+                             const struct nm_task_group *tg)
+{
+    const struct nm_job *stable = job_find_stable_version(context->st, context->job);
+
+    return stable && sched_group(stable, tg->name) &&
+           !update_is_destructive(context, stable, tg);
+}
+
 const struct nm_job *group_find_released_version(struct sched_context *context,
                                                  const struct nm_task_group *group,
                                                  const struct nm_group_order *order,

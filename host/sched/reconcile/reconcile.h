@@ -110,14 +110,19 @@ enum update_rank {
     UPDATE_UNPROVEN, /* works, but was not judged as healthy */
     UPDATE_HEALTHY,
 };
-enum update_rank alloc_get_update_rank(const struct nm_alloc *alloc);
+enum update_rank alloc_get_update_rank(const struct sched_context *context,
+                                       const struct nm_alloc *alloc);
 
-/* How many allocations an update can replace now. Slots protect working instances. Only
- * the allocations that the update has created count against the broken ones: otherwise a
- * revert could wait for an instance that the bad version keeps from working. */
+/* How many allocations an update can replace now. During a revert, only the allocations
+ * that it has created delay the replacement of broken ones: it must not wait for an
+ * original that the bad version keeps from working. */
 struct update_slots {
     int64_t any, broken; /* any <= broken */
 };
+
+/* Returns true if the group has the tasks of the job's last stable version. */
+bool group_returns_to_stable(struct sched_context *context,
+                             const struct nm_task_group *tg);
 
 /* Returns true if an allocation that this plan updates in place counts toward
  * max_parallel at once. Otherwise it counts only from the next evaluation. */
@@ -166,6 +171,10 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
                                         const struct nm_task_group *tg,
                                         struct nm_alloc **ret);
 
+/* Returns the allocation that does the work of `alloc` now: `alloc` itself, or the
+ * predecessor for which it waits. Returns NULL if none runs, or if `alloc` is NULL. */
+const struct nm_alloc *alloc_find_working(const struct sched_context *context,
+                                          const struct nm_alloc *alloc);
 /* Returns true if an allocation on another node runs until the downloads of `alloc` have
  * succeeded. */
 bool alloc_keeps_remote_work(const struct sched_context *context,

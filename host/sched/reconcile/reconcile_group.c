@@ -301,15 +301,18 @@ bool alloc_uses_update_slot(const struct nm_alloc *alloc)
     return !(group && group->update && nm_streq(group->update->health_check, "manual"));
 }
 
-enum update_rank alloc_get_update_rank(const struct nm_alloc *alloc)
+enum update_rank alloc_get_update_rank(const struct sched_context *context,
+                                       const struct nm_alloc *alloc)
 {
     if (sched_alloc_is_healthy_now(alloc))
         return UPDATE_HEALTHY;
-    /* An allocation on a disconnected node can still work. */
-    return alloc->unready || sched_alloc_terminal(alloc) ||
-                   nm_state_is(alloc->client_status, NM_ALLOC_PENDING)
-               ? UPDATE_BROKEN
-               : UPDATE_UNPROVEN;
+    if (sched_alloc_terminal(alloc))
+        return UPDATE_BROKEN;
+    /* The replacement of a waiting allocation also stops the work that is kept for it. */
+    if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
+        alloc =
+            jobspec_alloc_has_started(alloc) ? NULL : alloc_find_working(context, alloc);
+    return !alloc || alloc->unready ? UPDATE_BROKEN : UPDATE_UNPROVEN;
 }
 
 bool reconciler_inplace_takes_slot(const struct reconciler *reconciler,
@@ -369,6 +372,8 @@ static struct update_slots group_free_update_slots(const struct reconcile_group 
         }
         taken += NM_MIN(n, limit - taken);
     }
+    if (taken_by_new < taken && !group_returns_to_stable(reconciler->context, group->tg))
+        taken_by_new = taken;
     return (struct update_slots){ limit - taken, limit - taken_by_new };
 }
 
@@ -842,7 +847,7 @@ static int64_t group_add_destructive_updates(struct reconcile_group *group, int6
         struct reconcile_placement placement;
 
         if (!(alloc->marks & RA_DESTRUCTIVE) || (alloc->marks & RA_STOP) ||
-            alloc_get_update_rank(alloc->alloc) != rank)
+            alloc_get_update_rank(reconciler->context, alloc->alloc) != rank)
             continue;
         if (slots > 0)
             group->desired->destructive_update++;

@@ -29,7 +29,9 @@ enum settled_kind reconciler_classify_settled(const struct reconciler *reconcile
     if (!is_deployed)
         return SETTLED_CURRENT;
     if (reconciler->context->system && alloc_get_health(alloc) == ALLOC_HEALTH_UNKNOWN)
-        return SETTLED_STARTING;
+        return alloc->create_index >= reconciler->deployment->create_index
+                   ? SETTLED_STARTING
+                   : SETTLED_NONE;
     return alloc_get_health(alloc) == ALLOC_HEALTHY && !alloc_uses_update_slot(alloc)
                ? SETTLED_DEPLOYED
                : SETTLED_NONE;
