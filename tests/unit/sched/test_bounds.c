@@ -251,6 +251,43 @@ static void scheduler_pauses_while_it_checks_many_rules(void **state)
     }
 }
 
+/* Uses up the memory of the evaluation after its first placements. */
+static bool pause_use_memory(void *arg)
+{
+    struct counter *counter = arg;
+
+    if (++counter->n == 2 * RULE_NODES)
+        nm_arena_get(counter->world->arena, (size_t)SCHED_MEMORY_MAX_MIB << 20);
+    return world_pause(counter->world);
+}
+
+static void evaluation_fails_at_its_memory_limit(void **state)
+{
+    static const char *const types[] = { "service", "system" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(types); i++) {
+        struct world world;
+        struct nm_error error = { 0 };
+        struct counter count = { .world = &world };
+        const struct sched_pace pace = { pause_use_memory, &count, 1 };
+        struct sched_input in = { .pace = &pace, .rng = &world.rng, .inflight = true };
+
+        world_init(&world);
+        world_add_nodes(&world, RULE_NODES);
+        world_put_job(&world, job_new(types[i], i ? 1 : RULE_NODES));
+        in.eval = world_new_eval(&world, types[i], "job-register");
+        in.now_ns = world.now;
+        world.arena = nm_arena_new();
+        assert_true(sched_process(world.sched, &in, world.arena, &world.out, &error) < 0);
+        assert_non_null(strstr(error.what, "needs more than"));
+        nm_unref(in.eval);
+        world_evaluate_job(&world, "job-register");
+        assert_int_equal(world_count_running(&world), RULE_NODES);
+        world_done(&world);
+    }
+}
+
 static void scheduler_pauses_after_each_expensive_match(void **state)
 {
     enum { MATCHES = 40, SERVER_SLICE = 3000 };
@@ -326,6 +363,7 @@ int main(void)
         cmocka_unit_test(large_count_is_placed_by_several_evaluations),
         cmocka_unit_test(billion_canaries_are_counted_not_listed),
         cmocka_unit_test(scheduler_pauses_while_it_checks_many_rules),
+        cmocka_unit_test(evaluation_fails_at_its_memory_limit),
         cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),
     };
