@@ -437,6 +437,21 @@ static bool registration_clear_stability(struct endpoint_call *call)
     return false;
 }
 
+/* Only a new version starts a deployment. Without it, the allocations that the failed
+ * revert has left would stay. */
+static bool call_repeats_failed_revert(struct endpoint_call *call,
+                                       const struct nm_job *old)
+{
+    const struct nm_deployment *deployment =
+        call->reverted_version
+            ? store_latest_deployment(endpoint_store(call), old->namespace, old->id)
+            : NULL;
+
+    return deployment && deployment->job_version == old->version &&
+           deployment->job_create_index == old->create_index &&
+           nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED);
+}
+
 static bool registration_propose(struct endpoint_call *call)
 {
     struct job_registration *registration = call->state;
@@ -452,7 +467,7 @@ static bool registration_propose(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return false;
     }
-    if (registration->same) {
+    if (registration->same && !call_repeats_failed_revert(call, registration->old)) {
         registration_evaluate_unchanged(call, registration->old);
         return false;
     }
