@@ -245,15 +245,27 @@ static struct update_slots group_free_update_slots(const struct system_eval *eva
     int64_t n = group->tg->update->max_parallel - group->vacant -
                 group->settled->count[SETTLED_STARTING];
     struct update_slots slots = { n, n };
+    struct update_ages ages = { .oldest_broken = UINT64_MAX };
 
     assert(reconciler->deployment); /* group->ds is a part of it */
     *ret_canaries = group->vacant + group->inherited_canaries;
     if (reconciler->paused || reconciler->failed)
         return (struct update_slots){ 0 };
-    for (uint32_t i = 0; i < group->inplace.n; i++)
-        slots.any -= reconciler_inplace_takes_slot(
-            reconciler,
-            store_alloc(eval->context->st, NM_AT(nm_alloc, group->inplace, i)->id));
+    for (uint32_t i = 0; i < group->inplace.n; i++) {
+        const struct nm_alloc *alloc =
+            store_alloc(eval->context->st, NM_AT(nm_alloc, group->inplace, i)->id);
+
+        if (!reconciler_inplace_takes_slot(reconciler, alloc))
+            continue;
+        slots.any--;
+        ages.newest_taker = NM_MAX(ages.newest_taker, alloc->create_index);
+    }
+    for (uint32_t i = 0; i < group->update.n; i++) {
+        const struct nm_alloc *alloc = group->update.v[i];
+
+        if (alloc_get_update_rank(eval->context, alloc) == UPDATE_BROKEN)
+            ages.oldest_broken = NM_MIN(ages.oldest_broken, alloc->create_index);
+    }
     for (const struct system_node *node = eval->first; node; node = node->next) {
         for (uint32_t i = 0; i < node->live.n; i++) {
             const struct nm_alloc *alloc = node->live.v[i];
@@ -273,10 +285,13 @@ static struct update_slots group_free_update_slots(const struct system_eval *eva
             slots.any -= alloc_uses_update_slot(alloc);
             if (is_new)
                 slots.broken -= alloc_uses_update_slot(alloc);
+            else if (alloc_uses_update_slot(alloc) ||
+                     alloc_get_health(alloc) == ALLOC_UNHEALTHY)
+                ages.newest_taker = NM_MAX(ages.newest_taker, alloc->create_index);
             *ret_canaries += alloc->deployment_status && alloc->deployment_status->canary;
         }
     }
-    if (slots.any < slots.broken && !group_returns_to_stable(eval->context, group->tg))
+    if (slots.any < slots.broken && !group_is_reverted(eval->context, group->tg, ages))
         slots.broken = slots.any;
     return slots;
 }

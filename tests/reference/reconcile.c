@@ -591,10 +591,42 @@ static bool alloc_is_proven(const struct nm_alloc *alloc)
            alloc_is_judged(alloc, true);
 }
 
+static bool update_has_created(const struct update_state *state,
+                               const struct nm_alloc *alloc)
+{
+    return state->deployment && nm_streq(alloc->deployment_id, state->deployment->id) &&
+           alloc->create_index >= state->deployment->create_index;
+}
+
+/* Returns the number of slots that an instance takes. An unhealthy one takes all. */
+static int64_t alloc_count_slots(const struct update_state *state,
+                                 const struct nm_alloc *alloc)
+{
+    bool is_deployed =
+        state->deployment && nm_streq(alloc->deployment_id, state->deployment->id);
+
+    if (APPLIES(UNHEALTHY, is_deployed && alloc_is_judged(alloc, false)))
+        return INT32_MAX;
+    return (is_deployed && !alloc_is_judged(alloc, true)) ||
+           APPLIES(SLOT_OF_MOVE, state->moving && allocs_has(state->moving, alloc)) ||
+           APPLIES(SLOT_IN_PLACE,
+                   allocs_has(state->in_place, alloc) && !alloc_is_proven(alloc));
+}
+
 static bool update_is_revert(const struct update_state *state)
 {
     const struct nm_job *job = state->cluster->job;
+    bool keeps_newer = false;
 
+    FOR_EACH (nm_alloc, kept, state->instances)
+        FOR_EACH (nm_alloc, alloc, *state->outdated)
+            keeps_newer |= nm_streq(alloc->task_group, state->group->name) &&
+                           alloc_is_broken(state->cluster, alloc) &&
+                           !update_has_created(state, kept) &&
+                           alloc_count_slots(state, kept) &&
+                           kept->create_index >= alloc->create_index;
+    if (!keeps_newer)
+        return true;
     for (uint64_t number = job->version + 1; number-- > 0;) {
         const struct nm_job *version =
             store_job_version(state->cluster->store, job->namespace, job->id, number);
@@ -608,28 +640,15 @@ static bool update_is_revert(const struct update_state *state)
 
 int64_t group_update_limit(const struct update_state *state, bool for_broken)
 {
-    const struct nm_task_group *group = state->group;
-    const struct nm_deployment *deployment = state->deployment;
-    int64_t limit = group->update ? group->update->max_parallel : INT32_MAX;
+    const struct nm_update_strategy *update = state->group->update;
+    int64_t limit = update ? update->max_parallel : INT32_MAX;
+    bool counts_only_new = for_broken && update_is_revert(state);
 
-    if (APPLIES(HALTED, deployment_is_halted(deployment)))
+    if (APPLIES(HALTED, deployment_is_halted(state->deployment)))
         return 0;
-    FOR_EACH (nm_alloc, alloc, state->instances) {
-        bool is_deployed = deployment && nm_streq(alloc->deployment_id, deployment->id);
-        bool is_new = is_deployed && alloc->create_index >= deployment->create_index;
-        bool is_waiting = is_deployed && !alloc_is_judged(alloc, true) &&
-                          !alloc_is_judged(alloc, false);
-
-        if (!group->update || (for_broken && !is_new && update_is_revert(state)))
-            continue;
-        if (APPLIES(UNHEALTHY, is_deployed && alloc_is_judged(alloc, false)))
-            return 0;
-        limit -=
-            is_waiting ||
-            APPLIES(SLOT_OF_MOVE, state->moving && allocs_has(state->moving, alloc)) ||
-            APPLIES(SLOT_IN_PLACE,
-                    allocs_has(state->in_place, alloc) && !alloc_is_proven(alloc));
-    }
+    FOR_EACH (nm_alloc, alloc, state->instances)
+        if (update && (!counts_only_new || update_has_created(state, alloc)))
+            limit -= alloc_count_slots(state, alloc);
     return limit;
 }
 
@@ -665,6 +684,7 @@ static void pass_replace_outdated(struct pass *pass)
                                   .group = pass->group,
                                   .deployment = pass->deployment,
                                   .moving = &pass->migrating,
+                                  .outdated = &pass->outdated,
                                   .in_place = &pass->decision->in_place };
     /* New allocations of this evaluation are not healthy yet either. */
     int64_t used = pass->n_missing;

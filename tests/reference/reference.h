@@ -294,6 +294,7 @@ struct update_state {
     const struct nm_task_group *group;
     const struct nm_deployment *deployment; /* can be NULL */
     struct allocs instances;
+    const struct allocs *outdated;          /* can include other groups */
     const struct allocs *moving, *in_place; /* in this evaluation; `moving` can be NULL */
 };
 /* Returns how many allocations of the group can be replaced by the new version now,

@@ -267,6 +267,7 @@ static void system_reconcile_group(const struct cluster *cluster,
     struct update_state state = { .cluster = cluster,
                                   .group = group,
                                   .deployment = deployment,
+                                  .outdated = outdated,
                                   .in_place = &decision->in_place };
     int64_t limits[2] = { INT32_MAX, INT32_MAX }; /* the second: for broken allocations */
 

@@ -20,11 +20,14 @@ static const struct nm_job *job_find_stable_version(const struct store *store,
     return version;
 }
 
-bool group_returns_to_stable(struct sched_context *context,
-                             const struct nm_task_group *tg)
+bool group_is_reverted(struct sched_context *context, const struct nm_task_group *tg,
+                       struct update_ages ages)
 {
-    const struct nm_job *stable = job_find_stable_version(context->st, context->job);
+    const struct nm_job *stable;
 
+    if (ages.newest_taker < ages.oldest_broken)
+        return true;
+    stable = job_find_stable_version(context->st, context->job);
     return stable && sched_group(stable, tg->name) &&
            !update_is_destructive(context, stable, tg);
 }

@@ -120,9 +120,15 @@ struct update_slots {
     int64_t any, broken; /* any <= broken */
 };
 
-/* Returns true if the group has the tasks of the job's last stable version. */
-bool group_returns_to_stable(struct sched_context *context,
-                             const struct nm_task_group *tg);
+/* Recognizes a revert. Both members are create indexes. */
+struct update_ages {
+    uint64_t newest_taker;  /* of the allocations that take a slot, but are not new */
+    uint64_t oldest_broken; /* of the outdated ones; UINT64_MAX: there is none */
+};
+/* Returns true if the update keeps allocations that are older than the broken ones, or if
+ * the group has the tasks of the job's last stable version. */
+bool group_is_reverted(struct sched_context *context, const struct nm_task_group *tg,
+                       struct update_ages ages);
 
 /* Returns true if an allocation that this plan updates in place counts toward
  * max_parallel at once. Otherwise it counts only from the next evaluation. */

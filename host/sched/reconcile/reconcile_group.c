@@ -345,6 +345,7 @@ static struct update_slots group_free_update_slots(const struct reconcile_group 
 {
     struct reconciler *reconciler = group->reconciler;
     const struct nm_deployment *deployment = reconciler->deployment;
+    struct update_ages ages = { .oldest_broken = UINT64_MAX };
     int64_t limit, taken = 0, taken_by_new = 0;
 
     assert(!reconciler->failed || deployment); /* `failed` is the deployment's status */
@@ -357,7 +358,7 @@ static struct update_slots group_free_update_slots(const struct reconcile_group 
     limit = group->tg->update->max_parallel;
     for (size_t i = 0; i < group->n && taken_by_new < limit; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
-        bool is_moving = group_alloc_is_moving(&group->v[i]);
+        bool is_moving = group_alloc_is_moving(&group->v[i]), is_new = false;
         int64_t n = is_moving || ((group->v[i].marks & RA_INPLACE) &&
                                   reconciler_inplace_takes_slot(reconciler, alloc));
 
@@ -367,12 +368,18 @@ static struct update_slots group_free_update_slots(const struct reconcile_group 
                 n = limit;
             else if (!alloc_is_out_of_reach(alloc, deployment))
                 n |= alloc_uses_update_slot(alloc);
-            if (alloc->create_index >= deployment->create_index)
-                taken_by_new += NM_MIN(n, limit - taken_by_new);
+            is_new = alloc->create_index >= deployment->create_index;
         }
+        if (is_new)
+            taken_by_new += NM_MIN(n, limit - taken_by_new);
+        else if (n)
+            ages.newest_taker = NM_MAX(ages.newest_taker, alloc->create_index);
+        if ((group->v[i].marks & (RA_DESTRUCTIVE | RA_STOP)) == RA_DESTRUCTIVE &&
+            alloc_get_update_rank(reconciler->context, alloc) == UPDATE_BROKEN)
+            ages.oldest_broken = NM_MIN(ages.oldest_broken, alloc->create_index);
         taken += NM_MIN(n, limit - taken);
     }
-    if (taken_by_new < taken && !group_returns_to_stable(reconciler->context, group->tg))
+    if (taken_by_new < taken && !group_is_reverted(reconciler->context, group->tg, ages))
         taken_by_new = taken;
     return (struct update_slots){ limit - taken, limit - taken_by_new };
 }
