@@ -58,8 +58,10 @@ static bool value_encrypt_again(struct server *server, const char *path,
         id = keyring_encrypt(keyring, plain.p, plain.n, &sealed);
     nm_wipe(plain.p, plain.n);
     if (!id) {
-        log_error("keyring", "cannot encrypt a variable with the new key", "path", path,
-                  "key", *key_id, NULL);
+        log_error("keyring",
+                  "cannot encrypt a variable with the new key: restore its key service, "
+                  "or purge the variable",
+                  "path", path, "key", *key_id, NULL);
         return false;
     }
     *key_id = nm_arena_str(arena, id);
