@@ -283,6 +283,9 @@ struct nm_alloc_metric *metric_new(struct sched_context *context,
 /* Adds `n` nodes of the same node class that were filtered for the same reason. */
 void metric_add_filtered(struct sched_context *context, struct nm_alloc_metric *metric,
                          const struct nm_node *node, const char *reason, uint32_t n);
+/* Omits all but the first reasons, because the state has a copy for each allocation.
+ * Returns `metric`, which can be NULL. */
+struct nm_alloc_metric *metric_shorten(struct nm_alloc_metric *metric);
 void metric_add_exhausted(struct sched_context *context, struct nm_alloc_metric *metric,
                           const struct nm_node *node, const char *dimension);
 void metric_add_score(struct sched_context *context, struct nm_alloc_metric *metric,

@@ -204,7 +204,7 @@ static struct nm_alloc *placement_new_alloc(struct sched_context *context,
         placement->prev ? nm_arena_str(context->arena, placement->name) : placement->name;
     al->job_id = context->job->id;
     al->task_group = tg->name;
-    al->metrics = ch->metric;
+    al->metrics = metric_shorten(ch->metric);
     al->node_id = node->id;
     al->node_name = node->name;
     al->allocated_resources = ch->resources;

@@ -5,6 +5,7 @@
 
 /* A reason can quote the job, and each allocation stores its reasons. */
 #define REASON_BYTES_MAX 2048
+#define KEPT_BYTES_MAX 4096               /* of each map of reasons in an allocation */
 #define ALL_REASONS_BYTES_MAX (32u << 20) /* of one evaluation */
 
 static void metric_count(struct sched_context *context, nm_int_map *m, const char *key,
@@ -41,6 +42,27 @@ struct nm_alloc_metric *metric_new(struct sched_context *context,
         if (set->by_dc[d])
             nm_int_map_put(context->arena, &metric->nodes_available,
                            context->v->dcs.name[d], set->by_dc[d]);
+    }
+    return metric;
+}
+
+static void reasons_shorten(nm_int_map *reasons)
+{
+    enum { ENTRY_BYTES = 16 };
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < reasons->n; i++) {
+        bytes += ENTRY_BYTES + strlen(reasons->k[i]);
+        if (bytes > KEPT_BYTES_MAX)
+            reasons->n = i;
+    }
+}
+
+struct nm_alloc_metric *metric_shorten(struct nm_alloc_metric *metric)
+{
+    if (metric) {
+        reasons_shorten(&metric->constraint_filtered);
+        reasons_shorten(&metric->dimension_exhausted);
     }
     return metric;
 }

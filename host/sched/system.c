@@ -780,7 +780,7 @@ static void placement_record_alloc(struct system_eval *eval,
     al->name = placement->name;
     al->job_id = context->job->id;
     al->task_group = placement->tg->name;
-    al->metrics = ch->metric;
+    al->metrics = metric_shorten(ch->metric);
     al->node_id = node->node->id;
     al->node_name = node->node->name;
     al->allocated_resources = ch->resources;

@@ -251,6 +251,34 @@ static void scheduler_pauses_while_it_checks_many_rules(void **state)
     }
 }
 
+static void allocations_store_few_reasons(void **state)
+{
+    struct world world;
+    struct nm_job *job = job_new("service", 2);
+    const struct nm_alloc_metric *metric;
+
+    (void)state;
+    world_init(&world);
+    for (int n = 0; n < RULE_NODES; n++) {
+        struct nm_buf others = { 0 };
+
+        world_put_node(&world, node_new_with_device(n));
+        for (int i = 0; i < RULE_NODES; i++)
+            nm_buf_printf(&others, "n%d,", i == n ? 0 : i);
+        nm_buf_printf(&others, "%01000d", 0);
+        job_add_constraint(job, &job->constraints, "${node.unique.id}",
+                           "set_contains_any",
+                           nm_arena_str(nm_arena_of(job), nm_buf_cstr(&others)));
+        nm_buf_done(&others);
+    }
+    world_put_job(&world, job);
+    world_evaluate_job(&world, "job-register");
+    metric = world_find_alloc(&world, 0)->metrics;
+    assert_int_equal(metric->nodes_filtered, RULE_NODES - 1);
+    assert_int_equal(metric->constraint_filtered.n, 3);
+    world_done(&world);
+}
+
 /* Uses up the memory of the evaluation after its first placements. */
 static bool pause_use_memory(void *arg)
 {
@@ -363,6 +391,7 @@ int main(void)
         cmocka_unit_test(large_count_is_placed_by_several_evaluations),
         cmocka_unit_test(billion_canaries_are_counted_not_listed),
         cmocka_unit_test(scheduler_pauses_while_it_checks_many_rules),
+        cmocka_unit_test(allocations_store_few_reasons),
         cmocka_unit_test(evaluation_fails_at_its_memory_limit),
         cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),
