@@ -47,8 +47,8 @@ struct job_admission {
     void (*done)(struct endpoint_call *call);
     /* The job is a version from the state, and keeps the members that the servers own. */
     bool is_stored_version;
-    bool is_scaling;              /* the request cannot remove auto_revert */
-    bool is_regional_copy;        /* see job_is_regional_copy() */
+    bool is_scaling;       /* the request cannot remove auto_revert */
+    bool is_regional_copy; /* see job_is_regional_copy() */
     /* Also admits the counts of other regions, which a failover can start here. */
     bool examines_takeover;
     struct admit_request request; /* only the flags are set by the caller */
@@ -80,6 +80,10 @@ void job_clear_refused_versions(struct endpoint_call *call,
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
                                                const struct nm_job *limit);
+/* Returns true for Job.Revert if the deployment of the current version `old` has failed.
+ * Such a call creates a version even without a change, because only a new deployment
+ * replaces the allocations that the failed one has left. */
+bool call_repeats_failed_revert(struct endpoint_call *call, const struct nm_job *old);
 /* Returns the admit_request.origin for a version that a rollback can restore: the stored
  * job if it runs the same release, else NULL. */
 const struct nm_job *job_find_rollback_origin(struct endpoint_call *call,

@@ -437,10 +437,7 @@ static bool registration_clear_stability(struct endpoint_call *call)
     return false;
 }
 
-/* Only a new version starts a deployment. Without it, the allocations that the failed
- * revert has left would stay. */
-static bool call_repeats_failed_revert(struct endpoint_call *call,
-                                       const struct nm_job *old)
+bool call_repeats_failed_revert(struct endpoint_call *call, const struct nm_job *old)
 {
     const struct nm_deployment *deployment =
         call->reverted_version

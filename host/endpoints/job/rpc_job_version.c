@@ -285,7 +285,8 @@ static void job_revert(struct endpoint_call *call)
     req->job = NM_COPY(call->arena, nm_job, job);
     req->job->version_tag = NULL;
     job_keep_template_versions(req->job, now);
-    if (job_has_other_data(job, req->job) && !jobspec_spec_changed(req->job, now)) {
+    if (job_has_other_data(job, req->job) && !jobspec_spec_changed(req->job, now) &&
+        !call_repeats_failed_revert(call, now)) {
         endpoint_fail_http(
             call, 400,
             "version %llu differs only in the data that its tasks have read, which "
