@@ -625,17 +625,17 @@ static bool update_is_revert(const struct update_state *state)
                            !update_has_created(state, kept) &&
                            alloc_count_slots(state, kept) &&
                            kept->create_index >= alloc->create_index;
-    if (!keeps_newer)
-        return true;
     for (uint64_t number = job->version + 1; number-- > 0;) {
         const struct nm_job *version =
             store_job_version(state->cluster->store, job->namespace, job->id, number);
 
-        if (version && version->stable && !version->stop)
-            return job_find_group(version, state->group->name) &&
-                   !jobspec_group_is_destructive(version, job, state->group->name, NULL);
+        if (!version || !version->stable || version->stop)
+            continue;
+        if (job_find_group(version, state->group->name))
+            return !jobspec_group_is_destructive(version, job, state->group->name, NULL);
+        break;
     }
-    return false;
+    return !keeps_newer;
 }
 
 int64_t group_update_limit(const struct update_state *state, bool for_broken)

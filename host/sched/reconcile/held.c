@@ -23,13 +23,11 @@ static const struct nm_job *job_find_stable_version(const struct store *store,
 bool group_is_reverted(struct sched_context *context, const struct nm_task_group *tg,
                        struct update_ages ages)
 {
-    const struct nm_job *stable;
+    const struct nm_job *stable = job_find_stable_version(context->st, context->job);
 
-    if (ages.newest_taker < ages.oldest_broken)
-        return true;
-    stable = job_find_stable_version(context->st, context->job);
-    return stable && sched_group(stable, tg->name) &&
-           !update_is_destructive(context, stable, tg);
+    if (stable && sched_group(stable, tg->name))
+        return !update_is_destructive(context, stable, tg);
+    return ages.newest_taker < ages.oldest_broken;
 }
 
 const struct nm_job *group_find_released_version(struct sched_context *context,

@@ -125,8 +125,9 @@ struct update_ages {
     uint64_t newest_taker;  /* of the allocations that take a slot, but are not new */
     uint64_t oldest_broken; /* of the outdated ones; UINT64_MAX: there is none */
 };
-/* Returns true if the update keeps allocations that are older than the broken ones, or if
- * the group has the tasks of the job's last stable version. */
+/* Returns true if the group has the tasks of its last stable version. Without such a
+ * version, returns true if the update keeps allocations that are older than the broken
+ * ones. */
 bool group_is_reverted(struct sched_context *context, const struct nm_task_group *tg,
                        struct update_ages ages);
 
