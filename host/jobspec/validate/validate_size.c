@@ -14,6 +14,8 @@
  * earlier than this (client/allocation/alloc_identity.c). */
 #define RENEWAL_MIN_NS (10 * NM_SECOND)
 
+#define ENTRY_BYTES 64u /* of a list or map, besides its text */
+
 enum measure {
 #define GROUP(name, what, max, block) name,
 #include "jobspec/validate/bounds.tbl.h"
@@ -296,12 +298,18 @@ static void size_check_text(struct validate_size *size, const struct nomad_schem
         nm_row(schema, row)->name ? nm_row(schema, row)->name : nm_row(schema, row)->api;
 }
 
+/* Ports have a limit of their own. */
+static uint64_t size_count_copied_bytes(const struct validate_size *size)
+{
+    return size->of[TEXT_BYTES] + (size->of[ENTRIES] - size->of[PORTS]) * ENTRY_BYTES;
+}
+
 /* Adds an object, which can be NULL, with everything in it. Omits the groups and the
  * author of a job. */
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
                             const void *object)
 {
-    uint64_t text_before = size->of[TEXT_BYTES];
+    uint64_t bytes_before = size_count_copied_bytes(size);
 
     if (!object)
         return;
@@ -321,7 +329,7 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
     if (schema == &nm_network_resource_schema) /* each allocation stores a copy */
-        size->of[NETWORK_BYTES] += size->of[TEXT_BYTES] - text_before;
+        size->of[NETWORK_BYTES] += size_count_copied_bytes(size) - bytes_before;
 }
 
 /* A client keeps the definition for each allocation, and cannot refuse it. */
@@ -329,7 +337,6 @@ static int size_check_reservation(const struct validate_size *size,
                                   const struct nm_task_group *group,
                                   struct nm_error *reterr)
 {
-    enum { ENTRY_BYTES = 64 };
     size_t bytes = size->of[TEXT_BYTES] + size->of[ENTRIES] * ENTRY_BYTES;
 
     if (bytes <= jobspec_get_assured_bytes(group))
