@@ -119,7 +119,10 @@ struct sched_context {
     uint32_t kept;        /* allocations that store_keep_open_allocs() keeps alive */
     /* paused: has paused at least once; canceled: the result is no longer needed */
     bool paused, canceled;
-    bool is_too_large;   /* canceled because of SCHED_MEMORY_MAX_MIB */
+    const char *excess; /* the error if it was canceled because of a limit, else NULL */
+    /* see pace_count_alloc() */
+    const struct nm_task_group *small_group;
+    size_t large_alloc_bytes;
     size_t reason_bytes; /* of the keys in all placement metrics */
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
     /* The job changed during a pause: the evaluation ends early with a stale result. */
@@ -155,8 +158,13 @@ enum {
 };
 /* Groups, rules and nodes multiply, so no limit of a job bounds the memory. */
 #define SCHED_MEMORY_MAX_MIB 1024u
+#define SCHED_LARGE_ALLOCS_MAX_MIB 128u /* beyond STORE_LIVE_ALLOC_FREE_BYTES each */
 void pace_begin(struct sched_context *context);
 void pace_pause(struct sched_context *context);
+/* Cancels the evaluation if its new allocations are too large. They share their members
+ * in the plan, but not in the log and in the state. */
+void pace_count_alloc(struct sched_context *context, const struct nm_alloc *alloc,
+                      const struct nm_task_group *group);
 /* Keeps alive all stored objects that the plan refers to, if the plan can outlive them.
  */
 void pace_keep_objects(struct sched_context *context);

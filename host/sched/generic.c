@@ -215,6 +215,7 @@ static struct nm_alloc *placement_new_alloc(struct sched_context *context,
     al->create_time = context->in->now_ns;
     al->modify_time = context->in->now_ns;
     al->results = placement_get_results(context, placement);
+    pace_count_alloc(context, al, tg);
     al->awaited_allocations = placement->awaited;
     al->needs_clearance = context->batch && (placement->prev || placement->awaited.n);
     alloc_await_tombstones(context, al, tg);

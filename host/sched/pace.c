@@ -16,6 +16,7 @@
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
  * or at least until the evaluation is over. */
 #include "sched/settled.h"
+#include "store/usage.h"
 
 #define THAW_PART 512u /* rows of the frozen store that are released at once */
 #define UNDO_PART 16u  /* changes of the view that are undone at once */
@@ -34,6 +35,38 @@ void pace_begin(struct sched_context *context)
     sched->busy = true;
 }
 
+static void ctx_exceed_limit(struct sched_context *context, const char *error)
+{
+    context->canceled = true;
+    context->excess = error;
+}
+
+void pace_count_alloc(struct sched_context *context, const struct nm_alloc *alloc,
+                      const struct nm_task_group *group)
+{
+    size_t bytes,
+        max_mib = context->in->is_namespace_full ? 1 : SCHED_LARGE_ALLOCS_MAX_MIB;
+
+    if (group == context->small_group) /* Its other allocations have a similar size. */
+        return;
+    bytes = store_measure_object(&nm_alloc_schema, alloc);
+    context->work += bytes >> 10; /* The caller cannot pause now. */
+    if (bytes <= STORE_LIVE_ALLOC_FREE_BYTES) {
+        /* A replacement can have the results of its predecessor. */
+        if (!group->depends_on.n && !context->job->depends_on.n)
+            context->small_group = group;
+        return;
+    }
+    context->large_alloc_bytes += bytes - STORE_LIVE_ALLOC_FREE_BYTES;
+    if (context->large_alloc_bytes >> 20 >= max_mib)
+        ctx_exceed_limit(
+            context, context->in->is_namespace_full
+                         ? "the allocations are too large for server.namespace_max_size: "
+                           "purge jobs of this namespace"
+                         : "the allocations of this job are too large: lower its count, "
+                           "or shorten its networks or the results of its dependencies");
+}
+
 static size_t ctx_count_memory(const struct sched_context *context)
 {
     return (context->arena ? nm_arena_size(context->arena) : 0) +
@@ -49,7 +82,8 @@ void pace_pause(struct sched_context *context)
     context->work = 0;
     context->paused = true;
     if (ctx_count_memory(context) >> 20 >= SCHED_MEMORY_MAX_MIB)
-        context->canceled = context->is_too_large = true;
+        ctx_exceed_limit(context, "the scheduler needs more than 1 GiB for this job: "
+                                  "split it, or give it fewer groups or constraints");
     if (context->arena)
         store_keep_open_allocs(context->sched->store, &context->kept, context->arena);
     if (pace->pause(pace->arg)) {

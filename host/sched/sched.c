@@ -383,12 +383,8 @@ static int sched_attempt(struct sched *sched, const struct sched_input *in,
     sched->view.job = NULL;
     sched->stats.processed++;
     sched->stats.node_scores += context.scores;
-    if (context.is_too_large)
-        return nm_fail_http(
-            reterr, 400,
-            "the scheduler needs more than %u MiB for this job: split it, "
-            "or give it fewer groups or constraints",
-            SCHED_MEMORY_MAX_MIB);
+    if (context.excess)
+        return nm_fail_http(reterr, 400, "%s", context.excess);
     if (context.canceled)
         return nm_fail(reterr, -NM_ESHUTDOWN,
                        "the server's state is being replaced: try again");

@@ -113,6 +113,7 @@ struct sched_input {
     /* If the namespace is too large for new allocations: the name of a quota for which
      * they wait. Otherwise NULL. */
     const char *size_quota;
+    bool is_namespace_full; /* also true if the evaluation is exempt from size_quota */
 };
 
 /* How jobs of a node pool are placed. */

@@ -790,6 +790,7 @@ static void placement_record_alloc(struct system_eval *eval,
     al->create_time = context->in->now_ns;
     al->modify_time = context->in->now_ns;
     al->results = placement_get_results(context, placement);
+    pace_count_alloc(context, al, placement->tg);
     al->previous_allocation =
         placement->prev ? nm_arena_str(context->arena, placement->prev->id) : "";
     al->needs_clearance = context->batch && placement->prev;

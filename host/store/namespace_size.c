@@ -10,7 +10,8 @@
  *      and a restore cannot always share them again.
  * [N4] For the same reason, a copy of another job counts with all that it shares while an
  *      allocation holds it. The number of the other copies has a limit.
- * [N5] An allocation itself counts when it has ended. The nodes limit the live ones.
+ * [N5] An allocation itself counts when it has ended. The nodes limit the number of live
+ *      ones, so only their bytes beyond STORE_LIVE_ALLOC_FREE_BYTES count.
  * [N6] An evaluation unpacks the allocations of its job, so a long history counts more.
  *      One result for each instance is exempt: an unfinished batch job needs them all. */
 #include "store/internal.h"
@@ -215,6 +216,11 @@ static size_t contents_measure(const struct nomad_schema *schema, const void *ob
     return bytes;
 }
 
+size_t store_measure_object(const struct nomad_schema *schema, const void *object)
+{
+    return contents_measure(schema, object);
+}
+
 /* ---- counting ---------------------------------------------------------------------- */
 
 /* Returns the sum of the counts of the job's groups, and at least 1. */
@@ -242,6 +248,45 @@ static int64_t history_weigh(const struct job_history *history)
     exempt_bytes = result_bytes * NM_MIN(history->instance_count, history->count);
     exempt_bytes = NM_MAX(exempt_bytes, SHORT_HISTORY_BYTES);
     return bytes + UNPACKED_FACTOR * NM_MAX(bytes - exempt_bytes, 0);
+}
+
+/* Returns false if the job gives the allocation little to store. Measuring packs a
+ * record, which would slow down each placement and each report. */
+static bool alloc_can_be_large(const struct store_alloc *alloc)
+{
+    enum { FEW_GROUPS = 16, FEW_TASKS = 3, SHORT_NETWORKS_BYTES = 2048 };
+    const struct nm_job *job = alloc->job;
+
+    if (!job || job->depends_on.n || job->task_groups.n > FEW_GROUPS)
+        return job != NULL;
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+        size_t bytes;
+
+        if (!group || !nm_streq(group->name, alloc->task_group))
+            continue;
+        if (group->depends_on.n || group->tasks.n > FEW_TASKS)
+            return true;
+        bytes = objects_measure(&nm_network_resource_schema, group->networks.v,
+                                group->networks.n);
+        for (uint32_t k = 0; k < group->tasks.n; k++) {
+            const struct nm_task *task = group->tasks.v[k];
+
+            if (task && task->resources)
+                bytes += objects_measure(&nm_network_resource_schema,
+                                         task->resources->networks.v,
+                                         task->resources->networks.n);
+        }
+        return bytes > SHORT_NETWORKS_BYTES;
+    }
+    return false;
+}
+
+static int64_t alloc_weigh_live(const struct store_alloc *alloc)
+{
+    int64_t bytes = alloc_can_be_large(alloc) ? (int64_t)alloc_measure(alloc) : 0;
+
+    return NM_MAX(bytes - STORE_LIVE_ALLOC_FREE_BYTES, 0);
 }
 
 static void sizes_count_ended(struct namespace_sizes *sizes, struct namespace_size *size,
@@ -349,6 +394,8 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
             sizes_count_job(sizes, size, alloc->job, true, sign);
         if (alloc->is_terminal)
             sizes_count_ended(sizes, size, alloc, sign);
+        else
+            size->bytes += sign * alloc_weigh_live(alloc);
     } else if (schema == &nm_job_schema) {
         sizes_count_job(sizes, size, row, false, sign);
     } else {
@@ -369,7 +416,8 @@ void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table tabl
         const struct store_alloc *before = old, *after = now;
 
         if (before->job == after->job && !before->is_terminal && !after->is_terminal &&
-            nm_streq(before->namespace, after->namespace))
+            nm_streq(before->namespace, after->namespace) &&
+            alloc_weigh_live(before) == alloc_weigh_live(after))
             return;
     }
     if (old == now || !sizes->name_offset[table])

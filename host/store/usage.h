@@ -19,6 +19,10 @@ const struct store_usage *store_usage(const struct store *store, const char *ns)
  * differ between servers, so the state machine must not use it. */
 int64_t store_namespace_bytes(const struct store *store, const char *namespace);
 int64_t store_all_namespace_bytes(const struct store *store);
+/* A live allocation counts toward its namespace only with the bytes beyond this size. */
+#define STORE_LIVE_ALLOC_FREE_BYTES (16 << 10)
+/* Returns the bytes to which the members of an object point. */
+size_t store_measure_object(const struct nomad_schema *schema, const void *object);
 
 /* A cache that finds the groups of large jobs by name. Initialize it with zeros. */
 struct usage_groups {

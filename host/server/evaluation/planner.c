@@ -393,8 +393,10 @@ static void work_run_scheduler(struct fiber_task *task, const struct sched_pace 
     in.can_postpone_stops = server_cluster_speaks(server, SERVER_SPEAKS_HANDOVER);
     in.can_list_disks = server_cluster_speaks(server, SERVER_SPEAKS_EARLIER_DISKS);
     in.can_keep_work = server_cluster_speaks(server, SERVER_SPEAKS_KEPT_WORK);
-    if (!eval_was_admitted(server, in.eval))
-        in.size_quota = evals_find_size_quota(server, in.eval->namespace, work->d.arena);
+    in.size_quota = evals_find_size_quota(server, in.eval->namespace, work->d.arena);
+    in.is_namespace_full = in.size_quota != NULL;
+    if (eval_was_admitted(server, in.eval))
+        in.size_quota = NULL;
     work->d.r = server->before_eval ? server->before_eval(server, &in, &work->d.e) : 0;
     if (work->d.r < 0)
         return;

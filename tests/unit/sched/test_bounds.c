@@ -4,6 +4,7 @@
 #include "world.h"
 
 #include "sched/ctx.h"
+#include "store/usage.h"
 
 #define BILLION INT64_C(1000000000)
 #define LISTED 65536
@@ -279,6 +280,39 @@ static void allocations_store_few_reasons(void **state)
     world_done(&world);
 }
 
+static void large_allocations_count_toward_their_namespace(void **state)
+{
+    enum { COUNT = 40, TEXT_BYTES = 60000 };
+    struct world world;
+    struct nm_job *job = job_new("service", COUNT);
+    struct nm_arena *arena = nm_arena_of(job);
+    struct nm_network_resource *network = NM_NEW(arena, nm_network_resource);
+    struct sched_input in = { .rng = &world.rng, .is_namespace_full = true };
+    struct nm_error error = { 0 };
+    int64_t before;
+
+    (void)state;
+    world_init(&world);
+    world_add_nodes(&world, COUNT);
+    network->dns = NM_NEW(arena, nm_dns_config);
+    nm_strings_push(arena, &network->dns->options,
+                    nm_arena_printf(arena, "%0*d", TEXT_BYTES, 0));
+    nm_list_push(arena, &job_group(job)->networks, network);
+    world_put_job(&world, job);
+    before = store_namespace_bytes(world.st, "default");
+    in.eval = world_new_eval(&world, "service", "job-register");
+    in.now_ns = world.now;
+    world.arena = nm_arena_new();
+    assert_true(sched_process(world.sched, &in, world.arena, &world.out, &error) < 0);
+    assert_non_null(strstr(error.what, "namespace_max_size"));
+    nm_unref(in.eval);
+    world_evaluate_job(&world, "job-register");
+    assert_int_equal(world_count_running(&world), COUNT);
+    assert_true(store_namespace_bytes(world.st, "default") - before >
+                COUNT * (TEXT_BYTES - STORE_LIVE_ALLOC_FREE_BYTES));
+    world_done(&world);
+}
+
 /* Uses up the memory of the evaluation after its first placements. */
 static bool pause_use_memory(void *arg)
 {
@@ -392,6 +426,7 @@ int main(void)
         cmocka_unit_test(billion_canaries_are_counted_not_listed),
         cmocka_unit_test(scheduler_pauses_while_it_checks_many_rules),
         cmocka_unit_test(allocations_store_few_reasons),
+        cmocka_unit_test(large_allocations_count_toward_their_namespace),
         cmocka_unit_test(evaluation_fails_at_its_memory_limit),
         cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),
