@@ -23,7 +23,7 @@
  *   [P8] NextToken is the position at which a comparison continues. So it ends even if
  *        rows stay different, because a region does not know one of their members.
  *   [P9] A revocation must not depend on the replication token, which can be the revoked
- *        one. After each failure, a region that has copied before calls
+ *        one. After each refusal, a region that has copied before calls
  *        Region.Revocations, for which its certificate suffices. The answer is the same,
  *        but has no rows with secrets: it lists the changed ones as deleted.
  */
@@ -473,8 +473,8 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
                  "from", server_get_options(replica->server)->authoritative_region,
                  "reason", error->what, NULL);
     snprintf(replica->logged, sizeof replica->logged, "%s", error->what);
-    copier_start_over(copier,
-                      error->code != -ESTALE && server_has_copied(replica->server));
+    copier_start_over(copier, error->code != -ESTALE && !rpc_error_is_unanswered(error) &&
+                                  server_has_copied(replica->server));
 }
 
 /* Returns true if the row is built in, or is in use in this region [P4]. */
