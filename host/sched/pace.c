@@ -16,7 +16,6 @@
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
  * or at least until the evaluation is over. */
 #include "sched/settled.h"
-#include "store/usage.h"
 
 #define THAW_PART 512u /* rows of the frozen store that are released at once */
 #define UNDO_PART 16u  /* changes of the view that are undone at once */

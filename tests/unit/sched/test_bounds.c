@@ -4,7 +4,6 @@
 #include "world.h"
 
 #include "sched/ctx.h"
-#include "store/usage.h"
 
 #define BILLION INT64_C(1000000000)
 #define LISTED 65536
