@@ -80,10 +80,10 @@ void job_clear_refused_versions(struct endpoint_call *call,
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
                                                const struct nm_job *limit);
-/* Returns true for Job.Revert if the deployment of the current version `old` has failed.
- * Such a call creates a version even without a change, because only a new deployment
- * replaces the allocations that the failed one has left. */
-bool call_repeats_failed_revert(struct endpoint_call *call, const struct nm_job *old);
+/* Returns true if the deployment of the stored job has failed, unless it only rolls out
+ * data. Job.Revert then creates a version even without a change, because only a new
+ * deployment replaces the allocations that the failed one has left. */
+bool job_has_failed_update(struct endpoint_call *call, const struct nm_job *job);
 /* Returns the admit_request.origin for a version that a rollback can restore: the stored
  * job if it runs the same release, else NULL. */
 const struct nm_job *job_find_rollback_origin(struct endpoint_call *call,

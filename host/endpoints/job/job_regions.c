@@ -185,7 +185,7 @@ static void region_fail_call(struct endpoint_call *call,
 struct multiregion_preview {
     const struct nm_job_register_request *in;
     uint64_t version; /* highest version of the other regions */
-    bool changes;
+    bool changes, has_failed;
 };
 
 static void multiregion_on_local_preview(struct endpoint_call *call,
@@ -193,7 +193,8 @@ static void multiregion_on_local_preview(struct endpoint_call *call,
 {
     const struct multiregion_preview *preview = call->state;
     uint64_t version = NM_MAX(trial->version, preview->version);
-    bool changes = trial->changes || preview->changes;
+    bool changes = trial->changes || preview->changes ||
+                   (call->reverted_version && (trial->has_failed || preview->has_failed));
 
     job_register_in_region(call, preview->in,
                            changes ? rollout_new(call, preview->in, version) : NULL);
@@ -214,6 +215,7 @@ static void multiregion_on_previews(struct endpoint_call *call,
 
         preview->version = NM_MAX(preview->version, response->version);
         preview->changes = preview->changes || response->changes;
+        preview->has_failed = preview->has_failed || response->has_failed;
     }
     job_preview_registration(call, preview->in, multiregion_on_local_preview);
 }
@@ -257,6 +259,7 @@ static void rollout_prepare_on_preview(struct endpoint_call *call,
 
     response->version = trial->version;
     response->changes = trial->changes;
+    response->has_failed = trial->has_failed;
     if (job_check_registration_enabled(call))
         job_check_drivers(call, trial->admission.result.job, endpoint_reply);
 }

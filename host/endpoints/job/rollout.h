@@ -45,6 +45,7 @@ void job_register_in_region(struct endpoint_call *call,
 struct job_trial {
     uint64_t version;
     bool changes;
+    bool has_failed; /* see job_has_failed_update() */
     /* Used by rpc_job.c. */
     const struct nm_job_register_request *in;
     struct job_admission admission;

@@ -277,6 +277,17 @@ int job_prepare_update(struct endpoint_call *call,
     return 0;
 }
 
+bool job_has_failed_update(struct endpoint_call *call, const struct nm_job *job)
+{
+    const struct nm_deployment *deployment =
+        store_latest_deployment(endpoint_store(call), job->namespace, job->id);
+
+    return deployment && deployment->job_version == job->version &&
+           deployment->job_create_index == job->create_index &&
+           nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) &&
+           !jobspec_rolls_out_data(job);
+}
+
 static void preview_on_compared(struct endpoint_call *call)
 {
     struct job_trial *trial = call->state;
@@ -303,6 +314,7 @@ static void preview_on_admitted(struct endpoint_call *call)
     if (!registration_check_extensions(call, trial->in, job))
         return;
     trial->version = old ? old->version + 1 : 0;
+    trial->has_failed = old && job_has_failed_update(call, old);
     if (job_compare_start(call, old, job, &trial->same, preview_on_compared))
         preview_on_compared(call);
 }
@@ -437,18 +449,6 @@ static bool registration_clear_stability(struct endpoint_call *call)
     return false;
 }
 
-bool call_repeats_failed_revert(struct endpoint_call *call, const struct nm_job *old)
-{
-    const struct nm_deployment *deployment =
-        call->reverted_version
-            ? store_latest_deployment(endpoint_store(call), old->namespace, old->id)
-            : NULL;
-
-    return deployment && deployment->job_version == old->version &&
-           deployment->job_create_index == old->create_index &&
-           nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED);
-}
-
 static bool registration_propose(struct endpoint_call *call)
 {
     struct job_registration *registration = call->state;
@@ -464,7 +464,8 @@ static bool registration_propose(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return false;
     }
-    if (registration->same && !call_repeats_failed_revert(call, registration->old)) {
+    if (registration->same &&
+        !(call->reverted_version && job_has_failed_update(call, registration->old))) {
         registration_evaluate_unchanged(call, registration->old);
         return false;
     }

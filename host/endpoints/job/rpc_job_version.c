@@ -244,6 +244,15 @@ static bool job_has_other_data(const struct nm_job *job, const struct nm_job *co
     return false;
 }
 
+/* A revert to an older release must prove itself again. Otherwise, it would replace the
+ * last good release as the target of rollbacks, even if it fails. */
+static bool revert_stays_stable(struct endpoint_call *call, const struct nm_job *version)
+{
+    return version->stable && !version->stop &&
+           jobspec_is_same_release(job_find_rollback_version(call, version, NULL),
+                                   version);
+}
+
 static void job_revert(struct endpoint_call *call)
 {
     const struct nm_job_revert_request *in = call->req;
@@ -284,9 +293,10 @@ static void job_revert(struct endpoint_call *call)
     }
     req->job = NM_COPY(call->arena, nm_job, job);
     req->job->version_tag = NULL;
+    req->job->stable = revert_stays_stable(call, job);
     job_keep_template_versions(req->job, now);
     if (job_has_other_data(job, req->job) && !jobspec_spec_changed(req->job, now) &&
-        !call_repeats_failed_revert(call, now)) {
+        !job_has_failed_update(call, now)) {
         endpoint_fail_http(
             call, 400,
             "version %llu differs only in the data that its tasks have read, which "

@@ -28,6 +28,7 @@ END(nm_rollout_register_request)
 OBJECT(nm_rollout_prepare_response, "RolloutPrepareResponse", 0)
 F(nm_rollout_prepare_response, UINT, version, "Version", NULL, 0, "")
 F(nm_rollout_prepare_response, BOOL, changes, "Changes", NULL, 0, "")
+F(nm_rollout_prepare_response, BOOL, has_failed, "HasFailed", NULL, 0, "")
 E(nm_rollout_prepare_response, meta, nm_query_meta)
 END(nm_rollout_prepare_response)
 

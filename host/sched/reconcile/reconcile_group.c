@@ -144,7 +144,8 @@ static bool alloc_is_disconnecting(const struct reconcile_group *group,
 }
 
 /* Returns true if an update that no user has submitted would start a forbidden second
- * copy. Only the version of auto_revert is stable before it has replaced the others. */
+ * copy. Only a return to the last stable release is stable before it has replaced the
+ * others. */
 static bool alloc_outlasts_update(const struct reconcile_group *group,
                                   const struct nm_alloc *alloc)
 {

@@ -629,7 +629,7 @@ static bool alloc_reverts_failed_start(const struct health_tally *tally,
         previous ? store_deployment(tally->store, nm_s(previous->deployment_id)) : NULL;
     const struct nm_deployment_state *group;
 
-    /* Only the copy that auto_revert registers is stable before it has started. */
+    /* Only a return to the last stable release is stable before it has started. */
     if (!deployment || !nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) ||
         deployment->job_version + 1 != alloc->job->version || !alloc->job->stable ||
         alloc_start_is_decided(alloc) || alloc_has_restarted_task(alloc) ||

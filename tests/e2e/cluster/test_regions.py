@@ -467,6 +467,13 @@ class Both:
             logs = '\n'.join(a.tail(8) for r in self.w.both for a in r.servers)
             raise Failure(f'{e}\nthey are {self.deployment_states(version)}\n{logs}') from None
 
+    def promote(self, version):
+        """Promotes the canary of each region when it is healthy."""
+        for r in self.w.west, self.w.east:
+            r.server.until(lambda r=r: (d := r.server.get('/v1/job/both/deployment'))['JobVersion'] == version and d['TaskGroups']['g']['HealthyAllocs'],
+                           f'a healthy canary in {r.name}')
+            r.server.cli('job', 'promote', '-detach', 'both')
+
     def wait_for_output(self, word):
         """Waits until each region runs its number of allocations, and each task has printed the word."""
         for r, n, side in (self.w.west, 2, 'none'), (self.w.east, 1, 'right'):
@@ -474,6 +481,25 @@ class Both:
             for a in r.server.allocs('both', 'running'):
                 r.server.until(lambda r=r, a=a, side=side: r.server.cli('alloc', 'logs', a['ID']) == f'{word} {side}\n',
                             f'the output {word} in {r.name}')
+
+
+def test_failed_revert_is_repeated_in_both():
+    """The revert fails only in east, and is repeated in west."""
+    w = World(1).join_regions()
+    west, east, job = w.west.server, w.east.server, Both(w)
+    text = BOTH.replace('auto_revert       = true', 'canary = 1')
+    for version, word in enumerate(['one', 'two']):
+        west.cli('job', 'run', '-detach', west.job_file(text % {'word': word, 'how': 'fail_local', 'fails': ''}))
+        if version:
+            job.promote(version)
+        job.wait_for_deployments('successful', 'successful', version)
+    west.cli('job', 'revert', '-detach', 'both', '0')  # No region finishes without a promotion.
+    east.until(lambda: job.deployment_states(2)['east'], 'the revert in east')
+    east.cli('deployment', 'fail', '-detach', east.get('/v1/job/both/deployment')['ID'])
+    west.cli('job', 'revert', '-detach', 'both', '0')
+    job.promote(3)
+    job.wait_for_deployments('successful', 'successful', 3)
+    job.wait_for_output('one')
 
 
 @each_size

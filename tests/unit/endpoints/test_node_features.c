@@ -763,6 +763,12 @@ static void changes_of_data_keep_the_previous_release(void **state)
     revert->job_id = "j";
     revert->job_version = 8;
     call_is_refused(world, RPC_job_revert, revert, 400, "differs only in the data");
+    world->behavior = TOY_SILENT;
+    assert_int_equal(rollout_report(world, "j.g[0]"), 10);
+    world_advance(world, NM_SECOND);
+    deployment_reject(world); /* A revert must not spread the rejected data. */
+    revert->job_version = 9;
+    call_is_refused(world, RPC_job_revert, revert, 400, "differs only in the data");
     revert->job_version = 0;
     CALL(world, nm_job_register_response, RPC_job_revert, revert);
 }
