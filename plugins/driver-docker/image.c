@@ -700,8 +700,7 @@ static int image_load_archive(struct nomad_task *task, const struct config *conf
 static int image_inspect(struct nomad_task *task, const char *image, char **ret_id)
 {
     struct http_answer answer;
-    int r = engine_request(task, task->instance, "GET", NULL, &answer, "/images/%s/json",
-                           image);
+    int r = engine_inspect_image(task, image, &answer);
 
     if (r < 0)
         return r;

@@ -101,6 +101,40 @@ int engine_request_raw(const void *ref, struct nomad_instance *in,
     return r;
 }
 
+/* Frees the response. */
+static void answer_read(struct nomad_instance *in, struct nomad_http_response *rs,
+                        struct http_answer *ret)
+{
+    ret->status = (long)rs->status;
+    if (rs->status >= 300)
+        engine_read_error(rs->body, rs->body_n, ret->message, sizeof ret->message);
+    else if (rs->body_n)
+        ret->json = json_parse_lossy(rs->body, rs->body_n);
+    in->host->http_free(rs);
+}
+
+int engine_inspect_image(struct nomad_task *task, const char *name,
+                         struct http_answer *ret)
+{
+    enum { VALUES_MAX_MIB = 4 }; /* Many tasks can hold a description at once. */
+    struct nomad_http_request rq =
+        ENGINE_WITHIN("GET", engine_get_timeout(task->instance).ns);
+    struct nomad_http_response rs = { 0 };
+    int r = engine_request_raw(task, task->instance, &rq, &rs, "/images/%s/json", name);
+
+    *ret = (struct http_answer){ 0 };
+    if (r < 0)
+        return r;
+    if (json_estimate_memory(rs.body, rs.body_n) <= VALUES_MAX_MIB << 20) {
+        answer_read(task->instance, &rs, ret);
+        return 0;
+    }
+    task->host->http_free(&rs);
+    return nomad_fail(task, -EFBIG,
+                      "the description of the image has too many values: remove labels, "
+                      "variables or arguments from the image");
+}
+
 static int engine_exchange(const void *ref, struct nomad_instance *in,
                            struct nomad_http_request rq, json_t *body,
                            struct http_answer *ret, const char *fmt, va_list ap)
@@ -120,15 +154,9 @@ static int engine_exchange(const void *ref, struct nomad_instance *in,
     }
     r = engine_send_format(ref, in, &rq, &rs, fmt, ap);
     free(text);
-    if (r < 0)
-        return r;
-    ret->status = (long)rs.status;
-    if (rs.status >= 300)
-        engine_read_error(rs.body, rs.body_n, ret->message, sizeof ret->message);
-    else if (rs.body_n)
-        ret->json = json_parse_lossy(rs.body, rs.body_n);
-    in->host->http_free(&rs);
-    return 0;
+    if (r >= 0)
+        answer_read(in, &rs, ret);
+    return r < 0 ? r : 0;
 }
 
 int engine_request(const void *ref, struct nomad_instance *in, const char *method,
@@ -372,9 +400,7 @@ int64_t engine_find_exposed_port(struct nomad_task *task, const struct nomad_por
 
     if (engine_is_dry_run(task))
         return p->value;
-    if (engine_request(task, task->instance, "GET", NULL, &answer, "/images/%s/json",
-                       image) == 0 &&
-        answer.status < 300)
+    if (engine_inspect_image(task, image, &answer) == 0 && answer.status < 300)
         json_object_foreach (
             json_object_get(json_object_get(answer.json, "Config"), "ExposedPorts"), key,
             value) {

@@ -50,8 +50,13 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
 int engine_request(const void *ref, struct nomad_instance *in, const char *method,
                    json_t *body, struct http_answer *ret, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));
-/* Does the same with the method, `timeout` and `poll` of `rq`. An engine can hang on one
- * container, and neither a stop nor another task must wait long for such a request. */
+/* Asks for the description of an image. Returns -EFBIG after nomad_fail() if it is too
+ * large, or has too many values. */
+int engine_inspect_image(struct nomad_task *task, const char *name,
+                         struct http_answer *ret);
+/* Like engine_request(), with the method, `timeout` and `poll` of `rq`. An engine can
+ * hang on one container, and neither a stop nor another task must wait long for such a
+ * request. */
 int engine_request_limited(const void *ref, struct nomad_instance *in,
                            struct nomad_http_request rq, json_t *body,
                            struct http_answer *ret, const char *fmt, ...)

@@ -80,11 +80,12 @@ bool image_has_several_repositories(const json_t *image)
 
 int image_describe(struct nomad_task *task, const char *name, struct http_answer *ret)
 {
-    int code =
-        engine_request(task, task->instance, "GET", NULL, ret, "/images/%s/json", name);
+    int code = engine_inspect_image(task, name, ret);
 
     if (code == 0 && *json_text(ret->json, "Id"))
         return 0;
+    if (code == -EFBIG)
+        return code;
     return nomad_fail(task, -EAGAIN, "cannot inspect the image \"%s\": %s", name,
                       code < 0 ? strerror(-code) : ret->message);
 }
@@ -96,8 +97,7 @@ int image_describe(struct nomad_task *task, const char *name, struct http_answer
 static bool pull_find_image(struct nomad_task *task, const json_t *pull,
                             struct http_answer *ret)
 {
-    int code = engine_request(task, task->instance, "GET", NULL, ret, "/images/%s/json",
-                              json_text(pull, "name"));
+    int code = engine_inspect_image(task, json_text(pull, "name"), ret);
 
     if (!strcmp(json_text(ret->json, "Id"), json_text(pull, "old_id")))
         json_object_clear(ret->json);
@@ -191,8 +191,7 @@ int private_pull_begin(struct nomad_task *task, const char *name, int *ret_file)
     int code;
 
     (void)pulls_update(task, NULL); /* before this pull moves the name to another image */
-    code = engine_request(task, task->instance, "GET", NULL, &image, "/images/%s/json",
-                          name);
+    code = engine_inspect_image(task, name, &image);
     json_put_text(pull, "name", name);
     json_put_text(pull, "old_id", json_text(image.json, "Id"));
     if (code == 0)

@@ -369,6 +369,7 @@ def test_huge_labels_block_no_stop_and_no_image(driver):
     label = ('<' if driver == 'podman' else '\1') * 3000000  # Podman reads only 4 MB of a configuration.
     check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN),
                    'exceeds 6 MiB' if driver == 'podman' else 'is larger than')
+    check_contains(node.run(registry.add_image('many', {'Cmd': [''] * 200000}), login=LOGIN), 'too many values')
     check_contains(node.run(image, namespace='other'), SUCCESS)
 
 
