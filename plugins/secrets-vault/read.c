@@ -8,13 +8,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 #include <time.h>
 
 #include "vault.h"
-
-#define LEASE_SECONDS_MAX (100LL * 365 * 86400) /* The time of its end cannot overflow.  \
-                                                 */
 
 struct secret_location {
     char path[1024]; /* path of the request */
@@ -99,11 +95,6 @@ static int path_resolve(struct nomad_instance *in, const struct vault_cluster *c
 
 /* ---- answers ----------------------------------------------------------------------- */
 
-static int64_t seconds_to_ns(json_int_t seconds)
-{
-    return seconds <= 0 ? 0 : MIN(seconds, LEASE_SECONDS_MAX) * 1000000000;
-}
-
 /* Reports the lease of a response. A certificate has no lease, but an expiration time. */
 static void answer_set_lease(const json_t *answer, struct nomad_secrets_answer *out)
 {
@@ -113,13 +104,13 @@ static void answer_set_lease(const json_t *answer, struct nomad_secrets_answer *
     struct nomad_lease lease = {
         .size = sizeof lease,
         .id = id ? id : "",
-        .duration = { seconds_to_ns(
+        .duration = { vault_convert_seconds(
             json_integer_value(json_object_get(answer, "lease_duration"))) },
         .renewable = json_is_true(json_object_get(answer, "renewable")),
     };
 
     if (!*lease.id && expires > (json_int_t)time(NULL))
-        lease.duration.ns = seconds_to_ns(expires - (json_int_t)time(NULL));
+        lease.duration.ns = vault_convert_seconds(expires - (json_int_t)time(NULL));
     out->lease(out->ref, &lease);
 }
 

@@ -56,6 +56,13 @@ static void vault_fini(struct nomad_instance *in)
     json_decref(state->owners);
 }
 
+int64_t vault_convert_seconds(json_int_t seconds)
+{
+    const json_int_t max = 100LL * 365 * 86400;
+
+    return seconds <= 0 ? 0 : (seconds < max ? seconds : max) * 1000000000;
+}
+
 int vault_answer_token(struct nomad_instance *in, json_t *answer,
                        struct nomad_secrets_answer *out)
 {
@@ -64,8 +71,8 @@ int vault_answer_token(struct nomad_instance *in, json_t *answer,
     struct nomad_lease lease = {
         .size = sizeof lease,
         .id = "",
-        .duration = { json_integer_value(json_object_get(auth, "lease_duration")) *
-                      1000000000 },
+        .duration = { vault_convert_seconds(
+            json_integer_value(json_object_get(auth, "lease_duration"))) },
         .renewable = json_is_true(json_object_get(auth, "renewable")),
     };
 
@@ -178,8 +185,8 @@ static int vault_renew(struct nomad_instance *in,
         json_decref(answer);
         return peer_fail_format(in, "Vault");
     }
-    l.duration.ns =
-        json_integer_value(json_object_get(answer, "lease_duration")) * 1000000000;
+    l.duration.ns = vault_convert_seconds(
+        json_integer_value(json_object_get(answer, "lease_duration")));
     l.renewable = json_is_true(json_object_get(answer, "renewable"));
     out->lease(out->ref, &l);
     json_decref(answer);

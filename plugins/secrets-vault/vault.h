@@ -51,6 +51,9 @@ int vault_call(struct nomad_instance *in, const struct vault_call *call, json_t 
 int vault_ask(struct nomad_instance *in, const struct nomad_secrets_question *question,
               struct nomad_secrets_answer *out);
 
+/* Returns a lifetime in nanoseconds, limited so that the time of its end cannot overflow.
+ */
+int64_t vault_convert_seconds(json_int_t seconds);
 /* Reports the token and its lifetime from the member "auth" of a response, and frees the
  * response. */
 int vault_answer_token(struct nomad_instance *in, json_t *answer,
