@@ -29,7 +29,7 @@
 #define IDLE_TIMEOUT (2 * NM_MINUTE)
 
 #define SUMS_BYTES_MAX (1 << 20)
-#define MEASURED_ENTRIES_MAX 4096 /* of a download for secrets/; the loop reads them */
+#define MEASURED_ENTRIES_MAX 4096 /* of a download for secrets/ */
 
 enum purpose {
     FOR_START,    /* the hook: all steps, or steps 4 and 5 for a staged download */
@@ -79,6 +79,11 @@ struct client_artifact {
     struct nm_work work;
     struct artifact_digest reading;
     int step_result; /* of artifact_digest_step(); set by the worker thread */
+    struct {
+        const char *path;
+        int64_t bytes; /* set by the worker thread */
+        void (*next)(struct client_artifact *artifact);
+    } space;
 };
 
 static void artifacts_start_next(struct artifacts_hook *all);
@@ -539,24 +544,44 @@ static int64_t download_measure_copy(const char *path)
     return NM_MAX(bytes, count << 10);
 }
 
-/* Fails a prefetch and returns false if the files cannot fit into secrets/. `contents` is
- * relative to alloc_dir. */
-static bool artifact_check_space(struct client_artifact *artifact, const char *contents)
+static void artifact_measure_space(void *arg)
 {
-    struct artifacts_hook *all = artifact->all;
-    struct nm_error error = { 0 };
-    int64_t bytes;
+    struct client_artifact *artifact = arg;
 
-    if (all->purpose != FOR_PREFETCH || all->cancelled ||
+    artifact->space.bytes = download_measure_copy(artifact->space.path);
+}
+
+static void artifact_on_space_measured(void *arg)
+{
+    struct client_artifact *artifact = arg;
+    struct nm_error error = { 0 };
+
+    if (hook_check_secrets_size(artifact->task->task, artifact->space.bytes, &error) < 0)
+        artifact_fail(artifact, &error);
+    else
+        artifact->space.next(artifact);
+}
+
+/* Calls `next`, or fails a prefetch if the files cannot fit into secrets/. `contents` is
+ * relative to alloc_dir. */
+static void artifact_check_space(struct client_artifact *artifact, const char *contents,
+                                 void (*next)(struct client_artifact *artifact))
+{
+    struct client *client = artifact->task->alloc->client;
+
+    if (artifact->all->purpose != FOR_PREFETCH || artifact->all->cancelled ||
         !hook_destination_is_in_memory(artifact->spec->relative_dest) ||
-        !alloc_dir_has_noexec_secrets(artifact->task->alloc->client, true))
-        return true;
-    bytes = download_measure_copy(nm_arena_printf(
-        artifact->arena, "%s/%s", artifact->task->alloc->client->o.alloc_dir, contents));
-    if (hook_check_secrets_size(artifact->task->task, bytes, &error) == 0)
-        return true;
-    artifact_fail(artifact, &error);
-    return false;
+        !alloc_dir_has_noexec_secrets(client, true)) {
+        next(artifact);
+        return;
+    }
+    artifact->space.path =
+        nm_arena_printf(artifact->arena, "%s/%s", client->o.alloc_dir, contents);
+    artifact->space.next = next;
+    artifact->work = (struct nm_work){ .run = artifact_measure_space,
+                                       .done = artifact_on_space_measured,
+                                       .arg = artifact };
+    client->env->work(client->env, &artifact->work);
 }
 
 static void artifact_stage(struct client_artifact *artifact)
@@ -597,16 +622,20 @@ static void artifact_on_trial_removed(const struct launcher_answer *answer, void
 
 /* Keeps the unpacked files for the start. A single file is unpacked again, because its
  * name can have a variable that is still unknown. */
-static void artifact_stage_unpacked(struct client_artifact *artifact)
+static void artifact_keep_unpacked(struct client_artifact *artifact)
 {
-    if (!artifact_check_space(artifact, artifact_unpack_folder(artifact)))
-        return;
     artifact->is_unpacked = !artifact->as_file;
     if (artifact->is_unpacked)
         artifact_stage(artifact);
     else
         launcher_remove(artifact_launcher(artifact), artifact_unpack_folder(artifact),
                         artifact_on_trial_removed, artifact);
+}
+
+static void artifact_stage_unpacked(struct client_artifact *artifact)
+{
+    artifact_check_space(artifact, artifact_unpack_folder(artifact),
+                         artifact_keep_unpacked);
 }
 
 /* ---- checksum ---------------------------------------------------------------------- */
@@ -632,8 +661,8 @@ static void artifact_on_verified(struct client_artifact *artifact)
              !nm_empty(artifact->src.archive))
         artifact_create_folder(artifact, artifact_unpack_folder(artifact),
                                artifact_unpack);
-    else if (artifact_check_space(artifact, artifact_get_download(artifact)))
-        artifact_stage(artifact);
+    else
+        artifact_check_space(artifact, artifact_get_download(artifact), artifact_stage);
 }
 
 static void artifact_on_digested_removed(const struct launcher_answer *answer, void *arg)
