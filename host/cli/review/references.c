@@ -395,6 +395,12 @@ static void variable_check(const struct reference_scope *scope,
                       "${meta.NAME} or a name such as ${node.unique.name}; 'nomad node "
                       "status -verbose' lists the attributes.",
                       name);
+    else if (!nm_streq(name, "NOMAD_ADDR") &&
+             (nm_has_prefix(name, "NOMAD_ADDR") || nm_has_prefix(name, "NOMAD_PORT")))
+        review_report(scope->review, HCL_WARNING, setting,
+                      "The variable ${%s} does not exist. For a port, write "
+                      "${NOMAD_ADDR_label}, ${NOMAD_PORT_label} or ${NOMAD_IP_label}.",
+                      name);
     else
         review_report(
             scope->review, HCL_WARNING, setting,

@@ -42,6 +42,7 @@ struct validate_size {
     int64_t shortest_ttl_ns;    /* of the identities */
     const char *long_duration;  /* API name of a member above DURATION_MAX_NS, or NULL */
     const char *long_text;      /* name of the member with LONGEST_TEXT */
+    const struct nomad_schema *long_text_owner;
     /* API names of members that do not fit their type, or NULL. The command line and the
      * clients of Nomad could not decode any response with this job, such as the
      * allocations of a node. */
@@ -294,6 +295,7 @@ static void size_check_text(struct validate_size *size, const struct nomad_schem
         strlen(nm_s(*text)) <= size->of[LONGEST_TEXT])
         return;
     size->of[LONGEST_TEXT] = strlen(*text);
+    size->long_text_owner = schema;
     size->long_text =
         nm_row(schema, row)->name ? nm_row(schema, row)->name : nm_row(schema, row)->api;
 }
@@ -395,11 +397,12 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
                               (uint64_t)NM_MAX(size.shortest_ttl_ns / 2, RENEWAL_MIN_NS);
         if (size.of[LONGEST_TEXT] > limits[LONGEST_TEXT].max &&
             size.of[LONGEST_NAME] <= limits[LONGEST_NAME].max)
-            return nm_fail_http(reterr, 400,
-                                "task group \"%.128s\": the text %s is too long. Write "
-                                "at most %llu bytes",
-                                nm_s(group->name), size.long_text,
-                                (unsigned long long)limits[LONGEST_TEXT].max);
+            return nm_fail_http(
+                reterr, 400,
+                "task group \"%.128s\": the text %s (in %s) is too long. Write "
+                "at most %llu bytes",
+                nm_s(group->name), size.long_text, size.long_text_owner->name,
+                (unsigned long long)limits[LONGEST_TEXT].max);
         for (size_t k = 0; k < MEASURE_COUNT; k++)
             if (size.of[k] > limits[k].max)
                 return nm_fail_http(reterr, 400,

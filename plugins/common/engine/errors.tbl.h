@@ -84,6 +84,8 @@ E("the node does not have this device; correct host_path in devices",
   "while adding custom device")
 E("the engine does not know this log driver or option; correct the logging block",
   "looking up logging plugin", "unknown log opt")
+E("a log option has no valid size; write max-size = \"10m\" in the logging block",
+  "logging driver: invalid size")
 E("the engine does not know this option; correct security_opt",
   "invalid --security-opt")
 E("an address is invalid; correct ipv4_address, ipv6_address or mac_address, and write no prefix length",
