@@ -200,24 +200,28 @@ static bool root_key_is_replaced(struct server *server, const char *key_id)
 
 /* Encrypts the values of all earlier keys with the active one. Retires the keys that were
  * prepublished before the active one, because they would undo the rotation. Returns true
- * if nothing was left to do. */
+ * if nothing was left to do. One call handles a limited part. */
 static bool keywatch_rekey_all(struct server *server)
 {
+    enum { REKEY_BYTES = 32 << 20, REKEY_ROW_BYTES = 4096 };
     const struct nm_wrapped_root_keys *active = root_key_find(server, NM_KEY_ACTIVE),
                                       *key;
     struct store_iter it = store_variables(server_store(server), NULL, NULL);
     const struct nm_variable_encrypted *variable;
     const struct nm_kept_variable *kept;
+    int64_t budget = REKEY_BYTES;
     bool is_done = true;
 
-    while ((variable = store_next(&it)) != NULL)
+    while (budget > 0 && (variable = store_next(&it)) != NULL)
         if (root_key_is_replaced(server, variable->key_id)) {
+            budget -= REKEY_ROW_BYTES + variable->data.n;
             variable_encrypt_again(server, variable);
             is_done = false;
         }
     it = store_scan(server_store(server), STORE_BY_KEPT_VARIABLES, 0, NULL, NULL, NULL);
-    while ((kept = store_next(&it)) != NULL)
+    while (budget > 0 && (kept = store_next(&it)) != NULL)
         if (root_key_is_replaced(server, kept->key_id)) {
+            budget -= REKEY_ROW_BYTES + kept->data.n;
             kept_value_encrypt_again(server, kept);
             is_done = false;
         }
