@@ -6,6 +6,7 @@
 #include "base/memory/slab.h"
 #include "jobspec/jobspec.h"
 #include "store/internal.h"
+#include "store/usage.h"
 
 /* Number of allocations that stay open (unpacked), for callers that soon need them again.
  * With sanitizers it is 0, so that the sanitizers detect callers that keep an object for
@@ -386,12 +387,41 @@ void alloc_key(const struct nm_alloc *alloc, struct store_alloc *ret)
     record_copy_key(ret, alloc);
 }
 
+/* Returns false if the members that a job can enlarge are small. Measuring packs a
+ * record, which would slow down each placement and each report. */
+static bool alloc_can_be_large(const struct nm_alloc *alloc, bool is_exclusive)
+{
+    enum { FEW_TASKS = 3, FEW_EVENTS = 9, SMALL_RESOURCES_BYTES = 4096 };
+    const struct nm_allocated_resources *resources = alloc->allocated_resources;
+    size_t events = 0;
+
+    if (alloc->results.n || (resources && resources->tasks.n > FEW_TASKS))
+        return true;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *state = alloc->task_states.v[i];
+
+        events += state ? state->events.n : 0;
+    }
+    return events > FEW_EVENTS ||
+           (is_exclusive && store_measure_object(&nm_allocated_resources_schema,
+                                                 resources) > SMALL_RESOURCES_BYTES);
+}
+
+static void record_measure_excess(struct store_alloc *row)
+{
+    int64_t bytes = (int64_t)alloc_measure(row) - STORE_LIVE_ALLOC_FREE_BYTES;
+
+    row->excess_kib = (uint16_t)NM_MIN(NM_MAX(bytes, 0) >> 10, UINT16_MAX);
+}
+
 const struct store_alloc *alloc_put(struct alloc_heap *heap, const struct nm_alloc *alloc)
 {
     struct store_alloc *row = record_make(heap, alloc);
 
     record_set_head(row, alloc);
     record_add_open(row);
+    if (!row->is_terminal && alloc_can_be_large(alloc, row->is_exclusive))
+        record_measure_excess(row);
     return row;
 }
 
@@ -517,5 +547,7 @@ const struct store_alloc *store_alloc_load(struct store *store, struct nm_pack_l
     row->devices = (unsigned)p[sizeof counted] >> 4 & 15u;
     row->job = job ? nm_ref(job) : NULL;
     record_set_head(row, head);
+    if (!row->is_terminal)
+        record_measure_excess(row);
     return row;
 }

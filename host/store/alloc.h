@@ -42,7 +42,8 @@ struct store_alloc {
      * an older version. */
     uint8_t devices : 4;
     char own_id[NM_UUID_LEN + 1];
-    bool owns_texts; /* the texts above are in the pool or in own_id, not in `open` */
+    uint16_t excess_kib; /* of a live allocation, beyond STORE_LIVE_ALLOC_FREE_BYTES */
+    bool owns_texts;     /* the texts above are in the pool or in own_id, not in `open` */
 };
 
 /* Returns the complete allocation [A2]. */

@@ -250,45 +250,6 @@ static int64_t history_weigh(const struct job_history *history)
     return bytes + UNPACKED_FACTOR * NM_MAX(bytes - exempt_bytes, 0);
 }
 
-/* Returns false if the job gives the allocation little to store. Measuring packs a
- * record, which would slow down each placement and each report. */
-static bool alloc_can_be_large(const struct store_alloc *alloc)
-{
-    enum { FEW_GROUPS = 16, FEW_TASKS = 3, SHORT_NETWORKS_BYTES = 2048 };
-    const struct nm_job *job = alloc->job;
-
-    if (!job || job->depends_on.n || job->task_groups.n > FEW_GROUPS)
-        return job != NULL;
-    for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = job->task_groups.v[i];
-        size_t bytes;
-
-        if (!group || !nm_streq(group->name, alloc->task_group))
-            continue;
-        if (group->depends_on.n || group->tasks.n > FEW_TASKS)
-            return true;
-        bytes = objects_measure(&nm_network_resource_schema, group->networks.v,
-                                group->networks.n);
-        for (uint32_t k = 0; k < group->tasks.n; k++) {
-            const struct nm_task *task = group->tasks.v[k];
-
-            if (task && task->resources)
-                bytes += objects_measure(&nm_network_resource_schema,
-                                         task->resources->networks.v,
-                                         task->resources->networks.n);
-        }
-        return bytes > SHORT_NETWORKS_BYTES;
-    }
-    return false;
-}
-
-static int64_t alloc_weigh_live(const struct store_alloc *alloc)
-{
-    int64_t bytes = alloc_can_be_large(alloc) ? (int64_t)alloc_measure(alloc) : 0;
-
-    return NM_MAX(bytes - STORE_LIVE_ALLOC_FREE_BYTES, 0);
-}
-
 static void sizes_count_ended(struct namespace_sizes *sizes, struct namespace_size *size,
                               const struct store_alloc *alloc, int sign)
 {
@@ -395,7 +356,8 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
         if (alloc->is_terminal)
             sizes_count_ended(sizes, size, alloc, sign);
         else
-            size->bytes += sign * alloc_weigh_live(alloc);
+            size->bytes +=
+                sign * STORE_LIVE_ALLOC_WEIGHT * ((int64_t)alloc->excess_kib << 10);
     } else if (schema == &nm_job_schema) {
         sizes_count_job(sizes, size, row, false, sign);
     } else {
@@ -417,7 +379,7 @@ void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table tabl
 
         if (before->job == after->job && !before->is_terminal && !after->is_terminal &&
             nm_streq(before->namespace, after->namespace) &&
-            alloc_weigh_live(before) == alloc_weigh_live(after))
+            before->excess_kib == after->excess_kib)
             return;
     }
     if (old == now || !sizes->name_offset[table])

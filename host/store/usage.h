@@ -21,6 +21,8 @@ int64_t store_namespace_bytes(const struct store *store, const char *namespace);
 int64_t store_all_namespace_bytes(const struct store *store);
 /* A live allocation counts toward its namespace only with the bytes beyond this size. */
 #define STORE_LIVE_ALLOC_FREE_BYTES (16 << 10)
+/* These bytes count several times: for the unpacked copy, the log and the events. */
+#define STORE_LIVE_ALLOC_WEIGHT 4
 /* Returns the bytes to which the members of an object point. */
 size_t store_measure_object(const struct nomad_schema *schema, const void *object);
 
