@@ -123,7 +123,9 @@ struct sched_context {
     /* see pace_count_alloc() */
     const struct nm_task_group *small_group;
     size_t large_alloc_bytes;
-    size_t reason_bytes; /* of the keys in all placement metrics */
+    uint64_t placement_start; /* total work at the first placement, or 0 */
+    bool is_turn_over;        /* see pace_begin_placement() */
+    size_t reason_bytes;      /* of the keys in all placement metrics */
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
     /* The job changed during a pause: the evaluation ends early with a stale result. */
     bool job_changed;
@@ -158,11 +160,20 @@ enum {
 };
 /* Groups, rules and nodes multiply, so no limit of a job bounds the memory. */
 #define SCHED_MEMORY_MAX_MIB 1024u
-#define SCHED_LARGE_ALLOCS_MAX_MIB 128u /* beyond STORE_LIVE_ALLOC_FREE_BYTES each */
+/* Limits for the placements of one evaluation: their work, and the bytes of their
+ * allocations beyond STORE_LIVE_ALLOC_FREE_BYTES each. At the limits of a turn, another
+ * evaluation continues. A plan that cannot be divided fails at the others. */
+#define SCHED_TURN_WORK UINT64_C(10000000) /* about two seconds */
+#define SCHED_TURN_MIB 16u
+#define SCHED_PLACEMENT_WORK_MAX (5 * SCHED_TURN_WORK)
+#define SCHED_LARGE_ALLOCS_MAX_MIB 128u
 void pace_begin(struct sched_context *context);
 void pace_pause(struct sched_context *context);
-/* Cancels the evaluation if its new allocations are too large. They share their members
- * in the plan, but not in the log and in the state. */
+/* Returns false if the evaluation must place nothing more: it is canceled, or its turn is
+ * over. A turn has at least one placement. */
+bool pace_begin_placement(struct sched_context *context);
+/* Counts the size of a new allocation. Allocations share their members in the plan, but
+ * not in the log and in the state. */
 void pace_count_alloc(struct sched_context *context, const struct nm_alloc *alloc,
                       const struct nm_task_group *group);
 /* Keeps alive all stored objects that the plan refers to, if the plan can outlive them.

@@ -629,10 +629,7 @@ static bool placement_try(struct sched_context *context,
     struct node_choice ch;
 
     assert(tg && !sched_job_stopped(context->job));
-    ctx_count_work(context, WORK_PLACE);
-    if (ctx_is_canceled(context))
-        return false;
-    if (context->withheld && is_new) {
+    if (!pace_begin_placement(context) || (context->withheld && is_new)) {
         placement_postpone(context, placement);
         return false;
     }
@@ -800,7 +797,8 @@ static void plan_add_unblocked_updates(struct sched_context *context,
         const struct reconcile_placement *update = &reconciler->destroy[i];
         struct reconcile_group *group = update->slot_owner;
 
-        if (!update->needs_unplaced || update->needs_unplaced > group->unplaced)
+        if (!update->needs_unplaced || update->needs_unplaced > group->unplaced ||
+            context->is_turn_over)
             continue;
         group->desired->ignore--;
         group->desired->destructive_update++;

@@ -14,7 +14,8 @@
  *
  * [E1] Small evaluations end before their first pause and see no change of the state.
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
- * or at least until the evaluation is over. */
+ * or at least until the evaluation is over.
+ * [E3] Other jobs wait for this evaluation, so its placements are limited to one turn. */
 #include "sched/settled.h"
 
 #define THAW_PART 512u /* rows of the frozen store that are released at once */
@@ -40,6 +41,40 @@ static void ctx_exceed_limit(struct sched_context *context, const char *error)
     context->excess = error;
 }
 
+static bool plan_is_divisible(const struct sched_context *context)
+{
+    return !context->system && !context->plan->all_at_once;
+}
+
+/* A dry run has no turns, because no evaluation would continue it. */
+static bool ctx_has_used_turn(const struct sched_context *context, uint64_t work)
+{
+    size_t bytes_max = context->in->is_namespace_full ? 0 : SCHED_TURN_MIB << 20;
+
+    return context->placed.n && plan_is_divisible(context) && !context->in->job &&
+           (work > SCHED_TURN_WORK || context->large_alloc_bytes > bytes_max);
+}
+
+bool pace_begin_placement(struct sched_context *context)
+{
+    uint64_t work;
+
+    if (context->is_turn_over)
+        return false;
+    ctx_count_work(context, WORK_PLACE);
+    work = context->work_before + context->work;
+    if (!context->placement_start)
+        context->placement_start = work;
+    work -= context->placement_start;
+    if (ctx_has_used_turn(context, work)) /* [E3] */
+        context->is_turn_over = context->unfinished = true;
+    else if (work > SCHED_PLACEMENT_WORK_MAX)
+        ctx_exceed_limit(context,
+                         "the scheduler needs too long to place this job in one step: "
+                         "split it, or give it fewer instances, ports or constraints");
+    return !context->is_turn_over && !ctx_is_canceled(context);
+}
+
 void pace_count_alloc(struct sched_context *context, const struct nm_alloc *alloc,
                       const struct nm_task_group *group)
 {
@@ -57,7 +92,7 @@ void pace_count_alloc(struct sched_context *context, const struct nm_alloc *allo
         return;
     }
     context->large_alloc_bytes += bytes - STORE_LIVE_ALLOC_FREE_BYTES;
-    if (context->large_alloc_bytes >> 20 >= max_mib)
+    if (!plan_is_divisible(context) && context->large_alloc_bytes >> 20 >= max_mib)
         ctx_exceed_limit(
             context, context->in->is_namespace_full
                          ? "the allocations are too large for server.namespace_max_size: "
@@ -276,6 +311,7 @@ void pace_end(struct sched_context *context, struct sched_output *ret)
     assert(!sched->view.journal);
     ret->index = store_latest_index(context->st);
     ret->work = context->job_changed ? UINT64_MAX : context->work_before + context->work;
+    ret->large_alloc_bytes = STORE_LIVE_ALLOC_WEIGHT * context->large_alloc_bytes;
     ret->inflight = context->in->inflight && !context->canceled && ret->plan &&
                     plan_has_changes(ret->plan);
     /* the evaluation was canceled after the plan was kept */

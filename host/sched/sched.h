@@ -174,6 +174,7 @@ struct sched_output {
     nm_list placed; /* the new allocations of the plan, in the order of their placement */
     bool reblock, inflight;
     uint64_t index, work;
+    size_t large_alloc_bytes; /* what `placed` adds to the size of the namespace */
     const char *stale;
 };
 

@@ -1055,8 +1055,7 @@ static void system_place_all(struct system_eval *eval)
         uint32_t slot = view_find_slot(context->v, eval->placement_nodes[i]->id);
         struct node_choice ch;
 
-        ctx_count_work(context, WORK_PLACE);
-        if (ctx_is_canceled(context))
+        if (!pace_begin_placement(context))
             return;
         assert(slot != VIEW_NONE && job);
         options.replaces = placement->prev ? placement->prev->id : NULL;

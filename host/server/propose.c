@@ -92,24 +92,31 @@ static const char *command_get_namespace(enum fsm_command cmd, const void *obj)
 #undef REQUEST
 }
 
-/* Sets the bytes with which the proposal counts toward the size of its namespace. */
-static void pending_set_reserved(struct pending_proposal *proposal, int64_t bytes)
+void server_reserve_bytes(struct server *server, const char *namespace, int64_t change)
 {
-    struct server *server = proposal->server;
-    int64_t change = bytes - proposal->reserved_bytes, *sum;
+    int64_t *sum;
 
-    if (!proposal->namespace || !change)
+    if (!change)
         return;
-    sum = nm_map_get(server->proposed_bytes, proposal->namespace);
+    sum = nm_map_get(server->proposed_bytes, namespace);
     if (!sum) {
         sum = nm_alloc(sizeof *sum);
-        nm_map_put(server->proposed_bytes, proposal->namespace, sum);
+        nm_map_put(server->proposed_bytes, namespace, sum);
     }
-    proposal->reserved_bytes = bytes;
     server->all_proposed_bytes += change;
     *sum += change;
     if (*sum == 0)
-        free(nm_map_del(server->proposed_bytes, proposal->namespace));
+        free(nm_map_del(server->proposed_bytes, namespace));
+}
+
+/* Sets the bytes with which the proposal counts toward the size of its namespace. */
+static void pending_set_reserved(struct pending_proposal *proposal, int64_t bytes)
+{
+    if (!proposal->namespace)
+        return;
+    server_reserve_bytes(proposal->server, proposal->namespace,
+                         bytes - proposal->reserved_bytes);
+    proposal->reserved_bytes = bytes;
 }
 
 /* Reserves memory before the command is encoded. A job can need much more memory than
@@ -238,13 +245,18 @@ static int64_t namespace_get_assured_bytes(const struct server *server)
     return server->o.namespace_bytes_max / ASSURED_DIVISOR / NM_MAX(count, 1);
 }
 
+static int64_t namespace_count_bytes(const struct server *server, const char *namespace)
+{
+    const int64_t *proposed = nm_map_get(server->proposed_bytes, nm_s(namespace));
+
+    return store_namespace_bytes(server->store, namespace) + (proposed ? *proposed : 0);
+}
+
 int server_check_namespace_size(const struct server *server, const char *namespace,
                                 enum server_growth growth, struct nm_error *error)
 {
     int64_t limit = server->o.namespace_bytes_max;
-    const int64_t *proposed = nm_map_get(server->proposed_bytes, nm_s(namespace));
-    int64_t bytes =
-        store_namespace_bytes(server->store, namespace) + (proposed ? *proposed : 0);
+    int64_t bytes = namespace_count_bytes(server, namespace);
     int64_t total = store_all_namespace_bytes(server->store) + server->all_proposed_bytes;
     /* One other namespace fits beside this one, even if it uses all of its reserves. */
     int64_t total_percent = (int64_t)growth + SERVER_GROWTH_REPAIR;
@@ -271,7 +283,7 @@ bool server_namespace_is_full(const struct server *server, const char *namespace
 {
     int64_t limit = server->o.namespace_bytes_max;
 
-    return limit > 0 && store_namespace_bytes(server->store, namespace) >= limit;
+    return limit > 0 && namespace_count_bytes(server, namespace) >= limit;
 }
 
 /* Checks a command against job_max_count and the limits of records. The limits apply to

@@ -64,6 +64,9 @@ int server_check_namespace_size(const struct server *server, const char *namespa
                                 enum server_growth growth, struct nm_error *error);
 /* Returns true if the namespace itself has reached 100% of its limit. */
 bool server_namespace_is_full(const struct server *server, const char *namespace);
+/* Counts bytes that are not in the state yet toward the size of a namespace. A negative
+ * change releases them. */
+void server_reserve_bytes(struct server *server, const char *namespace, int64_t change);
 
 /* Proposes a change like server_propose_for_client(), but a worker encodes the object,
  * because encoding would block the loop for too long. The object must not change until

@@ -188,6 +188,11 @@ static struct broker_usage server_get_usage(void *arg, const char *ns)
     return sum;
 }
 
+static int64_t server_get_debt(void *arg, const char *ns)
+{
+    return fiber_queue_get_debt(((struct server *)arg)->fiber_queue, ns);
+}
+
 static void server_on_broker_ready(void *arg)
 {
     planner_wake(((struct server *)arg)->planner);
@@ -400,6 +405,7 @@ static void server_new_parts(struct server *server)
 {
     struct broker_options bo = { .on_ready = server_on_broker_ready,
                                  .get_usage = server_get_usage,
+                                 .get_debt = server_get_debt,
                                  .arg = server };
     struct blocked_options ko = { .unblock = server_on_unblock,
                                   .on_duplicate = server_on_duplicate,

@@ -729,7 +729,9 @@ void job_check_drivers(struct endpoint_call *call, const struct nm_job *job,
     }
     check = NM_GET(call->arena, struct update_check);
     *check = (struct update_check){
-        .task = { .run = check_run_scheduler, .done = check_on_scheduled },
+        .task = { .run = check_run_scheduler,
+                  .done = check_on_scheduled,
+                  .namespace = job->namespace },
         .call = call,
         .groups = NM_GET_N(call->arena, job->task_groups.n, struct group_check),
         .stops_unchecked = update_stops_unchecked(endpoint_store(call), old, job),

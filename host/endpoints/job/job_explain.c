@@ -85,8 +85,9 @@ void job_explain(struct endpoint_call *call)
     *request = (struct explain_request){ .call = call,
                                          .arena = nm_arena_ref(call->arena),
                                          .job = endpoint_keep(call, job) };
-    request->task =
-        (struct fiber_task){ .run = explain_run_scheduler, .done = explain_on_scheduled };
+    request->task = (struct fiber_task){ .run = explain_run_scheduler,
+                                         .done = explain_on_scheduled,
+                                         .namespace = job->namespace };
     if (fiber_queue_run(server_fiber_queue(call->server), &request->task))
         explain_on_scheduled(&request->task);
 }

@@ -190,7 +190,9 @@ void job_get_order(struct endpoint_call *call)
                                    .arena = nm_arena_ref(call->arena),
                                    .job = job };
     query->task =
-        (struct fiber_task){ .run = order_run_scheduler, .done = order_on_scheduled };
+        (struct fiber_task){ .run = order_run_scheduler,
+                             .done = order_on_scheduled,
+                             .namespace = nm_arena_str(call->arena, job->namespace) };
     if (fiber_queue_run(server_fiber_queue(call->server), &query->task))
         order_on_scheduled(&query->task);
 }

@@ -293,8 +293,9 @@ static void plan_queue_scheduling(struct plan_request *request)
 {
     request->planned =
         plan_make_registered_job(request->job, request->old, request->same);
-    request->task =
-        (struct fiber_task){ .run = plan_run_scheduler, .done = plan_on_scheduled };
+    request->task = (struct fiber_task){ .run = plan_run_scheduler,
+                                         .done = plan_on_scheduled,
+                                         .namespace = request->job->namespace };
     if (fiber_queue_run(server_fiber_queue(request->call->server), &request->task))
         plan_on_scheduled(&request->task);
 }

@@ -63,6 +63,16 @@ static bool dry_run_releases(const struct sched_context *context,
            !sched_group(job, held->task_group);
 }
 
+/* Counts the work without a pause, in which the store could pack the allocation. */
+static void offer_count_held(struct offer_state *state,
+                             const struct nm_allocated_resources *resources)
+{
+    enum { PORTS_PER_UNIT = 8 };
+    struct sched_context *context = state->selector->context;
+
+    context->work += WORK_VISIT + ports_count_allocated(resources) / PORTS_PER_UNIT;
+}
+
 static const char *offer_load_used(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
@@ -102,6 +112,7 @@ static const char *offer_load_used(struct offer_state *state)
             continue;
         assert(held->node_id && !held->is_client_terminal); /* [V1] */
         resources = store_alloc_open(held)->allocated_resources;
+        offer_count_held(state, resources);
         if (request_needs_ports(request))
             ports_mark_used(&state->ports, resources);
         if (state->ports.lasting && !held->is_terminal)

@@ -388,6 +388,29 @@ static bool ports_add_allocated(struct node_ports *ports,
     return ok;
 }
 
+static size_t networks_count_ports(const nm_list *networks)
+{
+    size_t count = 0;
+
+    for (uint32_t i = 0; i < networks->n; i++) {
+        const struct nm_network_resource *network = networks->v[i];
+
+        count += network->reserved_ports.n + network->dynamic_ports.n;
+    }
+    return count;
+}
+
+size_t ports_count_allocated(const struct nm_allocated_resources *resources)
+{
+    const struct nm_allocated_shared_resources *sh = resources->shared;
+    size_t count = sh ? NM_MAX(sh->ports.n, networks_count_ports(&sh->networks)) : 0;
+
+    for (uint32_t i = 0; i < resources->tasks.n; i++)
+        count += networks_count_ports(
+            &NM_AT(nm_allocated_task_resources, resources->tasks, i)->networks);
+    return count;
+}
+
 void ports_mark_used(struct node_ports *ports,
                      const struct nm_allocated_resources *resources)
 {

@@ -51,6 +51,7 @@ void ports_init_from(struct node_ports *ports, const struct node_ports *base,
                      struct nm_arena *arena);
 bool ports_is_used(const struct node_ports *ports, const char *ip, int64_t port);
 void ports_add_port(struct node_ports *ports, const char *ip, int64_t port);
+size_t ports_count_allocated(const struct nm_allocated_resources *resources);
 /* Adds the ports of ended allocations that the node keeps from the namespace. */
 void ports_add_retained(struct node_ports *ports, const struct nm_node *node,
                         const char *ns);

@@ -52,14 +52,14 @@ struct broker_job {
     size_t items;
 };
 
-/* The ready evaluations of one type and namespace [B7]. Without fair share, all
- * evaluations of a type are in the lane of the namespace "". A lane exists only while it
+/* The ready evaluations of one type and namespace [B7]. A lane exists only while it
  * has items. */
 struct broker_lane {
     char *ns;
     struct broker_item **heap;
     size_t n, cap;
     struct broker_usage usage; /* as of the current dequeue */
+    int64_t debt;              /* likewise [B8] */
 };
 
 struct broker_queue {
@@ -273,7 +273,7 @@ static void item_make_ready(struct broker_item *item, const char *type)
     item->queue = queue->type;
     item->redelivery = false;
     item->job->taken = item;
-    item->lane = lane_get(queue, item->broker->fair_share ? item->eval->namespace : "");
+    item->lane = lane_get(queue, item->eval->namespace);
     queue->n++;
     heap_push(&item->lane->heap, &item->lane->n, &item->lane->cap, item,
               ready_eval_is_before);
@@ -444,6 +444,8 @@ static int lane_compare(const struct broker_lane *a, const struct broker_lane *b
     const struct broker_item *x = a->heap[0], *y = b->heap[0];
     double left = lane_get_share(a, all), right = lane_get_share(b, all);
 
+    if (a->debt != b->debt && !nm_streq(a->ns, b->ns)) /* A debt falls with the time. */
+        return a->debt < b->debt ? -1 : 1;
     if (x->eval->priority != y->eval->priority)
         return x->eval->priority > y->eval->priority ? -1 : 1;
     if (left < right || left > right)
@@ -451,6 +453,22 @@ static int lane_compare(const struct broker_lane *a, const struct broker_lane *b
     if (x->queue != y->queue)
         return 0;
     return ready_eval_is_before(x->eval, y->eval) ? -1 : 1;
+}
+
+static const struct broker_lane *queue_choose_lane(struct broker *broker,
+                                                   const struct broker_queue *queue,
+                                                   const struct broker_usage *all)
+{
+    const struct broker_lane *best = NULL;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(queue->lanes, &iter);) {
+        struct broker_lane *lane = iter.val;
+
+        lane->debt = broker->o.get_debt ? broker->o.get_debt(broker->o.arg, lane->ns) : 0;
+        if (!best || lane_compare(lane, best, all) < 0)
+            best = lane;
+    }
+    return best;
 }
 
 static struct broker_item *broker_choose_item(struct broker *broker,
@@ -461,16 +479,14 @@ static struct broker_item *broker_choose_item(struct broker *broker,
     uint64_t ties = 0;
 
     for (size_t k = 0; k < count; k++) {
-        const struct broker_queue *queue = queue_get(broker, types[k]);
+        const struct broker_lane *lane =
+            queue_choose_lane(broker, queue_get(broker, types[k]), &all);
+        int order = !lane ? 1 : best ? lane_compare(lane, best, &all) : -1;
 
-        for (struct nm_map_iter iter = { 0 }; nm_map_next(queue->lanes, &iter);) {
-            int order = best ? lane_compare(iter.val, best, &all) : -1;
-
-            if (order < 0)
-                ties = 1;
-            if (order < 0 || (!order && nm_rng_below(&broker->rng, ++ties) == 0))
-                best = iter.val;
-        }
+        if (order < 0)
+            ties = 1;
+        if (order < 0 || (!order && nm_rng_below(&broker->rng, ++ties) == 0))
+            best = lane;
     }
     return best ? best->heap[0] : NULL;
 }

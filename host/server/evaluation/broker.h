@@ -8,8 +8,8 @@
  * others wait in a heap of their job: higher priority first, then the newer one
  * (ModifyIndex).
  *
- * [B2] Each scheduler type has a heap of ready evaluations: higher priority first, then
- * lower CreateIndex. Among several types the best head is next; ties are broken at
+ * [B2] The ready evaluations of a scheduler type have an order: higher priority first,
+ * then lower CreateIndex. Among several types the best head is next; ties are broken at
  * random.
  *
  * [B3] An ack makes the best waiting evaluation of the job ready. All others that wait
@@ -24,10 +24,13 @@
  * [B6] An evaluation that is enqueued again under the token of its delivery is kept. It
  * is enqueued after an ack and dropped after a nack.
  *
- * [B7] With fair share, each namespace has ready heaps of its own. Among heads of equal
+ * [B7] Each namespace has ready heaps of its own. With fair share, among heads of equal
  * priority, that of the namespace with the smallest share is next. A namespace's share is
  * its fraction of the CPU or of the memory that all competing namespaces use, whichever
  * is larger.
+ *
+ * [B8] A namespace that has used too much of the scheduler's time comes after those with
+ * a smaller debt, whatever the priorities are.
  *
  * All functions run on the loop; the time comes from `env`. */
 #ifndef NM_BROKER_H
@@ -55,6 +58,8 @@ struct broker_options {
     void (*on_ready)(void *arg);
     /* Returns the resources of the allocations of a namespace. Needed only for [B7]. */
     struct broker_usage (*get_usage)(void *arg, const char *ns);
+    /* Returns the debt of a namespace [B8]. Can be NULL. */
+    int64_t (*get_debt)(void *arg, const char *ns);
     void *arg;
 };
 

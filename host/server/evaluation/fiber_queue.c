@@ -13,6 +13,9 @@
 /* The first slice is shorter, because the caller also uses time in the same loop
  * iteration. */
 #define FIRST(slice) ((slice) - (slice) / 4)
+/* A task costs twice its time, and passing time pays for it [D3]. */
+#define CREDIT_NS (3 * NM_SECOND)
+#define COST_MAX_NS NM_MINUTE
 
 struct fiber_queue {
     struct nm_env *env;
@@ -23,7 +26,41 @@ struct fiber_queue {
     bool over; /* `now` has ended, and its done() is still to be called */
     struct nm_list waiting;
     struct nm_timer more;
+    struct nm_map *paid_ns; /* int64_t by namespace: when its tasks will be paid for */
+    int64_t all_paid_ns;    /* the latest of these times */
 };
+
+static void fiber_queue_clear_accounts(struct fiber_queue *queue)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(queue->paid_ns, &iter);)
+        free(iter.val);
+    nm_map_free(queue->paid_ns);
+    queue->paid_ns = nm_map_new();
+}
+
+static void fiber_queue_charge(struct fiber_queue *queue, const char *namespace,
+                               int64_t began_ns)
+{
+    int64_t now_ns = env_mono(queue->env), *paid_ns;
+
+    if (queue->all_paid_ns < began_ns - NM_SECOND) /* Namespaces can be deleted. */
+        fiber_queue_clear_accounts(queue);
+    paid_ns = nm_map_get(queue->paid_ns, namespace);
+    if (!paid_ns) {
+        paid_ns = nm_alloc(sizeof *paid_ns);
+        nm_map_put(queue->paid_ns, namespace, paid_ns);
+    }
+    *paid_ns = NM_MAX(*paid_ns, began_ns) + 2 * (now_ns - began_ns);
+    *paid_ns = NM_MIN(*paid_ns, now_ns + COST_MAX_NS);
+    queue->all_paid_ns = NM_MAX(queue->all_paid_ns, *paid_ns);
+}
+
+int64_t fiber_queue_get_debt(const struct fiber_queue *queue, const char *namespace)
+{
+    const int64_t *paid_ns = namespace ? nm_map_get(queue->paid_ns, namespace) : NULL;
+
+    return paid_ns ? NM_MAX(*paid_ns - env_mono(queue->env) - CREDIT_NS, 0) : 0;
+}
 
 static bool fiber_queue_pause(void *arg)
 {
@@ -43,6 +80,7 @@ struct fiber_queue *fiber_queue_new(struct nm_env *env, uint32_t slice)
     queue->fiber = nm_fiber_new();
     queue->slice = slice ? slice : SLICE;
     queue->pace = (struct sched_pace){ fiber_queue_pause, queue, queue->slice };
+    queue->paid_ns = nm_map_new();
     nm_list_init(&queue->waiting);
     return queue;
 }
@@ -50,8 +88,11 @@ struct fiber_queue *fiber_queue_new(struct nm_env *env, uint32_t slice)
 static void fiber_queue_run_current(void *arg)
 {
     struct fiber_queue *queue = arg;
+    int64_t began_ns = env_mono(queue->env);
 
     queue->now->run(queue->now, &queue->pace);
+    if (queue->now->namespace)
+        fiber_queue_charge(queue, queue->now->namespace, began_ns);
 }
 
 static void fiber_queue_on_timer(void *arg);
@@ -74,6 +115,28 @@ static bool fiber_queue_start_task(struct fiber_queue *queue, struct fiber_task 
     return true;
 }
 
+static struct fiber_task *fiber_queue_choose_task(struct fiber_queue *queue)
+{
+    struct fiber_task *best = NULL;
+    int64_t least_ns = INT64_MAX;
+
+    NM_LIST_EACH (item, &queue->waiting) {
+        struct fiber_task *task = NM_CONTAINER(item, struct fiber_task, link);
+        int64_t debt_ns;
+
+        if (best && nm_streq(best->namespace, nm_s(task->namespace)))
+            continue;
+        debt_ns = fiber_queue_get_debt(queue, task->namespace);
+        if (!debt_ns)
+            return task;
+        if (debt_ns < least_ns) {
+            best = task;
+            least_ns = debt_ns;
+        }
+    }
+    return best;
+}
+
 /* Continues the current task, or starts the next one. */
 static void fiber_queue_continue(struct fiber_queue *queue)
 {
@@ -87,7 +150,7 @@ static void fiber_queue_continue(struct fiber_queue *queue)
         queue->now = NULL;
         queue->over = false;
     } else {
-        task = NM_CONTAINER(queue->waiting.next, struct fiber_task, link);
+        task = fiber_queue_choose_task(queue);
         nm_list_del(&task->link);
         if (!fiber_queue_start_task(queue, task))
             return;
@@ -142,6 +205,8 @@ void fiber_queue_free(struct fiber_queue *queue)
             fiber_queue_continue(queue);
     }
     env_timer_cancel(queue->env, &queue->more);
+    fiber_queue_clear_accounts(queue);
+    nm_map_free(queue->paid_ns);
     nm_fiber_free(queue->fiber);
     free(queue);
 }

@@ -5,8 +5,12 @@
  *
  * [D1] A task that ends within its first slice ends before fiber_queue_run() returns.
  *
- * [D2] Tasks run in the order in which they were added. So a task that removes an
- * abandoned plan from the scheduler runs before all later decisions.
+ * [D2] Tasks without a debt run in the order in which they were added. So a task that
+ * removes an abandoned plan from the scheduler runs before all later decisions.
+ *
+ * [D3] A namespace that uses more than half of the time for some seconds gets a debt. Its
+ * tasks then wait for all that have less, so that no team can keep the scheduler from the
+ * others.
  *
  * All functions run on the loop. */
 #ifndef SERVER_EVALUATION_FIBER_QUEUE_H
@@ -21,7 +25,9 @@ struct fiber_queue;
 struct fiber_task {
     void (*run)(struct fiber_task *task, const struct sched_pace *pace);
     void (*done)(struct fiber_task *task); /* called once; may free the task */
-    bool unwanted; /* set by the owner of the task: the task must end soon */
+    const char
+        *namespace; /* pays for the time [D3], or NULL; valid until the end of run() */
+    bool unwanted;  /* set by the owner of the task: the task must end soon */
     struct nm_list link;
 };
 
@@ -34,6 +40,8 @@ void fiber_queue_free(struct fiber_queue *queue);
  * ended; then done() is not called. */
 bool fiber_queue_run(struct fiber_queue *queue, struct fiber_task *task);
 bool fiber_queue_is_idle(const struct fiber_queue *queue);
+/* Returns the debt of a namespace in nanoseconds, which is usually 0 [D3]. */
+int64_t fiber_queue_get_debt(const struct fiber_queue *queue, const char *namespace);
 /* Marks the running task as unwanted and finishes it, because the state is about to be
  * replaced. */
 void fiber_queue_finish_current(struct fiber_queue *queue);

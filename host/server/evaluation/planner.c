@@ -105,6 +105,7 @@ struct planner_work {
     struct nm_plan *plan;    /* plan in flight, or NULL */
     struct nm_eval *reblock; /* evaluation to block again afterwards; holds a reference */
     int64_t proposed;        /* monotonic time */
+    int64_t reserved_bytes;  /* of the namespace, for the plan in flight */
     uint64_t term, era;
     struct fiber_task task;
     struct { /* the decision */
@@ -178,6 +179,9 @@ static void work_close(struct planner_work *work)
 
     nm_list_del(&work->link);
     planner->inflight--;
+    if (work->reserved_bytes)
+        server_reserve_bytes(planner->server, work->d.eval->namespace,
+                             -work->reserved_bytes);
     if (planner->waiting || /* [P9], [P8] */
         (!planner->inflight && broker_is_contended(planner->server->broker)))
         planner_wake(planner);
@@ -266,6 +270,8 @@ static void work_propose_plan(struct planner_work *work, const struct sched_outp
     struct server *server = work->planner->server;
 
     work->plan = out->plan;
+    work->reserved_bytes = (int64_t)out->large_alloc_bytes;
+    server_reserve_bytes(server, work->d.eval->namespace, work->reserved_bytes);
     work->planner->stats.plans++;
     /* the plan is not evaluated a second time */
     env_measure(server->env, NM_M_PLAN_EVALUATE, NULL, NULL, 0);
@@ -508,8 +514,9 @@ static void work_start_scheduler(struct planner_work *work)
     work->d.began = env_mono(server->env);
     work->d.tries++;
     work->planner->deciding = work;
-    work->task =
-        (struct fiber_task){ .run = work_run_scheduler, .done = work_on_decided };
+    work->task = (struct fiber_task){ .run = work_run_scheduler,
+                                      .done = work_on_decided,
+                                      .namespace = work->d.eval->namespace };
     if (fiber_queue_run(server->fiber_queue, &work->task))
         work_handle_decision(&work->task);
     else

@@ -541,7 +541,9 @@ static void watched_check(struct watched_job *watched)
     if (job_needs_dry_runs(server, job)) {
         watched->watcher->check = check;
         check->task =
-            (struct fiber_task){ .run = check_run_scheduler, .done = check_on_scheduled };
+            (struct fiber_task){ .run = check_run_scheduler,
+                                 .done = check_on_scheduled,
+                                 .namespace = nm_arena_str(arena, watched->ns) };
         if (fiber_queue_run(server->fiber_queue, &check->task))
             check_on_scheduled(&check->task);
         return;

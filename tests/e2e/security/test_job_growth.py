@@ -236,3 +236,21 @@ def test_namespace_cannot_use_all_signatures():
     assert 'too many unanswered calls' not in agent.log.read_text()
     agent.cli('job', 'stop', '-namespace', 'team', '-detach', 'web')
     agent.until(lambda: {alloc['ClientStatus'] for alloc in agent.get('/v1/allocations?namespace=team')} == {'complete'}, 'the end of the waits')
+
+
+def test_expensive_jobs_delay_no_other_namespace():
+    """Each placement reads the ports of all allocations on its node, and is larger than the free size of an allocation."""
+    agent = Agent(jobs=False).start(node=False)
+    agent.cli('namespace', 'apply', 'team')
+    address = {'Mode': 'host', 'Device': 'lo', 'Addresses': [{'Family': 'ipv4', 'Alias': 'default', 'Address': '127.0.0.1'}]}
+    resources = {'Cpu': {'CpuShares': 10**6}, 'Memory': {'MemoryMB': 10**7}, 'Disk': {'DiskMB': 10**8}, 'NodeNetworks': [address],
+                 'Networks': [{'Mode': 'host', 'Device': 'lo', 'IP': '127.0.0.1'}], 'MinDynamicPort': 20000, 'MaxDynamicPort': 32000}
+    nodes = [Node(agent, f'w{i}', NodeResources=resources) for i in range(2)]
+    ports = [{'Label': f'p{i}', 'Value': 2000 + i, 'IgnoreCollision': True} for i in range(100)]
+    jobs = [job_create({'Count': 20000, 'Tasks': [TASK | {'Driver': 'exec'}], 'Networks': [{'ReservedPorts': ports}]}, ID=f'x{i}', Namespace='team', Priority=100) for i in range(4)]
+    for job in jobs:
+        agent.put('/v1/jobs', {'Job': job})
+    agent.put('/v1/jobs', {'Job': job_create()})
+    agent.until(lambda: agent.allocs('web'), 'the allocation of the other namespace')
+    summaries = [job['JobSummary']['Summary']['g'] for job in agent.get('/v1/jobs?namespace=team')]
+    fail_unless(0 < sum(summary['Starting'] for summary in summaries) < 20000, f'the expensive jobs have {summaries} on {len(nodes)} nodes')

@@ -297,6 +297,7 @@ static void large_allocations_count_toward_their_namespace(void **state)
     nm_strings_push(arena, &network->dns->options,
                     nm_arena_printf(arena, "%0*d", TEXT_BYTES, 0));
     nm_list_push(arena, &job_group(job)->networks, network);
+    job->all_at_once = true;
     world_put_job(&world, job);
     before = store_namespace_bytes(world.st, "default");
     in.eval = world_new_eval(&world, "service", "job-register");
@@ -309,6 +310,56 @@ static void large_allocations_count_toward_their_namespace(void **state)
     assert_int_equal(world_count_running(&world), COUNT);
     assert_true(store_namespace_bytes(world.st, "default") - before >
                 COUNT * (TEXT_BYTES - STORE_LIVE_ALLOC_FREE_BYTES));
+    world_done(&world);
+}
+
+/* Runs an evaluation and those that continue it. Returns their number. */
+static int world_evaluate_in_turns(struct world *world, const char *trigger)
+{
+    int turns = 1;
+
+    for (world_evaluate_job(world, trigger); world->out.evals.n; turns++) {
+        assert_true(turns < 20);
+        world_evaluate_job(world, "queued-allocs");
+    }
+    return turns;
+}
+
+static void large_allocations_are_placed_and_replaced_in_turns(void **state)
+{
+    enum { TEXT_BYTES = 1 << 20, COUNT = 2 * SCHED_TURN_MIB + 8 };
+    struct world world;
+    struct nm_job *job = job_new("service", COUNT);
+    struct nm_arena *arena = nm_arena_of(job);
+    struct nm_network_resource *network = NM_NEW(arena, nm_network_resource);
+    struct nm_node *node;
+    struct store_iter rows;
+    const struct store_alloc *row;
+    int replacements = 0;
+
+    (void)state;
+    world_init(&world);
+    world_put_node(&world, node_new("first"));
+    network->dns = NM_NEW(arena, nm_dns_config);
+    nm_strings_push(arena, &network->dns->options,
+                    nm_arena_printf(arena, "%0*d", TEXT_BYTES, 0));
+    nm_list_push(arena, &job_group(job)->networks, network);
+    job_task(job)->resources->cpu = job_task(job)->resources->memory_mb = 1;
+    job_group(job)->ephemeral_disk->size_mb = 0;
+    job_group(job)->ephemeral_disk->sticky = true;
+    world_put_job(&world, job);
+    assert_true(world_evaluate_in_turns(&world, "job-register") >= 3);
+    world_report_all(&world, "running");
+    world_put_node(&world, node_new("second"));
+    node = node_new("first");
+    node->status = "down";
+    world_put_node(&world, node);
+    assert_true(world_evaluate_in_turns(&world, "node-update") >= 3);
+    rows = store_allocs_by_job(world.st, "default", "j");
+    while ((row = store_next_alloc(&rows)) != NULL)
+        replacements += !row->is_terminal && nm_streq(row->node_id, "second") &&
+                        !nm_empty(store_alloc_open(row)->previous_allocation);
+    assert_int_equal(replacements, COUNT);
     world_done(&world);
 }
 
@@ -427,6 +478,7 @@ int main(void)
         cmocka_unit_test(allocations_store_few_reasons),
         cmocka_unit_test(large_allocations_count_toward_their_namespace),
         cmocka_unit_test(evaluation_fails_at_its_memory_limit),
+        cmocka_unit_test(large_allocations_are_placed_and_replaced_in_turns),
         cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),
     };

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests the evaluation broker. The rules [B1] to [B7] are those of the module's
+/* Tests the evaluation broker. The rules [B1] to [B8] are those of the module's
  * header. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,6 +16,7 @@ struct fixture {
     struct nm_arena *arena;
     int ready;
     struct broker_usage of_a, of_b;
+    int64_t debt_of_a;
 };
 
 static const char *const types[] = { "service", "batch" };
@@ -32,12 +33,19 @@ static struct broker_usage get_usage(void *arg, const char *ns)
     return nm_streq(ns, "a") ? fixture->of_a : fixture->of_b;
 }
 
+static int64_t get_debt(void *arg, const char *ns)
+{
+    return nm_streq(ns, "a") ? ((const struct fixture *)arg)->debt_of_a : 0;
+}
+
 static int broker_fixture_new(void **state)
 {
     struct fixture *fixture = nm_alloc(sizeof *fixture);
-    struct broker_options options = {
-        .on_ready = on_ready, .get_usage = get_usage, .arg = fixture, .seed = 7
-    };
+    struct broker_options options = { .on_ready = on_ready,
+                                      .get_usage = get_usage,
+                                      .get_debt = get_debt,
+                                      .arg = fixture,
+                                      .seed = 7 };
 
     fixture->sim = sim_new(1);
     fixture->node = sim_node_new(fixture->sim, 1);
@@ -91,6 +99,24 @@ static void fixture_advance(struct fixture *fixture, int64_t ns)
 
     while (sim_step(fixture->sim, until))
         ;
+}
+
+static void namespace_with_a_debt_comes_last(void **state)
+{
+    static const char *const ids[] = { "a1", "a2", "a3" };
+    struct fixture *fixture = *state;
+
+    for (size_t i = 0; i < NM_COUNT(ids); i++) {
+        struct nm_eval *eval = pending_eval_new(fixture, ids[i], ids[i], 100, 1 + i);
+
+        eval->namespace = "a";
+        broker_enqueue(fixture->broker, eval, NULL);
+    }
+    broker_enqueue(fixture->broker, pending_eval_new(fixture, "other", "j", 1, 9), NULL);
+    assert_string_equal(broker_take_id(fixture), "a1");
+    fixture->debt_of_a = 1;
+    assert_string_equal(broker_take_id(fixture), "other");
+    assert_string_equal(broker_take_id(fixture), "a2");
 }
 
 static void evals_are_ordered_by_priority_and_index(void **state)
@@ -262,6 +288,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_smallest_share_is_next, broker_fixture_new,
                                         broker_fixture_free),
         cmocka_unit_test_setup_teardown(evals_are_ordered_by_priority_and_index,
+                                        broker_fixture_new, broker_fixture_free),
+        cmocka_unit_test_setup_teardown(namespace_with_a_debt_comes_last,
                                         broker_fixture_new, broker_fixture_free),
         cmocka_unit_test_setup_teardown(each_job_has_one_outstanding_eval,
                                         broker_fixture_new, broker_fixture_free),
