@@ -80,8 +80,10 @@ void job_clear_refused_versions(struct endpoint_call *call,
 const struct nm_job *job_find_rollback_version(struct endpoint_call *call,
                                                const struct nm_job *job,
                                                const struct nm_job *limit);
-/* Returns true if the deployment of the stored job has failed, unless it only rolls out
- * data. Job.Revert then creates a version even without a change, because only a new
+/* Returns true if the stored job has newer data than its last stable version. */
+bool job_has_unproven_data(struct endpoint_call *call, const struct nm_job *job);
+/* Returns true if the deployment of the stored job has failed, and its data cannot be the
+ * cause. Job.Revert then creates a version even without a change, because only a new
  * deployment replaces the allocations that the failed one has left. */
 bool job_has_failed_update(struct endpoint_call *call, const struct nm_job *job);
 /* Returns the admit_request.origin for a version that a rollback can restore: the stored

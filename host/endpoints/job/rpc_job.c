@@ -277,6 +277,14 @@ int job_prepare_update(struct endpoint_call *call,
     return 0;
 }
 
+bool job_has_unproven_data(struct endpoint_call *call, const struct nm_job *job)
+{
+    const struct nm_job *stable = job_find_rollback_version(call, job, NULL);
+
+    return stable ? jobspec_get_last_rollout(job) > jobspec_get_last_rollout(stable)
+                  : jobspec_rolls_out_data(job);
+}
+
 bool job_has_failed_update(struct endpoint_call *call, const struct nm_job *job)
 {
     const struct nm_deployment *deployment =
@@ -285,7 +293,7 @@ bool job_has_failed_update(struct endpoint_call *call, const struct nm_job *job)
     return deployment && deployment->job_version == job->version &&
            deployment->job_create_index == job->create_index &&
            nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) &&
-           !jobspec_rolls_out_data(job);
+           !job_has_unproven_data(call, job);
 }
 
 static void preview_on_compared(struct endpoint_call *call)

@@ -244,13 +244,26 @@ static bool job_has_other_data(const struct nm_job *job, const struct nm_job *co
     return false;
 }
 
-/* A revert to an older release must prove itself again. Otherwise, it would replace the
- * last good release as the target of rollbacks, even if it fails. */
-static bool revert_stays_stable(struct endpoint_call *call, const struct nm_job *version)
+/* Returns true if a revert to `version`, which would be stored as `copy`, seems meant to
+ * undo a change of data. It would keep the new data, and spread it to all instances. */
+static bool revert_needs_old_data(struct endpoint_call *call,
+                                  const struct nm_job *version, const struct nm_job *copy,
+                                  const struct nm_job *now)
 {
-    return version->stable && !version->stop &&
-           jobspec_is_same_release(job_find_rollback_version(call, version, NULL),
-                                   version);
+    if (!job_has_other_data(version, copy))
+        return false;
+    if (job_has_unproven_data(call, now))
+        return jobspec_is_same_release(copy, now);
+    return !jobspec_spec_changed(copy, now) && !job_has_failed_update(call, now);
+}
+
+/* Each other job must prove itself. Otherwise, it would replace the last good version as
+ * the target of rollbacks, even if it fails. */
+static bool job_equals_last_stable(struct endpoint_call *call, const struct nm_job *job)
+{
+    const struct nm_job *stable = job_find_rollback_version(call, job, NULL);
+
+    return stable && !jobspec_spec_changed(stable, job);
 }
 
 static void job_revert(struct endpoint_call *call)
@@ -293,15 +306,15 @@ static void job_revert(struct endpoint_call *call)
     }
     req->job = NM_COPY(call->arena, nm_job, job);
     req->job->version_tag = NULL;
-    req->job->stable = revert_stays_stable(call, job);
     job_keep_template_versions(req->job, now);
-    if (job_has_other_data(job, req->job) && !jobspec_spec_changed(req->job, now) &&
-        !job_has_failed_update(call, now)) {
+    req->job->stable = job->stable && job_equals_last_stable(call, req->job);
+    if (revert_needs_old_data(call, job, req->job, now)) {
         endpoint_fail_http(
             call, 400,
-            "version %llu differs only in the data that its tasks have read, which "
+            "version %llu differs only in the data that its tasks have read%s, which "
             "a revert does not restore: write the previous value again",
-            (unsigned long long)job->version);
+            (unsigned long long)job->version,
+            jobspec_spec_changed(req->job, now) ? " (apart from counts)" : "");
         return;
     }
     job_register_stored_version(call, req);

@@ -204,16 +204,18 @@ int deploy_check_not_held(const struct store *store, const struct nm_job *job,
         deployment->job_version != job->version)
         return 0;
     if (nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED))
-        return nm_fail_http(reterr, 409,
-                            "deployment %.8s is paused: resume it, or revert the job",
-                            deployment->id);
+        return nm_fail_http(reterr, 409, "deployment %.8s is paused: resume it, or %s",
+                            deployment->id,
+                            jobspec_rolls_out_data(job) ? "fail it" : "revert the job");
     if (nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) &&
         (job_has_outdated_alloc(store, job, with_new_data) ||
          sched_schedule_starts_new_release(store, job)))
         return nm_fail_http(reterr, 409,
                             "deployment %.8s has failed, and this change would deploy "
-                            "its version again: revert the job, or run a new version",
-                            deployment->id);
+                            "its version again: %s, or run a new version",
+                            deployment->id,
+                            jobspec_rolls_out_data(job) ? "write the previous value again"
+                                                        : "revert the job");
     return 0;
 }
 

@@ -773,6 +773,23 @@ static void changes_of_data_keep_the_previous_release(void **state)
     CALL(world, nm_job_register_response, RPC_job_revert, revert);
 }
 
+static void revert_to_another_count_spreads_no_rejected_data(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_revert_request *revert = REQ(world, nm_job_revert_request);
+
+    toy_new(world);
+    release_run(world, "service", "\"Count\":3,", "same");
+    release_run(world, "service", "\"Count\":2,", "same");
+    world->behavior = TOY_SILENT;
+    assert_int_equal(rollout_report(world, "j.g[0]"), 2);
+    world_advance(world, NM_SECOND);
+    revert->job_id = "j";
+    call_is_refused(world, RPC_job_revert, revert, 400, "apart from counts");
+    deployment_reject(world);
+    call_is_refused(world, RPC_job_revert, revert, 400, "apart from counts");
+}
+
 static void pause_stops_the_deadline_and_the_promotion(void **state)
 {
     const char *group = "\"Count\":3,\"Update\":{\"Canary\":1,\"AutoPromote\":true},";
@@ -1058,6 +1075,8 @@ int main(void)
         WORLD_TEST(client_for_nomad_updates_a_job_in_the_mesh),
         WORLD_TEST(client_for_nomad_updates_a_patched_job),
         WORLD_TEST(changes_of_data_keep_the_previous_release),
+        WORLD_TEST(pause_stops_the_deadline_and_the_promotion),
+        WORLD_TEST(revert_to_another_count_spreads_no_rejected_data),
         WORLD_TEST(pause_stops_the_deadline_and_the_promotion),
         WORLD_TEST(rollback_of_a_system_job_needs_no_promotion),
         WORLD_TEST(version_is_stable_when_its_scheduled_group_was_healthy),
