@@ -11,7 +11,10 @@
 #include <yaml.h>
 
 #define DEPTH_MAX 100
-#define NODES_MAX 200000 /* limit, because nested aliases can grow exponentially */
+/* Nested aliases can grow exponentially, and each starting task keeps its values. */
+#define NODES_MAX 20000
+#define TOKENS_MAX (8 * NODES_MAX)
+#define TOO_LARGE "too large: the limit is 20,000 values"
 #define COPIED_BYTES_MAX                                                                 \
     (4 << 20) /* keys and texts that aliases can add to the input                        \
                */
@@ -165,8 +168,10 @@ static json_t *yaml_convert_node(struct yaml_converter *converter, int id, int d
 {
     const yaml_node_t *n = yaml_document_get_node(&converter->doc, id);
 
-    if (depth > DEPTH_MAX || converter->left-- <= 0)
-        return yaml_fail(converter, &n->start_mark, "nested too deeply, or too large");
+    if (depth > DEPTH_MAX)
+        return yaml_fail(converter, &n->start_mark, "nested too deeply");
+    if (converter->left-- <= 0)
+        return yaml_fail(converter, &n->start_mark, TOO_LARGE);
     switch (n->type) {
     case YAML_SCALAR_NODE:
         return yaml_count_scalar(converter, n) ? yaml_convert_scalar(n) : NULL;
@@ -186,7 +191,7 @@ static json_t *yaml_convert_node(struct yaml_converter *converter, int id, int d
 static void yaml_check_tokens(struct yaml_converter *reading, const char *text,
                               size_t length)
 {
-    int depth = 0, anchor_count = 0;
+    int depth = 0, anchor_count = 0, token_count = 0;
     yaml_parser_t scanner;
     yaml_token_t token;
     bool is_at_end = false;
@@ -197,6 +202,8 @@ static void yaml_check_tokens(struct yaml_converter *reading, const char *text,
     while (!is_at_end && !*reading->error && yaml_parser_scan(&scanner, &token)) {
         yaml_token_type_t type = token.type;
 
+        if (++token_count > TOKENS_MAX) /* The loader keeps a whole document. */
+            yaml_fail(reading, &token.start_mark, TOO_LARGE);
         if (type == YAML_TAG_DIRECTIVE_TOKEN)
             yaml_fail(reading, &token.start_mark, "%TAG is not supported");
         if (type == YAML_ANCHOR_TOKEN && ++anchor_count > ANCHORS_MAX)

@@ -413,7 +413,9 @@ static int plan_make_with_tolerations(const char *toleration, int count)
     task->ns = nomad_namespace;
     code = plan_make(task, &plan);
     if (code < 0)
-        assert_non_null(strstr(nomad_mock_reason(mock), "the pod is too large"));
+        assert_non_null(strstr(nomad_mock_reason(mock), *toleration == '['
+                                                            ? "20,000 values"
+                                                            : "the pod is too large"));
     plan_done(&plan);
     nomad_mock_free(mock);
     free(text);
@@ -430,6 +432,7 @@ static void size_of_a_pod_is_limited(void **state)
     assert_int_equal(plan_make_with_tolerations(toleration, 270), -EINVAL);
     assert_int_equal(plan_make_with_tolerations("{}", 9000), 0);
     assert_int_equal(plan_make_with_tolerations("{}", 10000), -EINVAL);
+    assert_int_equal(plan_make_with_tolerations("[1, 2]", 7000), -EINVAL);
 }
 
 /* Other clients and the cluster delete a pod with the grace period of its spec. */
