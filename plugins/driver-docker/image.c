@@ -615,6 +615,16 @@ static int pull_check_engine(struct nomad_task *task)
     return refusal ? nomad_fail(task, -EPERM, "%s", refusal) : code;
 }
 
+/* No task can use the image, and it would block its name. */
+static void image_remove_refused(struct nomad_task *task, const char *name)
+{
+    struct http_answer answer;
+
+    (void)engine_request(task, task->instance, "DELETE", NULL, &answer, "/images/%s",
+                         name);
+    answer_done(&answer);
+}
+
 /* Pulls the image. *ret_away is set if the registry could not be reached. */
 static int image_pull(struct nomad_task *task, const struct config *config,
                       const struct docker_reference *reference, bool *ret_away)
@@ -675,8 +685,11 @@ static int image_pull(struct nomad_task *task, const struct config *config,
             ret = -EAGAIN; /* the restart policy applies */
         task->host->http_free(&rs);
     }
-    if (ret == 0 && settings->hardened)
+    if (ret == 0 && settings->hardened) {
         ret = image_record_pull(task, reference->name, auth != NULL);
+        if (ret == -EFBIG)
+            image_remove_refused(task, reference->name);
+    }
     private_pull_end(task, private_pull, ret);
     free(auth);
     if (ret == 0 && settings->hardened)

@@ -194,7 +194,7 @@ int private_pull_begin(struct nomad_task *task, const char *name, int *ret_file)
     code = engine_inspect_image(task, name, &image);
     json_put_text(pull, "name", name);
     json_put_text(pull, "old_id", json_text(image.json, "Id"));
-    if (code == 0)
+    if (code == 0 || code == -EFBIG) /* The pull can replace an unusable image. */
         code = pull_create_file(task, pull, ret_file);
     answer_done(&image);
     json_decref(pull);

@@ -370,6 +370,8 @@ def test_huge_labels_block_no_stop_and_no_image(driver):
     check_contains(node.run(registry.add_image('huge', {'Labels': {'a': label}}), login=LOGIN),
                    'exceeds 6 MiB' if driver == 'podman' else 'is larger than')
     check_contains(node.run(registry.add_image('many', {'Cmd': [''] * 200000}), login=LOGIN), 'too many values')
+    if driver == 'docker':
+        check_equal(node.engine.run_client('images', '--format={{.Repository}}').count('many'), 0)
     check_contains(node.run(image, namespace='other'), SUCCESS)
 
 
