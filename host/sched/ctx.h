@@ -115,8 +115,8 @@ struct sched_context {
     /* work: units done since the last pause; slice: units after which the next pause
      * occurs */
     uint64_t work, slice;
-    uint64_t work_before; /* total units of work before the last pause */
-    uint32_t kept;        /* allocations that store_keep_open_allocs() keeps alive */
+    uint64_t work_before;       /* total units of work before the last pause */
+    struct store_keeper keeper; /* is set after the first pause */
     /* paused: has paused at least once; canceled: the result is no longer needed */
     bool paused, canceled;
     const char *excess; /* the error if it was canceled because of a limit, else NULL */
@@ -124,8 +124,9 @@ struct sched_context {
     const struct nm_task_group *small_group;
     size_t large_alloc_bytes;
     uint64_t placement_start; /* total work at the first placement, or 0 */
-    bool is_turn_over;        /* see pace_begin_placement() */
-    size_t reason_bytes;      /* of the keys in all placement metrics */
+    int64_t placement_start_ns;
+    bool is_turn_over;   /* see pace_begin_placement() */
+    size_t reason_bytes; /* of the keys in all placement metrics */
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
     /* The job changed during a pause: the evaluation ends early with a stale result. */
     bool job_changed;
@@ -160,13 +161,16 @@ enum {
 };
 /* Groups, rules and nodes multiply, so no limit of a job bounds the memory. */
 #define SCHED_MEMORY_MAX_MIB 1024u
-/* Limits for the placements of one evaluation: their work, and the bytes of their
- * allocations beyond STORE_LIVE_ALLOC_FREE_BYTES each. At the limits of a turn, another
- * evaluation continues. A plan that cannot be divided fails at the others. */
-#define SCHED_TURN_WORK UINT64_C(10000000) /* about two seconds */
+/* Limits for the placements of one evaluation: their work, their time, and the bytes of
+ * their allocations beyond STORE_LIVE_ALLOC_FREE_BYTES each. At these limits, another
+ * evaluation continues. */
+#define SCHED_TURN_WORK UINT64_C(10000000)
+#define SCHED_TURN_NS (2 * NM_SECOND)
 #define SCHED_TURN_MIB 16u
-#define SCHED_PLACEMENT_WORK_MAX (5 * SCHED_TURN_WORK)
-#define SCHED_LARGE_ALLOCS_MAX_MIB 128u
+#define SCHED_LARGE_ALLOCS_MAX_MIB 128u /* for a plan that cannot be divided */
+/* An evaluation fails after this time. Units of work only approximate it. */
+#define SCHED_TIME_MAX_NS (15 * NM_SECOND)
+#define SCHED_TIME_PER_ALLOC_NS (NM_MILLISECOND / 20) /* for those that the job has */
 void pace_begin(struct sched_context *context);
 void pace_pause(struct sched_context *context);
 /* Returns false if the evaluation must place nothing more: it is canceled, or its turn is
@@ -186,6 +190,7 @@ void pace_undo_plan(struct sched_context *context, int result);
 /* Applies the deferred changes to the view. If the plan is still valid, it is then in
  * flight. */
 void pace_end(struct sched_context *context, struct sched_output *ret);
+void pace_done(struct sched_context *context); /* No pause may follow. */
 
 /* Returns true if the result is not needed any more: the rest of the work is skipped. */
 static inline bool ctx_is_canceled(const struct sched_context *context)

@@ -115,7 +115,7 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     if (!alloc->job || update_is_destructive(context, alloc->job, tg) ||
         dependency_has_run_since(context, tg, alloc))
         return UPDATE_DESTRUCTIVE;
-    if (sched_alloc_terminal(alloc))
+    if (sched_alloc_terminal(alloc) || ctx_is_canceled(context))
         return UPDATE_IGNORE;
     if (!node_matches_job(context, node, context->job) ||
         quota_is_needed_for_update(context, alloc, tg))

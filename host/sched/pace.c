@@ -15,7 +15,8 @@
  * [E1] Small evaluations end before their first pause and see no change of the state.
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
  * or at least until the evaluation is over.
- * [E3] Other jobs wait for this evaluation, so its placements are limited to one turn. */
+ * [E3] Other jobs wait for this evaluation, so its placements are limited to one turn,
+ * and its whole time has a limit. */
 #include "sched/settled.h"
 
 #define THAW_PART 512u /* rows of the frozen store that are released at once */
@@ -46,32 +47,35 @@ static bool plan_is_divisible(const struct sched_context *context)
     return !context->system && !context->plan->all_at_once;
 }
 
+static int64_t ctx_get_used_ns(const struct sched_context *context)
+{
+    return context->in->pace ? context->in->pace->used_ns : 0;
+}
+
 /* A dry run has no turns, because no evaluation would continue it. */
-static bool ctx_has_used_turn(const struct sched_context *context, uint64_t work)
+static bool ctx_has_used_turn(const struct sched_context *context)
 {
     size_t bytes_max = context->in->is_namespace_full ? 0 : SCHED_TURN_MIB << 20;
 
-    return context->placed.n && plan_is_divisible(context) && !context->in->job &&
-           (work > SCHED_TURN_WORK || context->large_alloc_bytes > bytes_max);
+    if (!context->placed.n || !plan_is_divisible(context) || context->in->job)
+        return false;
+    return context->work_before + context->work - context->placement_start >
+               SCHED_TURN_WORK ||
+           ctx_get_used_ns(context) - context->placement_start_ns > SCHED_TURN_NS ||
+           context->large_alloc_bytes > bytes_max;
 }
 
 bool pace_begin_placement(struct sched_context *context)
 {
-    uint64_t work;
-
     if (context->is_turn_over)
         return false;
     ctx_count_work(context, WORK_PLACE);
-    work = context->work_before + context->work;
-    if (!context->placement_start)
-        context->placement_start = work;
-    work -= context->placement_start;
-    if (ctx_has_used_turn(context, work)) /* [E3] */
+    if (!context->placement_start) {
+        context->placement_start = context->work_before + context->work;
+        context->placement_start_ns = ctx_get_used_ns(context);
+    }
+    if (ctx_has_used_turn(context)) /* [E3] */
         context->is_turn_over = context->unfinished = true;
-    else if (work > SCHED_PLACEMENT_WORK_MAX)
-        ctx_exceed_limit(context,
-                         "the scheduler needs too long to place this job in one step: "
-                         "split it, or give it fewer instances, ports or constraints");
     return !context->is_turn_over && !ctx_is_canceled(context);
 }
 
@@ -107,6 +111,35 @@ static size_t ctx_count_memory(const struct sched_context *context)
            (context->scratch ? nm_arena_size(context->scratch) : 0);
 }
 
+/* A stop must succeed, and so must the bookkeeping after a decision. */
+static bool ctx_is_overdue(const struct sched_context *context)
+{
+    return !sched_job_stopped(context->job) && context->v->journal &&
+           ctx_get_used_ns(context) >
+               SCHED_TIME_MAX_NS + context->allocs.n * SCHED_TIME_PER_ALLOC_NS;
+}
+
+static void ctx_keep_open_allocs(struct sched_context *context)
+{
+    if (context->arena && !context->keeper.arena)
+        store_keep_open_allocs(context->sched->store, &(uint32_t){ 0 }, context->arena);
+}
+
+/* Returns false if the result is no longer needed. */
+static bool ctx_yield(struct sched_context *context)
+{
+    const struct sched_pace *pace = context->in->pace;
+    bool is_needed;
+
+    ctx_keep_open_allocs(context); /* [E2] */
+    store_set_keeper(context->sched->store, NULL);
+    is_needed = pace->pause(pace->arg);
+    context->keeper.arena = context->arena;
+    if (context->arena)
+        store_set_keeper(context->sched->store, &context->keeper);
+    return is_needed;
+}
+
 void pace_pause(struct sched_context *context)
 {
     const struct sched_pace *pace = context->in->pace;
@@ -118,9 +151,10 @@ void pace_pause(struct sched_context *context)
     if (ctx_count_memory(context) >> 20 >= SCHED_MEMORY_MAX_MIB)
         ctx_exceed_limit(context, "the scheduler needs more than 1 GiB for this job: "
                                   "split it, or give it fewer groups or constraints");
-    if (context->arena)
-        store_keep_open_allocs(context->sched->store, &context->kept, context->arena);
-    if (pace->pause(pace->arg)) {
+    else if (ctx_is_overdue(context))
+        ctx_exceed_limit(context, "the scheduler needs too long for this job: split it, "
+                                  "or give it fewer instances, ports or constraints");
+    if (ctx_yield(context)) {
         context->slice = NM_MAX(pace->slice, 1);
         /* Detect whether the job was stopped, deleted or changed during the pause. That
          * change has its own evaluation, which the running evaluation must not delay. */
@@ -178,7 +212,7 @@ void pace_keep_objects(struct sched_context *context)
                 lists_count_allocs(&plan->node_allocation) <=
             (context->in->first_stops ? context->in->first_stops : SCHED_BORROWS))
         return;
-    store_keep_open_allocs(context->sched->store, &context->kept, context->arena);
+    ctx_keep_open_allocs(context);
     /* Keep the nodes of new allocations alive, because the allocations point to their
      * members. Other nodes are not needed: metrics hold copies. */
     for (uint32_t i = 0; i < plan->node_allocation.n; i++) {
@@ -340,4 +374,10 @@ void pace_end(struct sched_context *context, struct sched_output *ret)
     } else if (ret->inflight && plan_has_delayed_stops(context, ret->plan)) {
         plan_undo_stops(context, ret->plan);
     }
+}
+
+void pace_done(struct sched_context *context)
+{
+    store_set_keeper(context->sched->store, NULL);
+    store_keeper_done(&context->keeper);
 }

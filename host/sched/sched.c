@@ -379,6 +379,7 @@ static int sched_attempt(struct sched *sched, const struct sched_input *in,
     nm_map_free(context.queued);
     pace_end(&context, ret);
     quota_end(&context);
+    pace_done(&context);
     ctx_release_scratch(&context);
     sched->view.job = NULL;
     sched->stats.processed++;

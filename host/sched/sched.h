@@ -75,7 +75,8 @@ void sched_on_change(struct sched *sched, int table, const void *old, const void
 struct sched_pace {
     bool (*pause)(void *arg);
     void *arg;
-    uint32_t slice; /* units of work until the next pause */
+    uint32_t slice;  /* units of work until the next pause */
+    int64_t used_ns; /* time of the task without its pauses; updated by pause() */
 };
 
 struct sched_input {

@@ -44,7 +44,8 @@ struct alloc_heap {
      * are numbered from `first` to `next` - 1. A slot is NULL if its record was closed
      * since. */
     struct store_alloc **open;
-    uint32_t first, next, cap; /* cap: size of the ring, a power of two */
+    uint32_t first, next, cap;   /* cap: size of the ring, a power of two */
+    struct store_keeper *keeper; /* the reader that runs now, or NULL */
     size_t records;
     bool orphaned; /* the store is freed: the last record frees the heap */
 };
@@ -222,7 +223,7 @@ void store_pack_some_allocs(struct store *store)
     alloc_heap_settle(store->heap);
 }
 
-const struct nm_alloc *store_alloc_open(const struct store_alloc *row)
+static const struct nm_alloc *record_open(const struct store_alloc *row)
 {
     struct store_alloc *alloc = record_mutable(row);
     struct nm_arena *arena;
@@ -248,6 +249,72 @@ const struct nm_alloc *store_alloc_open(const struct store_alloc *row)
     alloc->open = stored;
     record_add_open(alloc);
     return stored;
+}
+
+/* An entry of an open-addressing table. The record can have been freed. */
+struct store_kept_alloc {
+    const struct store_alloc *row;
+    const struct nm_alloc *alloc;
+};
+
+static struct store_kept_alloc *keeper_find_entry(const struct store_keeper *keeper,
+                                                  const struct store_alloc *row)
+{
+    size_t at = (size_t)((uintptr_t)row * UINT64_C(0x9e3779b97f4a7c15) >> 32);
+
+    for (;; at++) {
+        struct store_kept_alloc *entry = &keeper->entries[at & (keeper->cap - 1)];
+
+        if (!entry->row || entry->row == row)
+            return entry;
+    }
+}
+
+static void keeper_grow(struct store_keeper *keeper)
+{
+    struct store_keeper old = *keeper;
+
+    keeper->cap = old.cap ? 2 * old.cap : 256;
+    keeper->entries = nm_alloc(keeper->cap * sizeof *keeper->entries);
+    for (size_t i = 0; i < old.cap; i++)
+        if (old.entries[i].row)
+            *keeper_find_entry(keeper, old.entries[i].row) = old.entries[i];
+    free(old.entries);
+}
+
+static const struct nm_alloc *keeper_open(struct store_keeper *keeper,
+                                          const struct store_alloc *row)
+{
+    struct store_kept_alloc *entry;
+
+    if (keeper->n >= keeper->cap / 2)
+        keeper_grow(keeper);
+    entry = keeper_find_entry(keeper, row);
+    if (entry->row && entry->alloc->modify_index == row->modify_index &&
+        entry->alloc->job == row->job && nm_streq(entry->alloc->id, row->id))
+        return entry->alloc;
+    keeper->n += !entry->row;
+    *entry = (struct store_kept_alloc){ row, record_open(row) };
+    nm_arena_keep(keeper->arena, nm_arena_of(entry->alloc));
+    return entry->alloc;
+}
+
+const struct nm_alloc *store_alloc_open(const struct store_alloc *row)
+{
+    struct store_keeper *keeper = row->owns_texts ? record_heap(row)->keeper : NULL;
+
+    return keeper ? keeper_open(keeper, row) : record_open(row);
+}
+
+void store_set_keeper(const struct store *store, struct store_keeper *keeper)
+{
+    store->heap->keeper = keeper;
+}
+
+void store_keeper_done(struct store_keeper *keeper)
+{
+    free(keeper->entries);
+    *keeper = (struct store_keeper){ 0 };
 }
 
 void store_alloc_pack(const struct store_alloc *row)

@@ -391,7 +391,7 @@ uint64_t store_snapshot_index(const struct store_snapshot *sn, enum store_table 
  * Returns a read-only copy of the store, for readers that need more than one loop
  * iteration. All read functions of this header accept it and return the state at the time
  * of the call. Rows stay valid until the copy is freed, except unpacked allocations: they
- * are freed with the next entry [T1], unless store_keep_open_allocs holds them. */
+ * are freed with the next entry [T1], unless one of the functions below holds them. */
 const struct store *store_freeze(const struct store *store);
 /* Frees about n rows of a frozen store. Returns true when it is freed. NULL is
  * allowed. */
@@ -400,6 +400,18 @@ bool store_thaw_some(const struct store *frozen, size_t n);
  * last call. *since must be 0 for the first call; the function updates it. */
 void store_keep_open_allocs(const struct store *store, uint32_t *since,
                             struct nm_arena *arena);
+/* Holds the allocations that one reader opens, but not those of the readers and writers
+ * that run during its pauses. The reader gets the same copy each time. */
+struct store_keeper {
+    struct nm_arena
+        *arena; /* gets the references; the only member that the caller sets */
+    struct store_kept_alloc *entries;
+    size_t n, cap;
+};
+/* Names the keeper of all allocations that are opened from now on. The reader must pass
+ * NULL before each pause. */
+void store_set_keeper(const struct store *store, struct store_keeper *keeper);
+void store_keeper_done(struct store_keeper *keeper); /* The arena keeps its references. */
 
 /* The other public headers of the module. */
 #include "store/usage.h"

@@ -16,12 +16,15 @@
 /* A task costs twice its time, and passing time pays for it [D3]. */
 #define CREDIT_NS (3 * NM_SECOND)
 #define COST_MAX_NS NM_MINUTE
+/* A longer slice means that the whole machine has stalled. */
+#define SLICE_MAX_NS (200 * NM_MILLISECOND)
 
 struct fiber_queue {
     struct nm_env *env;
     struct nm_fiber *fiber;
     struct sched_pace pace;
     uint32_t slice;
+    int64_t resumed_ns; /* start of the current slice */
     struct fiber_task *now;
     bool over; /* `now` has ended, and its done() is still to be called */
     struct nm_list waiting;
@@ -66,8 +69,10 @@ static bool fiber_queue_pause(void *arg)
 {
     struct fiber_queue *queue = arg;
 
+    queue->pace.used_ns += NM_MIN(env_mono(queue->env) - queue->resumed_ns, SLICE_MAX_NS);
     if (!queue->now->unwanted)
         nm_fiber_pause(queue->fiber);
+    queue->resumed_ns = env_mono(queue->env);
     queue->pace.slice = queue->slice;
     return !queue->now->unwanted;
 }
@@ -79,7 +84,7 @@ struct fiber_queue *fiber_queue_new(struct nm_env *env, uint32_t slice)
     queue->env = env;
     queue->fiber = nm_fiber_new();
     queue->slice = slice ? slice : SLICE;
-    queue->pace = (struct sched_pace){ fiber_queue_pause, queue, queue->slice };
+    queue->pace = (struct sched_pace){ fiber_queue_pause, queue, queue->slice, 0 };
     queue->paid_ns = nm_map_new();
     nm_list_init(&queue->waiting);
     return queue;
@@ -90,6 +95,8 @@ static void fiber_queue_run_current(void *arg)
     struct fiber_queue *queue = arg;
     int64_t began_ns = env_mono(queue->env);
 
+    queue->resumed_ns = began_ns;
+    queue->pace.used_ns = 0;
     queue->now->run(queue->now, &queue->pace);
     if (queue->now->namespace)
         fiber_queue_charge(queue, queue->now->namespace, began_ns);
@@ -124,6 +131,8 @@ static struct fiber_task *fiber_queue_choose_task(struct fiber_queue *queue)
         struct fiber_task *task = NM_CONTAINER(item, struct fiber_task, link);
         int64_t debt_ns;
 
+        if (task->ignores_debt)
+            return task;
         if (best && nm_streq(best->namespace, nm_s(task->namespace)))
             continue;
         debt_ns = fiber_queue_get_debt(queue, task->namespace);

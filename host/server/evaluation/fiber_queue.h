@@ -26,8 +26,9 @@ struct fiber_task {
     void (*run)(struct fiber_task *task, const struct sched_pace *pace);
     void (*done)(struct fiber_task *task); /* called once; may free the task */
     const char
-        *namespace; /* pays for the time [D3], or NULL; valid until the end of run() */
-    bool unwanted;  /* set by the owner of the task: the task must end soon */
+        *namespace;    /* pays for the time [D3], or NULL; valid until the end of run() */
+    bool ignores_debt; /* The work of other namespaces waits for this task. */
+    bool unwanted;     /* set by the owner of the task: the task must end soon */
     struct nm_list link;
 };
 

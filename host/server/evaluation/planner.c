@@ -516,7 +516,8 @@ static void work_start_scheduler(struct planner_work *work)
     work->planner->deciding = work;
     work->task = (struct fiber_task){ .run = work_run_scheduler,
                                       .done = work_on_decided,
-                                      .namespace = work->d.eval->namespace };
+                                      .namespace = work->d.eval->namespace,
+                                      .ignores_debt = true };
     if (fiber_queue_run(server->fiber_queue, &work->task))
         work_handle_decision(&work->task);
     else

@@ -225,7 +225,7 @@ static void scheduler_pauses_while_it_checks_many_rules(void **state)
         struct nm_job *job = job_new("service", 1);
         struct nm_error error = { 0 };
         struct counter count = { .world = &world };
-        const struct sched_pace pace = { pause_count, &count, SLICE };
+        const struct sched_pace pace = { pause_count, &count, SLICE, 0 };
         struct sched_input in = { .pace = &pace };
 
         world_init(&world);
@@ -382,7 +382,7 @@ static void evaluation_fails_at_its_memory_limit(void **state)
         struct world world;
         struct nm_error error = { 0 };
         struct counter count = { .world = &world };
-        const struct sched_pace pace = { pause_use_memory, &count, 1 };
+        const struct sched_pace pace = { pause_use_memory, &count, 1, 0 };
         struct sched_input in = { .pace = &pace, .rng = &world.rng, .inflight = true };
 
         world_init(&world);
@@ -400,6 +400,41 @@ static void evaluation_fails_at_its_memory_limit(void **state)
     }
 }
 
+struct slow_pace {
+    struct sched_pace pace;
+    struct world *world;
+};
+
+static bool pause_take_second(void *arg)
+{
+    struct slow_pace *slow = arg;
+
+    slow->pace.used_ns += NM_SECOND;
+    return world_pause(slow->world);
+}
+
+static void evaluation_fails_at_its_time_limit(void **state)
+{
+    struct world world;
+    struct nm_error error = { 0 };
+    struct slow_pace slow = { { pause_take_second, &slow, 1, 0 }, &world };
+    struct sched_input in = { .pace = &slow.pace, .rng = &world.rng, .inflight = true };
+
+    (void)state;
+    world_init(&world);
+    world_add_nodes(&world, RULE_NODES);
+    world_put_job(&world, job_new("system", 1));
+    in.eval = world_new_eval(&world, "system", "job-register");
+    in.now_ns = world.now;
+    world.arena = nm_arena_new();
+    assert_true(sched_process(world.sched, &in, world.arena, &world.out, &error) < 0);
+    assert_non_null(strstr(error.what, "too long"));
+    nm_unref(in.eval);
+    world_evaluate_job(&world, "job-register");
+    assert_int_equal(world_count_running(&world), RULE_NODES);
+    world_done(&world);
+}
+
 static void scheduler_pauses_after_each_expensive_match(void **state)
 {
     enum { MATCHES = 40, SERVER_SLICE = 3000 };
@@ -407,7 +442,7 @@ static void scheduler_pauses_after_each_expensive_match(void **state)
     struct nm_job *job = job_new("service", 1);
     struct nm_node *node = node_new("n1");
     struct counter count = { .world = &world };
-    const struct sched_pace pace = { pause_count, &count, SERVER_SLICE };
+    const struct sched_pace pace = { pause_count, &count, SERVER_SLICE, 0 };
     struct sched_input input = { .pace = &pace, .rng = &world.rng };
 
     (void)state;
@@ -447,7 +482,7 @@ static void evaluation_ends_when_its_job_is_purged(void **state)
 {
     struct world world;
     struct nm_job *job = job_new("service", 200);
-    const struct sched_pace pace = { pause_and_purge, &world, 1 };
+    const struct sched_pace pace = { pause_and_purge, &world, 1, 0 };
     struct sched_input in = { .pace = &pace, .inflight = true };
     struct nm_error error = { 0 };
 
@@ -478,6 +513,7 @@ int main(void)
         cmocka_unit_test(allocations_store_few_reasons),
         cmocka_unit_test(large_allocations_count_toward_their_namespace),
         cmocka_unit_test(evaluation_fails_at_its_memory_limit),
+        cmocka_unit_test(evaluation_fails_at_its_time_limit),
         cmocka_unit_test(large_allocations_are_placed_and_replaced_in_turns),
         cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),

@@ -240,7 +240,7 @@ static void check_allocs_fit_on_nodes(struct world *world)
  * Returns true if a retry was needed. */
 static bool world_run_until_valid(struct world *world, struct pauses *pauses)
 {
-    const struct sched_pace pace = { pause_and_change, pauses, 1 };
+    const struct sched_pace pace = { pause_and_change, pauses, 1, 0 };
     struct nm_eval *eval = world_new_eval(world, "service", "job-register");
     bool again = false;
 
@@ -380,7 +380,7 @@ static void plan_is_stale_if_an_earlier_plan_fails(void **state)
     for (int at = -1; at < pauses; at += 1 + at / 20) {
         struct world world;
         struct failing failing = { .world = &world, .at = at };
-        const struct sched_pace pace = { pause_and_fail_plan, &failing, 1 };
+        const struct sched_pace pace = { pause_and_fail_plan, &failing, 1, 0 };
         struct nm_arena *kept;
         struct nm_job *job;
 
@@ -425,7 +425,7 @@ static void canceled_evaluation_changes_nothing(void **state)
         struct pauses p = {
             .world = &world, .change = change_nothing, .at = at, .give_up = true
         };
-        const struct sched_pace pace = { pause_and_change, &p, 1 };
+        const struct sched_pace pace = { pause_and_change, &p, 1, 0 };
         struct nm_eval *eval;
 
         world_init_with_update(&world);

@@ -336,7 +336,7 @@ static bool world_change_in_pause(void *arg)
 static void world_disturb_eval(struct world *world, const struct nm_eval *eval)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const struct sched_pace pace = { world_change_in_pause, world, 1 };
+    const struct sched_pace pace = { world_change_in_pause, world, 1, 0 };
     const struct sched_input in = { .eval = eval,
                                     .pace = &pace,
                                     .now_ns = world->now,

@@ -383,7 +383,7 @@ static void world_check_late_holder(struct world *world, const char *alias, bool
         _cleanup_unref_ struct nm_eval *eval =
             world_new_eval(world, "service", "job-register");
         struct late_alloc late = { .world = world, .pauses = pauses };
-        const struct sched_pace pace = { pause_and_store_alloc, &late, 1 };
+        const struct sched_pace pace = { pause_and_store_alloc, &late, 1, 0 };
         const struct sched_input in = { .eval = eval,
                                         .now_ns = world->now,
                                         .rng = &world->rng,

@@ -420,7 +420,7 @@ static inline bool world_pause(void *arg)
 static inline void world_process_eval(struct world *w, const struct nm_eval *eval,
                                       bool annotate, const struct nm_job *job)
 {
-    const struct sched_pace pace = { world_pause, w, 1 };
+    const struct sched_pace pace = { world_pause, w, 1, 0 };
     struct sched_input in = { .eval = eval,
                               .pace = w->never_pauses ? NULL : &pace,
                               .now_ns = w->now,

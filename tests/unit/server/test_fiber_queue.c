@@ -18,7 +18,7 @@ static int64_t clock_read(struct nm_env *env)
 }
 
 /* Takes two seconds, and more than one slice. */
-static void task_run(struct fiber_task *task, const struct sched_pace *pace)
+static void task_take_time(struct fiber_task *task, const struct sched_pace *pace)
 {
     assert_true(pace->pause(pace->arg));
     clock_ns += 2 * NM_SECOND;
@@ -41,7 +41,7 @@ static void busy_namespace_lets_others_pass(void **state)
     (void)state;
     env->mono = clock_read;
     for (size_t i = 0; i < NM_COUNT(tasks); i++) {
-        tasks[i] = (struct fiber_task){ .run = task_run,
+        tasks[i] = (struct fiber_task){ .run = task_take_time,
                                         .done = task_on_done,
                                         .namespace = namespaces[i] };
         assert_false(fiber_queue_run(queue, &tasks[i]));
