@@ -77,6 +77,7 @@ static const char *offer_load_used(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
     struct view_node *vn = state->vn;
+    bool avoids_ports = request_needs_ports(request) && !state->selector->keeps_ports;
 
     if (request_needs_ports(request) && vn->ports_error)
         return nm_arena_printf(state->arena, "reserved node port collision: %s",
@@ -85,7 +86,9 @@ static const char *offer_load_used(struct offer_state *state)
         ports_init_from(&state->ports, &vn->ports, state->arena);
         state->ports.list_arena = state->scratch;
         state->foreign_ports =
-            node_list_foreign_ports(vn, request->job->namespace, state->scratch);
+            avoids_ports
+                ? node_list_foreign_ports(vn, request->job->namespace, state->scratch)
+                : (struct node_ports){ .arena = state->scratch };
         ports_init_from(&state->avoided_ports, &state->foreign_ports, state->scratch);
         ports_add_retained(&state->avoided_ports, vn->node, request->job->namespace);
         state->ports.avoided = &state->avoided_ports;
@@ -101,7 +104,7 @@ static const char *offer_load_used(struct offer_state *state)
                      state->arena);
     if (request->cores)
         res_node_cores(state->node, &state->free_cores);
-    if (!request_needs_ports(request) && !request->has_devices && !request->cores)
+    if (!avoids_ports && !request->has_devices && !request->cores)
         return NULL;
     for (uint32_t i = 0; i < vn->n; i++) {
         const struct store_alloc *held = vn->allocs[i];
@@ -113,9 +116,9 @@ static const char *offer_load_used(struct offer_state *state)
         assert(held->node_id && !held->is_client_terminal); /* [V1] */
         resources = store_alloc_open(held)->allocated_resources;
         offer_count_held(state, resources);
-        if (request_needs_ports(request))
+        if (avoids_ports)
             ports_mark_used(&state->ports, resources);
-        if (state->ports.lasting && !held->is_terminal)
+        if (avoids_ports && state->ports.lasting && !held->is_terminal)
             ports_mark_used(&state->lasting_ports, resources);
         if (request->has_devices)
             devices_add(&state->devices, resources);

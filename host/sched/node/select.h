@@ -59,6 +59,7 @@ struct node_selector {
     struct resource_amounts plain_need;         /* the sums of plain_offer */
     /* During the check of an update in place: memory of the request that is not taken. */
     int64_t unreserved_mb;
+    bool keeps_ports; /* The offered ports are not used, so they can collide. */
     struct nm_resources *plain_shared; /* its part for the whole group */
     struct listed_score {
         uint32_t slot;
