@@ -31,7 +31,8 @@ void pace_begin(struct sched_context *context)
     context->st = sched->store;
     if (!context->in->pace)
         return;
-    context->slice = NM_MAX(context->in->pace->slice, 1);
+    context->slice =
+        NM_MAX(NM_MAX(context->in->pace->slice, context->in->first_slice), 1);
     context->st = context->frozen = store_freeze(sched->store);
     sched->busy = true;
 }

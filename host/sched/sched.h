@@ -114,6 +114,7 @@ struct sched_input {
     /* If the namespace is too large for new allocations: the name of a quota for which
      * they wait. Otherwise NULL. */
     const char *size_quota;
+    uint32_t first_slice;   /* the least work before the first pause */
     bool is_namespace_full; /* also true if the evaluation is exempt from size_quota */
 };
 

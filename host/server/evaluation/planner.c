@@ -26,7 +26,8 @@
  * [P5] The plan of a large evaluation may not fit the state any more, because the state
  * has changed between the iterations. Then the planner decides the whole evaluation
  * again: a part of a plan would leave stops without their replacements. The last of the
- * TRIES_MAX tries runs without a pause, so that its plan cannot become stale.
+ * TRIES_MAX tries runs without a pause, so that its plan cannot become stale. It still
+ * pauses if the job has become more expensive.
  *
  * [P6] An evaluation that is too expensive to run without a pause (ATOMIC_MAX) is
  * returned to the broker instead, which delivers it later: no evaluation blocks the loop.
@@ -68,6 +69,7 @@
 #define SETTLE_NOW 64u
 /* Work units (sched_pace) that one evaluation may use without a pause: about 20 ms. */
 #define ATOMIC_MAX 100000u
+#define STALE_MAX_NS (5 * NM_SECOND) /* for all tries of one delivery */
 
 static const char *const types[] = { "service", "batch", "system", "sysbatch" };
 static const char *const failed_type[] = { BROKER_FAILED_QUEUE };
@@ -116,7 +118,7 @@ struct planner_work {
         int r;
         unsigned tries;
         uint64_t work; /* work of the most expensive try, in units of sched_pace */
-        int64_t began, took;
+        int64_t began, took, stale_ns;
     } d;
 };
 
@@ -390,7 +392,9 @@ static void work_run_scheduler(struct fiber_task *task, const struct sched_pace 
                               .config = store_scheduler_config(server->store),
                               .region = server->o.region,
                               .annotate = true, /* evaluations store the annotations */
-                              .pace = work->d.tries < TRIES_MAX ? pace : NULL,
+                              .pace = pace,
+                              .first_slice =
+                                  work->d.tries < TRIES_MAX ? 0 : 2 * ATOMIC_MAX,
                               .inflight = true,
                               .first_stops = plan_part(server) };
 
@@ -421,6 +425,13 @@ static void work_redeliver(struct planner_work *work, const char *reason)
     work_finish(work, &error, 0, NULL);
 }
 
+static bool work_can_try_again(const struct planner_work *work)
+{
+    if (work->d.work <= ATOMIC_MAX)
+        return work->d.tries < TRIES_MAX;
+    return work->d.tries + 1 < TRIES_MAX && work->d.stale_ns < STALE_MAX_NS;
+}
+
 static void work_handle_decision(struct fiber_task *task)
 {
     struct planner_work *work = work_of_task(task);
@@ -440,7 +451,8 @@ static void work_handle_decision(struct fiber_task *task)
                   "eval_id", work->eval_id, "reason", work->d.out.stale, NULL);
         work->planner->stats.stale++;
         work->d.work = NM_MAX(work->d.work, work->d.out.work);
-        if (work->d.tries + 1 < TRIES_MAX || work->d.work <= ATOMIC_MAX)
+        work->d.stale_ns += env_mono(server->env) - work->d.began;
+        if (work_can_try_again(work))
             work_start_scheduler(work);
         else
             work_redeliver(work, work->d.out.stale); /* [P6] */
