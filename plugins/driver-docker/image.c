@@ -788,6 +788,8 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
         if (r == 0)
             r = image_inspect(task, name, ret_id);
     }
+    if (r == -EFBIG && is_downloaded)
+        image_remove_refused(task, name);
     if (r == 0 && !*ret_id)
         return nomad_fail(task, -ENOENT, "Failed to find image '%s' on the engine",
                           config->image);
