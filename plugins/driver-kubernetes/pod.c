@@ -641,7 +641,9 @@ static int plan_build(struct nomad_task *task, struct kubernetes_plan *ret, bool
     *ret = (struct kubernetes_plan){ .objects = json_array() };
     pod_name(task, ret->name);
     ret->pod = pod_create_base(task, task->config, ret->objects);
-    r = ret->pod ? pod_fill(task, ret, is_early) : -EINVAL;
+    r = ret->pod ? pod_check_size(task, ret->pod) : -EINVAL; /* Defaults multiply it. */
+    if (r == 0)
+        r = pod_fill(task, ret, is_early);
     if (r == 0)
         r = pod_check_size(task, ret->pod);
     if (r == 0 && !lacks_rights) {

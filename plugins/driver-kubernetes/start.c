@@ -342,6 +342,7 @@ int kube_start(struct nomad_task *task, struct nomad_network *ret)
     r = predecessors_wait(task, plan.namespace);
     if (r == 0)
         r = pod_prepare_objects(task, &plan, made);
+    json_array_clear(plan.objects); /* The pod can be pending for minutes. */
     if (r == 0) /* A recovery lacks the variables that select the namespace. */
         r = task->host->driver->save(task);
     if (r == 0)
