@@ -428,7 +428,7 @@ V(WARNING, "task.config.dns_servers", "^docker$", "^[\\d.]+:\\d+$", ALWAYS,
 V(WARNING, "task.config.dns_servers", "^docker$", "!^(\\d{1,3}\\.){3}\\d{1,3}$|[:$]",
   ALWAYS,
   "This is no IP address. Write four numbers with dots between them, such as 10.0.0.1.")
-V(WARNING, "task.config.ipv4_address", CONTAINER, "!^((\\d{1,3}\\.){3}\\d{1,3})?$|\\$", ALWAYS,
+V(WARNING, "task.config.ipv4_address", "^docker$", "!^((\\d{1,3}\\.){3}\\d{1,3})?$|\\$", ALWAYS,
   "This is no IP address. Write four numbers without a prefix length, such as 10.0.0.5.")
 V(WARNING, "task.config.cpuset_cpus", "^docker$", "!^[\\d, -]*$|\\$", ALWAYS,
   "This is no list of processors. Write numbers and ranges, such as \"0-3,6\".")
