@@ -121,6 +121,8 @@ static int eval_print_result(struct cli *cli, const json_t *eval)
         fflush(stdout);
         hint_placement(cli, eval);
     }
+    if (nm_state_is(status, NM_EVAL_FAILED) && *json_text(eval, "StatusDescription"))
+        cli_print_event(cli, "    ", "%s", json_text(eval, "StatusDescription"));
     return !nm_state_is(status, NM_EVAL_COMPLETE) ? 1 : code;
 }
 

@@ -67,6 +67,7 @@
 #define FOREIGN_ADDRESS_SUFFIX                                                           \
     ", because its group has an address that is no longer allowed. Run `nomad job "      \
     "validate`"
+#define SCHEDULER_FAULT_PREFIX "The evaluation failed: "
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
 
@@ -130,7 +131,8 @@ struct group_tally {
     int64_t ended;        /* recent placements that have ended, and are still wanted */
     bool has_unscanned;   /* an allocation is newer than the last pass over all of them */
     bool was_established; /* at the last verdict */
-    bool has_outage;      /* the group is down, or has not worked since it was down */
+    bool has_fault;
+    bool has_outage; /* the group is down, or has not worked since it was down */
 };
 
 struct health_tally {
@@ -152,6 +154,7 @@ struct health_tally {
     bool was_overdue;           /* see health_is_overdue() */
     bool has_completed;         /* the sysbatch work of one group */
     const char *early_fault;    /* a failing check of a new task, or NULL */
+    const char *eval_failure;   /* why the scheduler has given up, or NULL */
     const char *launch_failure; /* of a periodic job, or NULL */
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
@@ -2230,6 +2233,30 @@ static bool eval_has_later_result(const struct nm_eval *eval, const struct nm_ev
     return nm_state_is(eval->status, NM_EVAL_BLOCKED) && eval->modify_index > index;
 }
 
+/* Returns the description of `failed` unless the scheduler has had a later result. Both
+ * evaluations can be NULL. The last verdict stands in for a collected evaluation. */
+static const char *tally_describe_failed_eval(const struct health_tally *tally,
+                                              const struct nm_eval *failed,
+                                              const struct nm_eval *result)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_job_health *health =
+        store_job_health(tally->store, job->namespace, job->id);
+    uint64_t index = NM_MAX(result ? result->modify_index : 0, job->job_modify_index);
+    const char *text, *end;
+
+    if (failed)
+        return failed->modify_index > index ? nm_s(failed->status_description) : NULL;
+    if (!health || health->modify_index <= index ||
+        health->job_modify_index != job->job_modify_index ||
+        !nm_has_prefix(nm_s(health->reason), SCHEDULER_FAULT_PREFIX))
+        return NULL;
+    text = health->reason + strlen(SCHEDULER_FAULT_PREFIX);
+    end = strstr(text, ". ");
+    return nm_arena_printf(tally->arena, "%.*s",
+                           (int)(end ? (size_t)(end - text) : strlen(text)), text);
+}
+
 /* Adds the start order, the queued allocations and the placements that failed last. */
 static void tally_read_scheduling(struct health_tally *tally)
 {
@@ -2239,9 +2266,9 @@ static void tally_read_scheduling(struct health_tally *tally)
     const struct nm_job_summary *summary =
         store_summary(tally->store, job->namespace, job->id);
     struct store_iter evals = store_evals_by_job(tally->store, job->namespace, job->id);
-    const struct nm_eval *eval, *last = NULL;
+    const struct nm_eval *eval, *last = NULL, *failed = NULL;
     struct group_tally *group;
-    bool is_superseded = false;
+    uint64_t tried_index = 0; /* of a newer evaluation with failed placements */
 
     for (uint32_t i = 0; order && i < order->groups.n; i++)
         if ((group =
@@ -2262,13 +2289,23 @@ static void tally_read_scheduling(struct health_tally *tally)
     }
     store_iter_reverse(&evals);
     for (int i = 0; i < RECENT_EVALS_MAX && (eval = store_next(&evals)) != NULL; i++) {
+        /* An evaluation can fail for one group, and leave others to the next turn. */
+        bool is_superseded =
+            tried_index && !(nm_streq(eval->triggered_by, "queued-allocs") &&
+                             eval->create_index >= tried_index);
+
         tally->has_pending_eval |= !is_superseded &&
                                    nm_state_is(eval->status, NM_EVAL_PENDING) &&
                                    nm_time_to_ns(eval->wait_until) <= tally->now_ns;
-        is_superseded |= eval->failed_tg_allocs.n > 0;
+        if (eval->failed_tg_allocs.n)
+            tried_index = NM_MAX(tried_index, eval->create_index);
         if (eval_has_later_result(eval, last))
             last = eval;
+        if (nm_state_is(eval->status, NM_EVAL_FAILED) &&
+            (!failed || eval->modify_index > failed->modify_index))
+            failed = eval;
     }
+    tally->eval_failure = tally_describe_failed_eval(tally, failed, last);
     if (!last || last->modify_index < job->job_modify_index)
         return;
     for (uint32_t i = 0; i < last->failed_tg_allocs.n; i++)
@@ -2704,6 +2741,7 @@ static struct health_verdict group_judge(struct health_tally *tally,
                           verdict.reason, group->group->name);
     if (group->has_reverting && !group->working)
         verdict_merge(&verdict, group_judge_recovery(tally, group));
+    group->has_fault = verdict.state >= DEGRADED;
     /* A start ends the outage of a service only when an allocation works. */
     group->has_outage = stays_down || verdict.state == DOWN;
     if (stays_down && group->has_starting)
@@ -3095,6 +3133,64 @@ static bool job_has_only_unrouted_canaries(const struct health_tally *tally,
     return false;
 }
 
+static bool group_lacks_working(const struct health_tally *tally,
+                                const struct group_tally *group)
+{
+    return group->count && !group->working && !group_is_closed(group) &&
+           !group_is_unused(tally, group) && !(tally->is_batch && group->has_completed);
+}
+
+/* Returns true if a fault keeps a group of the same job from meeting a dependency. */
+static bool group_awaits_faulty_group(struct health_tally *tally,
+                                      const struct group_tally *group)
+{
+    for (uint32_t i = 0; i < group->group->depends_on.n; i++) {
+        const struct nm_dependency *dependency = group->group->depends_on.v[i];
+        const struct group_tally *cause =
+            tally_find_group(tally, nm_s(dependency->group));
+
+        if (!cause || !cause->has_fault ||
+            !(nm_empty(dependency->job) || nm_streq(dependency->job, tally->job->id)))
+            continue;
+        if ((nm_streq(dependency->condition, "started") ? cause->present
+                                                        : cause->working) < cause->count)
+            return true;
+    }
+    return false;
+}
+
+/* A service is down if it cannot start because another group of its job has a fault. */
+static void job_judge_blocked_groups(struct health_tally *tally,
+                                     struct health_verdict *verdict)
+{
+    if (tally->is_batch)
+        return;
+    for (uint32_t i = 0; i < tally->job->task_groups.n && verdict->state == DEGRADED;
+         i++) {
+        const struct group_tally *group = &tally->groups[i];
+
+        if (group_is_held(group) && group_lacks_working(tally, group) &&
+            group_awaits_faulty_group(tally, group))
+            *verdict =
+                VERDICT(tally, DOWN, "%s. Group \"%s\" waits: %s", nm_s(verdict->reason),
+                        group->group->name, nm_s(group->order->reason));
+    }
+}
+
+/* After a failed evaluation, no start, update or replacement follows. */
+static struct health_verdict job_judge_failed_eval(struct health_tally *tally,
+                                                   struct health_verdict other)
+{
+    bool names_other = other.state >= DEGRADED && tally->has_present;
+    enum health_state state = NM_MAX(other.state, DEGRADED);
+
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++)
+        if (group_lacks_working(tally, &tally->groups[i]))
+            state = DOWN;
+    return VERDICT(tally, state, SCHEDULER_FAULT_PREFIX "%s%s%s", tally->eval_failure,
+                   names_other ? ". " : "", names_other ? nm_s(other.reason) : "");
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
@@ -3116,6 +3212,7 @@ static struct health_verdict job_judge(struct health_tally *tally,
     }
     verdict_merge(&verdict,
                   held); /* The cause comes before the groups that wait for it. */
+    job_judge_blocked_groups(tally, &verdict);
     if (verdict.state == DEGRADED && job_has_only_unrouted_canaries(tally, routes))
         verdict.state = DOWN;
     if (routes && routes->fault)
@@ -3130,7 +3227,7 @@ static struct health_verdict job_judge(struct health_tally *tally,
     /* A failing check says more than any start or wait. */
     if (verdict.state == PROGRESSING && tally->early_fault)
         verdict.reason = tally->early_fault;
-    return verdict;
+    return tally->eval_failure ? job_judge_failed_eval(tally, verdict) : verdict;
 }
 
 struct nm_job_health *health_tally_judge(struct health_tally *tally,

@@ -238,14 +238,19 @@ def test_namespace_cannot_use_all_signatures():
     agent.until(lambda: {alloc['ClientStatus'] for alloc in agent.get('/v1/allocations?namespace=team')} == {'complete'}, 'the end of the waits')
 
 
-def test_expensive_jobs_delay_no_other_namespace():
-    """Each placement reads the ports of all allocations on its node, and is larger than the free size of an allocation."""
+def wide_cluster_start():
+    """Returns a server, and two nodes with room for any count."""
     agent = Agent(jobs=False).start(node=False)
     agent.cli('namespace', 'apply', 'team')
     address = {'Mode': 'host', 'Device': 'lo', 'Addresses': [{'Family': 'ipv4', 'Alias': 'default', 'Address': '127.0.0.1'}]}
     resources = {'Cpu': {'CpuShares': 10**6}, 'Memory': {'MemoryMB': 10**7}, 'Disk': {'DiskMB': 10**8}, 'NodeNetworks': [address],
                  'Networks': [{'Mode': 'host', 'Device': 'lo', 'IP': '127.0.0.1'}], 'MinDynamicPort': 20000, 'MaxDynamicPort': 32000}
-    nodes = [Node(agent, f'w{i}', NodeResources=resources) for i in range(2)]
+    return agent, [Node(agent, f'w{i}', NodeResources=resources) for i in range(2)]
+
+
+def test_expensive_jobs_delay_no_other_namespace():
+    """Each placement reads the ports of all allocations on its node, and is larger than the free size of an allocation."""
+    agent, nodes = wide_cluster_start()
     ports = [{'Label': f'p{i}', 'Value': 2000 + i, 'IgnoreCollision': True} for i in range(100)]
     jobs = [job_create({'Count': 20000, 'Tasks': [TASK | {'Driver': 'exec'}], 'Networks': [{'ReservedPorts': ports}]}, ID=f'x{i}', Namespace='team', Priority=100) for i in range(4)]
     for job in jobs:
@@ -254,3 +259,24 @@ def test_expensive_jobs_delay_no_other_namespace():
     agent.until(lambda: agent.allocs('web'), 'the allocation of the other namespace')
     summaries = [job['JobSummary']['Summary']['g'] for job in agent.get('/v1/jobs?namespace=team')]
     fail_unless(0 < sum(summary['Starting'] for summary in summaries) < 20000, f'the expensive jobs have {summaries} on {len(nodes)} nodes')
+
+
+def test_failed_evaluation_is_a_fault():
+    """The plan cannot be divided, and its allocations are too large."""
+    agent, nodes = wide_cluster_start()
+    ports = [{'Label': f'p{i}_{"x" * 40}', 'Value': 2000 + i, 'IgnoreCollision': True} for i in range(400)]
+    group = {'Update': {'MaxParallel': 0}, 'Networks': [{'ReservedPorts': ports}]}
+
+    def read_health():
+        return '{State}: {Reason}'.format(**agent.get('/v1/jobs/health?job=web')[0])
+
+    agent.put('/v1/jobs', {'Job': job_create(group | {'Count': 5000}, AllAtOnce=True)})
+    agent.until(lambda: 'The evaluation failed: the' in read_health(), 'the reason', 120)
+    check_contains(read_health(), 'down: ')
+    agent.cli('system', 'gc')
+    agent.until(lambda: not agent.get('/v1/job/web/evaluations'), 'the collection of the evaluation')
+    agent.stop()
+    agent.start(node=False)
+    check_contains(agent.until(read_health, 'the new leader'), 'The evaluation failed: the')
+    agent.put('/v1/jobs', {'Job': job_create(group | {'Count': 0})})
+    agent.until(lambda: 'The evaluation failed' not in read_health(), f'the end of the fault on {len(nodes)} nodes')
