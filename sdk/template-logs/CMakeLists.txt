@@ -3,9 +3,9 @@
 #
 #   cmake -B build && cmake --build build && ctest --test-dir build
 #   cmake --build build --target package         creates a Debian package
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(logs-template VERSION 1.0.0 LANGUAGES C)
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 
 find_package(NomadSdk REQUIRED)
 nomad_add_plugin(logs template template.c)

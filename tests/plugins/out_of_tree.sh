@@ -30,7 +30,7 @@ ${CC:-cc} -std=c11 -pedantic -Wall -Wextra -Werror -fPIC -shared -fvisibility=hi
     --task '{"command": "/bin/sleep", "args": ["60"]}' --config '{"enabled": true}'
 
 # 3: the same driver in C++, with the oldest supported standard and a new one
-for std in c++11 c++20; do
+for std in c++11 c++23; do
     # shellcheck disable=SC2046,SC2086
     ${CXX:-c++} -std=$std -Wall -Wextra -Werror -Wno-missing-field-initializers -fPIC -shared \
         -fvisibility=hidden $flags -Wl,-z,now $(pkg-config --cflags nomad-sdk) "$here/src/hello.cc" \

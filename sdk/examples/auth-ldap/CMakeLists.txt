@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
-cmake_minimum_required(VERSION 3.20)
+cmake_minimum_required(VERSION 4.4)
 project(auth-ldap VERSION 1.0.0 LANGUAGES C)
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 
 find_package(NomadSdk REQUIRED)
 nomad_add_plugin(auth ldap ldap.c)

@@ -1,6 +1,6 @@
 module policy-template
 
-go 1.19
+go 1.27
 
 require nomad v1.0.0
 

@@ -7,7 +7,7 @@ use crate::{Error, Plugin, Result, Settings};
 use std::ffi::{CStr, CString};
 use std::mem::size_of;
 use std::os::raw::{c_char, c_int, c_void};
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// `nomad_strings`
 #[repr(C)]
@@ -150,10 +150,12 @@ impl<Operations> Descriptor<Operations> {
 
 /// Copies a text of the host. NULL counts as an empty text.
 pub(crate) unsafe fn text_from_c(text: *const c_char) -> String {
-    if text.is_null() {
-        return String::new();
+    unsafe {
+        if text.is_null() {
+            return String::new();
+        }
+        CStr::from_ptr(text).to_string_lossy().into_owned()
     }
-    CStr::from_ptr(text).to_string_lossy().into_owned()
 }
 
 pub(crate) fn text_to_c(text: &str) -> CString {
@@ -162,47 +164,55 @@ pub(crate) fn text_to_c(text: &str) -> CString {
 
 impl Strings {
     pub(crate) unsafe fn to_vec(&self) -> Vec<String> {
-        (0..self.count as usize)
-            .map(|i| text_from_c(*self.values.add(i)))
-            .collect()
+        unsafe {
+            (0..self.count as usize)
+                .map(|i| text_from_c(*self.values.add(i)))
+                .collect()
+        }
     }
 }
 
 impl Instance {
     /// Returns the plugin that `plugin_init::<P>` has created.
     pub(crate) unsafe fn plugin<P>(&self) -> &P {
-        &*(*self.state).cast()
+        unsafe { &*(*self.state).cast() }
     }
 
     /// Runs a call, and reports its error to the host. A panic must not unwind into C.
     pub(crate) unsafe fn run(&self, call: impl FnOnce() -> Result<()>) -> c_int {
-        let error = match catch_unwind(AssertUnwindSafe(call)) {
-            Ok(Ok(())) => return 0,
-            Ok(Err(error)) => error,
-            Err(_) => Error::Other("the plugin has panicked".into()),
-        };
-        let (errno, reason) = match error {
-            Error::NotFound(reason) => (2, reason),   // ENOENT
-            Error::Other(reason) => (5, reason),      // EIO
-            Error::Temporary(reason) => (11, reason), // EAGAIN
-            Error::Denied(reason) => (13, reason),    // EACCES
-        };
-        let reason = text_to_c(&reason);
-        ((*self.host).fail)(self, -errno, b"%s\0".as_ptr().cast(), reason.as_ptr())
+        unsafe {
+            let error = match catch_unwind(AssertUnwindSafe(call)) {
+                Ok(Ok(())) => return 0,
+                Ok(Err(error)) => error,
+                Err(_) => Error::Other("the plugin has panicked".into()),
+            };
+            let (errno, reason) = match error {
+                Error::NotFound(reason) => (2, reason),   // ENOENT
+                Error::Other(reason) => (5, reason),      // EIO
+                Error::Temporary(reason) => (11, reason), // EAGAIN
+                Error::Denied(reason) => (13, reason),    // EACCES
+            };
+            let reason = text_to_c(&reason);
+            ((*self.host).fail)(self, -errno, b"%s\0".as_ptr().cast(), reason.as_ptr())
+        }
     }
 }
 
 unsafe extern "C" fn plugin_init<P: Plugin>(instance: &Instance) -> c_int {
-    instance.run(|| {
-        let plugin = P::new(P::Settings::read(instance.config))?;
-        *instance.state = Box::into_raw(Box::new(plugin)).cast();
-        Ok(())
-    })
+    unsafe {
+        instance.run(|| {
+            let plugin = P::new(P::Settings::read(instance.config))?;
+            *instance.state = Box::into_raw(Box::new(plugin)).cast();
+            Ok(())
+        })
+    }
 }
 
 unsafe extern "C" fn plugin_fini<P: Plugin>(instance: &Instance) {
-    let plugin = instance.state.replace(std::ptr::null_mut()).cast::<P>();
-    if !plugin.is_null() {
-        let _ = catch_unwind(AssertUnwindSafe(|| drop(Box::from_raw(plugin))));
+    unsafe {
+        let plugin = instance.state.replace(std::ptr::null_mut()).cast::<P>();
+        if !plugin.is_null() {
+            let _ = catch_unwind(AssertUnwindSafe(|| drop(Box::from_raw(plugin))));
+        }
     }
 }

@@ -39,7 +39,7 @@ macro_rules! plugin {
     (secrets, $($rest:tt)*) => { $crate::plugin!(@define secrets, "SECRETS", $($rest)*); };
     (@define $kind:ident, $label:literal, $name:literal, $plugin:ty
      $(, $key:literal = $value:literal)*) => {
-        #[export_name = "nomad_plugin"]
+        #[unsafe(export_name = "nomad_plugin")]
         pub static NOMAD_PLUGIN: $crate::abi::Descriptor<$crate::$kind::Operations> =
             $crate::abi::Descriptor::new::<$plugin>(
                 $crate::$kind::KIND,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Admission policies, which allow, deny or modify a change. `nomad/policy.h` has the rules.
-use crate::abi::{text_from_c, text_to_c, Instance, Strings};
+use crate::abi::{Instance, Strings, text_from_c, text_to_c};
 use crate::{Plugin, Result};
 use std::os::raw::{c_char, c_int, c_void};
 
@@ -97,30 +97,32 @@ unsafe extern "C" fn policy_decide<P: Policy>(
     raw: &RawRequest,
     out: &RawVerdict,
 ) -> c_int {
-    instance.run(|| {
-        let verdict = instance.plugin::<P>().decide(&Request {
-            operation: text_from_c(raw.operation),
-            region: text_from_c(raw.region),
-            namespace: text_from_c(raw.namespace),
-            object: text_from_c(raw.object),
-            before: text_from_c(raw.before),
-            token_name: text_from_c(raw.token_name),
-            token_accessor: text_from_c(raw.token_accessor),
-            token_type: text_from_c(raw.token_type),
-            policies: raw.policies.to_vec(),
-            roles: raw.roles.to_vec(),
-            remote: text_from_c(raw.remote),
-            dry_run: raw.dry_run,
-        })?;
-        for (report, texts) in [
-            (out.deny, verdict.denials),
-            (out.warn, verdict.warnings),
-            (out.patch, verdict.patches),
-        ] {
-            for text in texts {
-                report(out.reference, text_to_c(&text).as_ptr());
+    unsafe {
+        instance.run(|| {
+            let verdict = instance.plugin::<P>().decide(&Request {
+                operation: text_from_c(raw.operation),
+                region: text_from_c(raw.region),
+                namespace: text_from_c(raw.namespace),
+                object: text_from_c(raw.object),
+                before: text_from_c(raw.before),
+                token_name: text_from_c(raw.token_name),
+                token_accessor: text_from_c(raw.token_accessor),
+                token_type: text_from_c(raw.token_type),
+                policies: raw.policies.to_vec(),
+                roles: raw.roles.to_vec(),
+                remote: text_from_c(raw.remote),
+                dry_run: raw.dry_run,
+            })?;
+            for (report, texts) in [
+                (out.deny, verdict.denials),
+                (out.warn, verdict.warnings),
+                (out.patch, verdict.patches),
+            ] {
+                for text in texts {
+                    report(out.reference, text_to_c(&text).as_ptr());
+                }
             }
-        }
-        Ok(())
-    })
+            Ok(())
+        })
+    }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Secret stores that can be read. `nomad/secrets.h` has the rules.
-use crate::abi::{text_from_c, Instance};
+use crate::abi::{Instance, text_from_c};
 use crate::{Error, Plugin, Result};
 use std::collections::BTreeMap;
 use std::os::raw::{c_char, c_int, c_void};
@@ -99,25 +99,27 @@ unsafe extern "C" fn store_ask<P: Store>(
     raw: &RawQuestion,
     out: &RawAnswer,
 ) -> c_int {
-    instance.run(|| {
-        if raw.verb != VERB_READ {
-            return Err(Error::Denied("this store can only read secrets".into()));
-        }
-        let session = &*raw.session;
-        let members = instance.plugin::<P>().read(&Request {
-            path: text_from_c(raw.path),
-            version: text_from_c(raw.version),
-            namespace: text_from_c(session.job_namespace),
-            job_id: text_from_c(session.job_id),
-            alloc_id: text_from_c(session.alloc_id),
-            task: text_from_c(session.task),
-        })?;
-        let pairs: Vec<_> = members
-            .iter()
-            .map(|(name, value)| json_quote(name) + ":" + &json_quote(value))
-            .collect();
-        let json = format!("{{{}}}", pairs.join(","));
-        (out.value)(out.reference, json.as_ptr(), json.len());
-        Ok(())
-    })
+    unsafe {
+        instance.run(|| {
+            if raw.verb != VERB_READ {
+                return Err(Error::Denied("this store can only read secrets".into()));
+            }
+            let session = &*raw.session;
+            let members = instance.plugin::<P>().read(&Request {
+                path: text_from_c(raw.path),
+                version: text_from_c(raw.version),
+                namespace: text_from_c(session.job_namespace),
+                job_id: text_from_c(session.job_id),
+                alloc_id: text_from_c(session.alloc_id),
+                task: text_from_c(session.task),
+            })?;
+            let pairs: Vec<_> = members
+                .iter()
+                .map(|(name, value)| json_quote(name) + ":" + &json_quote(value))
+                .collect();
+            let json = format!("{{{}}}", pairs.join(","));
+            (out.value)(out.reference, json.as_ptr(), json.len());
+            Ok(())
+        })
+    }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The block `plugin "NAME" { config { } }` as a struct, which the host checks and decodes.
-use crate::abi::{text_from_c, Schema, Slot, Strings};
+use crate::abi::{Schema, Slot, Strings, text_from_c};
 
 /// A text that the host never prints or logs.
 pub struct Secret(pub String);
@@ -24,7 +24,7 @@ macro_rules! setting_type {
             const KIND: u16 = $kind;
             const FLAGS: u16 = $flags;
             unsafe fn read($slot: *const Slot) -> Self {
-                $read
+                unsafe { $read }
             }
         }
     };
