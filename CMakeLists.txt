@@ -2,8 +2,16 @@
 # One target per module (host/<module>), one per plugin (plugins/<kind>-<name>), one
 # executable per unit test file (tests/unit/<module>/test_<file>.c).  Sources are
 # globbed: a new file needs no edit here.  modules: tests/modules/modules.txt
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(nomad VERSION 0.1.0 LANGUAGES C)
+
+# contrib/arm64 has a cross compiler of an earlier version, which also supports C23.
+if(NOT CMAKE_CROSSCOMPILING AND
+   (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16 OR
+    CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22))
+  message(FATAL_ERROR "${CMAKE_C_COMPILER} has version ${CMAKE_C_COMPILER_VERSION}, but the build needs GCC 16 or clang 22. "
+    "Set CC to such a compiler, or run contrib/toolchain. Then configure an empty build folder.")
+endif()
 
 # Without a build type, the compiler would not optimize.
 get_property(multi_config GLOBAL PROPERTY GENERATOR_IS_MULTI_CONFIG)
@@ -11,7 +19,7 @@ if(NOT CMAKE_BUILD_TYPE AND NOT multi_config)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Debug, Release, RelWithDebInfo or MinSizeRel" FORCE)
 endif()
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)

@@ -73,7 +73,7 @@ foreach(file codemirror/lib/codemirror.js codemirror/lib/codemirror.css codemirr
 endforeach()
 set(NM_PAGE_LIBRARIES "${page_libraries}" CACHE INTERNAL "for contrib/sbom")
 add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c
-  COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/ui/embed.py ${CMAKE_CURRENT_SOURCE_DIR}/ui/page
+  COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/ui/embed.py ${CMAKE_CURRENT_SOURCE_DIR}/ui/page
     ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c ${page_libraries}
   DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/ui/embed.py ${page} ${page_libraries} VERBATIM)
 target_sources(module_ui PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c)
@@ -81,7 +81,7 @@ target_sources(module_ui PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c)
 # The OpenAPI description, packed into the program.
 file(GLOB openapi_sources CONFIGURE_DEPENDS api/openapi/*.py api/*.tbl.h acl/*.tbl.h rpc/*.tbl.h model/objects/*.tbl.h)
 add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/openapi.c
-  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/api/openapi/generate.py ${PROJECT_VERSION}
+  COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/api/openapi/generate.py ${PROJECT_VERSION}
     ${CMAKE_CURRENT_BINARY_DIR}/openapi.c
   DEPENDS ${openapi_sources} VERBATIM)
 target_sources(module_api PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/openapi.c)

@@ -52,7 +52,6 @@ set(counted strcmp strcasecmp strncmp strncasecmp memcmp strlen strstr memcpy me
 list(TRANSFORM counted PREPEND "-Wl,--wrap=")
 target_link_options(unit_jobspec_growth PRIVATE ${counted})
 
-find_package(Python3 REQUIRED COMPONENTS Interpreter)
 add_test(NAME modules.includes COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/check.py ${CMAKE_CURRENT_SOURCE_DIR}/modules/modules.txt
   ${CMAKE_SOURCE_DIR}/host)

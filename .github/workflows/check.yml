@@ -39,18 +39,25 @@ jobs:
       - name: Install the programs that the actions need
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends ca-certificates git
+          apt-get install -y -qq --no-install-recommends ca-certificates curl git
           git config --system --add safe.directory '*'
       - uses: actions/checkout@v4
         with:
           fetch-depth: 2 # The tests of upgrades build the previous commit.
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.option != ''
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
+      - uses: actions/setup-go@v5
+        with: { go-version: '1.27', cache: false }
+      - uses: actions/setup-java@v4
+        with: { distribution: temurin, java-version: '25' }
+      - uses: actions/setup-node@v4
+        with: { node-version: '26' }
+      - uses: dtolnay/rust-toolchain@master
+        with: { toolchain: '1.100' }
       - run: contrib/check ${{ matrix.option }}
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}

@@ -30,6 +30,11 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
       - run: contrib/release "${GITHUB_REF_NAME#v}"
       # The files are stored before the tests install other products.
       - uses: actions/upload-artifact@v4
@@ -37,13 +42,8 @@ jobs:
           name: dist
           path: build/dist
           if-no-files-found: error
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-          generate-run-shell: false
       - run: contrib/packages --full
-      - run: /usr/bin/python3 -m pytest -n 2 tests/e2e/packaging/test_release.py tests/e2e/cluster/test_rolling_upgrade.py
+      - run: contrib/pytest -n 2 tests/e2e/packaging/test_release.py tests/e2e/cluster/test_rolling_upgrade.py
 
   publish:
     needs: build

@@ -63,9 +63,9 @@ static void rules_add(struct nm_arena *arena, struct acl_set *set, const char *n
         entry->caps = ACL_BIT(0);
 }
 
-_Static_assert(ACL_NS_DENY == 0 && ACL_VAR_DENY == 0 && ACL_POOL_DENY == 0 &&
-                   ACL_VOLUME_DENY == 0,
-               "deny is bit 0");
+static_assert(ACL_NS_DENY == 0 && ACL_VAR_DENY == 0 && ACL_POOL_DENY == 0 &&
+                  ACL_VOLUME_DENY == 0,
+              "deny is bit 0");
 
 static void rules_add_all(struct nm_arena *arena, struct acl_set *set,
                           const struct acl_rules *rules)

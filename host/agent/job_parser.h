@@ -20,6 +20,6 @@ int job_parser_run(const struct nm_jobs_parse_request *request, int64_t timeout_
                    struct nm_buf *answer);
 /* Runs the child process: reads one request from stdin, writes the answer to stdout, and
  * exits. */
-_Noreturn void job_parser_main(void);
+[[noreturn]] void job_parser_main(void);
 
 #endif

@@ -29,7 +29,7 @@ bool prepare_deployment(struct route_call *call)
         offsetof(struct nm_deployment_pause_request, deployment_id);
     const char *id;
 
-    _Static_assert(
+    static_assert(
         offsetof(struct nm_deployment_pause_request, deployment_id) ==
                 offsetof(struct nm_deployment_promote_request, deployment_id) &&
             offsetof(struct nm_deployment_pause_request, deployment_id) ==

@@ -16,7 +16,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -91,7 +90,7 @@ void nm_error_text(const struct nm_error *error, char *buf, size_t size);
 #define _cleanup_(f) __attribute__((cleanup(f)))
 #define nm_take(pp)                                                                      \
     __extension__({                                                                      \
-        __typeof__(*(pp)) nm_taken_ = *(pp);                                             \
+        typeof(*(pp)) nm_taken_ = *(pp);                                                 \
         *(pp) = NULL;                                                                    \
         nm_taken_;                                                                       \
     })

@@ -11,7 +11,6 @@
 #ifndef NM_CONFINE_H
 #define NM_CONFINE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

@@ -10,7 +10,6 @@
 #ifndef NM_ENV_H
 #define NM_ENV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

@@ -7,7 +7,6 @@
 #ifndef NM_MOUNT_TABLE_H
 #define NM_MOUNT_TABLE_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #define NM_MOUNT_PATH_BYTES_MAX                                                          \

@@ -8,8 +8,6 @@
 #ifndef NM_RESOLVE_H
 #define NM_RESOLVE_H
 
-#include <stdbool.h>
-
 /* Opens a path below a folder with O_PATH. Of `flags`, only O_DIRECTORY and O_NOFOLLOW
  * apply; the latter follows no link in the whole path. Returns the descriptor or -errno:
  * -EXDEV if the path leaves the folder, and -ELOOP if a path with links or ".." leads

@@ -10,7 +10,7 @@ struct tar_header_block { /* POSIX ustar */
     char magic[6], version[2], user[32], group[32], major[8], minor[8], prefix[155],
         pad[12];
 };
-_Static_assert(sizeof(struct tar_header_block) == BLOCK, "a header is one block");
+static_assert(sizeof(struct tar_header_block) == BLOCK, "a header is one block");
 
 void nm_tar_pad(struct nm_buf *tar)
 {

@@ -9,7 +9,6 @@
 #ifndef NM_CLI_H
 #define NM_CLI_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

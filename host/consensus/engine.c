@@ -3,8 +3,8 @@
  * checks encoded configurations before the engine decodes them. */
 #include "consensus/internal.h"
 
-_Static_assert(RAFT_VERSION_NUMBER == 2201,
-               "the step interface is that of libraft 0.22.1");
+static_assert(RAFT_VERSION_NUMBER == 2201,
+              "the step interface is that of libraft 0.22.1");
 
 /* Decodes a configuration. The engine's decoder does not check lengths, so this function
  * does it first. */
@@ -146,10 +146,10 @@ bool engine_is_supported(void)
     return taken && engine_check_progress_layout();
 }
 
-_Static_assert((int)CONSENSUS_COMMAND == (int)RAFT_COMMAND &&
-                   (int)CONSENSUS_BARRIER == (int)RAFT_BARRIER &&
-                   (int)CONSENSUS_CHANGE == (int)RAFT_CHANGE,
-               "the log has the engine's numbers");
+static_assert((int)CONSENSUS_COMMAND == (int)RAFT_COMMAND &&
+                  (int)CONSENSUS_BARRIER == (int)RAFT_BARRIER &&
+                  (int)CONSENSUS_CHANGE == (int)RAFT_CHANGE,
+              "the log has the engine's numbers");
 
 int consensus_encode_snapshot_meta(uint64_t index, const struct consensus_server *servers,
                                    size_t n, struct nm_buf *out, struct nm_error *reterr)

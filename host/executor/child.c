@@ -370,7 +370,7 @@ static void program_make_executable(const struct child_program *program,
     }
 }
 
-static _Noreturn void program_execute(const struct child_program *program)
+[[noreturn]] static void program_execute(const struct child_program *program)
 {
     const struct executor_child *child = program->child;
     const char *reason;

@@ -29,16 +29,16 @@ struct executor_child {
 /* Returns the flags of clone(2) for a task. */
 int child_clone_flags(const struct exec_spec *spec);
 /* Runs in the new process. Does not return. */
-_Noreturn void child_run(const struct executor_child *child);
+[[noreturn]] void child_run(const struct executor_child *child);
 /* Runs a command inside a running task: joins its namespaces and then clones again, so
  * that the command is in the task's pid namespace and a child of the supervisor. Does not
  * return. Writes the command's pid to pid_pipe as an int64_t. */
-_Noreturn void child_run_in_task(const struct executor_child *child, int task_pidfd,
-                                 int pid_pipe);
+[[noreturn]] void child_run_in_task(const struct executor_child *child, int task_pidfd,
+                                    int pid_pipe);
 
 /* ---- steps ------------------------------------------------------------------------- */
-_Noreturn void child_fail(const struct executor_child *child, int code, const char *fmt,
-                          ...) NM_PRINTF(3, 4);
+[[noreturn]] void child_fail(const struct executor_child *child, int code,
+                             const char *fmt, ...) NM_PRINTF(3, 4);
 void root_enter(
     const struct executor_child *child); /* root.c: mounts, then pivot_root(2) */
 void child_set_rlimits(const struct executor_child *child); /* privileges.c */

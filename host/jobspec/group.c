@@ -14,7 +14,7 @@
 /* searches in the same job after which the hash table is built */
 #define SEARCHES_BEFORE_TABLE 16u
 
-static _Thread_local struct {
+static thread_local struct {
     const struct nm_job *job;
     uint32_t groups, asked, slots;
     uint32_t *at; /* index of the group + 1; 0: free slot */

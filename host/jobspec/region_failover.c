@@ -10,6 +10,8 @@
  * The allocations of a lost region are numbered. Each number k selects one of the other
  * regions (k mod n); if that one is lost, too, k / n selects one of the remaining, and so
  * on. So the shares differ by one at most, whichever single region is lost. */
+#include <stdckdint.h>
+
 #include "jobspec/validate/validate.h"
 
 struct region_failover_distribution {
@@ -146,8 +148,7 @@ int64_t failover_count_elsewhere(const struct nm_job *job, uint32_t from, uint32
     for (uint32_t r = 0; jobspec_has_failover(job) && r < job->multiregion->regions.n;
          r++)
         for (uint32_t g = from; r != own && g < to; g++)
-            if (__builtin_add_overflow(total, NM_MAX(jobspec_region_count(job, r, g), 0),
-                                       &total))
+            if (ckd_add(&total, total, NM_MAX(jobspec_region_count(job, r, g), 0)))
                 total = INT64_MAX;
     return total;
 }

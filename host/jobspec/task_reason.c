@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the event that explains the failure of a task, for the health of jobs and for the
  * hints of commands. */
+#include <stdckdint.h>
+
 #include "jobspec/jobspec.h"
 
 #include "nomad/task_events.h"
@@ -136,7 +138,7 @@ bool jobspec_task_is_in_crash_loop(const nm_list *events, uint64_t restarts)
         const struct nm_task_event *event = events->v[i];
 
         if (event && nm_streq(event->type, "Started"))
-            return __builtin_sub_overflow(failure->time, event->time, &run_ns) ||
+            return ckd_sub(&run_ns, failure->time, event->time) ||
                    run_ns < JOBSPEC_RESTART_WORKING_NS;
     }
     return true;

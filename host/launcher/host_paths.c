@@ -150,9 +150,9 @@ static int lookup_check_shown(const struct launcher_state *launcher, const char 
 
 /* Checks all paths, and reports to `fd`. A lookup that hangs can outlast each signal, so
  * this process keeps no other descriptor, such as the lock of the launcher. */
-static _Noreturn void lookup_run(const struct launcher_state *launcher,
-                                 const struct exec_spec *spec,
-                                 char (*real_paths)[PATH_MAX], int fd)
+[[noreturn]] static void lookup_run(const struct launcher_state *launcher,
+                                    const struct exec_spec *spec,
+                                    char (*real_paths)[PATH_MAX], int fd)
 {
     struct lookup_report report = { .is_final = true };
     struct nm_error *error = &report.error;

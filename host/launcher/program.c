@@ -10,8 +10,8 @@
 
 #include "launcher/serve.h"
 
-static _Noreturn void program_exec(const struct serve_program *program, int output,
-                                   int errors, pid_t parent)
+[[noreturn]] static void program_exec(const struct serve_program *program, int output,
+                                      int errors, pid_t parent)
 {
     (void)setpgid(0, 0);
     child_die_with_parent(parent);

@@ -636,7 +636,7 @@ void worker_on_exit(struct launcher_state *launcher, struct child_process *proce
 }
 
 /* ---- programs that run to their end ------------------------------------------------ */
-static _Noreturn void run_exit_with_error(int fd, const char *what)
+[[noreturn]] static void run_exit_with_error(int fd, const char *what)
 {
     dprintf(fd, "%s: %s", what, strerror(errno));
     _exit(126);
@@ -720,9 +720,9 @@ static void run_discard_errors(void)
         run_exit_with_error(1, "cannot open /dev/null");
 }
 
-static _Noreturn void run_exec_program(struct launcher_state *launcher,
-                                       const struct op_request *request, int in, int out,
-                                       pid_t parent)
+[[noreturn]] static void run_exec_program(struct launcher_state *launcher,
+                                          const struct op_request *request, int in,
+                                          int out, pid_t parent)
 {
     const char **env = request->v + 1 + request->f.a_n;
     const char **argv = NM_GET_N(request->arena, request->f.a_n + 1, const char *);

@@ -86,8 +86,8 @@
 #define END(o)
 #elif defined(NM_PASS_SCHEMAS)
 #define OBJECT(o, go, fl)                                                                \
-    _Static_assert(o##_F_COUNT_ <= NM_ROWS_MAX, "presence bits");                        \
-    _Static_assert(sizeof(struct o) <= UINT16_MAX, "offsets of the layout");             \
+    static_assert(o##_F_COUNT_ <= NM_ROWS_MAX, "presence bits");                         \
+    static_assert(sizeof(struct o) <= UINT16_MAX, "offsets of the layout");              \
     const struct nomad_schema o##_schema = { .size = sizeof(struct nomad_schema),        \
                                              .object_size = sizeof(struct o),            \
                                              .field_size = sizeof(struct nomad_field),   \

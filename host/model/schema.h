@@ -97,7 +97,7 @@ static inline struct nm_arena *nm_arena_of(const void *obj)
     return ((const struct nm_head *)obj)->arena;
 }
 const void *nm_ref_(const void *obj);
-#define nm_ref(obj) ((__typeof__(obj))nm_ref_(obj))
+#define nm_ref(obj) ((typeof(obj))nm_ref_(obj))
 void nm_unref(const void *obj); /* NULL is allowed */
 void nm_unrefp(void *pp);
 #define _cleanup_unref_ _cleanup_(nm_unrefp)

@@ -6,8 +6,6 @@
 #ifndef MODEL_STATES_H
 #define MODEL_STATES_H
 
-#include <stdbool.h>
-
 enum nm_state {
 #define S(name, text) NM_##name,
 #include "model/states.tbl.h"

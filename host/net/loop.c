@@ -231,7 +231,7 @@ static void loop_queue_work(struct nm_env *env, struct nm_work *work)
 {
     uv_work_t *u = (uv_work_t *)work->impl;
 
-    _Static_assert(sizeof(uv_work_t) <= sizeof work->impl, "room for libuv's request");
+    static_assert(sizeof(uv_work_t) <= sizeof work->impl, "room for libuv's request");
     nm_assert_loop();
     u->data = work;
     env_get_loop(env)->work_n++;

@@ -6,8 +6,6 @@
 #ifndef NET_REVOCATION_H
 #define NET_REVOCATION_H
 
-#include <stdbool.h>
-
 struct net_loop;
 struct net_tls;
 struct x509_st;

@@ -193,7 +193,7 @@ void net_lane_work(struct net_loop *loop, enum net_lane lane_id, uint64_t tenant
     struct work_item *item = (struct work_item *)work->impl;
     struct work_lane *lane;
 
-    _Static_assert(sizeof(struct work_item) <= sizeof work->impl, "space for the list");
+    static_assert(sizeof(struct work_item) <= sizeof work->impl, "space for the list");
     nm_assert_loop();
     if (!loop->workers)
         loop->workers = workers_new(loop);

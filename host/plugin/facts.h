@@ -5,7 +5,6 @@
 #ifndef PLUGIN_FACTS_H
 #define PLUGIN_FACTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "model/model.h"

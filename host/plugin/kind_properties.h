@@ -3,7 +3,6 @@
 #ifndef PLUGIN_KIND_PROPERTIES_H
 #define PLUGIN_KIND_PROPERTIES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The condition for starting a plugin with the agent. Every other plugin starts with its

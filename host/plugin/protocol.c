@@ -3,8 +3,7 @@
  * defines the schemas of their bodies. */
 #include "plugin/protocol.h"
 
-_Static_assert(sizeof(struct pw_header) == 16,
-               "the header of a frame must have 16 bytes");
+static_assert(sizeof(struct pw_header) == 16, "the header of a frame must have 16 bytes");
 
 #define R(T, m) NOMAD_FIELD(struct T, m)
 #define BYTES(T, m)                                                                      \

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fills the placement metrics of an allocation (AllocMetric), which record why nodes were
  * not chosen, in Nomad's wording. */
+#include <stdckdint.h>
+
 #include "sched/ctx.h"
 
 /* A reason can quote the job, and each allocation stores its reasons. */
@@ -111,7 +113,7 @@ static int64_t sum_add_product(int64_t sum, int64_t each, int64_t n)
 {
     int64_t all;
 
-    if (__builtin_mul_overflow(each, n, &all) || __builtin_add_overflow(sum, all, &sum))
+    if (ckd_mul(&all, each, n) || ckd_add(&sum, sum, all))
         return INT64_MAX;
     return sum;
 }

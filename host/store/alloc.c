@@ -100,8 +100,8 @@ static struct store_alloc *record_mutable(const struct store_alloc *row)
     return (struct store_alloc *)(uintptr_t)row;
 }
 
-_Static_assert(sizeof(struct store_alloc) <= 200,
-               "a million of them are to fit into a small server");
+static_assert(sizeof(struct store_alloc) <= 200,
+              "a million of them are to fit into a small server");
 
 /* ---- open records ------------------------------------------------------------------ */
 static struct store_alloc **heap_open_slot(const struct alloc_heap *heap, uint32_t seat)

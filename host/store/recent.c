@@ -14,7 +14,7 @@ struct recent_rows {
     const void *row[RECENT_SLOTS];
     uint8_t table[RECENT_SLOTS];
 };
-_Static_assert(STORE_TABLES <= UINT8_MAX, "a table is stored in a byte");
+static_assert(STORE_TABLES <= UINT8_MAX, "a table is stored in a byte");
 
 struct recent_rows *recent_new(void)
 {

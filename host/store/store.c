@@ -339,7 +339,7 @@ void store_clear(struct store *store)
 
 #define SWAP(a, b)                                                                       \
     do {                                                                                 \
-        __typeof__(a) was_ = (a);                                                        \
+        typeof(a) was_ = (a);                                                            \
         (a) = (b);                                                                       \
         (b) = was_;                                                                      \
     } while (0)

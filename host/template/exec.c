@@ -20,7 +20,7 @@
 #define WORK_AT_ONCE_MAX (1u << 28)
 
 /* the innermost rendering of this thread, or NULL */
-static _Thread_local struct template_execution *current_run;
+static thread_local struct template_execution *current_run;
 
 /* Arguments of a function call. */
 struct exec_args {

@@ -5,7 +5,6 @@
 #ifndef NVML_H
 #define NVML_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum nvml_result {

@@ -217,7 +217,7 @@ static bool call_has_long_answer(const struct consul_call *call)
            !strncmp(call->path, "health/node/", strlen("health/node/"));
 }
 
-static _Thread_local int last_status;
+static thread_local int last_status;
 
 bool consul_can_serve_others(void)
 {

@@ -4,7 +4,6 @@
 #define CONSUL_JSON_STREAM_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* Longer objects are skipped, and so are invalid ones. */
 #define JSON_STREAM_OBJECT_MAX (64 << 10)

@@ -47,7 +47,7 @@ nomad_duration engine_get_timeout(const struct nomad_instance *in)
     return (nomad_duration){ ENGINE_TIMEOUT_NS };
 }
 
-static _Thread_local bool lost;
+static thread_local bool lost;
 
 void engine_lost_clear(void)
 {

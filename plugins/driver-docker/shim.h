@@ -14,7 +14,6 @@
 #define DOCKER_SHIM_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

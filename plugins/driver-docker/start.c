@@ -469,8 +469,8 @@ static void container_get_address(struct nomad_task *task, const struct config *
                                   const struct previous_start *start,
                                   struct nomad_network *ret)
 {
-    static _Thread_local char ip[64], values[64][24];
-    static _Thread_local const char *k[64], *v[64];
+    static thread_local char ip[64], values[64][24];
+    static thread_local const char *k[64], *v[64];
     struct http_answer answer;
     const char *name;
     json_t *n;

@@ -126,8 +126,8 @@ static bool guest_find_running(const struct nomad_guest *guest, bool *ret_known)
 }
 
 /* ---- start ------------------------------------------------------------------------- */
-static _Noreturn void guest_exec_child(const struct nomad_guest *guest, char *const *argv,
-                                       int out, int err)
+[[noreturn]] static void guest_exec_child(const struct nomad_guest *guest,
+                                          char *const *argv, int out, int err)
 {
     int null = open("/dev/null", O_RDWR);
     sigset_t none;

@@ -199,8 +199,8 @@ static void task_save_handle(struct nomad_task *task, const Go__Handle *h)
  * host copies them before this thread's next call. */
 static void task_report_network(const Go__Override *o, struct nomad_network *ret)
 {
-    static __thread char ip[64], numbers[64][12], labels[64][64];
-    static __thread const char *k[64], *v[64];
+    static thread_local char ip[64], numbers[64][12], labels[64][64];
+    static thread_local const char *k[64], *v[64];
 
     if (!o)
         return;

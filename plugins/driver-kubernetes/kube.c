@@ -49,7 +49,7 @@ static const char *permission_find_missing(struct nomad_instance *in,
                   { "watch", "pods" },
                   { "delete", "pods" },
                   { "patch", "secrets" } };
-    static _Thread_local char what[200];
+    static thread_local char what[200];
 
     for (size_t i = 0; i < sizeof needs / sizeof *needs; i++) {
         json_t *q = json_pack(

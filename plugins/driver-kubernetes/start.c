@@ -302,8 +302,8 @@ static bool pod_declares_port(const json_t *pod, int64_t number)
  * them to find the task that a service belongs to. */
 static void pod_get_address(struct pod *p, const json_t *pod, struct nomad_network *ret)
 {
-    static _Thread_local char ip[64], values[64][24];
-    static _Thread_local const char *k[64], *v[64];
+    static thread_local char ip[64], values[64][24];
+    static thread_local const char *k[64], *v[64];
     const struct nomad_task *task = p->task;
 
     snprintf(ip, sizeof ip, "%s", pod_get_known_status(p).ip);

@@ -275,8 +275,8 @@ static void run_start(struct nomad_task *task)
 static void config_get_network(const struct mock_config *config,
                                struct nomad_network *network)
 {
-    static _Thread_local char label[64];
-    static _Thread_local const char *key, *value;
+    static thread_local char label[64];
+    static thread_local const char *key, *value;
     const char *colon = strchr(config->driver_port_map, ':');
 
     network->ip = config->driver_ip;

@@ -62,7 +62,7 @@ nomad_duration engine_get_timeout(const struct nomad_instance *in)
 }
 
 /* True if Podman did not respond to a request of this thread. */
-static _Thread_local bool lost;
+static thread_local bool lost;
 
 int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_request *rq,
                 struct nomad_http_response *rs, const char *path)
@@ -527,8 +527,8 @@ static int bindings_find_port(json_t *bindings, int64_t node_port)
 static void network_set_ports(const struct nomad_task *task, const json_t *description,
                               struct nomad_network *ret)
 {
-    static _Thread_local char numbers[PORTS_MAX][12];
-    static _Thread_local const char *labels[PORTS_MAX], *values[PORTS_MAX];
+    static thread_local char numbers[PORTS_MAX][12];
+    static thread_local const char *labels[PORTS_MAX], *values[PORTS_MAX];
     json_t *bindings =
         json_object_get(json_object_get(description, "HostConfig"), "PortBindings");
     uint32_t count = 0;
@@ -551,7 +551,7 @@ static void network_set_ports(const struct nomad_task *task, const json_t *descr
 static void container_get_address(struct nomad_task *task, const char *id,
                                   struct nomad_network *ret)
 {
-    static _Thread_local char ip[64];
+    static thread_local char ip[64];
     struct http_answer answer;
 
     *ip = '\0';

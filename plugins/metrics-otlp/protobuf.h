@@ -4,7 +4,6 @@
 #ifndef OTLP_PROTOBUF_H
 #define OTLP_PROTOBUF_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,6 +2,7 @@
 /* Implements the built-in functions of the Sentinel language, which need no import. */
 #include <errno.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 #include "internal.h"
@@ -152,7 +153,7 @@ static struct sentinel_value builtin_range(struct sentinel_run *run,
     while (step > 0 ? i < end : i > end) {
         run_step(run, at, 1);
         list_add(run, value.list, value_int(i));
-        if (__builtin_add_overflow(i, step, &i))
+        if (ckd_add(&i, i, step))
             break;
     }
     return value;

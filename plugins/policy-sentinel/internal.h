@@ -11,7 +11,6 @@
 #define SENTINEL_INTERNAL_H
 
 #include <setjmp.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -13,7 +13,7 @@
 struct sentinel_block {
     struct sentinel_block *next;
     size_t used, size;
-    _Alignas(max_align_t) char data[];
+    alignas(max_align_t) char data[];
 };
 
 /* Allocates memory of the run. Returns NULL at the memory limit instead of aborting the

@@ -3,6 +3,7 @@
  * result for an undefined operand is undefined. */
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
+#include <stdckdint.h>
 
 #include <math.h>
 
@@ -34,11 +35,11 @@ static struct sentinel_value calculate_int(struct sentinel_run *run,
     if ((op == OP_DIVIDE || op == OP_MODULO) && right == 0)
         run_fail(run, at, "division by zero");
     if (op == OP_ADD)
-        overflow = __builtin_add_overflow(left, right, &result);
+        overflow = ckd_add(&result, left, right);
     else if (op == OP_SUBTRACT)
-        overflow = __builtin_sub_overflow(left, right, &result);
+        overflow = ckd_sub(&result, left, right);
     else if (op == OP_MULTIPLY)
-        overflow = __builtin_mul_overflow(left, right, &result);
+        overflow = ckd_mul(&result, left, right);
     else
         overflow = left == INT64_MIN && right == -1;
     if (overflow)

@@ -65,7 +65,7 @@ struct world {
 extern bool verbose;
 
 /* Prints the seed and the violated rule, and ends the process. */
-_Noreturn void report_violation(struct world *world, const char *fmt, ...)
+[[noreturn]] void report_violation(struct world *world, const char *fmt, ...)
     NM_PRINTF(2, 3);
 
 #define TRACE(w, ...)                                                                    \

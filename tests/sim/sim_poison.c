@@ -22,7 +22,7 @@ static int poisoned; /* number of lost leaders */
 static enum { CRASH_NEVER, CRASH_IN_EVALUATION, CRASH_IN_DRY_RUN } crash_place;
 static const struct sched *crashed_scheduler;
 
-__typeof__(sched_process) __real_sched_process, __wrap_sched_process;
+typeof(sched_process) __real_sched_process, __wrap_sched_process;
 
 int __wrap_sched_process(struct sched *scheduler, const struct sched_input *input,
                          struct nm_arena *arena, struct sched_output *output,

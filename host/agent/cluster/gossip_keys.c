@@ -75,8 +75,8 @@ static int keys_save(struct agent *ag, const nomad_strings *strings,
     return r;
 }
 
-_Static_assert(GOSSIP_KEYS_MAX == 16 && RPC_LINK_KEYS == GOSSIP_KEYS_MAX,
-               "see KEYRING_FULL");
+static_assert(GOSSIP_KEYS_MAX == 16 && RPC_LINK_KEYS == GOSSIP_KEYS_MAX,
+              "see KEYRING_FULL");
 
 int gossip_keys_load(struct agent *ag, struct nm_error *error)
 {

@@ -3,7 +3,6 @@
 #ifndef NM_GUARD_H
 #define NM_GUARD_H
 
-#include <stdbool.h>
 #include <sys/resource.h>
 
 /* Disables core dumps, and tracing and memory access by other processes of the same user.

@@ -10,7 +10,6 @@
 #ifndef NM_LOG_H
 #define NM_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum nm_log_level { NM_LOG_TRACE, NM_LOG_DEBUG, NM_LOG_INFO, NM_LOG_WARN, NM_LOG_ERROR };

@@ -14,8 +14,8 @@
 #include "base/memory/heap.h"
 
 #include <malloc.h>
-#include <stdalign.h>
 #include <stdatomic.h>
+#include <stdckdint.h>
 
 atomic_bool nm_guarded;
 
@@ -95,7 +95,7 @@ void *nm_realloc(void *data, size_t n, size_t size)
     size_t bytes, old;
     void *moved;
 
-    if (__builtin_mul_overflow(n, size, &bytes))
+    if (ckd_mul(&bytes, n, size))
         heap_check(NULL);
     old = data && atomic_load_explicit(&nm_guarded, memory_order_relaxed)
               ? malloc_usable_size(data)
@@ -109,13 +109,13 @@ void *nm_realloc(void *data, size_t n, size_t size)
 }
 
 /* ---- deferred freeing -------------------------------------------------------------- */
-#define PIECES 250u /* pieces that are freed in one loop iteration */
-#define MANY 500u   /* arenas with more pieces are queued and freed in parts */
+#define PIECES 250u   /* pieces that are freed in one loop iteration */
+#define MANY 500u     /* arenas with more pieces are queued and freed in parts */
 #define QUEUED_MAX 2u /* further arenas are freed at once, unless they keep many */
 
 /* Arenas of this thread that are no longer used but not freed yet. `settles` is set when
  * the thread has called nm_heap_settle(): it then frees large arenas in parts. */
-static _Thread_local struct {
+static thread_local struct {
     bool settles;
     struct nm_arena **v;
     size_t n, cap;
@@ -128,10 +128,9 @@ static _Thread_local struct {
 #define SPARE_MIN 1024u
 #define SPARE_SIZES 7u           /* the powers of two from SPARE_MIN to CHUNK_MAX */
 #define SPARE_BYTES (128u << 10) /* limit for each size */
-_Static_assert(SPARE_MIN << (SPARE_SIZES - 1) == CHUNK_MAX,
-               "every usual size has a list");
+static_assert(SPARE_MIN << (SPARE_SIZES - 1) == CHUNK_MAX, "every usual size has a list");
 
-static _Thread_local struct arena_spares {
+static thread_local struct arena_spares {
     struct arena_chunk *first;
     size_t bytes;
 } spares[SPARE_SIZES];
@@ -279,7 +278,7 @@ struct nm_arena *nm_arena_new_sized(size_t size)
 {
     struct nm_arena *arena = nm_arena_new();
 
-    if (__builtin_add_overflow(sizeof *arena->head, size, &arena->total))
+    if (ckd_add(&arena->total, sizeof *arena->head, size))
         heap_check(NULL);
     arena->head = heap_check(malloc(arena->total));
     *arena->head = (struct arena_chunk){ .size = size };
@@ -450,7 +449,7 @@ void *nm_arena_get_n(struct nm_arena *arena, size_t n, size_t size)
 {
     size_t bytes;
 
-    if (__builtin_mul_overflow(n, size, &bytes))
+    if (ckd_mul(&bytes, n, size))
         heap_check(NULL);
     return nm_arena_get(arena, bytes ? bytes : 1);
 }
@@ -605,14 +604,14 @@ void nm_buf_reserve(struct nm_buf *buffer, size_t more)
 {
     size_t need, cap;
 
-    if (__builtin_add_overflow(buffer->n, more, &need) || need == SIZE_MAX)
+    if (ckd_add(&need, buffer->n, more) || need == SIZE_MAX)
         heap_check(NULL);
     need++; /* space for a terminator */
     if (need <= buffer->cap)
         return;
     cap = buffer->cap ? buffer->cap : 64;
     while (cap < need)
-        if (__builtin_mul_overflow(cap, 2, &cap))
+        if (ckd_mul(&cap, cap, 2))
             heap_check(NULL);
     buffer->p = nm_realloc(buffer->p, cap, 1);
     buffer->cap = cap;

@@ -4,7 +4,6 @@
 #ifndef NM_HEAP_H
 #define NM_HEAP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Does a bounded part of the heap's pending work. Call it at the end of each loop

@@ -5,6 +5,7 @@
 #include "base/text/duration.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 static const struct {
     const char *unit;
@@ -48,9 +49,8 @@ int nm_duration_parse(const char *text, int64_t *ret_ns)
         bool any = false;
 
         for (; isdigit((unsigned char)*text); text++, any = true)
-            if (__builtin_mul_overflow(whole, 10, &whole) ||
-                __builtin_add_overflow(whole, (uint64_t)(*text - '0'), &whole) ||
-                whole > max)
+            if (ckd_mul(&whole, whole, 10) ||
+                ckd_add(&whole, whole, (uint64_t)(*text - '0')) || whole > max)
                 return -ERANGE;
         if (*text == '.')
             for (text++; isdigit((unsigned char)*text); text++, any = true)
@@ -60,11 +60,11 @@ int nm_duration_parse(const char *text, int64_t *ret_ns)
                 }
         if (!any || !(text = duration_parse_unit(text, &ns)))
             return -EINVAL;
-        if (__builtin_mul_overflow(whole, ns, &part) || part > max)
+        if (ckd_mul(&part, whole, ns) || part > max)
             return -ERANGE;
         if (frac)
             part += (uint64_t)((double)frac * ((double)ns / scale));
-        if (__builtin_add_overflow(total, part, &total) || total > max)
+        if (ckd_add(&total, total, part) || total > max)
             return -ERANGE;
     }
     if (!neg && total > INT64_MAX)
@@ -179,7 +179,7 @@ int64_t nm_time_to_ns(struct nm_time time)
 {
     int64_t ns;
 
-    if (nm_time_is_zero(time) || __builtin_mul_overflow(time.sec, NM_SECOND, &ns))
+    if (nm_time_is_zero(time) || ckd_mul(&ns, time.sec, NM_SECOND))
         return 0;
     return ns + time.nsec;
 }

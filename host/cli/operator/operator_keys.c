@@ -3,6 +3,7 @@
 #include "cli/cli_internal.h"
 #include "cli/operator/snapshot_file.h"
 
+#include <stdckdint.h>
 #include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
@@ -77,7 +78,7 @@ int cli_operator_root_keyring_rotate(struct cli *cli)
         return cli_fail("The \"-now\" and \"-prepublish\" flags cannot be used together");
     if (publish && nm_duration_parse(publish, &wait) < 0)
         return cli_fail("error: time: invalid duration \"%s\"", publish);
-    if (__builtin_add_overflow(nm_now_ns(), wait, &publish_ns))
+    if (ckd_add(&publish_ns, nm_now_ns(), wait))
         return cli_fail("error: \"-prepublish %s\" ends after the year 2262: use a "
                         "shorter duration",
                         publish);

@@ -4,8 +4,6 @@
 #ifndef CLIENT_NODE_PLUGINS_H
 #define CLIENT_NODE_PLUGINS_H
 
-#include <stdbool.h>
-
 struct client;
 
 /* Selects the plugins for this machine, sets client->cloud, and requests the

@@ -15,8 +15,6 @@
 #ifndef CLIENT_CHECK_STATE_H
 #define CLIENT_CHECK_STATE_H
 
-#include <stdbool.h>
-
 /* The client saves these numbers, so append new states. */
 enum check_state {
     CHECK_AWAITED,   /* The check has no result yet. */

@@ -95,7 +95,7 @@ static int trial_read_file(void *arg, const char *path, struct nm_buf *out,
 }
 
 /* The callbacks for random bytes and addresses have no argument. */
-static _Thread_local struct template_trial *current_trial;
+static thread_local struct template_trial *current_trial;
 
 static void trial_fill_random(void *data, size_t size)
 {

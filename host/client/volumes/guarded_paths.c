@@ -79,7 +79,7 @@ static struct guarded_path *guarded_path_new(const char *path,
 
 /* Writes `index` to `fd` as soon as the lookup of `path` has ended. A lookup that hangs
  * can outlast each signal, so this process keeps no other descriptor of the agent. */
-static _Noreturn void probe_run(const char *path, uint32_t index, int fd)
+[[noreturn]] static void probe_run(const char *path, uint32_t index, int fd)
 {
     struct stat status;
     sigset_t none;

@@ -8,6 +8,8 @@
  *   -> the checks of the final job (access/admit.h)
  *
  * The first step that fails ends the admission. Validation reports all of its errors. */
+#include <stdckdint.h>
+
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "base/text/strings.h"
@@ -335,8 +337,7 @@ static void check_warn_instances(struct job_admit_check *check)
 
         /* After a failover, this region can run the instances of all others. */
         for (uint32_t k = 0; k < region_count; k++)
-            if (k != own &&
-                __builtin_add_overflow(count, jobspec_region_count(job, k, i), &count))
+            if (k != own && ckd_add(&count, count, jobspec_region_count(job, k, i)))
                 count = INT64_MAX;
         check_warn_services(check, &group->services, count);
         for (uint32_t k = 0; k < group->tasks.n; k++)

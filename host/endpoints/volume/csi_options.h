@@ -6,8 +6,6 @@
 #ifndef ENDPOINTS_CSI_OPTIONS_H
 #define ENDPOINTS_CSI_OPTIONS_H
 
-#include <stdbool.h>
-
 /* Returns true if the flag gives a task no further access, whatever the other flags are.
  */
 bool csi_flag_is_harmless(const char *flag);

@@ -175,7 +175,7 @@ static void child_switch_user(const struct executor_child *child)
 
     /* The functions of the C library would also try to change the supervisor's threads,
      * which do not exist in this process. */
-    _Static_assert(sizeof(long) == 8, "these system calls can have IDs of 16 bits");
+    static_assert(sizeof(long) == 8, "these system calls can have IDs of 16 bits");
     if (syscall(SYS_setgroups, n, groups) < 0 && (errno != EPERM || geteuid() == 0))
         child_fail(child, errno, "cannot set supplementary groups: %s", strerror(errno));
     if (syscall(SYS_setresgid, spec->gid, spec->gid, spec->gid) < 0 ||

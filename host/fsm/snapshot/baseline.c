@@ -10,7 +10,7 @@
 /* A job and its current version can be one object, so the key includes the table. */
 static uint64_t row_get_key(int table, const void *row)
 {
-    _Static_assert(STORE_TABLES <= 256, "the table must fit into the lowest byte");
+    static_assert(STORE_TABLES <= 256, "the table must fit into the lowest byte");
     return (uint64_t)(uintptr_t)row << 8 | (uint64_t)table;
 }
 

@@ -2,6 +2,8 @@
 /* Validates a job and reports everything that is wrong with it, not only the first error.
  * This file calls the checks in order and collects the results; the checks of each object
  * have their own file. */
+#include <stdckdint.h>
+
 #include "jobspec/validate/validate.h"
 
 enum { PRIORITY_MAX = 100, COUNT_MAX = 50000, NAME_LENGTH_MAX = 128 };
@@ -167,7 +169,7 @@ static int job_total_count_validate(const struct nm_job *job, int64_t max,
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *tg = NM_AT(nm_task_group, job->task_groups, i);
 
-        if (__builtin_add_overflow(total, NM_MAX(tg->count, 0), &total))
+        if (ckd_add(&total, total, NM_MAX(tg->count, 0)))
             total = INT64_MAX;
     }
     assert(total >= 0); /* the sum neither overflows nor includes negative counts */

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Validates a task and its resources. */
+#include <stdckdint.h>
+
 #include "jobspec/validate/validate.h"
 #include "jobspec/fixed_names.h"
 
@@ -154,7 +156,7 @@ static void task_logs_validate(const struct nm_log_config *config,
 {
     int64_t used;
 
-    if (__builtin_mul_overflow(config->max_files, config->max_file_size_mb, &used))
+    if (ckd_mul(&used, config->max_files, config->max_file_size_mb))
         used = INT64_MAX;
     if (config->max_files < 1)
         faults_add(faults, "minimum number of files is 1; got %lld",

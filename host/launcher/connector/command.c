@@ -196,8 +196,8 @@ static int supervisor_enter(const struct container_supervisor *supervisor)
     return child < 0 || prctl(PR_SET_CHILD_SUBREAPER, 1) < 0 ? -errno : 0;
 }
 
-static _Noreturn void runtime_exec(const struct container_command *command,
-                                   const char **argv)
+[[noreturn]] static void runtime_exec(const struct container_command *command,
+                                      const char **argv)
 {
     sigset_t none;
 

@@ -140,7 +140,7 @@ static int conntrack_delete_if_matching(const struct nlmsghdr *entry, void *argu
 /* Returns -errno if the kernel rejects the request for the list. */
 static int conntrack_forget_port(const struct port_map *port, bool narrowed)
 {
-    static _Thread_local _Alignas(struct nlmsghdr) char answer[65536];
+    static thread_local alignas(struct nlmsghdr) char answer[65536];
     _cleanup_close_ int list_fd =
         socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     _cleanup_close_ int delete_fd =

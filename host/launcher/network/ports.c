@@ -109,7 +109,7 @@ static bool listeners_ask_kernel(struct listener_list *list, int family, int pro
 {
     _cleanup_close_ int fd =
         socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
-    _Alignas(struct nlmsghdr) char answer[32768];
+    alignas(struct nlmsghdr) char answer[32768];
     const struct {
         struct nlmsghdr header;
         struct inet_diag_req_v2 body;

@@ -56,7 +56,7 @@ static void rtnl_add_ip(struct nlmsghdr *request, uint16_t type, const struct nm
  * next acknowledgment is the answer. */
 static int rtnl_send_request(int fd, const struct nlmsghdr *request)
 {
-    _Alignas(struct nlmsghdr) char answer[8192];
+    alignas(struct nlmsghdr) char answer[8192];
     int status = MNL_CB_OK;
 
     if (send(fd, request, request->nlmsg_len, 0) < 0)

@@ -5,6 +5,8 @@
  * A single byte can stand for an object of a kilobyte. Therefore the memory for a message
  * is limited by its length (nm_decode_memory_max): msgpack_check_memory is called before
  * each object and each array. */
+#include <stdckdint.h>
+
 #include "model/codec/compact.h"
 #include "model/codec/decode.h"
 #include "model/codec/msgpack_reader.h"
@@ -321,8 +323,8 @@ static int msgpack_decode_time(struct msgpack_reader *reader,
 {
     if (head->type != T_STR || head->n != 15 || reader->p[0] != 1)
         return msgpack_fail_type(reader, field);
-    if (__builtin_add_overflow((int64_t)msgpack_read_big_endian(reader->p + 1, 8),
-                               NM_TIME_ZERO_SEC, &ret->sec) ||
+    if (ckd_add(&ret->sec, (int64_t)msgpack_read_big_endian(reader->p + 1, 8),
+                NM_TIME_ZERO_SEC) ||
         ret->sec < TIME_SEC_MIN || ret->sec > TIME_SEC_MAX)
         return nm_fail(reader->error, -EINVAL,
                        "msgpack: the time '%s' is not in the years 0 to 9999",

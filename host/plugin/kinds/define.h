@@ -18,7 +18,7 @@
 #define KIND_OPS struct KIND_NAME(nomad_, )
 #endif
 #define KIND_OPS_OF(job) ((const KIND_OPS *)(const void *)&(job)->worker->ops)
-_Static_assert(sizeof(KIND_OPS) <= WORKER_OPS_MAX, "the kind has too many functions");
+static_assert(sizeof(KIND_OPS) <= WORKER_OPS_MAX, "the kind has too many functions");
 
 /* Schemas. The type of a member determines its encoding. */
 /* clang-format off */
@@ -29,7 +29,7 @@ _Static_assert(sizeof(KIND_OPS) <= WORKER_OPS_MAX, "the kind has too many functi
     nomad_blocks: NOMAD_BLOCKS, nm_list: NOMAD_BLOCKS, nomad_any: NOMAD_ANY, \
     default: NOMAD_BLOCK)
 #define CHECK_MEMBER(message, type, member, schema) \
-    _Static_assert(sizeof(type) == sizeof(__typeof__(((struct message *)0)->member)), \
+    static_assert(sizeof(type) == sizeof(typeof(((struct message *)0)->member)), \
                    #message "." #member " has another type in the table");
 /* clang-format on */
 #define DEFINE_MEMBER(message, type, member, schema)                                     \

@@ -12,7 +12,7 @@
 #define TOKEN_HEADER "X-Nomad-Token"
 
 /* The session of this thread's request. The argument of `poll` belongs to the plugin. */
-static _Thread_local const struct nomad_session *requesting_session;
+static thread_local const struct nomad_session *requesting_session;
 
 static bool session_wait(const struct nomad_session *session, nomad_duration time)
 {
@@ -105,7 +105,7 @@ static int session_remove_blob(const struct nomad_session *session, const char *
 
 static int session_receive_sockets(struct worker_session *session)
 {
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof session->sockets)];
+    alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof session->sockets)];
     _cleanup_close_ int connection = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     struct iovec data = { &(char){ 0 }, 1 };
     struct msghdr message = { .msg_iov = &data,

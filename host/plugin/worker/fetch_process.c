@@ -192,7 +192,7 @@ static void child_limit_memory(void)
 #endif
 }
 
-static _Noreturn void child_run(const struct fetch_process *process, pid_t parent)
+[[noreturn]] static void child_run(const struct fetch_process *process, pid_t parent)
 {
     struct nomad_fetch_request request = *process->request;
     struct fetch_shared *shared = process->shared;

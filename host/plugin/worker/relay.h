@@ -4,7 +4,6 @@
 #define PLUGIN_RELAY_H
 
 #include <curl/curl.h>
-#include <stdbool.h>
 
 /* Starts a relay thread. `curl` is a connected libcurl handle (CURLOPT_CONNECT_ONLY),
  * with `fd` as its socket. `to` is its CURLOPT_CONNECT_TO list, or NULL. Returns a

@@ -10,8 +10,8 @@
 #include "plugin/worker/worker.h"
 
 /* ---- reason and deadline of each thread's current call ---------------------------- */
-static _Thread_local char reason[1024];
-static _Thread_local int64_t until_ns;
+static thread_local char reason[1024];
+static thread_local int64_t until_ns;
 
 void thread_set_deadline(int64_t ns)
 {
@@ -84,7 +84,7 @@ void services_limit_rate(struct worker *worker)
     static const int64_t step = NM_SECOND / LINES_PER_S;
     /* Monotonic times. Each line advances `paid`, and the thread sleeps while `paid` is
      * in the future. `told` is when the thread was last delayed. */
-    static _Thread_local int64_t paid, told;
+    static thread_local int64_t paid, told;
     int64_t now = nm_mono_ns(), ahead;
     struct pw_line line = { .task = "",
                             .severity = NOMAD_WARN,

@@ -3,7 +3,6 @@
 #ifndef SCHED_CONSTRAINT_H
 #define SCHED_CONSTRAINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define OPERAND_BYTES_PER_WORK 64 /* bytes that count as one unit of ctx_count_work() */

@@ -215,7 +215,7 @@ bool sched_allocs_fit(const struct nm_node *node, const nm_list *allocs,
 double sched_pow10(double x)
 {
     /* Equal nodes with equal allocations are frequent, and pow() is slow. */
-    static _Thread_local struct {
+    static thread_local struct {
         double x, power; /* power 0: unused */
     } known[64];
     uint64_t bits;

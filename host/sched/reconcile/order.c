@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides whether each task group can start, from the job's queue, the schedules and the
  * dependencies (order.h). */
+#include <stdckdint.h>
+
 #include "sched/reconcile/order.h"
 
 #include "jobspec/jobspec.h"
@@ -191,7 +193,7 @@ static void dependency_apply_policy(struct sched_context *context,
     char text[40];
 
     if (nm_state_is(status->state, NM_DEPENDENCY_WAITING) && dep->timeout.ns > 0 &&
-        !__builtin_add_overflow(since, dep->timeout.ns, &deadline)) {
+        !ckd_add(&deadline, since, dep->timeout.ns)) {
         if (context->in->now_ns < deadline) {
             order_expect_change(context, deadline);
             return;

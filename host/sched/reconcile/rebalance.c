@@ -14,6 +14,8 @@
  *
  * [R4] No allocation moves to a node on which this version of its group has failed. It
  * would fail there, too, return by rescheduling, and move again. */
+#include <stdckdint.h>
+
 #include "sched/reconcile/order.h"
 
 #include "sched/node/select.h"
@@ -233,7 +235,7 @@ static void balance_list_move(struct rebalance_state *state, const struct nm_all
     nm_list_push(context->arena, &context->order->moves, move);
     context->order_due = context->order_due || !*waits_for;
     if (nm_streq(waits_for, "budget") &&
-        !__builtin_add_overflow(state->oldest_ns, state->rules.interval.ns, &at))
+        !ckd_add(&at, state->oldest_ns, state->rules.interval.ns))
         order_expect_change(context, at);
 }
 

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reconciles a whole job: chooses its deployment, sorts its allocations by task group,
  * and stops the allocations of stopped jobs. reconcile_group.c handles one group. */
+#include <stdckdint.h>
+
 #include "jobspec/jobspec.h"
 #include "sched/reconcile/order.h"
 #include "sched/reconcile/reconcile.h"
@@ -88,8 +90,7 @@ int64_t sched_get_group_count(const struct store *store, const struct nm_job *jo
     shares = nm_alloc(job->task_groups.n * sizeof *shares);
     jobspec_failover_shares(job, &failover->regions, job->region, shares);
     for (uint32_t i = 0; i < job->task_groups.n; i++)
-        if (job->task_groups.v[i] == group &&
-            __builtin_add_overflow(count, shares[i], &count))
+        if (job->task_groups.v[i] == group && ckd_add(&count, count, shares[i]))
             return INT64_MAX;
     return count;
 }
@@ -498,7 +499,7 @@ static void reconciler_add_failover(struct reconciler *reconciler, struct nm_map
         if (!shares[i])
             continue;
         more = NM_SHALLOW(reconciler->context->arena, nm_task_group, tg);
-        if (__builtin_add_overflow(tg->count, shares[i], &more->count))
+        if (ckd_add(&more->count, tg->count, shares[i]))
             more->count = INT64_MAX;
         group->tg = more;
         group->own_count = tg->count;

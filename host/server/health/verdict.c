@@ -20,6 +20,8 @@
  *      fault that no instance repairs also counts while the new instance waits for a
  *      stopping one, because a proxy that does not answer prolongs that stop.
  */
+#include <stdckdint.h>
+
 #include "server/health/verdict.h"
 
 #include "base/text/strings.h"
@@ -273,7 +275,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
 
         group->group = job->task_groups.v[i];
         group->has_ignored_check = health_group_has_ignored_check(group->group);
-        if (__builtin_add_overflow(group->group->count, shares[i], &group->count))
+        if (ckd_add(&group->count, group->group->count, shares[i]))
             group->count = INT64_MAX;
     }
     qsort(tally->groups, job->task_groups.n, sizeof *tally->groups, group_compare);
@@ -1453,7 +1455,7 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
         limit_ns = group->update->healthy_deadline.ns;
     else if (group->migrate)
         limit_ns = group->migrate->healthy_deadline.ns;
-    if (limit_ns <= 0 || __builtin_add_overflow(since_ns, limit_ns, &at_ns))
+    if (limit_ns <= 0 || ckd_add(&at_ns, since_ns, limit_ns))
         return false;
     if (at_ns <= tally->now_ns)
         at_ns = alloc_get_recovery_deadline(tally, group, alloc);

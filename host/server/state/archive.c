@@ -20,7 +20,7 @@
 struct tar_header {
     char name[100], mode[24], size[12], time_and_sum[20], type, rest[355];
 };
-_Static_assert(sizeof(struct tar_header) == BLOCK, "a block of tar");
+static_assert(sizeof(struct tar_header) == BLOCK, "a block of tar");
 
 /* Appends a line of SHA256SUMS, and frees the digest. */
 static void sums_add_line(struct nm_buf *sums, const char *name,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions of sprig for numbers. Integers are converted to int64, floats to float64. */
 #include <math.h>
+#include <stdckdint.h>
 
 #include "template/sprig/sprig.h"
 
@@ -296,7 +297,7 @@ static struct template_value *numbers_from_to(struct template_call *call, int64_
             template_call_fail(call, "more than %u items", NM_MEMBERS_MAX);
             return NULL;
         }
-        if (__builtin_add_overflow(i, step, &i))
+        if (ckd_add(&i, i, step))
             break;
     }
     return value;

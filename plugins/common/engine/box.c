@@ -257,7 +257,7 @@ int box_request_exit(struct engine_container *container, const char *query, int 
 
 int engine_poll_frozen(void *instance)
 {
-    static _Thread_local int64_t next_ping_ns;
+    static thread_local int64_t next_ping_ns;
     struct http_answer answer;
     int code;
 

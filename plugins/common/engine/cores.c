@@ -18,7 +18,7 @@ static struct {
 } all = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* Processors of the container that this thread is creating. */
-static _Thread_local char given[ENGINE_CPUS] = UNKNOWN;
+static thread_local char given[ENGINE_CPUS] = UNKNOWN;
 
 const char *cores_get_shared(void)
 {

@@ -3,7 +3,6 @@
 #ifndef ENGINE_DESTINATION_H
 #define ENGINE_DESTINATION_H
 
-#include <stdbool.h>
 #include <jansson.h>
 
 /* Returns true if "[SCHEME://]HOST[:PORT][/PATH]" can lead to another service than a

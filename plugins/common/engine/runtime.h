@@ -4,7 +4,6 @@
 #define ENGINE_RUNTIME_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #include "nomad/driver.h"
 

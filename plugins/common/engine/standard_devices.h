@@ -4,7 +4,6 @@
 #ifndef STANDARD_DEVICES_H
 #define STANDARD_DEVICES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Exit code of a search that has found another device file. */

@@ -5,7 +5,6 @@
 #define PLUGINS_ANSWER_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 struct http_answer {
     long status;

@@ -6,8 +6,6 @@
 #ifndef PLUGINS_ORIGIN_H
 #define PLUGINS_ORIGIN_H
 
-#include <stdbool.h>
-
 #include "nomad/plugin.h"
 
 struct net_origin {

@@ -4,7 +4,6 @@
 #ifndef PLUGINS_RETRY_H
 #define PLUGINS_RETRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

@@ -3,7 +3,6 @@
 #ifndef PLUGINS_URL_PART_H
 #define PLUGINS_URL_PART_H
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -4,7 +4,6 @@
 #ifndef CONNECTOR_H
 #define CONNECTOR_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define CONNECTOR_NAME "nomad-connector"

@@ -4,7 +4,6 @@
 #ifndef IDS_H
 #define IDS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "nomad/driver.h"

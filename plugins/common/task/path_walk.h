@@ -5,8 +5,6 @@
 #ifndef PATH_WALK_H
 #define PATH_WALK_H
 
-#include <stdbool.h>
-
 #include "nomad/schema.h"
 
 struct path_walk {

@@ -4,7 +4,6 @@
 #ifndef PROC_STAT_H
 #define PROC_STAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct proc_stat {

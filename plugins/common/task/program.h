@@ -3,7 +3,6 @@
 #ifndef PROGRAM_H
 #define PROGRAM_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #define PROGRAM_PATH "/usr/local/bin:/usr/bin:/bin" /* used if PATH is not set */

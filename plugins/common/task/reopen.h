@@ -3,8 +3,6 @@
 #ifndef REOPEN_H
 #define REOPEN_H
 
-#include <stdbool.h>
-
 /* Closes an O_PATH descriptor, and returns a descriptor that reads the same regular file
  * or folder, or -1 with errno. Other types fail with ENXIO: a task can create device
  * files, and merely opening one can start a watchdog. `allows_disk` also accepts a block

@@ -3,7 +3,6 @@
 #ifndef UNKNOWN_H
 #define UNKNOWN_H
 
-#include <stdbool.h>
 #include <string.h>
 
 /* A job can also write this text, so the result must not relax the checks of a start. */

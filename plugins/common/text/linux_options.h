@@ -4,8 +4,6 @@
 #ifndef LINUX_OPTIONS_H
 #define LINUX_OPTIONS_H
 
-#include <stdbool.h>
-
 struct ulimit {
     const char *name;     /* in lower case, without "RLIMIT_" */
     long long soft, hard; /* -1: no limit */

@@ -5,7 +5,6 @@
 #ifndef COMMON_SNAPSHOT_NAME_H
 #define COMMON_SNAPSHOT_NAME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define SNAPSHOT_NAME_PREFIX "nomad-"

@@ -6,7 +6,6 @@
 #define TASK_USER_H
 
 #include <pwd.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct task_user {

@@ -5,7 +5,6 @@
 #define PLUGINS_TEXT_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

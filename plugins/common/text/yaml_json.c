@@ -5,7 +5,6 @@
 #include "common/text/yaml_json.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>

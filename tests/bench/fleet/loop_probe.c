@@ -21,7 +21,7 @@ struct counters {
 };
 
 static volatile struct counters *counters; /* NULL: nothing is measured */
-static _Thread_local int is_main_thread;
+static thread_local int is_main_thread;
 static int (*next_epoll_pwait)(int, struct epoll_event *, int, int, const sigset_t *);
 static int (*next_fdatasync)(int);
 

@@ -12,6 +12,6 @@ def scenario_mark(scenario):
     return pytest.param(scenario, marks=[pytest.mark.timeout(scenario.limit), *[pytest.mark.full] * (not scenario.short)])
 
 
-@pytest.mark.parametrize('scenario', map(scenario_mark, SCENARIOS))
+@pytest.mark.parametrize('scenario', [scenario_mark(scenario) for scenario in SCENARIOS])
 def test_fault(scenario, chance):
     print(scenario(chance))

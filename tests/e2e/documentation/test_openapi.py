@@ -15,7 +15,7 @@ import pytest
 from lib import ROOT, Agent, Failure, check_equal, pip_install
 
 SCRIPTS = pathlib.Path(__file__).with_name('openapi')
-TOOLS = 'schemathesis==4.1.4', 'hypothesis==6.138.15', 'openapi-spec-validator==0.7.2', 'openapi-python-client==0.26.1'
+TOOLS = 'schemathesis==4.32.5', 'hypothesis==6.179.0', 'openapi-spec-validator==0.9.0', 'openapi-python-client==0.29.1'
 CONFIG = 'enable_debug = true\nserver { oidc_issuer = "https://nomad.example.com" }'
 JOB = '''
 job "%s" {

@@ -7,7 +7,6 @@ import subprocess
 import pytest
 
 from lib import ROOT, Agent, installation_folder, pip_install
-from lib.common import go_require
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -21,7 +20,6 @@ def client_run(*command):
 
 @pytest.mark.timeout(600)
 def test_go_client():
-    go_require(26)
     with installation_folder('client-go') as folder:
         subprocess.run(['go', 'build', '-o', folder / 'walk', '.'], cwd=HERE / 'client_go', check=True)
     client_run(folder / 'walk')

@@ -136,7 +136,7 @@ def test_upgrade_under_load():
     balancer = Balancer(agent)
 
     def submit(version):
-        agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'count': COUNT, 'python': sys.executable, 'dir': agent.dir, 'version': version}))
+        agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'count': COUNT, 'python': '/usr/bin/python3', 'dir': agent.dir, 'version': version}))
 
     def balance_until(done, what):
         agent.until(lambda: (balancer.update(), done())[1], what, timeout=300)

@@ -7,7 +7,6 @@ import itertools
 import os
 import pathlib
 import random
-import re
 import shutil
 import socket
 import subprocess
@@ -107,13 +106,6 @@ def conda_install(*packages):
         return folder / 'bin'
 
 
-def go_require(minor):
-    """Lets the command `go` of this test be Go 1.MINOR or later. Debian 12 has Go 1.19."""
-    version = subprocess.run('go env GOVERSION', shell=True, capture_output=True, text=True).stdout
-    if not version.startswith('go1.') or int(re.match(r'go1\.(\d+)', version)[1]) < minor:
-        os.environ['PATH'] = f'{conda_install("go-nocgo")}:{os.environ["PATH"]}'
-
-
 def pip_install(*packages):
     """Installs packages of PyPI once, such as 'python-nomad==2.1.0', and returns the path of a Python that has them."""
     with installation_folder(packages[0].replace('==', '-')) as folder:
@@ -126,7 +118,7 @@ def pip_install(*packages):
 
 
 def npm_install(package):
-    """Installs a package of npm once, such as 'azurite@3.35.0', and returns the folder that contains node_modules."""
+    """Installs a package of npm once, such as 'azurite@3.38.0', and returns the folder that contains node_modules."""
     with installation_folder(package.lstrip('@').replace('/', '-').replace('@', '-')) as folder:
         complete = folder / 'installed'
         if not complete.exists():
@@ -153,18 +145,6 @@ def process_is_alive(pid):
         return pathlib.Path(f'/proc/{pid}/stat').read_text().rsplit(')', 1)[1].split()[0] not in 'ZX'
     except (FileNotFoundError, ProcessLookupError):
         return False
-
-
-def folder_scan_if_present(folder):
-    try:
-        return os.scandir(folder)
-    except (FileNotFoundError, ProcessLookupError):
-        return contextlib.nullcontext(())
-
-
-# Agents remove folders at any moment. Before Python 3.12, glob() and rglob() fail if a folder disappears during the search.
-if sys.version_info < (3, 12):
-    pathlib.Path._scandir = folder_scan_if_present
 
 
 def files_read(*folders):

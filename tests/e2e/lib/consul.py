@@ -15,7 +15,6 @@ import urllib.request
 import uuid
 
 from lib import Failure, Unavailable, free_ports, installation_folder, wait_until
-from lib.common import go_require
 
 KEYRING = '/usr/share/keyrings/debian-archive-keyring.gpg'
 
@@ -73,7 +72,6 @@ def program_of_mesh():
     with installation_folder('consul-mesh') as home:
         built = home / 'consul'
         if not built.exists():
-            go_require(23)
             print(f'# building Consul {MESH_VERSION} in {home}, which takes some minutes', flush=True)
             for name, text in MESH_FILES.items():
                 (home / name).parent.mkdir(parents=True, exist_ok=True)
@@ -87,7 +85,7 @@ MESH_VERSION = 'v1.14.4'
 MESH_FILES = {
     'go.mod': f'''module example.com/consul
 
-go 1.23
+go 1.27
 
 require (
 	github.com/hashicorp/consul {MESH_VERSION}
@@ -107,7 +105,7 @@ package tools
 import _ "github.com/hashicorp/consul"
 ''',
     # Replaces a module that contains the clients of all clouds, which are half of the work.
-    'discover/go.mod': 'module github.com/hashicorp/go-discover\n\ngo 1.23\n',
+    'discover/go.mod': 'module github.com/hashicorp/go-discover\n\ngo 1.27\n',
     'discover/discover.go': '''package discover
 
 import (

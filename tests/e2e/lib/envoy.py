@@ -75,6 +75,6 @@ def program():
 def checker(folder):
     """Writes the program that replaces Envoy into a folder, and returns its path."""
     path = pathlib.Path(folder) / 'envoy'
-    path.write_text(CHECKER % {'python': sys.executable, 'envoy': program()})
+    path.write_text(CHECKER % {'python': '/usr/bin/python3', 'envoy': program()})
     path.chmod(0o755)
     return path

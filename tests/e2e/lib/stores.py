@@ -87,7 +87,7 @@ class Azurite(Daemons):
     KEY = 'Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=='
 
     def start(self):
-        program = npm_install('azurite@3.35.0') / 'node_modules/.bin/azurite-blob'
+        program = npm_install('azurite@3.38.0') / 'node_modules/.bin/azurite-blob'
         port, = free_ports(1)
         self.start_daemon([program, '--blobHost', '127.0.0.1', '--blobPort', port, '--location', self.dir, '--silent'])
         self.url = f'http://127.0.0.1:{port}/{self.ACCOUNT}'

@@ -262,7 +262,7 @@ def test_datagrams_reach_new_version(each_firewall):
     client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     client.settimeout(0.1)
     for name in 'first', 'second':
-        job_submit(a, 'echo', task_config('t', f'exec {sys.executable} -c "{ECHO}" {name}', driver='raw_exec'),
+        job_submit(a, 'echo', task_config('t', f'exec /usr/bin/python3 -c "{ECHO}" {name}', driver='raw_exec'),
                network={'Mode': 'bridge', 'ReservedPorts': [{'Label': 'dns', 'To': 8053, 'Value': port}]})
         mapped, = alloc_wait(a, 'echo')['AllocatedResources']['Shared']['Ports']
         client.connect((mapped['HostIP'], port))
@@ -581,7 +581,7 @@ def test_loopback_stays_inside_the_node(each_firewall):
         service.bind(('172.26.64.1', 0))
         service.settimeout(30)
         for source in '127.0.0.5', alloc['NetworkStatus']['Address']:
-            subprocess.run(['ip', 'netns', 'exec', alloc['ID'], sys.executable, '-c', 'import socket; s = socket.socket(type=socket.SOCK_DGRAM); '
+            subprocess.run(['ip', 'netns', 'exec', alloc['ID'], '/usr/bin/python3', '-c', 'import socket; s = socket.socket(type=socket.SOCK_DGRAM); '
                             f's.bind(("{source}", 0)); s.sendto(b"x", {service.getsockname()})'], check=True)
         check_equal(service.recvfrom(1)[1][0], alloc['NetworkStatus']['Address'])
     check_equal(pathlib.Path('/proc/sys/net/ipv6/conf/nomad/accept_ra').read_text(), '0\n')

@@ -8,7 +8,6 @@ import shutil
 import signal
 import ssl
 import subprocess
-import sys
 
 from lib import Agent, Unavailable, check_contains, check_equal
 from lib.container import package_find
@@ -153,7 +152,7 @@ def test_haproxy_serves_routes():
 
     for port in 8080, 8443:  # Tasks of other jobs have the same user as the proxy.
         script = f'import socket; socket.create_server(("127.0.0.1", {port}), reuse_port=True)'
-        check_contains(subprocess.run([sys.executable, '-Ic', script], user='nobody', capture_output=True, text=True).stderr, 'already in use')
+        check_contains(subprocess.run(['/usr/bin/python3', '-Ic', script], user='nobody', capture_output=True, text=True).stderr, 'already in use')
 
     # The service of a shorter path never gets the requests for a job without instances.
     agent.until(lambda: agent.get('/v1/job/api/deployment')['Status'] == 'successful', 'the deployment', WAIT_S)

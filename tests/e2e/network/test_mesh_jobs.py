@@ -13,7 +13,6 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 import types
@@ -556,7 +555,7 @@ EOT
 def test_native_tasks():
     """A task that implements the protocol of the mesh itself finds Consul, and gets its certificate there."""
     consul, agent = checker_start()
-    job_run(agent, 'mesh', NATIVE % {'python': sys.executable})
+    job_run(agent, 'mesh', NATIVE % {'python': '/usr/bin/python3'})
     alloc = alloc_of(agent, 'mesh', 'native')
     agent.wait_for_log(alloc['ID'], 'BEGIN CERTIFICATE', '-task', 't')
     check_equal(len(consul.until(lambda: consul.call('GET', 'health/connect/native'), 'the service')), 1)

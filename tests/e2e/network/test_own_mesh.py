@@ -8,7 +8,6 @@ import socket
 import ssl
 import struct
 import subprocess
-import sys
 import threading
 
 import pytest
@@ -165,7 +164,7 @@ def test_certificates():
         return client.until(lambda: client.cli('operator', 'authority', *args), f'the answer to {args}', WAIT_S)  # the leader can change
 
     check_contains(authority('show'), 'No certificate authority exists yet')
-    file = client.job_file(HTTPS % {'python': sys.executable})
+    file = client.job_file(HTTPS % {'python': '/usr/bin/python3'})
     client.until(lambda: 'Certificate:' in client.cli('job', 'plan', '-verbose', file, code=1), 'the certificate in the plan')
     client.until(lambda: client.cli('job', 'run', '-detach', file), 'the registration of the job')
     alloc, = allocs_of(client, 'site', 'g')
@@ -220,7 +219,7 @@ def test_certificates():
 def test_certificate_follows_a_renamed_service():
     """An update in place renews the certificate, and applies change_mode."""
     agent = Agent().start()
-    job = HTTPS % {'python': sys.executable}
+    job = HTTPS % {'python': '/usr/bin/python3'}
     job_run(agent, job)
     alloc, = allocs_of(agent, 'site', 'g')
     agent.wait_for_log(alloc['ID'], 'END CERTIFICATE', '-task', 'steady')
@@ -323,13 +322,13 @@ NODES = 'own', 'envoy'  # the names of the clients, after their proxies
 
 def group_api(node, count=1):
     return GROUP % {'name': f'api-{node}', 'node': node, 'count': count, 'ports': '', 'port': 'port = "9001"', 'upstreams': '',
-                    'python': sys.executable, 'program': ECHO}
+                    'python': '/usr/bin/python3', 'program': ECHO}
 
 
 def group_caller(name, node, upstreams=(('api-own', 8000), ('api-envoy', 8001))):
     """Returns a group whose upstreams the test reaches through the ports "own", "envoy" and "later"."""
     return GROUP % {
-        'name': name, 'node': node, 'count': 1, 'port': '', 'python': sys.executable, 'program': CALLER,
+        'name': name, 'node': node, 'count': 1, 'port': '', 'python': '/usr/bin/python3', 'program': CALLER,
         'ports': '\n'.join(f'port "{label}" {{ to = {8000 + i} }}' for i, label in enumerate((*NODES, 'later'))),
         'upstreams': '\n'.join(f'''upstreams {{
               destination_name      = "{service}"

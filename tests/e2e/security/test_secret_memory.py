@@ -95,7 +95,7 @@ def process_is_executor(p, folder):
 def check_memory_is_private(pid):
     """Fails if another process of the user can read the memory of this one. Returns the name of the program."""
     name = process_program(pid)
-    tried = start_as_user(sys.executable, '-c', TRACER, str(pid), stdout=subprocess.PIPE, text=True)
+    tried = start_as_user('/usr/bin/python3', '-c', TRACER, str(pid), stdout=subprocess.PIPE, text=True)
     assert not tried.communicate()[0], f'the memory of {name} can be read'
     assert os.stat(f'/proc/{pid}/environ').st_uid == 0, f'{name} can leave a core dump'
     return name

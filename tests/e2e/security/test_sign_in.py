@@ -17,7 +17,6 @@ import zipfile
 import pytest
 
 from lib import Agent, Failure, free_ports, installation_folder
-from lib.common import go_require
 from lib.installed import USER
 from lib.oidc import Key, Provider, base64_encode
 
@@ -389,7 +388,6 @@ DEX, ITS_API = 'v0.0.0-20261021142137-75eb19238e10', 'v2.4.1-0.20261021142137-75
 
 def dex_build(out):
     """Builds the program Dex from its Go module, which takes some minutes."""
-    go_require(23)
     (out.parent / 'src').mkdir(parents=True, exist_ok=True)
     env = {**os.environ, 'GOTOOLCHAIN': 'local', 'CGO_ENABLED': '0'}
     # The module requires a newer Go than it needs. Therefore this command fails, but still prints the path of the archive.

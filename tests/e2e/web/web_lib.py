@@ -6,7 +6,7 @@ from lib import BUILD, Failure, Unavailable
 from lib.browser import Browser
 from lib.common import npm_install
 
-AXE = 'axe-core@4.10.3'
+AXE = 'axe-core@4.14.2'
 PICTURES = BUILD / 'web_page.pictures'  # screenshots for visual checks
 LOG_LINES = '[...document.querySelectorAll(".logs pre > span")].map((e) => e.textContent.trimEnd())'
 # True if the list has the job arguments[0], and its status has the tone arguments[1] and matches arguments[2].

@@ -22,7 +22,7 @@
 #include "world.h"
 
 #define REPLACED(name) __wrap_##name
-#define R(name) __typeof__(name) REPLACED(name);
+#define R(name) typeof(name) REPLACED(name);
 #include "replaced.tbl.h"
 #undef R
 

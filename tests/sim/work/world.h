@@ -201,7 +201,7 @@ extern struct world world;
 int64_t world_now(void);
 void world_after(int64_t delay_ns, void (*fn)(void *arg), void *arg);
 void trace(const char *format, ...) NM_PRINTF(1, 2);
-_Noreturn void violation(const char *format, ...) NM_PRINTF(1, 2);
+[[noreturn]] void violation(const char *format, ...) NM_PRINTF(1, 2);
 bool random_chance(double probability);
 int random_between(int low, int high);
 int64_t random_delay(int low_ms, int high_ms);

@@ -22,7 +22,7 @@
 static const char valid_job[] = "variable \"name\" {}\n"
                                 "job \"x\" {\n meta {\n k = var.name\n }\n}\n";
 
-static _Noreturn void child_run(void)
+[[noreturn]] static void child_run(void)
 {
     static const char block[1 << 16];
     char start[16] = "";

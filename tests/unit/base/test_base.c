@@ -18,7 +18,7 @@ static void arena_gives_zeroed_aligned_memory(void **state)
     (void)state;
     for (size_t n = 1; n < 70000; n = n * 3 + 1) {
         unsigned char *p = nm_arena_get(arena, n);
-        assert_int_equal((uintptr_t)p % _Alignof(max_align_t), 0);
+        assert_int_equal((uintptr_t)p % alignof(max_align_t), 0);
         for (size_t i = 0; i < n; i++)
             assert_int_equal(p[i], 0);
         memset(p, 0xff, n);

@@ -20,8 +20,8 @@ static size_t search_count;
 static bool has_other_servers;
 
 /* The linker redirects the calls of the server to these functions. */
-__typeof__(node_locator_start) search_start __asm__("__wrap_node_locator_start");
-__typeof__(node_locator_cancel) search_cancel __asm__("__wrap_node_locator_cancel");
+typeof(node_locator_start) search_start __asm__("__wrap_node_locator_start");
+typeof(node_locator_cancel) search_cancel __asm__("__wrap_node_locator_cancel");
 
 struct node_locator *search_start(struct rpc_server *server, const char *node_id,
                                   bool accepts_silent,
@@ -46,9 +46,8 @@ static int tallied_count;
 static const char *watched_node_id;
 static bool has_tallied_watched_node;
 
-__typeof__(health_tally_add_alloc) tally_add __asm__("__wrap_health_tally_add_alloc");
-__typeof__(health_tally_add_alloc)
-    tally_add_real __asm__("__real_health_tally_add_alloc");
+typeof(health_tally_add_alloc) tally_add __asm__("__wrap_health_tally_add_alloc");
+typeof(health_tally_add_alloc) tally_add_real __asm__("__real_health_tally_add_alloc");
 
 void tally_add(struct health_tally *tally, const struct nm_alloc *alloc)
 {

@@ -14,7 +14,7 @@
 #define ROW_COUNT 1000
 #define COMPARISONS_PER_ROW_MAX 100
 
-static _Thread_local uint64_t comparison_count;
+static thread_local uint64_t comparison_count;
 
 /* Replaces the function of the C library. */
 __attribute__((no_sanitize("address", "thread"))) int strcmp(const char *left,

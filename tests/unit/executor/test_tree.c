@@ -37,7 +37,7 @@ static long long read_count(void)
     return n;
 }
 
-static _Noreturn void sleep_forever(void)
+[[noreturn]] static void sleep_forever(void)
 {
     for (;;)
         pause();

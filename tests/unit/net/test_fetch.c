@@ -456,7 +456,7 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name,
                                                        struct addrinfo **ret)
 {
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
-    __typeof__(getaddrinfo) *original;
+    typeof(getaddrinfo) *original;
 
     memcpy(&original, &symbol, sizeof original);
     if (hints && (hints->ai_flags & AI_NUMERICHOST))

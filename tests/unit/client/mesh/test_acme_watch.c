@@ -75,11 +75,11 @@ static void handshake_end(void *arg)
                arg);
 }
 
-__typeof__(net_request_send) __wrap_net_request_send;
-__typeof__(net_fetch_cancel) __wrap_net_fetch_cancel;
-__typeof__(alloc_find_port) __wrap_alloc_find_port;
-__typeof__(statedb_put) __wrap_statedb_put;
-__typeof__(statedb_get) __wrap_statedb_get;
+typeof(net_request_send) __wrap_net_request_send;
+typeof(net_fetch_cancel) __wrap_net_fetch_cancel;
+typeof(alloc_find_port) __wrap_alloc_find_port;
+typeof(statedb_put) __wrap_statedb_put;
+typeof(statedb_get) __wrap_statedb_get;
 void __wrap_alloc_services_update_proxies(struct alloc_runner *alloc);
 
 struct net_transfer *__wrap_net_request_send(struct net_loop *loop,

@@ -40,9 +40,9 @@ static const struct state_row {
       { CHECK_CURRENT, CHECK_ADDED, CHECK_ADDED, CHECK_ADDED, CHECK_ADDED } },
 };
 
-_Static_assert(sizeof rows / sizeof *rows == CHECK_STATE_COUNT, "Add a row.");
-_Static_assert(sizeof rows->next / sizeof *rows->next == CHECK_EVENT_COUNT,
-               "Add a column.");
+static_assert(sizeof rows / sizeof *rows == CHECK_STATE_COUNT, "Add a row.");
+static_assert(sizeof rows->next / sizeof *rows->next == CHECK_EVENT_COUNT,
+              "Add a column.");
 
 static void each_transition_follows_the_table(void **unused)
 {
