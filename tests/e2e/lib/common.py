@@ -6,6 +6,7 @@ import functools
 import itertools
 import os
 import pathlib
+import re
 import random
 import shutil
 import socket
@@ -145,6 +146,13 @@ def process_is_alive(pid):
         return pathlib.Path(f'/proc/{pid}/stat').read_text().rsplit(')', 1)[1].split()[0] not in 'ZX'
     except (FileNotFoundError, ProcessLookupError):
         return False
+
+
+def libraries_list(*programs):
+    """Returns the shared libraries of programs, from the folder that the loader also searches in an image without its cache."""
+    env = os.environ | {'LD_LIBRARY_PATH': f'/lib/{os.uname().machine}-linux-gnu'}
+    output = subprocess.run(['ldd', *programs], env=env, capture_output=True, text=True).stdout
+    return set(re.findall(r'(/\S+) \(0x', output))
 
 
 def files_read(*folders):

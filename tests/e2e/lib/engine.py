@@ -11,6 +11,7 @@ import tempfile
 import threading
 
 from lib import Failure, Unavailable, wait_until
+from lib.common import libraries_list
 
 DEFAULT_SOCKET = pathlib.Path('/run/docker.sock')
 
@@ -179,8 +180,7 @@ class Engine:
         for path in filter(os.path.isfile, paths):
             if pathlib.Path(path).read_bytes()[:4] != b'\x7fELF':
                 continue
-            libraries = subprocess.run(['ldd', path], check=True, capture_output=True, text=True).stdout
-            files.update(re.findall(r'(?:^|=>)\s*(/\S+)', libraries, re.M))
+            files |= libraries_list(path)
         tar = subprocess.Popen(['tar', '-C', '/', '-ch', '--exclude=__pycache__', '--exclude=test',
                                 *(f.lstrip('/') for f in sorted(files))], stdout=subprocess.PIPE)
         change = ['--change', f'ENTRYPOINT ["{entrypoint}"]'] if entrypoint else []

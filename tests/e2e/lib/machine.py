@@ -14,6 +14,7 @@ import subprocess
 import sys
 
 from lib import BUILD, PACKAGE, PROGRAM, ROOT, Failure, PlainAgent, Unavailable, guest, installation_folder
+from lib.common import libraries_list
 from lib.installed import tls_context
 
 PACKAGES = ('systemd-sysv', 'dbus', 'docker.io', 'iptables', 'nftables', 'iproute2', 'procps', 'passwd', 'busybox-static')
@@ -146,8 +147,7 @@ def find_java_files():
 def find_libraries(build):
     """Returns the paths of the shared libraries that the program and its plugins load."""
     programs = [p for p in pathlib.Path(build, 'bin').glob('nomad*')] + list(pathlib.Path(build).glob('plugins/**/*.so'))
-    out = subprocess.run(['ldd', *programs], capture_output=True, text=True).stdout
-    found = set(re.findall(r'=> (/\S+)', out))
+    found = {path for path in libraries_list(*programs) if '/ld-linux' not in path}
     return sorted(found | {os.path.realpath(x) for x in found})
 
 
