@@ -196,11 +196,9 @@ def test_full_disk():
     subprocess.run(f'cp -a {data} /tmp/data && mount -t tmpfs -o size=160m small {data} && cp -aT /tmp/data {data}', shell=True, check=True)
     agent.start(node=False)
     filler, error = data / 'filler', ''
-    with open(filler, 'wb') as f:
-        with contextlib.suppress(OSError):
-            while True:
-                f.write(bytes(1 << 16))
-                f.flush()
+    with open(filler, 'wb', buffering=0) as f, contextlib.suppress(OSError):
+        while True:
+            f.write(bytes(1 << 16))
     for i in range(2000):  # the log allocates space before it needs it
         body = {'Items': {'x': 'y' * 60000}, 'Path': f'v{i}'}
         try:

@@ -123,7 +123,7 @@ def test_package_life_cycle():
             raise Failure('the tasks restarted with the service')
 
         m(f'apt-get install -y ./{sdk.name}')
-        m('cmake -S /usr/share/nomad/sdk/template-driver -B mine && cmake --build mine && ctest --test-dir mine')
+        m('PATH=/usr/local/bin:$PATH && cmake -S /usr/share/nomad/sdk/template-driver -B mine && cmake --build mine && ctest --test-dir mine')
         m('test "$(COMP_LINE="nomad job stat" nomad)" = status && man -P cat nomad | grep -q "job run"')
 
         m('cd /usr/share/nomad/monitoring && test -s prometheus.yml && test -s alerts.yml && test -s grafana.json')
@@ -141,9 +141,8 @@ def test_bill_of_materials():
     """The package contains its software bill of materials, which names shared and static libraries, and each program and plugin."""
     with tempfile.TemporaryDirectory() as folder:
         run_command('dpkg-deb', '-x', package_find(), folder)
-        files = {p.name: p for p in pathlib.Path(folder).rglob('*') if p.is_file()}
-        document = json.loads(files['nomad.spdx.json'].read_text())
-        programs = {name for name, p in files.items() if p.read_bytes()[:4] == b'\x7fELF'}
+        document = json.loads(pathlib.Path(folder, 'usr/share/doc/nomad/nomad.spdx.json').read_text())
+        programs = {p.name for p in pathlib.Path(folder).rglob('*') if p.is_file() and p.read_bytes()[:4] == b'\x7fELF'}
     check_equal(document['spdxVersion'], 'SPDX-2.3')
     check_contains(' '.join(p['name'] for p in document['packages']), 'libuv1', 'libssl3', 'libmnl0', 'libb2-dev', 'libraft-dev', 'libc6-dev',
                    'libjs-codemirror', 'libjs-dygraphs', 'libjs-xterm')

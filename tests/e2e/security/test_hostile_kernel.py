@@ -160,7 +160,7 @@ def test_descriptors_in_transit_do_not_harm_the_agent():
 
 def relay_run(connection, descriptor_count=1):
     """Sends one byte through the launcher as the agent's user, and returns the exit status."""
-    file = os.memfd_create('request')
+    file = os.open('/tmp', os.O_TMPFILE | os.O_RDWR)
     os.write(file, struct.pack('19i', 0, connection.fileno(), descriptor_count, *[file] * 16) + b'x')
     return subprocess.run([LAUNCHER, '--relay', str(file)], pass_fds=[file, connection.fileno()], user=USER, group=USER).returncode
 

@@ -116,7 +116,8 @@ def cni_install():
     """Configures the network "lab" in Nomad's default folder, with the programs of Debian's package."""
     if not (DEBIAN_PROGRAMS / 'portmap').exists():
         raise Unavailable('the package containernetworking-plugins is not installed')
-    mount('opt', '/opt', 'tmpfs', options='mode=755')
+    CONFIGS.parent.mkdir(exist_ok=True)
+    mount('cni', CONFIGS.parent, 'tmpfs', options='mode=755')
     cni_network_create('lab', LAB)
 
 

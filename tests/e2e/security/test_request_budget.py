@@ -216,15 +216,15 @@ def websocket_open(agent, target=f'{UUID}/exec?command=[]'):
 def test_websocket_pings():
     """The agent closes the connection of a client that does not read the answers to pings, announces a huge message, or sends no token."""
     stranger = Caller(Agent().start(node=False))
-    with websocket_open(stranger.agent) as silent:
+    with websocket_open(stranger.agent) as silent, silent.makefile('rb') as frames, concurrent.futures.ThreadPoolExecutor() as pool:
+        silent.settimeout(120)
+        refusal = pool.submit(frames.read)  # In this thread, ssl would report the reset of another connection again.
         for first in b'', b'\x81\xff' + (1 << 30).to_bytes(8, 'big') + bytes(4):
             with stranger.budget(), websocket_open(stranger.agent) as connection, contextlib.suppress(OSError):
                 connection.sendall(first)
                 for _ in range(500):  # 64 MB
                     connection.sendall((b'\x89\xfd' + bytes(4 + 125)) * 1000)
-        silent.settimeout(120)
-        with silent.makefile('rb') as frames:
-            check_contains(frames.read().decode(errors='replace'), 'timed out waiting for the handshake')
+        check_contains(refusal.result().decode(errors='replace'), 'timed out waiting for the handshake')
 
 
 def test_websocket_control_frames():

@@ -157,6 +157,7 @@ def test_expensive_chains():
     def is_accepted(padding, version, protocol_count=0):
         context = ssl.create_default_context(cafile=tls / 'ca.pem')
         context.maximum_version = version
+        context.set_ecdh_curve('prime256v1')  # The default key shares have different lengths in each version of OpenSSL.
         context.set_alpn_protocols(['a' * 99] * protocol_count)
         context.load_cert_chain(*chain_create(padding))
         with socket.create_connection((agent.ip, agent.rpc), 60) as plain, contextlib.suppress(ssl.SSLError, ConnectionError):
