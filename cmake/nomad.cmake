@@ -16,6 +16,9 @@ target_compile_definitions(nm_flags INTERFACE _GNU_SOURCE NM_VERSION="${PROJECT_
 target_include_directories(nm_flags INTERFACE
   ${CMAKE_SOURCE_DIR}/host ${CMAKE_SOURCE_DIR}/include)
 
+# Since version 15, GCC leaves the padding and the rest of a union uninitialized after `= { 0 }`.
+target_compile_options(nm_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=all>)
+
 if(CMAKE_C_COMPILER_ID MATCHES "Clang")
   # clang reports variables that exist for their cleanup function, and assert(!"reason").
   target_compile_options(nm_flags INTERFACE -Wno-unknown-warning-option -Wno-unused-variable
