@@ -13,25 +13,25 @@
 struct group_progress {
     const struct nm_task_group *tg;
     int64_t live, running, healthy, complete;
-    int64_t failing;       /* the part of `running` that has a failed task */
-    int64_t exited;        /* services that have ended with the code 0, and stay so */
+    int64_t failing;        /* the part of `running` that has a failed task */
+    int64_t exited;         /* services that have ended with the code 0, and stay so */
     int64_t failed_earlier; /* services that have failed for good in an earlier version */
-    int64_t stopping;      /* stopped batch work whose tasks still run */
-    int64_t finishing;     /* the part of `complete` that is stopping */
-    int64_t unplaced;      /* sysbatch work that waits for capacity */
-    int64_t interrupted;   /* sysbatch work that has ended without a final result */
-    int64_t moved;         /* the part of `interrupted` that an operator has stopped */
-    bool is_closed;        /* according to the stored start order */
-    bool is_released;      /* according to the stored start order */
-    int64_t outdated;      /* live allocations of an older release */
-    bool old_returns;      /* an allocation of an older release awaits its replacement */
-    bool has_other_work;   /* a node has last run sysbatch work that has changed since */
-    bool has_own_release;  /* a counted allocation belongs to the present release */
-    nomad_map received;    /* results that an allocation of this release has received */
-    uint64_t newest_index; /* highest create index of its counted allocations */
-    int64_t failed;        /* failed, and will not be rescheduled */
-    const char *obstacle;  /* why the group will not start, or NULL */
-    nomad_strings results; /* pairs of the index of an allocation and its result */
+    int64_t stopping;       /* stopped batch work whose tasks still run */
+    int64_t finishing;      /* the part of `complete` that is stopping */
+    int64_t unplaced;       /* sysbatch work that waits for capacity */
+    int64_t interrupted;    /* sysbatch work that has ended without a final result */
+    int64_t moved;          /* the part of `interrupted` that an operator has stopped */
+    bool is_closed;         /* according to the stored start order */
+    bool is_released;       /* according to the stored start order */
+    int64_t outdated;       /* live allocations of an older release */
+    bool old_returns;       /* an allocation of an older release awaits its replacement */
+    bool has_other_work;    /* a node has last run sysbatch work that has changed since */
+    bool has_own_release;   /* a counted allocation belongs to the present release */
+    nomad_map received;     /* results that an allocation of this release has received */
+    uint64_t newest_index;  /* highest create index of its counted allocations */
+    int64_t failed;         /* failed, and will not be rescheduled */
+    const char *obstacle;   /* why the group will not start, or NULL */
+    nomad_strings results;  /* pairs of the index of an allocation and its result */
     size_t result_bytes;
     nomad_map passed; /* results of its own dependencies; valid if `has_passed` is set */
     bool has_passed;
@@ -263,6 +263,18 @@ bool sched_alloc_works(const struct sched *sched, const struct nm_alloc *alloc)
            !sched_node_is_absent(sched, alloc->node_id);
 }
 
+/* Returns true if an allocation works, but has missed its healthy_deadline. Without a
+ * deployment, nothing fails or replaces it. Only our client reports that it works. */
+static bool alloc_works_late(const struct sched_context *context,
+                             const struct nm_alloc *alloc)
+{
+    const struct nm_alloc_deployment_status *status = alloc->deployment_status;
+
+    return status && NM_HAS(nm_alloc_deployment_status, status, healthy) &&
+           nm_empty(alloc->deployment_id) && !alloc->unready &&
+           sched_node_client(store_node(context->st, alloc->node_id)) == SCHED_CLIENT_OWN;
+}
+
 static void group_count_ended_service(struct group_progress *group,
                                       const struct nm_alloc *alloc,
                                       const struct nm_job *job)
@@ -331,8 +343,9 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->healthy +=
             running && !is_failing &&
             !sched_node_is_absent(context->sched, alloc->node_id) &&
-            (progress->batch ? !alloc->unready && nm_empty(alloc->service_fault)
-                             : sched_alloc_is_healthy_now(alloc));
+            (progress->batch
+                 ? !alloc->unready && nm_empty(alloc->service_fault)
+                 : sched_alloc_is_healthy_now(alloc) || alloc_works_late(context, alloc));
     } else if (progress->batch && sched_alloc_has_succeeded(alloc)) {
         /* An item can succeed twice, for example on a lost node and on another one. */
         if (!sysbatch && nm_map_put(progress->succeeded, alloc->name, group_progress))

@@ -3142,26 +3142,20 @@ static bool group_lacks_working(const struct health_tally *tally,
            !group_is_unused(tally, group) && !(tally->is_batch && group->has_completed);
 }
 
-/* Returns true if a fault keeps a group of the same job from meeting a dependency. */
-static bool group_awaits_faulty_group(struct health_tally *tally,
-                                      const struct group_tally *group)
+static bool group_depends_on_own_job(const struct health_tally *tally,
+                                     const struct group_tally *group)
 {
     for (uint32_t i = 0; i < group->group->depends_on.n; i++) {
         const struct nm_dependency *dependency = group->group->depends_on.v[i];
-        const struct group_tally *cause =
-            tally_find_group(tally, nm_s(dependency->group));
 
-        if (!cause || !cause->has_fault ||
-            !(nm_empty(dependency->job) || nm_streq(dependency->job, tally->job->id)))
-            continue;
-        if ((nm_streq(dependency->condition, "started") ? cause->present
-                                                        : cause->working) < cause->count)
+        if (nm_empty(dependency->job) || nm_streq(dependency->job, tally->job->id))
             return true;
     }
     return false;
 }
 
-/* A service is down if it cannot start because another group of its job has a fault. */
+/* A service with a fault is down while a group waits for other groups, and has no
+ * allocation that works. Only the scheduler knows which counts end the wait. */
 static void job_judge_blocked_groups(struct health_tally *tally,
                                      struct health_verdict *verdict)
 {
@@ -3172,7 +3166,7 @@ static void job_judge_blocked_groups(struct health_tally *tally,
         const struct group_tally *group = &tally->groups[i];
 
         if (group_is_held(group) && group_lacks_working(tally, group) &&
-            group_awaits_faulty_group(tally, group))
+            group_depends_on_own_job(tally, group))
             *verdict =
                 VERDICT(tally, DOWN, "%s. Group \"%s\" waits: %s", nm_s(verdict->reason),
                         group->group->name, nm_s(group->order->reason));
@@ -3214,7 +3208,6 @@ static struct health_verdict job_judge(struct health_tally *tally,
     }
     verdict_merge(&verdict,
                   held); /* The cause comes before the groups that wait for it. */
-    job_judge_blocked_groups(tally, &verdict);
     if (verdict.state == DEGRADED && job_has_only_unrouted_canaries(tally, routes))
         verdict.state = DOWN;
     if (routes && routes->fault)
@@ -3222,6 +3215,7 @@ static struct health_verdict job_judge(struct health_tally *tally,
                       (struct health_verdict){ routes->has_working ? DEGRADED : DOWN,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
+    job_judge_blocked_groups(tally, &verdict);
     if (verdict.state <= PROGRESSING && routes)
         verdict_merge(&verdict,
                       job_judge_empty_routes(tally, routes, verdict.state == HEALTHY));
