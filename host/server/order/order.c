@@ -20,7 +20,11 @@
  * evaluation makes the job due again.
  *
  * [W4] A dry run can have crashed the previous leader. So a new leader makes the first
- * dry run of each job within an evaluation, for which the log counts the lost leaders. */
+ * dry run of each job within an evaluation, for which the log counts the lost leaders.
+ *
+ * [W5] Each namespace has its own lane of due jobs, with one dry run at a time. A dry run
+ * can wait long for the scheduler, which must not delay the checks of other namespaces.
+ */
 #include "server/evaluation/fiber_queue.h"
 #include "server/internal.h"
 #include "server/walk.h"
@@ -41,13 +45,21 @@
     256 /* most evaluations of a job that job_has_open_eval() inspects                   \
          */
 
+struct order_lane {
+    struct nm_list due;  /* struct watched_job */
+    struct nm_list link; /* in order_watcher.ready, or in no list */
+    size_t job_count;    /* The lane ends with its last job. */
+    bool has_dry_run;
+};
+
 struct watched_job {
     struct order_watcher *watcher;
+    struct order_lane *lane;
     struct nm_arena *arena; /* contains this struct and its strings */
     const char *key, *ns, *id;
     struct nm_arena *needs_arena;
     nomad_strings needs; /* keys of the jobs that this job depends on, in `needs_arena` */
-    struct nm_list link; /* in order_watcher.due while `queued` is set */
+    struct nm_list link; /* in order_lane.due while `queued` is set */
     struct nm_timer timer;
     bool due;    /* something has changed since the last check began */
     bool queued; /* the job waits for its check */
@@ -65,10 +77,10 @@ struct order_watcher {
     struct server *server;
     struct nm_map *jobs;       /* struct watched_job by key */
     struct nm_map *dependents; /* by the key of a job: a map of the jobs that need it */
-    struct nm_list due;
+    struct nm_map *lanes;      /* struct order_lane by namespace [W5] */
+    struct nm_list ready;      /* lanes that can begin a check */
     struct nm_timer next, nodes;
     struct server_walk walk;
-    struct order_check *check; /* the dry run in progress, or NULL */
     bool enabled;
 };
 
@@ -87,8 +99,29 @@ static void watcher_run_next(void *arg);
 /* ---- jobs and their dependents ----------------------------------------------------- */
 static void watcher_wake(struct order_watcher *watcher, int64_t in_ns)
 {
-    if (!watcher->next.armed && !watcher->check && !nm_list_empty(&watcher->due))
+    if (!watcher->next.armed && !nm_list_empty(&watcher->ready))
         env_timer(watcher->server->env, &watcher->next, in_ns, watcher_run_next, watcher);
+}
+
+/* Keeps a lane in the list `ready` exactly while it can begin a check. */
+static void watcher_update_lane(struct order_watcher *watcher, struct order_lane *lane)
+{
+    if (lane->has_dry_run || nm_list_empty(&lane->due))
+        nm_list_del(&lane->link);
+    else if (!lane->link.next)
+        nm_list_add(&watcher->ready, &lane->link);
+}
+
+static struct order_lane *watcher_get_lane(struct order_watcher *watcher, const char *ns)
+{
+    struct order_lane *lane = nm_map_get(watcher->lanes, ns);
+
+    if (!lane) {
+        lane = nm_alloc(sizeof *lane);
+        nm_list_init(&lane->due);
+        nm_map_put(watcher->lanes, ns, lane);
+    }
+    return lane;
 }
 
 static void watched_set_due(void *arg)
@@ -99,7 +132,8 @@ static void watched_set_due(void *arg)
     if (watched->queued || watched->check)
         return;
     watched->queued = true;
-    nm_list_add(&watched->watcher->due, &watched->link);
+    nm_list_add(&watched->lane->due, &watched->link);
+    watcher_update_lane(watched->watcher, watched->lane);
     watcher_wake(watched->watcher, COALESCE_NS);
 }
 
@@ -120,6 +154,8 @@ static struct watched_job *watcher_add_job(struct order_watcher *watcher, const 
     watched->is_untried = watcher->walk.running;
     watched->ns = nm_arena_str(arena, ns);
     watched->id = nm_arena_str(arena, id);
+    watched->lane = watcher_get_lane(watcher, ns);
+    watched->lane->job_count++;
     nm_map_put(watcher->jobs, key, watched);
     return watched;
 }
@@ -168,6 +204,9 @@ static void watched_remove(struct watched_job *watched)
         nm_list_del(&watched->link);
     if (watched->check)
         watched->check->watched = NULL;
+    watcher_update_lane(watched->watcher, watched->lane);
+    if (!--watched->lane->job_count)
+        free(nm_map_del(watched->watcher->lanes, watched->ns));
     nm_map_del(watched->watcher->jobs, watched->key);
     nm_arena_unref(watched->arena); /* also frees `watched` */
 }
@@ -406,7 +445,8 @@ static void check_on_scheduled(struct fiber_task *task)
     bool ended = false;
 
     if (watched) {
-        watched->watcher->check = NULL;
+        watched->lane->has_dry_run = false;
+        watcher_update_lane(watched->watcher, watched->lane);
         watcher_wake(watched->watcher, 0);
     }
     if (watched && check->out.order) {
@@ -539,7 +579,8 @@ static void watched_check(struct watched_job *watched)
         return;
     }
     if (job_needs_dry_runs(server, job)) {
-        watched->watcher->check = check;
+        watched->lane->has_dry_run = true;
+        watcher_update_lane(watched->watcher, watched->lane);
         check->task =
             (struct fiber_task){ .run = check_run_scheduler,
                                  .done = check_on_scheduled,
@@ -568,12 +609,16 @@ static void watcher_run_next(void *arg)
 {
     struct order_watcher *watcher = arg;
     struct watched_job *watched;
+    struct order_lane *lane;
 
-    if (nm_list_empty(&watcher->due))
+    if (nm_list_empty(&watcher->ready))
         return;
-    watched = NM_CONTAINER(watcher->due.next, struct watched_job, link);
+    lane = NM_CONTAINER(watcher->ready.next, struct order_lane, link);
+    watched = NM_CONTAINER(lane->due.next, struct watched_job, link);
     nm_list_del(&watched->link);
     watched->queued = false;
+    nm_list_del(&lane->link); /* The lanes take turns. */
+    watcher_update_lane(watcher, lane);
     watched_check(watched);
     watcher_wake(watcher, 0);
 }
@@ -701,7 +746,6 @@ static void watcher_revoke(struct server *server, void *arg)
     struct order_watcher *watcher = arg;
 
     watcher->enabled = false;
-    watcher->check = NULL;
     walk_stop(&watcher->walk);
     env_timer_cancel(server->env, &watcher->next);
     env_timer_cancel(server->env, &watcher->nodes);
@@ -716,7 +760,8 @@ void order_watcher_init(struct server *server)
     watcher->server = server;
     watcher->jobs = nm_map_new();
     watcher->dependents = nm_map_new();
-    nm_list_init(&watcher->due);
+    watcher->lanes = nm_map_new();
+    nm_list_init(&watcher->ready);
     server->order_watcher = watcher;
     server_leader_hook(server, "order", watcher_establish, watcher_revoke, watcher);
     server_on_fact(server, watcher_on_fact, watcher);
@@ -728,6 +773,7 @@ void order_watcher_free(struct server *server)
     struct order_watcher *watcher = nm_take(&server->order_watcher);
 
     watcher_revoke(server, watcher);
+    nm_map_free(watcher->lanes);
     nm_map_free(watcher->dependents);
     nm_map_free(watcher->jobs);
     free(watcher);
