@@ -130,11 +130,12 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     selector_count_alloc(context, alloc, -1);
     selector = selector_get(context, context->job, tg);
     selector->unreserved_mb = alloc_get_unreserved_mb(alloc, &selector->request);
-    selector->keeps_ports = true;
+    if (!offer_ends_port_sharing(sched_alloc_group(alloc), tg))
+        selector->kept = alloc->allocated_resources;
     fits = selector_try_node(selector, view_find_slot(context->v, node->id), &options,
                              &choice);
     selector->unreserved_mb = 0;
-    selector->keeps_ports = false;
+    selector->kept = NULL;
     view_set_alloc(context->v, alloc);
     selector_count_alloc(context, alloc, 1);
     if (!fits)

@@ -77,7 +77,7 @@ static const char *offer_load_used(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
     struct view_node *vn = state->vn;
-    bool avoids_ports = request_needs_ports(request) && !state->selector->keeps_ports;
+    bool avoids_ports = request_needs_ports(request) && !state->selector->kept;
 
     if (request_needs_ports(request) && vn->ports_error)
         return nm_arena_printf(state->arena, "reserved node port collision: %s",
@@ -230,6 +230,20 @@ static struct static_ports group_list_static_ports(const struct nm_task_group *g
     return ports;
 }
 
+bool offer_ends_port_sharing(const struct nm_task_group *old,
+                             const struct nm_task_group *group)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct node_ports shared = group_list_static_ports(old, arena).shared;
+    struct node_ports exclusive =
+        group_list_static_ports(shared.n ? group : NULL, arena).exclusive;
+
+    for (size_t i = 0; i < shared.n; i++)
+        if (ports_is_used(&exclusive, "", shared.v[i].lo))
+            return true;
+    return false;
+}
+
 /* Returns a wanted port that the allocation holds and does not share, or -1. Its job
  * decides, because an update in place does not change the assigned ports. */
 static int alloc_find_exclusive_port(const struct store_alloc *held,
@@ -326,8 +340,9 @@ static const char *offer_check_foreign_ports(const struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
     const char *ns = request->job->namespace;
-    const char *reason =
-        offer_check_shared_ports(state->vn, ns, request->tg, state->out, state->arena);
+    const struct nm_allocated_resources *kept = state->selector->kept;
+    const char *reason = offer_check_shared_ports(state->vn, ns, request->tg,
+                                                  kept ? kept : state->out, state->arena);
     int port;
 
     if (reason || !state->foreign_ports.n)

@@ -59,7 +59,8 @@ struct node_selector {
     struct resource_amounts plain_need;         /* the sums of plain_offer */
     /* During the check of an update in place: memory of the request that is not taken. */
     int64_t unreserved_mb;
-    bool keeps_ports; /* The offered ports are not used, so they can collide. */
+    /* Resources whose ports are used instead of the offered ones, or NULL. */
+    const struct nm_allocated_resources *kept;
     struct nm_resources *plain_shared; /* its part for the whole group */
     struct listed_score {
         uint32_t slot;
@@ -203,6 +204,9 @@ const char *offer_make(struct node_selector *selector, uint32_t slot,
  * and takes no random numbers of the evaluation. */
 bool offer_is_possible(struct node_selector *selector, uint32_t slot,
                        struct nm_arena *arena);
+/* Returns true if `group` no longer sets ignore_collision for a port of `old`. */
+bool offer_ends_port_sharing(const struct nm_task_group *old,
+                             const struct nm_task_group *group);
 /* Returns a reason if the resources of the group have a port that another namespace holds
  * without ignore_collision, else NULL. The job would block the replacement of the holder,
  * and then receive its connections. */

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The memory and the processor time that a server needs for a job grow only in proportion to the length of the job."""
 import base64
+import concurrent.futures
 import contextlib
 import json
 import pathlib
 import re
+import threading
 
 import pytest
 
@@ -280,3 +282,42 @@ def test_failed_evaluation_is_a_fault():
     check_contains(agent.until(read_health, 'the new leader'), 'The evaluation failed: the')
     agent.put('/v1/jobs', {'Job': job_create(group | {'Count': 0})})
     agent.until(lambda: 'The evaluation failed' not in read_health(), f'the end of the fault on {len(nodes)} nodes')
+
+
+def test_waiting_jobs_delay_no_start_order_of_others():
+    """Each check of a waiting job of the namespace `team` comes after the plans of that namespace."""
+    agent, nodes = wide_cluster_start()
+    ports = [{'Label': f'p{i}', 'Value': 2000 + i, 'IgnoreCollision': True} for i in range(100)]
+    expensive = job_create({'Count': 1000, 'Networks': [{'ReservedPorts': ports}]}, Namespace='team')
+    has_ended = threading.Event()
+
+    def plan_repeatedly():
+        while not has_ended.is_set():
+            agent.put('/v1/job/web/plan?namespace=team', {'Job': expensive})
+
+    for i in range(200):
+        agent.put('/v1/jobs', {'Job': job_create(ID=f'w{i}', Namespace='team', DependsOn=[{'Job': 'gate'}])})
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        plans = [pool.submit(plan_repeatedly) for _ in range(4)]
+        try:
+            agent.put('/v1/jobs', {'Job': job_create(ID='gate', Namespace='team')})
+            agent.put('/v1/jobs', {'Job': job_create(DependsOn=[{'Job': 'missing', 'Timeout': 10**9, 'OnFailure': 'start'}])})
+            agent.until(lambda: agent.allocs('web'), f'the start of the other namespace on {len(nodes)} nodes')
+        finally:
+            has_ended.set()
+    for plan in plans:
+        plan.result()
+
+
+def test_update_in_place_keeps_shared_and_dynamic_ports():
+    agent, nodes = wide_cluster_start()
+    dynamic = [{'Label': f'p{i}'} for i in range(10)]
+    agent.put('/v1/jobs', {'Job': job_create({'Count': 200, 'Networks': [{'DynamicPorts': dynamic}]}, Namespace='team')})
+    agent.until(lambda: len(agent.get('/v1/allocations?namespace=team')) == 200, f'the other ports on {len(nodes)} nodes')
+    job = job_create({'Count': 40, 'Networks': [{'DynamicPorts': dynamic, 'ReservedPorts': [{'Label': 's', 'Value': 80, 'IgnoreCollision': True}]}]})
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: len(agent.allocs('web')) == 40, 'the allocations')
+    plan = agent.put('/v1/job/web/plan', {'Job': job | {'Priority': 51}})
+    check_equal(plan['Annotations']['DesiredTGUpdates']['g']['InPlaceUpdate'], 40)
+    job['TaskGroups'][0]['Networks'][0]['ReservedPorts'][0]['IgnoreCollision'] = False
+    check_equal(agent.put('/v1/job/web/plan', {'Job': job})['Annotations']['DesiredTGUpdates']['g']['InPlaceUpdate'], 0)
