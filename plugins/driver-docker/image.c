@@ -728,7 +728,7 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
 {
     const struct settings *settings = task->instance->config;
     struct docker_reference ref;
-    const char *name = ref.name;
+    const char *name = ref.name, *slash;
     bool latest, away = false, loaded = false, is_downloaded = false;
     int r, pulled = 0;
 
@@ -738,6 +738,12 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     if (!*ref.tag) /* The Engine would pull all tags of the repository. */
         return nomad_fail(task, -EINVAL,
                           "the image \"%s\" has an empty tag; write registry/name:tag",
+                          config->image);
+    slash = strrchr(ref.repo, '/');
+    /* The Engine would pull the image under another name than the recorded one. */
+    if (!strchr(ref.tag, ':') && strchr(slash ? slash : ref.repo, ':'))
+        return nomad_fail(task, -EINVAL,
+                          "the image \"%s\" has two tags; write registry/name:tag",
                           config->image);
     latest = !strcmp(ref.tag, "latest");
     if (*config->load) {
