@@ -161,11 +161,11 @@ static bool template_check_fixed_lines(struct job_review *review,
 
     if (number)
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
-                      "The task will fail when it reads line %u of this template. A "
+                      "The task will fail %s line %u of this template. A "
                       "template with env = true is not YAML or a script. Write lines "
                       "of the form NAME=value, with only letters, digits and _ in "
                       "the name, and close each quote in its line.",
-                      number);
+                      is_certain ? "when it reads" : "if its file gets", number);
     return number != 0;
 }
 
