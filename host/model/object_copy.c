@@ -312,13 +312,8 @@ bool nm_is_zero(const struct nomad_field *field, const void *data)
         return nm_empty(*(const char *const *)data);
     case NOMAD_ANY:
     case NM_K_ANY:
+    case NOMAD_BLOCK:
         return !*(void *const *)data;
-    case NOMAD_BLOCK: {
-        const void *obj = *(void *const *)data;
-        if (!obj)
-            return true;
-        return false;
-    }
     case NM_K_EMBED:
         return false;
     default: /* lists and maps begin with their count */

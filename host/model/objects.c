@@ -160,14 +160,14 @@ __attribute__((constructor)) static void schemas_init(void)
 {
     for (size_t i = 0; i < NM_COUNT(all); i++) {
         uint16_t order[NM_ROWS_MAX];
-        for (uint16_t k = 0; k < all[i].schema->n; k++)
-            order[k] = k;
+        for (uint32_t k = 0; k < all[i].schema->n; k++)
+            order[k] = (uint16_t)k;
         sorting = all[i].schema->fields;
         sorting_columns = all[i].columns;
         qsort(order, all[i].schema->n, sizeof *order,
               nm_object_flags(all[i].schema) & NM_O_SPELT_FIRST ? row_compare_spelt_first
                                                                 : row_compare_api_name);
-        for (uint16_t k = 0; k < all[i].schema->n; k++)
+        for (uint32_t k = 0; k < all[i].schema->n; k++)
             all[i].columns[k].sorted = order[k];
         schema_mark_shadows(all[i].schema, all[i].columns);
         layout_init(&all[i]);

@@ -124,7 +124,7 @@ void template_format_float(struct nm_buf *out, double value, char verb, int prec
         digits_write_plain(out, digits, n, value > 0 ? point : 1);
     } else if (verb == 'e' || verb == 'E') {
         digits_write_exponential(out, digits, n, point, !(value > 0), letter);
-    } else if (value > 0 && (point - 1 < -4 || point - 1 >= (6))) {
+    } else if (value > 0 && (point - 1 < -4 || point - 1 >= 6)) {
         digits_write_exponential(out, digits, n, point, false, letter);
     } else {
         digits_write_plain(out, digits, n, value > 0 ? point : 1);
