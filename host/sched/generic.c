@@ -118,7 +118,8 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     if (sched_alloc_terminal(alloc) || ctx_is_canceled(context))
         return UPDATE_IGNORE;
     if (!node_matches_job(context, node, context->job) ||
-        quota_is_needed_for_update(context, alloc, tg))
+        quota_is_needed_for_update(context, alloc, tg) ||
+        offer_ends_port_sharing(sched_alloc_group(alloc), tg))
         return UPDATE_DESTRUCTIVE;
     /* A plan that is not applied yet has preempted the allocation. */
     if (!view_alloc_is_live(context->v, alloc->id))
@@ -130,8 +131,7 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     selector_count_alloc(context, alloc, -1);
     selector = selector_get(context, context->job, tg);
     selector->unreserved_mb = alloc_get_unreserved_mb(alloc, &selector->request);
-    if (!offer_ends_port_sharing(sched_alloc_group(alloc), tg))
-        selector->kept = alloc->allocated_resources;
+    selector->kept = alloc->allocated_resources;
     fits = selector_try_node(selector, view_find_slot(context->v, node->id), &options,
                              &choice);
     selector->unreserved_mb = 0;

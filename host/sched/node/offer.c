@@ -230,24 +230,35 @@ static struct static_ports group_list_static_ports(const struct nm_task_group *g
     return ports;
 }
 
+/* A group shares a number only if each of its ports with this number does. */
+static bool static_ports_share(const struct static_ports *ports, int port)
+{
+    return ports_is_used(&ports->shared, "", port) &&
+           !ports_is_used(&ports->exclusive, "", port);
+}
+
 bool offer_ends_port_sharing(const struct nm_task_group *old,
                              const struct nm_task_group *group)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct node_ports shared = group_list_static_ports(old, arena).shared;
-    struct node_ports exclusive =
-        group_list_static_ports(shared.n ? group : NULL, arena).exclusive;
+    struct static_ports before = group_list_static_ports(old, arena);
+    struct static_ports after =
+        group_list_static_ports(before.shared.n ? group : NULL, arena);
 
-    for (size_t i = 0; i < shared.n; i++)
-        if (ports_is_used(&exclusive, "", shared.v[i].lo))
+    for (size_t i = 0; i < before.shared.n; i++) {
+        int port = before.shared.v[i].lo;
+
+        if (static_ports_share(&before, port) && !static_ports_share(&after, port))
             return true;
+    }
     return false;
 }
 
-/* Returns a wanted port that the allocation holds and does not share, or -1. Its job
- * decides, because an update in place does not change the assigned ports. */
+/* Returns a wanted port that the allocation holds, unless both groups share it, or -1.
+ * Its job decides, because an update in place does not change the assigned ports. */
 static int alloc_find_exclusive_port(const struct store_alloc *held,
-                                     const struct node_ports *wanted)
+                                     const struct node_ports *wanted,
+                                     const struct static_ports *own)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct static_ports declared = group_list_static_ports(
@@ -259,16 +270,16 @@ static int alloc_find_exclusive_port(const struct store_alloc *held,
         int port = wanted->v[i].lo;
 
         if (ports_is_used(&used, wanted->v[i].ip, port) &&
-            (!ports_is_used(&declared.shared, "", port) ||
-             ports_is_used(&declared.exclusive, "", port)))
+            !(static_ports_share(&declared, port) && static_ports_share(own, port)))
             return port;
     }
     return -1;
 }
 
-/* Returns a wanted port that another namespace holds and does not share, or -1. */
+/* Returns a wanted port that another namespace holds, unless both share it, or -1. */
 static int node_find_exclusive_port(const struct view_node *node, const char *ns,
-                                    const struct node_ports *wanted)
+                                    const struct node_ports *wanted,
+                                    const struct static_ports *own)
 {
     int port = -1;
 
@@ -276,7 +287,7 @@ static int node_find_exclusive_port(const struct view_node *node, const char *ns
         const struct store_alloc *held = node->allocs[i];
 
         if (held->is_exclusive && !nm_streq(held->namespace, ns))
-            port = alloc_find_exclusive_port(held, wanted);
+            port = alloc_find_exclusive_port(held, wanted, own);
     }
     return port;
 }
@@ -287,12 +298,13 @@ const char *offer_check_shared_ports(const struct view_node *node, const char *n
                                      struct nm_arena *arena)
 {
     struct node_ports wanted = { .arena = arena };
+    struct static_ports declared = group_list_static_ports(group, arena);
     int port;
 
-    if (!group_list_static_ports(group, arena).shared.n)
+    if (!declared.shared.n)
         return NULL;
     ports_mark_used(&wanted, resources);
-    port = node_find_exclusive_port(node, ns, &wanted);
+    port = node_find_exclusive_port(node, ns, &wanted, &declared);
     if (port < 0)
         return NULL;
     return nm_arena_printf(
@@ -318,11 +330,11 @@ static int node_find_foreign_number(const struct view_node *node, const char *ns
 
         if (!ports_is_used(foreign, PORT_ANY_ADDRESS, port))
             continue;
-        if (!ports_is_used(&declared.shared, "", port))
+        if (!static_ports_share(&declared, port))
             return port;
         ports_add_port(&shared, PORT_ANY_ADDRESS, port);
     }
-    return node_find_exclusive_port(node, ns, &shared);
+    return node_find_exclusive_port(node, ns, &shared, &declared);
 }
 
 bool offer_has_foreign_number(const struct view_node *node, const char *ns,
@@ -336,7 +348,7 @@ bool offer_has_foreign_number(const struct view_node *node, const char *ns,
            node_find_foreign_number(node, ns, group, resources, &foreign) >= 0;
 }
 
-static const char *offer_check_foreign_ports(const struct offer_state *state)
+static const char *offer_check_foreign_ports(struct offer_state *state)
 {
     const struct group_request *request = &state->selector->request;
     const char *ns = request->job->namespace;
@@ -345,6 +357,13 @@ static const char *offer_check_foreign_ports(const struct offer_state *state)
                                                   kept ? kept : state->out, state->arena);
     int port;
 
+    /* With kept ports, offer_load_used() has not paid for the visits of this check. */
+    if (kept && group_list_static_ports(request->tg, state->scratch).shared.n)
+        for (uint32_t i = 0; i < state->vn->n; i++)
+            if (state->vn->allocs[i]->is_exclusive &&
+                !nm_streq(state->vn->allocs[i]->namespace, ns))
+                offer_count_held(
+                    state, store_alloc_open(state->vn->allocs[i])->allocated_resources);
     if (reason || !state->foreign_ports.n)
         return reason;
     port = node_find_foreign_number(state->vn, ns, request->tg, state->out,

@@ -240,14 +240,14 @@ def test_namespace_cannot_use_all_signatures():
     agent.until(lambda: {alloc['ClientStatus'] for alloc in agent.get('/v1/allocations?namespace=team')} == {'complete'}, 'the end of the waits')
 
 
-def wide_cluster_start():
-    """Returns a server, and two nodes with room for any count."""
+def wide_cluster_start(node_count=2, addresses=('127.0.0.1',)):
+    """Returns a server, and nodes with room for any count."""
     agent = Agent(jobs=False).start(node=False)
     agent.cli('namespace', 'apply', 'team')
-    address = {'Mode': 'host', 'Device': 'lo', 'Addresses': [{'Family': 'ipv4', 'Alias': 'default', 'Address': '127.0.0.1'}]}
+    address = {'Mode': 'host', 'Device': 'lo', 'Addresses': [{'Family': 'ipv4', 'Alias': 'default', 'Address': ip} for ip in addresses]}
     resources = {'Cpu': {'CpuShares': 10**6}, 'Memory': {'MemoryMB': 10**7}, 'Disk': {'DiskMB': 10**8}, 'NodeNetworks': [address],
                  'Networks': [{'Mode': 'host', 'Device': 'lo', 'IP': '127.0.0.1'}], 'MinDynamicPort': 20000, 'MaxDynamicPort': 32000}
-    return agent, [Node(agent, f'w{i}', NodeResources=resources) for i in range(2)]
+    return agent, [Node(agent, f'w{i}', NodeResources=resources) for i in range(node_count)]
 
 
 def test_expensive_jobs_delay_no_other_namespace():
@@ -321,3 +321,20 @@ def test_update_in_place_keeps_shared_and_dynamic_ports():
     check_equal(plan['Annotations']['DesiredTGUpdates']['g']['InPlaceUpdate'], 40)
     job['TaskGroups'][0]['Networks'][0]['ReservedPorts'][0]['IgnoreCollision'] = False
     check_equal(agent.put('/v1/job/web/plan', {'Job': job})['Annotations']['DesiredTGUpdates']['g']['InPlaceUpdate'], 0)
+
+
+def test_second_address_gives_no_exclusive_port():
+    """A job that shares a port of another namespace can become its exclusive holder neither by an update nor by a second port."""
+    agent, nodes = wide_cluster_start(1, ('127.0.0.1', '127.0.0.2'))
+    shared, exclusive = {'Label': 'a', 'Value': 80, 'IgnoreCollision': True}, {'Label': 'b', 'Value': 80}
+
+    def job_with(namespace, *ports):
+        return {'Job': job_create({'Networks': [{'ReservedPorts': ports}]}, Namespace=namespace)}
+
+    agent.put('/v1/jobs', job_with('default', shared))
+    agent.until(lambda: agent.allocs('web'), f'the first holder on {len(nodes)} node')
+    assert agent.put('/v1/job/web/plan?namespace=team', job_with('team', exclusive, shared))['FailedTGAllocs']
+    agent.put('/v1/jobs', job_with('team', shared))
+    agent.until(lambda: agent.get('/v1/allocations?namespace=team'), 'the second holder')
+    plan = agent.put('/v1/job/web/plan?namespace=team', job_with('team', shared | {'IgnoreCollision': False}))
+    check_equal(plan['Annotations']['DesiredTGUpdates']['g']['InPlaceUpdate'], 0)

@@ -428,7 +428,7 @@ static void paused_evaluation_takes_no_port_at_the_second_address(void **state)
     world_check_late_holder(*state, "second", false);
 }
 
-static void update_in_place_changes_who_shares_a_port(void **state)
+static void update_changes_who_shares_a_port(void **state)
 {
     struct world *world = *state;
 
@@ -440,7 +440,7 @@ static void update_in_place_changes_who_shares_a_port(void **state)
         assert_int_equal(world_run_job(world, job), 1);
         job = job_new_with_port("default", "owner", port, in_task, is_shared);
         world_run_job(world, job);
-        assert_int_equal(world->out.plan->node_update.n, 0);
+        assert_int_equal(world->out.plan->node_update.n, !is_shared);
         job = job_new_with_port("other", "stranger", port, false, true);
         assert_int_equal(world_run_job(world, job), is_shared);
     }
@@ -465,7 +465,7 @@ int main(void)
         WORLD_TEST(retained_port_is_assigned_only_to_its_namespace),
         WORLD_TEST(offers_keep_no_lists_of_ports),
         WORLD_TEST(paused_evaluation_takes_no_port_at_the_second_address),
-        WORLD_TEST(update_in_place_changes_who_shares_a_port),
+        WORLD_TEST(update_changes_who_shares_a_port),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
