@@ -133,8 +133,7 @@ struct group_tally {
     int64_t ended;        /* recent placements that have ended, and are still wanted */
     bool has_unscanned;   /* an allocation is newer than the last pass over all of them */
     bool was_established; /* at the last verdict */
-    bool has_fault;
-    bool has_outage; /* the group is down, or has not worked since it was down */
+    bool has_outage;      /* the group is down, or has not worked since it was down */
 };
 
 struct health_tally {
@@ -2395,6 +2394,21 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
         "Group \"%s\" waits: %s", name, reason);
 }
 
+/* Returns a reason if the deployment of the job's version has failed, else NULL. */
+static const char *job_describe_failed_update(const struct health_tally *tally)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, job->namespace, job->id);
+
+    if (!deployment || deployment->job_create_index != job->create_index ||
+        deployment->job_version != job->version ||
+        !nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED))
+        return NULL;
+    return nm_arena_printf(tally->arena, "The update failed: %s",
+                           nm_s(deployment->status_description));
+}
+
 /* Returns true if a halted update or another region can delay the group's start. */
 static bool group_start_is_halted(const struct health_tally *tally,
                                   const struct group_tally *group)
@@ -2440,7 +2454,8 @@ static bool group_is_short(const struct health_tally *tally,
         !group->present && !group->has_completed)
         return true;
     if (tally->is_system && !tally->is_batch && count && !group->present &&
-        (group->established || !group_start_is_halted(tally, group)))
+        (group->established || !group_start_is_halted(tally, group) ||
+         (!group_is_held(group) && job_describe_failed_update(tally))))
         return true;
     /* A system job needs only the nodes that exist, but at least one. A lost node counts
      * if it was the last one of the group, or has left work unfinished. */
@@ -2552,21 +2567,6 @@ static const char *group_describe_paused_gap(const struct health_tally *tally,
                            name);
 }
 
-/* Returns a reason if the deployment of the job's version has failed, else NULL. */
-static const char *job_describe_failed_update(const struct health_tally *tally)
-{
-    const struct nm_job *job = tally->job;
-    const struct nm_deployment *deployment =
-        store_latest_deployment(tally->store, job->namespace, job->id);
-
-    if (!deployment || deployment->job_create_index != job->create_index ||
-        deployment->job_version != job->version ||
-        !nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED))
-        return NULL;
-    return nm_arena_printf(tally->arena, "The update failed: %s",
-                           nm_s(deployment->status_description));
-}
-
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
@@ -2609,8 +2609,13 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                        group->group->name);
     if (metric && tally->is_system && group_update_is_unplaced(tally, group))
         is_short = true;
+    /* The scheduler has not looked for a node. */
+    if (!metric && is_short && tally->is_system && group->order && !group->had_alloc &&
+        (cause = job_describe_failed_update(tally)) != NULL)
+        return VERDICT(tally, DOWN, "%s. Group \"%s\" has not started", cause,
+                       group->group->name);
     if (metric ? group->queued || (is_short && tally->is_system)
-               : is_short && !tally->has_pending_eval &&
+               : is_short && !tally->has_pending_eval && !tally->eval_failure &&
                      (group->queued ||
                       (tally->is_system && !(tally->is_batch && group->has_completed))))
         return (struct health_verdict){ DOWN, group_describe_placement(tally, group) };
@@ -2669,12 +2674,15 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
 static bool group_is_unused(const struct health_tally *tally,
                             const struct group_tally *group)
 {
-    /* A later step of sysbatch work can also have found no eligible node. */
     bool is_filtered = group->placement && group->placement->nodes_filtered;
+    /* A later step of sysbatch work can also have found no eligible node. After a
+     * failure, the scheduler may not have tried the group. */
+    bool needs_proof = tally->is_batch || tally->eval_failure ||
+                       (group->order && job_describe_failed_update(tally));
 
     return tally->is_system && (tally->has_present || tally->has_completed) &&
            !group->present && !group->had_alloc && !group->queued &&
-           !group_is_held(group) && (!tally->is_batch || is_filtered);
+           !group_is_held(group) && (!needs_proof || is_filtered);
 }
 
 static bool job_was_down(const struct health_tally *tally)
@@ -2743,7 +2751,6 @@ static struct health_verdict group_judge(struct health_tally *tally,
                           verdict.reason, group->group->name);
     if (group->has_reverting && !group->working)
         verdict_merge(&verdict, group_judge_recovery(tally, group));
-    group->has_fault = verdict.state >= DEGRADED;
     /* A start ends the outage of a service only when an allocation works. */
     group->has_outage = stays_down || verdict.state == DOWN;
     if (stays_down && group->has_starting)
@@ -3166,7 +3173,7 @@ static void job_judge_blocked_groups(struct health_tally *tally,
         const struct group_tally *group = &tally->groups[i];
 
         if (group_is_held(group) && group_lacks_working(tally, group) &&
-            group_depends_on_own_job(tally, group))
+            (group_depends_on_own_job(tally, group) || job_describe_failed_update(tally)))
             *verdict =
                 VERDICT(tally, DOWN, "%s. Group \"%s\" waits: %s", nm_s(verdict->reason),
                         group->group->name, nm_s(group->order->reason));
