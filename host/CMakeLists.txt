@@ -110,7 +110,7 @@ add_dependencies(nomad-executor module_executor module_base)
 set_property(TARGET nomad-executor APPEND PROPERTY LINK_DEPENDS
   $<TARGET_FILE:module_executor> $<TARGET_FILE:module_base>)
 if(NOT NM_SANITIZE AND NOT NM_TSAN)
-  target_link_options(nomad-executor PRIVATE -static)
+  target_link_options(nomad-executor PRIVATE -static-pie)
 endif()
 install(TARGETS nomad-executor RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/nomad)
 add_executable(nomad-launcher programs/launcher/main.c)

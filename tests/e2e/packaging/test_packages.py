@@ -12,6 +12,8 @@ import pytest
 from lib import Failure, check_contains, check_equal
 from lib.container import Machine, package_find, package_with_newer_version, run_command
 
+ET_DYN = 3
+
 
 def task_processes(m):
     """Returns the process IDs of the job's tasks."""
@@ -148,3 +150,13 @@ def test_bill_of_materials():
                    'libjs-codemirror', 'libjs-dygraphs', 'libjs-xterm')
     check_contains(programs, 'nomad', 'nomad-executor')
     check_equal(programs - {pathlib.Path(f['fileName']).name for f in document['files']}, set())
+
+
+def test_programs_load_at_random_addresses():
+    """The kernel randomizes the address of a program only if it is position-independent (elf(5), ET_DYN)."""
+    with tempfile.TemporaryDirectory() as folder:
+        run_command('dpkg-deb', '-x', package_find(), folder)
+        headers = {str(path.relative_to(folder)): path.read_bytes()[:18] for path in pathlib.Path(folder).rglob('*') if path.is_file()}
+    types = {name: int.from_bytes(header[16:], 'little') for name, header in headers.items() if header.startswith(b'\x7fELF')}
+    check_contains(types, 'usr/bin/nomad', 'usr/libexec/nomad/nomad-executor')
+    check_equal([name for name, kind in types.items() if kind != ET_DYN], [])
