@@ -438,6 +438,7 @@ DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'), ({'image': 'localhost/web:'}, {}, 'empty tag'),
+                                   ({'image': 'localhost/web:1:2'}, {}, 'two tags'),
                                    ({'network_mode': 'host', 'sysctl': [{'net.core.somaxconn': '999'}]}, {}, 'network of the node'),
                                    ({'shm_size': -1}, {}, 'shm_size is negative'), ({}, {'Env': {'': 'a'}}, 'has no name'),
                                    ({'mount': [{'source': 'local/a', 'target': '/a'}]}, {}, 'type = "bind"'),

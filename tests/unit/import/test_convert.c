@@ -124,6 +124,11 @@ static const struct {
     { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
     { SERVICE(""), IMPORT_CHANGED, { "not the ID of the container" } },
     { SERVICE(""), IMPORT_CHANGED, { "!-detach" } },
+    { SERVICE("deploy: {x-a: 1}, healthcheck: {test: t, x-b: 1}, "
+              "volumes: [{type: tmpfs, target: /t, x-c: 1}], "
+              "ports: [{target: 80, published: 80, x-d: 1}]"),
+      IMPORT_CHANGED,
+      { "check {" } },
     { ADOPTED("d-w-0", "volumeName: old"), IMPORT_DATA, { "[new-storage]" } },
     { ADOPTED("d-w-0", "accessModes: [ReadWriteOnce]"), IMPORT_CHANGED, { NULL } },
     { ADOPTED("d-w-1", "volumeName: old"), IMPORT_CHANGED, { "uses these values" } },
