@@ -226,6 +226,21 @@ bool jobspec_group_passes_disk(const struct nm_task_group *group);
 /* A job can preempt jobs whose priority is lower by at least this number. */
 #define NM_PREEMPT_PRIORITY_GAP 10
 
+/* ---- ports that namespaces share (shared_ports.c) ---------------------------------- */
+struct jobspec_port_sharing {
+    bool ignores_collisions; /* at any port, even if the group does not share it */
+    nm_ints numbers;         /* the shared ports, in ascending order */
+};
+
+/* Returns true if the group has its own network namespace. */
+bool jobspec_group_has_own_network(const struct nm_task_group *group);
+/* Returns the ports that the group shares, in `arena`. A number is shared if each port
+ * with this number has ignore_collision. A group with its own network shares none,
+ * because a forwarding rule takes all connections. `group` can be NULL. */
+struct jobspec_port_sharing
+jobspec_group_get_port_sharing(const struct nm_task_group *group, struct nm_arena *arena);
+bool jobspec_port_is_shared(const struct jobspec_port_sharing *sharing, int64_t number);
+
 /* ---- updates and rollouts (rollout.c) ---------------------------------------------- */
 /* Returns true if an update to this group of `job` runs its downloads before the old
  * allocation stops. */

@@ -119,7 +119,8 @@ static const struct node_port *alloc_find_collision(const struct alloc_runner *a
 
     for (uint32_t i = 0; i < ports.n; i++) {
         const struct node_port *held = ports.v[i], *own = nm_map_get(wanted, held->name);
-        bool is_shared = own && ((own->ignores_collision && own_index >= holder_index) ||
+        bool is_shared = own && ((own->is_shared && held->is_shared) ||
+                                 (own->ignores_collision && own_index >= holder_index) ||
                                  (held->ignores_collision && holder_index >= own_index));
 
         if (own && (is_forwarded || !is_shared))
@@ -146,7 +147,7 @@ alloc_find_foreign_number(const struct alloc_runner *alloc, struct nm_map *wante
         const struct node_port *held = ports.v[i];
         const struct node_port *own = nm_map_get(wanted, strrchr(held->name, ':'));
 
-        if (own && !(own->ignores_collision && held->ignores_collision))
+        if (own && !(own->is_shared && held->is_shared))
             return held;
     }
     return NULL;

@@ -15,9 +15,5 @@ bool network_mode_has_plugin(const char *mode)
 
 bool alloc_has_own_network(const struct alloc_runner *alloc)
 {
-    const struct nm_network_resource *network = alloc_network_config(alloc);
-
-    return network &&
-           (nm_streq(network->mode, "none") || nm_streq(network->mode, "bridge") ||
-            network_mode_has_plugin(network->mode));
+    return jobspec_group_has_own_network(alloc->tg);
 }

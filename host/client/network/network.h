@@ -5,6 +5,7 @@
 #define CLIENT_NETWORK_H
 
 #include "client/state/state.h"
+#include "jobspec/jobspec.h"
 
 /* ---- network.c --------------------------------------------------------------------- */
 /* Returns true if the mode has the form "PLUGIN/NAME". */
@@ -19,7 +20,8 @@ struct node_port {
     const char *name; /* "10.0.0.1:80" */
     const char *address;
     int64_t number;
-    bool ignores_collision;
+    bool ignores_collision; /* as the port was assigned */
+    bool is_shared;         /* with other namespaces; see jobspec_port_is_shared() */
 };
 
 /* Returns a struct node_port for each port that task_fill_ports() passes to a driver. A

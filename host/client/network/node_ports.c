@@ -33,7 +33,9 @@ struct port_report {
 static void port_visit(struct port_visitor *visitor, const char *address, int64_t number,
                        bool ignores_collision)
 {
-    struct node_port port = { NULL, nm_s(address), number, ignores_collision };
+    struct node_port port = { .address = nm_s(address),
+                              .number = number,
+                              .ignores_collision = ignores_collision };
 
     if (number > 0 && number < PORT_COUNT)
         visitor->visit(visitor, port);
@@ -84,9 +86,16 @@ static void list_add_port(struct port_visitor *visitor, struct node_port port)
 
 nm_list alloc_list_ports(const struct alloc_runner *alloc, struct nm_arena *arena)
 {
+    struct jobspec_port_sharing sharing =
+        jobspec_group_get_port_sharing(alloc->tg, arena);
     nm_list ports = { 0 };
 
     alloc_visit_ports(alloc, (struct port_visitor){ list_add_port, arena, &ports });
+    for (uint32_t i = 0; i < ports.n; i++) {
+        struct node_port *port = ports.v[i];
+
+        port->is_shared = jobspec_port_is_shared(&sharing, port->number);
+    }
     return ports;
 }
 

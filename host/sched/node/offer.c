@@ -3,6 +3,7 @@
  * that the allocation stores (docs/internals/scheduling.md; recorded cases in
  * tests/unit/sched/node/ports_assign.tsv). */
 #include "base/text/strings.h"
+#include "jobspec/jobspec.h"
 #include "sched/node/devices.h"
 #include "sched/node/ports.h"
 #include "sched/node/select.h"
@@ -194,63 +195,17 @@ static const char *offer_add_task_network(struct offer_state *state,
     return NULL;
 }
 
-/* The static ports of a group with and without ignore_collision, at the address "". */
-struct static_ports {
-    struct node_ports shared, exclusive;
-};
-
-static void static_ports_add(struct static_ports *ports, const nm_list *networks)
-{
-    for (uint32_t i = 0; i < networks->n; i++) {
-        const struct nm_network_resource *network = networks->v[i];
-
-        for (uint32_t k = 0; k < network->reserved_ports.n; k++) {
-            const struct nm_port *port = network->reserved_ports.v[k];
-
-            ports_add_port(port->ignore_collision ? &ports->shared : &ports->exclusive,
-                           "", port->value);
-        }
-    }
-}
-
-static struct static_ports group_list_static_ports(const struct nm_task_group *group,
-                                                   struct nm_arena *arena)
-{
-    struct static_ports ports = { .shared.arena = arena, .exclusive.arena = arena };
-
-    if (!group)
-        return ports;
-    static_ports_add(&ports, &group->networks);
-    for (uint32_t i = 0; i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-
-        if (task->resources)
-            static_ports_add(&ports, &task->resources->networks);
-    }
-    return ports;
-}
-
-/* A group shares a number only if each of its ports with this number does. */
-static bool static_ports_share(const struct static_ports *ports, int port)
-{
-    return ports_is_used(&ports->shared, "", port) &&
-           !ports_is_used(&ports->exclusive, "", port);
-}
-
 bool offer_ends_port_sharing(const struct nm_task_group *old,
                              const struct nm_task_group *group)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct static_ports before = group_list_static_ports(old, arena);
-    struct static_ports after =
-        group_list_static_ports(before.shared.n ? group : NULL, arena);
+    struct jobspec_port_sharing before = jobspec_group_get_port_sharing(old, arena);
+    struct jobspec_port_sharing after =
+        jobspec_group_get_port_sharing(before.numbers.n ? group : NULL, arena);
 
-    for (size_t i = 0; i < before.shared.n; i++) {
-        int port = before.shared.v[i].lo;
-
-        if (static_ports_share(&before, port) && !static_ports_share(&after, port))
+    for (uint32_t i = 0; i < before.numbers.n; i++)
+        if (!jobspec_port_is_shared(&after, before.numbers.v[i]))
             return true;
-    }
     return false;
 }
 
@@ -258,10 +213,10 @@ bool offer_ends_port_sharing(const struct nm_task_group *old,
  * Its job decides, because an update in place does not change the assigned ports. */
 static int alloc_find_exclusive_port(const struct store_alloc *held,
                                      const struct node_ports *wanted,
-                                     const struct static_ports *own)
+                                     const struct jobspec_port_sharing *own)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct static_ports declared = group_list_static_ports(
+    struct jobspec_port_sharing declared = jobspec_group_get_port_sharing(
         held->job ? sched_group(held->job, held->task_group) : NULL, arena);
     struct node_ports used = { .arena = arena };
 
@@ -270,7 +225,8 @@ static int alloc_find_exclusive_port(const struct store_alloc *held,
         int port = wanted->v[i].lo;
 
         if (ports_is_used(&used, wanted->v[i].ip, port) &&
-            !(static_ports_share(&declared, port) && static_ports_share(own, port)))
+            !(jobspec_port_is_shared(&declared, port) &&
+              jobspec_port_is_shared(own, port)))
             return port;
     }
     return -1;
@@ -279,7 +235,7 @@ static int alloc_find_exclusive_port(const struct store_alloc *held,
 /* Returns a wanted port that another namespace holds, unless both share it, or -1. */
 static int node_find_exclusive_port(const struct view_node *node, const char *ns,
                                     const struct node_ports *wanted,
-                                    const struct static_ports *own)
+                                    const struct jobspec_port_sharing *own)
 {
     int port = -1;
 
@@ -298,10 +254,10 @@ const char *offer_check_shared_ports(const struct view_node *node, const char *n
                                      struct nm_arena *arena)
 {
     struct node_ports wanted = { .arena = arena };
-    struct static_ports declared = group_list_static_ports(group, arena);
+    struct jobspec_port_sharing declared = jobspec_group_get_port_sharing(group, arena);
     int port;
 
-    if (!declared.shared.n)
+    if (!declared.ignores_collisions)
         return NULL;
     ports_mark_used(&wanted, resources);
     port = node_find_exclusive_port(node, ns, &wanted, &declared);
@@ -321,7 +277,7 @@ static int node_find_foreign_number(const struct view_node *node, const char *ns
                                     const struct node_ports *foreign)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct static_ports declared = group_list_static_ports(group, arena);
+    struct jobspec_port_sharing declared = jobspec_group_get_port_sharing(group, arena);
     struct node_ports wanted = { .arena = arena }, shared = { .arena = arena };
 
     ports_mark_used(&wanted, resources);
@@ -330,7 +286,7 @@ static int node_find_foreign_number(const struct view_node *node, const char *ns
 
         if (!ports_is_used(foreign, PORT_ANY_ADDRESS, port))
             continue;
-        if (!static_ports_share(&declared, port))
+        if (!jobspec_port_is_shared(&declared, port))
             return port;
         ports_add_port(&shared, PORT_ANY_ADDRESS, port);
     }
@@ -358,7 +314,8 @@ static const char *offer_check_foreign_ports(struct offer_state *state)
     int port;
 
     /* With kept ports, offer_load_used() has not paid for the visits of this check. */
-    if (kept && group_list_static_ports(request->tg, state->scratch).shared.n)
+    if (kept &&
+        jobspec_group_get_port_sharing(request->tg, state->scratch).ignores_collisions)
         for (uint32_t i = 0; i < state->vn->n; i++)
             if (state->vn->allocs[i]->is_exclusive &&
                 !nm_streq(state->vn->allocs[i]->namespace, ns))

@@ -174,6 +174,23 @@ static void other_namespace_cannot_wait_for_a_port(void **state)
     }
 }
 
+/* The client forwards the ports of such a group, and so never shares them. */
+static void own_network_shares_no_port(void **state)
+{
+    for (int port = 80; port < 82; port++) {
+        struct nm_job *jobs[] = { job_new_with_port("default", "a", port, true, true),
+                                  job_new_with_port("other", "b", port, true, true) };
+        struct nm_job *isolated = jobs[port & 1];
+        struct nm_network_resource *network =
+            NM_NEW(nm_arena_of(isolated), nm_network_resource);
+
+        network->mode = "none";
+        nm_list_push(nm_arena_of(isolated), &job_group(isolated)->networks, network);
+        assert_int_equal(world_run_job(*state, jobs[0]), 1);
+        assert_int_equal(world_run_job(*state, jobs[1]), 0);
+    }
+}
+
 /* Gives the node a second address, and two dynamic ports at each address. */
 static void world_add_address(struct world *world, const char *alias, bool is_hardened)
 {
@@ -455,6 +472,7 @@ int main(void)
         WORLD_TEST(stopping_alloc_of_a_disconnected_node_is_lost),
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
+        WORLD_TEST(own_network_shares_no_port),
         WORLD_TEST(paused_evaluation_shares_no_port_of_another_namespace),
         WORLD_TEST(second_address_is_free_on_other_nodes),
         WORLD_TEST(stopping_alloc_moves_no_static_port),

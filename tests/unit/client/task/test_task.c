@@ -754,6 +754,30 @@ static void other_namespace_waits_for_a_port_at_another_address(void **state)
     UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
 }
 
+/* An update in place adds ignore_collision to the job, but not to the assigned port. */
+static void job_decides_whether_a_port_is_shared(void **state)
+{
+    static const char *keys[] = { "driver.hardened" }, *values[] = { "true" };
+    struct world *world = *state;
+    _cleanup_free_ char *group =
+        nm_asprintf("{\"Name\":\"g\",\"ShutdownDelay\":3600000000000,\"Networks\":[{"
+                    "\"ReservedPorts\":[{\"Label\":\"http\",\"Value\":8080,"
+                    "\"IgnoreCollision\":true}]}],\"Tasks\":[%s]}",
+                    task_json("t", "{}", ",\"ShutdownDelay\":3600000000000"));
+    struct nm_alloc *stranger = alloc_new(ALLOC_2, "service", group);
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    world_put_alloc(
+        world, alloc_add_port(alloc_new(ALLOC_1, "service", group), "127.0.0.1", false));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    world_set_desired_status(world, ALLOC_1, "stop");
+    stranger->namespace = "other";
+    world_put_alloc(world, alloc_add_port(stranger, "127.0.0.1", true));
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
+    assert_true(alloc_has_status(world, ALLOC_1, "running"));
+}
+
 static void hardened_client_refuses_source_ports(void **state)
 {
     static const char *keys[] = { "driver.hardened", "protected.ports" };
@@ -1381,6 +1405,7 @@ int main(void)
         WORLD_TEST(sticky_disk_outlasts_the_wait_for_a_port),
         WORLD_TEST(canary_reports_its_empty_sticky_disk),
         WORLD_TEST(ignore_collision_shares_a_port),
+        WORLD_TEST(job_decides_whether_a_port_is_shared),
         WORLD_TEST(health_is_reported_for_deployments),
         WORLD_TEST(stopped_alloc_is_not_unhealthy),
         WORLD_TEST(alloc_is_unhealthy_at_the_deadline),
