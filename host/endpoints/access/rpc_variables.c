@@ -369,6 +369,18 @@ static int error_set_unexpected_lock(struct nm_error *error)
                         "RPC Error:: 400,variable should not contain lock definition");
 }
 
+/* Gives `written` the times of the lock that its writer holds. With the defaults, a
+ * longer lock would expire before its holder expects this. */
+static void variable_keep_lock_times(struct endpoint_call *call,
+                                     struct nm_variable_decrypted *written)
+{
+    const struct nm_variable_encrypted *stored =
+        store_variable(endpoint_store(call), written->namespace, written->path);
+
+    if (stored && stored->lock && nm_streq(stored->lock->id, written->lock->id))
+        written->lock = NM_COPY(call->arena, nm_variable_lock, stored->lock);
+}
+
 static int variable_prepare_apply(struct endpoint_call *call, struct apply_step *st,
                                   struct nm_error *error)
 {
@@ -402,6 +414,8 @@ static int variable_prepare_apply(struct endpoint_call *call, struct apply_step 
         return error_set_unexpected_lock(error);
     if (path_validate(call->arena, decrypted->path, error) < 0)
         return error->code;
+    if (write && decrypted->lock)
+        variable_keep_lock_times(call, decrypted);
     if (nm_streq(in->op, "lock-acquire")) {
         if (!decrypted->lock)
             decrypted->lock = NM_NEW(call->arena, nm_variable_lock);

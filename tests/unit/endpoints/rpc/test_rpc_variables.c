@@ -141,10 +141,9 @@ static void lock_expires_without_renewal(void **state)
     }
     renew->path = "lk";
     renew->lock_id = id;
-    /* a write resets the times of the lock to the default of 15 s */
-    world_advance(world, 15 * NM_SECOND);
+    world_advance(world, 35 * NM_SECOND); /* longer than the default times together */
     CALL(world, nm_variables_renew_lock_response, RPC_variables_renew_lock, renew);
-    world_advance(world, 15 * NM_SECOND);
+    world_advance(world, 35 * NM_SECOND);
     assert_non_null(variable_read(world, "lk")->lock);
     written = variable_read(world, "lk")->modify_time;
     world_advance(world, 20 * NM_SECOND); /* TTL and lock delay have expired */
