@@ -23,6 +23,10 @@ nomad_strings config_list_private_paths(const struct nm_agent_config *config,
 /* Returns the private paths, and all other files and folders that the settings name. */
 nomad_strings config_list_used_paths(const struct nm_agent_config *config,
                                      const char *data_dir, struct nm_arena *arena);
+/* Returns a struct client_driver_folder for each folder that the settings of a driver
+ * make writable for its tasks. */
+nm_list config_list_driver_folders(const struct nm_agent_config *config,
+                                   struct nm_arena *arena);
 /* The functions agent_start_*() create and start one module each. They return 0, or an
  * error in *e. */
 /* Returns the path of a helper program of this installation. */

@@ -338,6 +338,7 @@ void agent_hide_private_paths(struct agent *ag, const struct nm_agent_config *co
     nm_strings_push(arena, &paths, ag->set.plugins);
     shown = plugins_list_chroot_paths(&ag->start_config->client->chroot_env, arena);
     client_guard_paths(ag->client, &paths, &shown);
+    client_guard_driver_folders(ag->client, config_list_driver_folders(config, arena));
 }
 
 /* Starts only the kinds of plugins that a server needs, because it runs no tasks. */

@@ -146,6 +146,12 @@ nomad_strings client_list_hung_volumes(const nm_list *volumes, struct nm_arena *
  * isolated tasks see. Call this function before client_start(). */
 void client_guard_paths(struct client *client, const nomad_strings *paths,
                         const nomad_strings *chroot_paths);
+/* A folder of the node that a driver mounts writable in all its tasks. */
+struct client_driver_folder {
+    const char *plugin, *setting, *path;
+};
+/* Makes a hardened client treat these folders like writable host volumes. */
+void client_guard_driver_folders(struct client *client, nm_list folders);
 /* Returns the folders of programs for a value of client.cni_path. Nomad's default also
  * includes the folder of Debian's package. */
 const char *client_network_search_path(const char *configured);

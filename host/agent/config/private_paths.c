@@ -40,6 +40,8 @@ static const char *const private_names[] = {
 };
 /* Tasks can see these paths, but must not replace them. ":" separates paths. */
 static const char *const used_names[] = { "_file", "path", "image_paths" };
+/* A driver mounts these folders writable in all its tasks. */
+static const char *const writable_names[] = { ".image_paths" };
 /* Tasks must not replace the files in these folders either. */
 static const char *const folder_names[] = { "_dir", "ca_path", "log_file" };
 
@@ -57,6 +59,7 @@ static const char *const usual_folders[] = {
 struct path_search {
     struct nm_arena *arena;
     nomad_strings found;
+    nm_list driver_folders; /* struct client_driver_folder */
     bool only_credentials, includes_used;
 };
 
@@ -105,6 +108,18 @@ static void search_add_used(struct path_search *search, const char *paths, bool 
     }
 }
 
+static void search_add_driver_folder(struct path_search *search, const char *name,
+                                     const char *path)
+{
+    struct client_driver_folder *folder =
+        NM_GET(search->arena, struct client_driver_folder);
+
+    folder->plugin = nm_arena_strn(search->arena, name, strcspn(name, "."));
+    folder->setting = strrchr(name, '.') + 1;
+    folder->path = path;
+    nm_list_push(search->arena, &search->driver_folders, folder);
+}
+
 static void search_visit_text(struct path_search *search, const char *name,
                               const char *text)
 {
@@ -119,6 +134,8 @@ static void search_visit_text(struct path_search *search, const char *name,
     if (search->includes_used &&
         (is_folder || name_has_ending(name, used_names, NM_COUNT(used_names))))
         search_add_used(search, text, is_folder);
+    if (*text && name_has_ending(name, writable_names, NM_COUNT(writable_names)))
+        search_add_driver_folder(search, name, text);
 }
 
 static const char *search_join(struct path_search *search, const char *block,
@@ -278,6 +295,15 @@ nomad_strings config_list_used_paths(const struct nm_agent_config *config,
     search_add_used(&search, nm_s(config->client->cni_path), true);
     search_visit_settings(&search, config);
     return search.found;
+}
+
+nm_list config_list_driver_folders(const struct nm_agent_config *config,
+                                   struct nm_arena *arena)
+{
+    struct path_search search = { .arena = arena };
+
+    search_visit_plugins(&search, config);
+    return search.driver_folders;
 }
 
 /* Returns true if any user can open the path from a folder in `shown`. If `shown` has the

@@ -29,7 +29,8 @@ static int volume_check_nesting(struct task_runner *task, const char *name,
     if (path)
         return nm_fail(reterr, -EACCES,
                        "volume '%.60s' contains '%.200s', which the agent or another "
-                       "volume uses: mount it read-only, or add the namespace to the "
+                       "volume uses: mount it read-only, without propagation_mode and "
+                       "selinux_label, or add the namespace to the "
                        "client's option \"outer_volumes.namespaces\"",
                        name, path);
     path = guarded_paths_find_chroot(client, config);
@@ -41,6 +42,29 @@ static int volume_check_nesting(struct task_runner *task, const char *name,
                        "\"outer_volumes.namespaces\"",
                        name, path);
     return 0;
+}
+
+static bool mount_is_private(const struct nm_volume_mount *mount)
+{
+    return nm_empty(mount->propagation_mode) ||
+           nm_streq(mount->propagation_mode, "private");
+}
+
+/* Returns true if the task could write to later mounts below a read-only mount. The
+ * kernel copies such a mount with its own options (mount_namespaces(7)). */
+static bool mount_has_untrusted_propagation(const struct task_runner *task,
+                                            const struct nm_volume_mount *mount)
+{
+    return !mount_is_private(mount) &&
+           !client_allows_propagation(task->alloc->client, task->alloc->alloc->namespace);
+}
+
+/* Returns true if the mount lets the task change files or labels of a writable volume. */
+static bool mount_can_change_volume(const struct task_runner *task,
+                                    const struct nm_volume_mount *mount)
+{
+    return !mount->read_only || mount_has_untrusted_propagation(task, mount) ||
+           !nm_empty(mount->se_linux_label);
 }
 
 /* Returns the path of the volume on this node, or NULL and the error. The path is empty
@@ -74,7 +98,8 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
                 mount->volume, config->name);
         return NULL;
     }
-    if (!config->read_only && !request->read_only && !mount->read_only &&
+    if (!config->read_only && !request->read_only &&
+        mount_can_change_volume(task, mount) &&
         volume_check_nesting(task, mount->volume, config, reterr) < 0)
         return NULL;
     *ret_read_only = config->read_only;
@@ -104,12 +129,11 @@ static int volume_resolve_mount(struct task_runner *task,
     mount->host_path = path;
     mount->task_path = "";
     mount->readonly = read_only || request->read_only || volume_mount->read_only;
-    mount->propagation = nm_arena_str(arena, nm_empty(volume_mount->propagation_mode)
+    mount->propagation = nm_arena_str(arena, mount_is_private(volume_mount)
                                                  ? "private"
                                                  : volume_mount->propagation_mode);
-    /* The kernel copies a later mount with its own options (mount_namespaces(7)). */
-    if ((read_only || request->read_only) && !nm_streq(mount->propagation, "private") &&
-        !client_allows_propagation(task->alloc->client, task->alloc->alloc->namespace))
+    if ((read_only || request->read_only) &&
+        mount_has_untrusted_propagation(task, volume_mount))
         return nm_fail(reterr, -EACCES,
                        "volume '%s' is read-only, but later mounts below it would be "
                        "writable: remove propagation_mode, or add the namespace to the "
@@ -146,7 +170,9 @@ int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr)
         return nm_fail(reterr, -ENOTSUP,
                        "task driver \"%s\" for \"%s\" does not support host volumes",
                        task->task->driver, task->task->name);
-    return 0;
+    if (client_allows_outer_volumes(task->alloc->client, task->alloc->alloc->namespace))
+        return 0;
+    return guarded_paths_check_driver(task->alloc->client, task->task->driver, reterr);
 }
 
 static void volumes_add_mounts(struct task_runner *task)
@@ -223,11 +249,12 @@ static bool volumes_need_storage(const struct task_runner *task)
 void hook_volumes_start(struct task_runner *task)
 {
     struct volume_waiter *waiter;
+    struct nm_error error = { 0 };
 
     nm_arena_free(nm_take(&task->mount_arena));
     task->mounts = (nm_list){ 0 };
     if (task->task->volume_mounts.n == 0) {
-        task_runner_hook_end(task, NULL);
+        task_runner_hook_end(task, hook_volumes_check(task, &error) < 0 ? &error : NULL);
         return;
     }
     task->mount_arena = nm_arena_new();

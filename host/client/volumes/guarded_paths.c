@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the host volumes through which a task could redirect a path of the operator, and
- * those that all isolated tasks see.
+ * those that all isolated tasks see. A folder that a driver mounts writable counts as a
+ * volume.
  *
  * Executors, container engines and the agent open such a path by its name, and follow
  * links. A task that can write to a folder on the way could replace the rest of the path.
@@ -33,6 +34,7 @@ struct guarded_path {
     /* The real paths of its end, of each link on the way, and of each folder that ".."
      * leaves. Line breaks surround each of them. */
     char *stops;
+    char *plugin, *setting; /* see struct client_driver_folder; otherwise NULL */
     bool is_writable_volume;
     bool is_in_chroot; /* an entry of chroot_env */
 };
@@ -44,6 +46,8 @@ static void guarded_path_free(struct guarded_path *guarded)
     free(guarded->path);
     free(guarded->real);
     free(guarded->stops);
+    free(guarded->plugin);
+    free(guarded->setting);
     free(guarded);
 }
 
@@ -386,6 +390,25 @@ void client_guard_paths(struct client *client, const nomad_strings *paths,
     }
 }
 
+void client_guard_driver_folders(struct client *client, nm_list folders)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings remote = nm_remote_mounts_list(arena);
+
+    for (uint32_t i = 0; i < folders.n; i++) {
+        const struct client_driver_folder *folder = folders.v[i];
+        const char *key = nm_arena_printf(arena, "%s\n%s", folder->plugin, folder->path);
+        struct guarded_path *guarded;
+
+        guarded_paths_add(client, key, folder->path, true, &remote);
+        guarded = client_find_guarded(client, key);
+        if (!guarded)
+            continue;
+        guarded->plugin = nm_strdup(folder->plugin);
+        guarded->setting = nm_strdup(folder->setting);
+    }
+}
+
 static const struct guarded_path *
 volume_find_guarded(const struct client *client,
                     const struct nm_client_host_volume_config *config)
@@ -393,10 +416,10 @@ volume_find_guarded(const struct client *client,
     return client_find_guarded(client, nm_empty(config->id) ? config->name : config->id);
 }
 
-const char *guarded_paths_find_inside(const struct client *client,
-                                      const struct nm_client_host_volume_config *config)
+/* Returns a guarded path that leads through `volume`, or NULL. `volume` can be NULL. */
+static const char *volume_find_inner_path(const struct client *client,
+                                          const struct guarded_path *volume)
 {
-    const struct guarded_path *volume = volume_find_guarded(client, config);
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings marks;
     nm_list mounts;
@@ -412,6 +435,35 @@ const char *guarded_paths_find_inside(const struct client *client,
             return other->path;
     }
     return NULL;
+}
+
+const char *guarded_paths_find_inside(const struct client *client,
+                                      const struct nm_client_host_volume_config *config)
+{
+    return volume_find_inner_path(client, volume_find_guarded(client, config));
+}
+
+int guarded_paths_check_driver(const struct client *client, const char *driver,
+                               struct nm_error *reterr)
+{
+    for (struct nm_map_iter iter = { 0 };
+         client->guarded_paths && nm_map_next(client->guarded_paths, &iter);) {
+        const struct guarded_path *folder = iter.val;
+        const char *inner;
+
+        /* The name of a plugin can have a prefix, such as "nomad-driver-". */
+        if (!folder->plugin || !nm_has_suffix(folder->plugin, driver))
+            continue;
+        inner = volume_find_inner_path(client, folder);
+        if (inner)
+            return nm_fail(reterr, -EACCES,
+                           "'%.100s' in %s of the driver \"%s\" contains '%.100s', which "
+                           "the agent or a volume uses: separate the folders and restart "
+                           "the agent, or add the namespace to the client's option "
+                           "\"outer_volumes.namespaces\"",
+                           folder->path, folder->setting, driver, inner);
+    }
+    return 0;
 }
 
 const char *guarded_paths_find_chroot(const struct client *client,

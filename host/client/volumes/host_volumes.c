@@ -603,7 +603,7 @@ static bool host_volume_check_outer(struct client *client, struct rpc_call *call
     if (!outer || client_allows_outer_volumes(client, nm_s(rq->namespace)))
         return true;
     call_refuse(call, 500,
-                "host path \"%s\" is inside the writable host volume \"%s\", whose "
+                "host path \"%s\" is inside \"%s\", where "
                 "tasks could replace it: choose another folder, or add the namespace to "
                 "the client's option \"outer_volumes.namespaces\"",
                 rq->host_path, outer);

@@ -38,6 +38,9 @@ void guarded_paths_done(struct client *client);
 /* Returns a guarded path that leads through the volume, or NULL. */
 const char *guarded_paths_find_inside(const struct client *client,
                                       const struct nm_client_host_volume_config *config);
+/* Fails if a guarded path leads through a folder that this driver mounts writable. */
+int guarded_paths_check_driver(const struct client *client, const char *driver,
+                               struct nm_error *reterr);
 /* Returns the entry of chroot_env that shows the volume to all isolated tasks, or NULL.
  */
 const char *guarded_paths_find_chroot(const struct client *client,

@@ -297,13 +297,15 @@ def test_task_cannot_redirect_inner_volume(as_root):
     volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
     agent = agent_create(as_root, f'client {{\n options = {{ "outer_volumes.namespaces" = "backup" }}\n{volumes}}}').start()
 
-    def volume_use(job, source, script, read_only='false'):
+    def volume_use(job, source, script, read_only='false', more=''):
         job_submit(agent, job, f'volume "v" {{\n type = "host"\n source = "{source}"\n}}\n', task_text(
-            't', 'exec', f'{script} && exit 7', settings=f'volume_mount {{\n volume = "v"\n destination = "/v"\n read_only = {read_only}\n}}\n'))
+            't', 'exec', f'{script} && exit 7', settings=f'volume_mount {{\n volume = "v"\n destination = "/v"\n read_only = {read_only}\n{more}\n}}\n'))
         return failure_read(agent, job)
 
     check_contains(volume_use('thief', 'outer', f'rmdir /v/inner; ln -s {NODE} /v/inner'), '"outer_volumes.namespaces"')
     check_contains(volume_use('reader', 'outer', 'test -d /v/inner', read_only='true'), 'Exit Code: 7')
+    for job, setting in {'later': 'propagation_mode = "host-to-task"', 'labeler': 'selinux_label = "Z"'}.items():
+        check_contains(volume_use(job, 'outer', 'true', read_only='true', more=setting), '"outer_volumes.namespaces"')
     for name in 'inner', 'beside':
         check_contains(volume_use(name, name, 'test ! -e /v/file && touch /v/new'), 'Exit Code: 7')
     agent.stop()
@@ -367,6 +369,26 @@ def test_task_cannot_redirect_paths_of_operator(as_root):
     for path in '/srv/plain/inner', '/srv/plain/trap':
         check_contains(volume_register(agent, 'late', path, code=1), '"outer_volumes.namespaces"')
     volume_register(agent, 'free', '/srv/free')
+
+
+@pytest.mark.parametrize('config, more_images', [('host_volume "v" {\n path = "/srv/images/inner"\n read_only = true\n}', []),
+                                                 ('host_volume_plugin_dir = "/srv/images/inner"', []),
+                                                 ('', ['/srv/images/inner'])], ids=['volume', 'agent', 'images'])
+def test_qemu_cannot_redirect_paths_in_its_images(as_root, config, more_images):
+    """QEMU can run programs, and has `image_paths` as writable mounts."""
+    for path in '/srv/images/inner', '/srv/images/late':
+        os.makedirs(path)
+    os.chmod('/srv/images', 0o777)
+    launcher_allow(writable='/srv')
+    agent = agent_create(as_root, f'client {{\n{config}\n}}\n'
+                                  f'plugin "qemu" {{\n config {{\n image_paths = {json.dumps(["/srv/images/", *more_images])}\n}}\n}}').start()
+    job_submit(agent, 'thief', 'task "t" {\n driver = "qemu"\n template {\n data = "%s"\n destination = "local/disk"\n}\n' % ('x' * 512),
+               'config {\n image_path = "local/disk"\n args = ["-incoming", "exec:rmdir /srv/images/inner"]\n}\n}\n')
+    check_contains(failure_read(agent, 'thief'), 'image_paths', '/srv/images/inner', '"outer_volumes.namespaces"')
+    assert os.path.isdir('/srv/images/inner')
+    check_contains(volume_register(agent, 'late', '/srv/images/late', code=1), '"outer_volumes.namespaces"')
+    job_submit(agent, 'other', task_text('t', 'exec', 'exit 7'))
+    check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
 
 
 def test_task_cannot_redirect_paths_behind_bind_mounts(as_root):
