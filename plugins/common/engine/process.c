@@ -150,27 +150,12 @@ int process_find_program(struct nomad_task *task, const json_t *image,
     return 0;
 }
 
-/* Returns true if `path` is at or below an item of `list`, whose items end with ":". */
-static bool list_provides_path(const char *list, const char *path)
-{
-    for (size_t length; (length = strcspn(list, ":")), list[length]; list += length + 1) {
-        size_t prefix = length;
-
-        while (prefix && list[prefix - 1] == '/')
-            prefix--;
-        if (!strncmp(path, list, prefix) && (!path[prefix] || path[prefix] == '/'))
-            return true;
-    }
-    return false;
-}
-
 enum file_fault { FILE_USABLE, FILE_MISSING, FILE_WITHOUT_BIT, FILE_AMONG_SECRETS };
 
 /* Returns FILE_USABLE unless the host has reported a fault of this path. */
 static enum file_fault path_find_fault(const struct nomad_task *task, const char *text,
                                        json_t *targets, const json_t *binds)
 {
-    static const char provided[] = "NOMAD_PROVIDED_PATHS=";
     char inside[PATH_MAX], path[PATH_MAX];
     bool has_modes;
 
@@ -184,9 +169,7 @@ static enum file_fault path_find_fault(const struct nomad_task *task, const char
             return FILE_WITHOUT_BIT;
         return has_modes ? FILE_USABLE : FILE_AMONG_SECRETS;
     }
-    if (!strncmp(path, "/local/", strlen("/local/")) && *task->env &&
-        !strncmp(*task->env, provided, strlen(provided)) &&
-        !list_provides_path(*task->env + strlen(provided), path))
+    if (!strncmp(path, "/local/", strlen("/local/")) && task_lacks_file(task, path))
         return FILE_MISSING;
     return FILE_USABLE;
 }

@@ -172,6 +172,40 @@ bool task_has_variable(const struct nomad_task *task, const char *name, const ch
     return false;
 }
 
+/* Returns true if `path` is at or below an item of `list`, whose items end with ":". */
+static bool list_provides_path(const char *list, const char *path)
+{
+    for (size_t length; (length = strcspn(list, ":")), list[length]; list += length + 1) {
+        size_t prefix = length;
+
+        while (prefix && list[prefix - 1] == '/')
+            prefix--;
+        if (!strncmp(path, list, prefix) && (!path[prefix] || path[prefix] == '/'))
+            return true;
+    }
+    return false;
+}
+
+bool task_lacks_file(const struct nomad_task *task, const char *path)
+{
+    static const char provided[] = "NOMAD_PROVIDED_PATHS=";
+
+    return task->env && *task->env && !strncmp(*task->env, provided, strlen(provided)) &&
+           !list_provides_path(*task->env + strlen(provided), path);
+}
+
+/* Returns true if the source is certainly no file at the start. An engine then mounts a
+ * new folder, or fails. */
+static bool source_lacks_file(const struct nomad_task *task, const char *source)
+{
+    /* The host and the drivers write files here that NOMAD_PROVIDED_PATHS omits. */
+    static const char unlisted[] = "/secrets:/private:/resolv.conf:";
+    char path[PATH_MAX];
+
+    return !option_is_unknown(source) && source_find_task_file(task, source, "", path) &&
+           !list_provides_path(unlisted, path) && task_lacks_file(task, path);
+}
+
 static bool source_is_template(const struct nomad_task *task, const char *source)
 {
     char path[PATH_MAX];
@@ -196,7 +230,7 @@ void substitutes_add_binds(const struct nomad_task *task, json_t *substitutes,
         if (!strncmp(path, "/proc/", strlen("/proc/")) ||
             source_is_template(task, source))
             json_object_set_new(substitutes, path, json_false());
-        else if (source_is_task_folder(source))
+        else if (source_is_task_folder(source) || source_lacks_file(task, source))
             json_object_set_new(substitutes, path, json_true());
         else if (*source == '/' && !strstr(source, task->alloc_id) &&
                  !path_can_hang(source, NULL) && stat(source, &status) == 0)
@@ -228,7 +262,8 @@ int substitutes_check_error(struct nomad_task *task, const json_t *substitutes,
         reason = "the runtime allows no mount there; write a target outside of /proc";
     else if (target && strstr(target, ": not a directory"))
         reason = "the mount connects a folder with a file of the image, or a file with a "
-                 "folder; correct its source or its target";
+                 "folder; correct its source or its target. A source that no template or "
+                 "artifact writes is a folder";
     else
         return 0;
     target += strlen(lead);

@@ -33,6 +33,9 @@ bool binds_find_task_file(const struct nomad_task *task, const json_t *binds,
 /* Returns true if the host has passed the variable NAME=value to the prefetch. */
 bool task_has_variable(const struct nomad_task *task, const char *name,
                        const char *value);
+/* Returns true if the host knows that no template, artifact or other task puts a file at
+ * this path of the task's folder, such as "/local/run". */
+bool task_lacks_file(const struct nomad_task *task, const char *path);
 
 /* A probe tests the targets with substitutes, because it must not get the job's files.
  * `substitutes` maps each target to true for a folder, or to false for a file. These

@@ -787,7 +787,8 @@ def test_engine_checks_targets_and_numbers_before_the_stop(driver):
 
     rows = [({'volumes': ['local/env:/proc/a']}, '', 'outside of /proc'), ({'volumes': ['local:/bin/busybox']}, '', 'mount /bin/busybox'),
             ({'volumes': ['/etc/passwd:/bin']}, '', 'mount /bin:'), ({}, '99999999999', '0 to 2147483647'),
-            (tmpfs('/bin/busybox'), '', 'mount /bin/busybox')]
+            (tmpfs('/bin/busybox'), '', 'mount /bin/busybox'), ({'volumes': ['local/typo:/bin/busybox']}, '', 'no template or artifact'),
+            ({'volumes': ['./app.conf:/bin/busybox:ro']}, '', 'no template or artifact')]
     valid = {'volumes': ['local/env:/proc/meminfo:ro', 'local:/etc', '/etc/passwd:/a/b', 'secrets:/local/c'],
              'sysctl': [{'net.core.somaxconn': '999'}]} | tmpfs('/tmp', '/new/folder', '/dev/shm')
     if driver == 'podman':
@@ -796,7 +797,7 @@ def test_engine_checks_targets_and_numbers_before_the_stop(driver):
                  ({'network_mode': 'host', 'sysctl': valid['sysctl']}, '', 'somaxconn')]
         valid |= {'devices': ['/dev/null:/dev/a'], 'security_opt': ['seccomp=unconfined']}
     else:
-        valid |= {'mount': [{'type': 'volume', 'source': 'ab', 'target': '/b'}]}
+        valid |= {'mount': [{'type': 'volume', 'source': 'ab', 'target': '/b'}], 'volumes': valid['volumes'] + ['local/new:/new/data']}
     for change, user, reason in rows:
         check_contains(wait_for_event(agent, submit(change, user), 'Prefetch Failed'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
