@@ -443,40 +443,59 @@ static void script_check_secret(struct job_review *review,
             is_container ? ", unless the entrypoint of the image reads the file" : "");
 }
 
-/* exec and raw_exec set the execute bits of a program, but container engines do not. */
-static void script_check(struct job_review *review, const struct job_setting *block)
+/* Checks the line that the kernel reads to find the interpreter. `is_certain` is false if
+ * another program can start the script. */
+static void script_check_first_line(struct job_review *review,
+                                    const struct job_setting *block, bool is_certain)
 {
     const struct nm_template *template = block->object;
     const struct job_setting *data = setting_find_child(block, "data");
-    const char *text = nm_s(template->embedded_tmpl), *driver = block->task->driver;
+    const char *text = nm_s(template->embedded_tmpl);
     const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
     const char *action = nm_find_text(text, left),
                *line_end = text + strcspn(text, "\r\n");
+    const char *result = is_certain ? "the task will fail"
+                                    : "the task will fail unless the entrypoint of the "
+                                      "image passes it to a shell";
 
-    if (review_pattern_matches("^(docker|podman)$", driver)) {
-        if (!review_pattern_matches("[1357][0-7]{0,2}$|\\$", nm_s(template->perms)))
-            review_report(review, HCL_WARNING, block,
-                          "This file is the command of the container, but it is not "
-                          "executable. Add perms = \"755\", unless the entrypoint of "
-                          "the image reads the file.");
-        return;
-    }
     /* An action can write the first line. Windows runs scripts by their extension. */
-    if (!review_pattern_matches("^(exec|raw_exec)$", driver) || !*text ||
-        (action && action <= text + strspn(text, " \t\r\n#")) ||
+    if (!*text || (action && action <= text + strspn(text, " \t\r\n#")) ||
         review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
         return;
     if (!nm_has_prefix(text, "#!"))
-        review_report(review, HCL_ERROR, data,
-                      "The script does not begin with #!, so the task will fail. Write "
-                      "#!/bin/sh as its first line. For an indented text, write <<- "
-                      "instead of <<.");
+        review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
+                      "The script does not begin with #!, so %s. Write #!/bin/sh as its "
+                      "first line. For an indented text, write <<- instead of <<.",
+                      result);
     else if (review_pattern_matches("^#! ?(/usr/bin/env )?[\\w/.]+\\r\\n", text) &&
              !nm_has_prefix(line_end + strspn(line_end, " \t\r\n"),
                             nm_arena_printf(review->cli->arena, "%s-", left)))
-        review_report(review, HCL_ERROR, data,
-                      "The script has the line ends of Windows, so the task will fail. "
-                      "Save the file with LF instead of CRLF.");
+        review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
+                      "The script has the line ends of Windows, so %s. Save the file "
+                      "with LF instead of CRLF.",
+                      result);
+}
+
+/* exec and raw_exec set the execute bits of a program, but container engines do not. */
+static void script_check(struct job_review *review, const struct job_setting *config,
+                         const struct job_setting *block)
+{
+    const struct nm_template *template = block->object;
+    bool is_entrypoint = *block_get_text(config, "entrypoint");
+
+    if (review_pattern_matches("^(exec|raw_exec)$", block->task->driver))
+        script_check_first_line(review, block, true);
+    if (!review_pattern_matches("^(docker|podman)$", block->task->driver))
+        return;
+    if (!review_pattern_matches("[1357][0-7]{0,2}$|\\$", nm_s(template->perms)))
+        review_report(review, HCL_WARNING, block,
+                      "This file is the command of the container, but it is not "
+                      "executable. Add perms = \"755\", unless the entrypoint of "
+                      "the image reads the file.");
+    /* An init program calls execvp(3), which passes a file without #! to a shell. */
+    else if (!nm_streq(block_get_text(config, "init"), "true") ||
+             nm_has_prefix(nm_s(template->embedded_tmpl), "#!"))
+        script_check_first_line(review, block, is_entrypoint);
 }
 
 /* Checks the template that writes the program of a task, if there is one. */
@@ -497,7 +516,7 @@ static void config_check_script(struct job_review *review,
                       program))
             continue;
         if (nm_has_prefix(program, "/local/"))
-            script_check(review, block);
+            script_check(review, config, block);
         else if (nm_has_prefix(program, "/secrets/"))
             script_check_secret(review, block);
     }
