@@ -123,8 +123,9 @@ job "drivers" {
           http = "tcp"
         }
 
-        populate_volumes = ["/var/lib/site"] # of a volume_mount
-        require_mounts   = true
+        populate_volumes     = ["/var/lib/site"] # of a volume_mount
+        require_mounts       = true
+        require_mounts_below = ["/var/lib/site"]
 
         volumes       = ["site:/srv/site:ro", "/srv/shared:/shared"]
         volume_driver = "local"

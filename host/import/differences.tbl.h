@@ -203,7 +203,7 @@ UNREAD_RISK(LIMITS, "service.blkio_config|cpu_*|cgroup_parent", NULL, ACCESS, "T
 /* Kubernetes */
 FOUND(KUBERNETES, CHANGED, "Containers have no Kubernetes API, no token of a service account, and no variables such as NAME_SERVICE_HOST. The containers of a pod share the folder of their logs, but not IPC and /dev/shm. 'nomad alloc fs' shows the files of a ConfigMap or emptyDir.")
 FOUND(MERGE_ORDER, UNKNOWN, "The import keeps these values, but kubectl replaces them with those of the later merge key. Move << to the first line of its map, and check the values.")
-FOUND(IMAGE_VOLUME, CHANGED, "Images are not inspected. A restart deletes the data in a VOLUME of an image, even inside of a claim or hostPath, unless a mount has exactly its path. Some runtimes of Kubernetes keep this data. Compare the VOLUME of each image with these mounts.")
+FOUND(IMAGE_VOLUME, CHANGED, "Images are not inspected. If an image has a VOLUME inside of a claim or hostPath, its container does not start, because a restart would delete the data there. The error names the path that needs a mount.")
 FOUND(POD_REPLACED, CHANGED, "A later import can replace unchanged pods, which empties each emptyDir. The cause can be a ConfigMap, Secret, Service, Ingress, number of replicas, or another workload. 'nomad job plan' shows the replacements.")
 FOUND(PROJECT_NAME, CHANGED, "The project is named after its folder, file and namespace. Another application with these names would replace its jobs. Choose a unique name with -name.")
 FOUND(NO_NAMESPACE, CHANGED, "These objects have no namespace. If kubectl or Kustomize has chosen one, write it in metadata.namespace. Otherwise names such as SERVICE.NAMESPACE.svc do not resolve, because the namespace is now")

@@ -314,6 +314,16 @@ static void claim_use(struct input *claim)
     }
 }
 
+/* Keeps a VOLUME of the image from receiving the data that is meant for this mount. */
+static void mount_protect_data(const struct kubernetes_mount *mount)
+{
+    if (mount->is_read_only)
+        return;
+    input_report(mount->origin, DIFFERENCE_IMAGE_VOLUME);
+    output_text(output_list(mount->task->config, "require_mounts_below"), NULL,
+                mount->target);
+}
+
 /* Mounts a claim. Each subPath is a volume of its own, so the paths must not overlap. */
 static struct import_volume *mount_convert_claim(const struct kubernetes_mount *mount,
                                                  struct input *claim, const char *name)
@@ -335,7 +345,7 @@ static struct import_volume *mount_convert_claim(const struct kubernetes_mount *
     volume->shared_gid =
         input_number(mount->pod->spec, "securityContext.fsGroup", volume->shared_gid);
     input_report(mount->origin, DIFFERENCE_VOLUME_OWNER);
-    input_report(mount->origin, DIFFERENCE_IMAGE_VOLUME);
+    mount_protect_data(mount);
     return volume;
 }
 
@@ -469,8 +479,7 @@ static void mount_convert_host_path(const struct kubernetes_mount *mount,
     path = nm_arena_printf(mount->pod->import->arena, "%s%s", path, mount->subpath);
     if (*mount->subpath)
         input_report(mount->origin, DIFFERENCE_HOST_SUBPATH);
-    if (!mount->is_read_only)
-        input_report(mount->origin, DIFFERENCE_IMAGE_VOLUME);
+    mount_protect_data(mount);
     if (!*type || nm_streq(type, "DirectoryOrCreate"))
         task_mount_node_path(mount->task, mount->origin, path, mount->target,
                              mount->is_read_only ? "ro" : "rw");

@@ -272,6 +272,9 @@ static const struct nomad_field config_rows[] = {
     F(config, require_mounts,
       .doc = "Do not start if a VOLUME of the image has no mount, because a restart "
              "would delete its data."),
+    F(config, require_mounts_below,
+      .doc = "Folders of the container in which each VOLUME of the image needs a mount, "
+             "as with require_mounts."),
     F(config, runtime, .doc = "OCI runtime."),
     F(config, security_opt, .doc = "Options for seccomp, AppArmor and SELinux."),
     F(config, shm_size, .doc = "Size of /dev/shm in bytes."),

@@ -111,7 +111,7 @@ struct config {
     nomad_strings args, cap_add, cap_drop, dns_options, dns_search_domains, dns_servers;
     nomad_strings entrypoint, extra_hosts, group_add, network_aliases, ports,
         security_opt;
-    nomad_strings extra_networks, populate_volumes;
+    nomad_strings extra_networks, populate_volumes, require_mounts_below;
     nomad_strings volumes;
     nomad_map labels, port_map, port_protocols, storage_opt, sysctl, ulimit;
     struct auth *auth;
@@ -285,8 +285,11 @@ bool container_is_trusted(const struct nomad_task *task);
 /* Applies engine_check_dev_mount() to a created container of an untrusted task. Call it
  * before each start of a container with the job's image. */
 int container_check_dev_mount(struct nomad_task *task, const char *id);
-/* Reports a VOLUME of the image that violates require_mounts, and returns -EINVAL. */
-int volume_fail_unmounted(struct nomad_task *task, const char *path);
+/* Returns true if require_mounts or require_mounts_below can refuse an image. */
+bool config_requires_mounts(const struct config *config);
+/* Fails with -EINVAL if these options demand a mount for a VOLUME of the image that has
+ * none. `path` is normalized. */
+int volume_check_unmounted(struct nomad_task *task, const char *path);
 
 /* network.c: connects containers to the group's network, which the launcher has created.
  * A keeper container represents this network in the engine. Each container of a task

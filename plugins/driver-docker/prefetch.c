@@ -415,7 +415,7 @@ static bool task_mounts_are_known(const struct nomad_task *task)
     return true;
 }
 
-/* Fails if a VOLUME of the image is not among `targets`. */
+/* Fails if a VOLUME of the image needs a mount, and is not among `targets`. */
 static int image_check_volumes(struct nomad_task *task, const char *id,
                                const json_t *targets)
 {
@@ -431,7 +431,7 @@ static int image_check_volumes(struct nomad_task *task, const char *id,
         snprintf(path, sizeof path, "/%s", volume);
         engine_normalize_path(path);
         if (code == 0 && !json_object_get(targets, path))
-            code = volume_fail_unmounted(task, path);
+            code = volume_check_unmounted(task, path);
     }
     answer_done(&image);
     return code;
@@ -977,7 +977,7 @@ static int task_prefetch(struct nomad_task *task)
     if (code == 0 && id) {
         const struct engine_rights rights = task_get_rights(task, &known);
 
-        if (config->require_mounts && task_mounts_are_known(task))
+        if (config_requires_mounts(config) && task_mounts_are_known(task))
             code = image_check_volumes(task, id, targets);
         if (code == 0)
             code = image_check_devices(task, &rights, id);

@@ -313,13 +313,39 @@ static bool host_config_has_volume(const json_t *host, const char *name)
     return false;
 }
 
-int volume_fail_unmounted(struct nomad_task *task, const char *path)
+bool config_requires_mounts(const struct config *config)
 {
-    return nomad_fail(task, -EINVAL,
-                      "require_mounts: a restart would delete the data in the image's "
-                      "VOLUME %s. Mount a volume or a tmpfs there. In a Compose file, "
-                      "add this path to the volumes of the service",
-                      path);
+    return config->require_mounts || config->require_mounts_below.n;
+}
+
+int volume_check_unmounted(struct nomad_task *task, const char *path)
+{
+    const struct config *config = task->config;
+
+    if (config->require_mounts)
+        return nomad_fail(
+            task, -EINVAL,
+            "require_mounts: a restart would delete the data in the image's "
+            "VOLUME %s. Mount a volume or a tmpfs there. In a Compose file, "
+            "add this path to the volumes of the service",
+            path);
+    for (uint32_t i = 0; i < config->require_mounts_below.n; i++) {
+        char folder[PATH_MAX];
+        size_t length;
+
+        snprintf(folder, sizeof folder, "/%s", config->require_mounts_below.v[i]);
+        engine_normalize_path(folder);
+        length = folder[1] ? strlen(folder) : 0;
+        if (!strncmp(path, folder, length) && (!path[length] || path[length] == '/'))
+            return nomad_fail(
+                task, -EINVAL,
+                "require_mounts_below: the image's VOLUME %s hides a part "
+                "of %s, and a restart would delete its data. Mount a volume "
+                "at exactly this path. In a manifest of Kubernetes, write "
+                "it as a mountPath",
+                path, folder);
+    }
+    return 0;
 }
 
 /* Fails if the engine has added a volume, which it would delete with the container. */
@@ -338,7 +364,7 @@ static int container_check_mounts(struct nomad_task *task, const json_t *host,
     json_array_foreach (json_object_get(answer.json, "Mounts"), i, mount)
         if (code == 0 && !strcmp(json_text(mount, "Type"), "volume") &&
             !host_config_has_volume(host, json_text(mount, "Name")))
-            code = volume_fail_unmounted(task, json_text(mount, "Destination"));
+            code = volume_check_unmounted(task, json_text(mount, "Destination"));
     answer_done(&answer);
     return code;
 }
@@ -644,7 +670,7 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
         r = engine_check_description(task, start->id);
     if (r == 0)
         r = container_check_dev_mount(task, start->id);
-    if (r == 0 && config->require_mounts)
+    if (r == 0 && config_requires_mounts(config))
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);
     if (r == 0)

@@ -1090,6 +1090,7 @@ static const struct option_rule option_rules[] = {
     HARMLESS("mount*.readonly"),
     HARMLESS("populate_volumes"), /* only volumes that the task can write */
     HARMLESS("require_mounts"),
+    HARMLESS("require_mounts_below"),
     HARMLESS("tmpfs"),
     HARMLESS("readonly_rootfs"),
     ALWAYS("storage_opt", storage_option_check),

@@ -557,6 +557,26 @@ def test_volume_of_image_needs_a_mount():
     agent.close()
 
 
+def test_volume_of_image_does_not_hide_a_claim():
+    ethernet_create()
+    engine = engine_start()
+    for image, volume in ('inner:1', '/srv/db/rows'), ('beside:1', '/srv/db-cache'):
+        engine.run_client('commit', f'--change=VOLUME {volume}', 'owner', image)
+    agent = agent_start('image-owner')
+    checkout = Checkout('image-owner', engine.env | agent.cli_env)
+    checkout.file.write_text('---\n'.join(f"""
+{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: {name}}}, spec: {{accessModes: [ReadWriteOnce]}}}}
+---
+{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{volumes: [{{name: d, persistentVolumeClaim: {{claimName: {name}}}}}],
+  containers: [{{name: {name}, image: "{name}:1", command: [sleep, "9999"], volumeMounts: [{{name: d, mountPath: /srv/db/}}]}}]}}}}
+""" for name in ('inner', 'beside')))
+    checkout.run_printed_commands(checkout.run('nomad job import compose.yaml'), is_first=True, detach=True)
+    agent.until(lambda: 'VOLUME /srv/db/rows' in str(agent.get('/v1/allocations')), 'an error with the path')
+    agent.until(lambda: checkout.run('docker ps -qf name=^beside-'), 'the other container')
+    check_equal(checkout.run('docker ps -qf name=^inner-'), '')
+    agent.close()
+
+
 @pytest.mark.parametrize('source, target', [('master.key', '/a'), ('db_password.txt', '/a'), ('.env.live', '/a'), ('a', '/run/secrets/a'), ('a', '/a')])
 def test_mounted_secret_is_not_in_the_job(source, target):
     checkout = Checkout('same-port', None)
