@@ -139,6 +139,7 @@ static const struct nm_job_health *job_get_listed_health(struct endpoint_call *c
     scratch->reason = "";
     scratch->absent_node_ids = (nomad_strings){ 0 };
     scratch->established = (nm_int_map){ 0 };
+    scratch->unmatched_groups = (nomad_strings){ 0 };
     return scratch;
 }
 

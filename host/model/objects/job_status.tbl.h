@@ -32,6 +32,8 @@ F(nm_job_health, UINT, job_modify_index, "JobModifyIndex", NULL, 0, "of the job 
 F(nm_job_health, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_job_health, STRINGS, absent_node_ids, "AbsentNodeIDs", NULL, ADDED | RPC_ONLY, "nodes with service instances of the job that are not connected; sorted, at most 256")
 F(nm_job_health, INTMAP, established, "Established", NULL, ADDED | RPC_ONLY, "instances of each group that have started and were wanted ever since")
+F(nm_job_health, STRINGS, unmatched_groups, "UnmatchedGroups", NULL, ADDED | RPC_ONLY, "groups of a system job that no node has matched in this version")
+F(nm_job_health, UINT, superseded_index, "SupersededIndex", NULL, ADDED | RPC_ONLY, "CreateIndex of the latest periodic run with a fault after which a run has succeeded")
 END(nm_job_health)
 
 OBJECT(nm_job_health_event, "JobHealthEvent", 0)

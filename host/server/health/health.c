@@ -479,6 +479,18 @@ static bool counts_are_equal(const nm_int_map *left, const nm_int_map *right)
     return left->n == right->n;
 }
 
+static bool health_is_equal(const struct nm_job_health *left,
+                            const struct nm_job_health *right)
+{
+    return left->job_modify_index == right->job_modify_index &&
+           left->ended == right->ended && nm_streq(left->state, right->state) &&
+           nm_streq(nm_s(left->reason), nm_s(right->reason)) &&
+           counts_are_equal(&left->established, &right->established) &&
+           nm_strings_equal(&left->absent_node_ids, &right->absent_node_ids) &&
+           nm_strings_equal(&left->unmatched_groups, &right->unmatched_groups) &&
+           left->superseded_index == right->superseded_index;
+}
+
 static void health_add_result(struct health_watcher *watcher,
                               const struct nm_job_health *health)
 {
@@ -486,6 +498,8 @@ static void health_add_result(struct health_watcher *watcher,
 
     for (uint32_t i = 0; i < health->established.n; i++)
         bytes += strlen(health->established.k[i]) + sizeof *health->established.v;
+    for (uint32_t i = 0; i < health->unmatched_groups.n; i++)
+        bytes += strlen(health->unmatched_groups.v[i]);
     watcher->counts_bytes += bytes;
     watcher->current.object_count += (int64_t)(bytes / BYTES_PER_OBJECT);
     nm_map_put(watcher->results, watcher->current.job->key,
@@ -545,6 +559,10 @@ static void health_finish_job(struct health_watcher *watcher)
         /* No event reports the end of the upgrade. */
         valid_ns = valid_ns ? NM_MIN(valid_ns, NM_MINUTE) : NM_MINUTE;
     }
+    if (!server_all_speak(watcher->server, SERVER_SPEAKS_HEALTH_HISTORY)) {
+        health->unmatched_groups = (nomad_strings){ 0 };
+        health->superseded_index = 0;
+    }
     if (watcher->current.is_provisional && stored && stored->absent_node_ids.n) {
         health->absent_node_ids = stored->absent_node_ids; /* [H3] */
         valid_ns = UNVERIFIED_POLL_NS;
@@ -556,11 +574,7 @@ static void health_finish_job(struct health_watcher *watcher)
         valid_ns = UNVERIFIED_POLL_NS;
     else if (health_needs_routes(job, stored, health))
         valid_ns = 0; /* health_read_routes() touches the job */
-    else if (!stored || stored->job_modify_index != health->job_modify_index ||
-             stored->ended != health->ended || !nm_streq(stored->state, health->state) ||
-             !nm_streq(nm_s(stored->reason), health->reason) ||
-             !counts_are_equal(&stored->established, &health->established) ||
-             !nm_strings_equal(&stored->absent_node_ids, &health->absent_node_ids))
+    else if (!stored || !health_is_equal(stored, health))
         health_add_result(watcher, health);
     if (valid_ns)
         env_timer(env, &job->expiry, valid_ns, health_job_set_due, job);

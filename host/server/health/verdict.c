@@ -133,6 +133,7 @@ struct group_tally {
     int64_t ended;        /* recent placements that have ended, and are still wanted */
     bool has_unscanned;   /* an allocation is newer than the last pass over all of them */
     bool was_established; /* at the last verdict */
+    bool was_unmatched;   /* at the last verdict about this version */
     bool has_outage;      /* the group is down, or has not worked since it was down */
 };
 
@@ -147,6 +148,7 @@ struct health_tally {
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     const struct passing_index *passing;
+    uint64_t superseded_index; /* see job_judge_runs() */
     int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended, has_services;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
@@ -246,6 +248,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
 {
     struct health_tally *tally = NM_GET(arena, struct health_tally);
     const struct nm_job_health *last = job_find_last_health(store, job);
+    const struct nm_job_health *stored = store_job_health(store, job->namespace, job->id);
     const struct nm_job_failover *failover =
         store_job_failover(store, job->namespace, job->id);
     int64_t *shares = NM_GET_N(arena, job->task_groups.n + 1, int64_t);
@@ -259,6 +262,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .job = job,
         .now_ns = now_ns,
         .judged_index = last ? last->job_modify_index : job->job_modify_index,
+        .superseded_index = stored ? stored->superseded_index : 0,
         .start_ns = -1,
         .was_overdue = health_is_overdue(last),
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
@@ -286,6 +290,12 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
             continue;
         group->established = last->established.v[i];
         group->was_established = true;
+    }
+    for (uint32_t i = 0; last && i < last->unmatched_groups.n; i++) {
+        struct group_tally *group = tally_find_group(tally, last->unmatched_groups.v[i]);
+
+        if (group)
+            group->was_unmatched = last->job_modify_index == job->job_modify_index;
     }
     return tally;
 }
@@ -2610,7 +2620,7 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     if (metric && tally->is_system && group_update_is_unplaced(tally, group))
         is_short = true;
     /* The scheduler has not looked for a node. */
-    if (!metric && is_short && tally->is_system && group->order && !group->had_alloc &&
+    if (!metric && is_short && tally->is_system && group->order && !group->established &&
         (cause = job_describe_failed_update(tally)) != NULL)
         return VERDICT(tally, DOWN, "%s. Group \"%s\" has not started", cause,
                        group->group->name);
@@ -2669,12 +2679,21 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     return verdict;
 }
 
+/* Returns true if the scheduler has found no matching node when it last tried the group.
+ * After a failed deployment or evaluation, only the last verdict still has this result.
+ */
+static bool group_is_unmatched(const struct group_tally *group)
+{
+    if (group->had_alloc || group->present || group->queued)
+        return false;
+    return group->placement ? group->placement->nodes_filtered > 0 : group->was_unmatched;
+}
+
 /* Returns true if other groups work, but no node has ever matched this group. The group
  * can have a wrong constraint, or be meant for nodes that this cluster lacks. */
 static bool group_is_unused(const struct health_tally *tally,
                             const struct group_tally *group)
 {
-    bool is_filtered = group->placement && group->placement->nodes_filtered;
     /* A later step of sysbatch work can also have found no eligible node. After a
      * failure, the scheduler may not have tried the group. */
     bool needs_proof = tally->is_batch || tally->eval_failure ||
@@ -2682,7 +2701,7 @@ static bool group_is_unused(const struct health_tally *tally,
 
     return tally->is_system && (tally->has_present || tally->has_completed) &&
            !group->present && !group->had_alloc && !group->queued &&
-           !group_is_held(group) && (!needs_proof || is_filtered);
+           !group_is_held(group) && (!needs_proof || group_is_unmatched(group));
 }
 
 static bool job_was_down(const struct health_tally *tally)
@@ -2852,7 +2871,8 @@ static const struct nm_job_health *runs_find_later(struct health_tally *tally,
         if (state == HEALTHY && !health->ended)
             continue;
         run = store_job(tally->store, health->namespace, health->job_id);
-        if (!run || run->create_index < job->create_index)
+        if (!run || run->create_index < job->create_index ||
+            run->create_index <= tally->superseded_index)
             break;
         if (!run->stop &&
             (state != PROGRESSING || (!health->ended && run_is_waiting(tally, run))))
@@ -2863,15 +2883,20 @@ static const struct nm_job_health *runs_find_later(struct health_tally *tally,
 
 /* Judges a periodic job by its latest run that has ended or has a fault. The verdict
  * about an ended run outlasts its garbage collection. A later run counts if it waits,
- * which can last forever. Ordinary starts would only cause log entries. */
+ * which can last forever. Ordinary starts would only cause log entries. A fault that a
+ * later run has ended does not return if that run is stopped or purged. */
 static struct health_verdict job_judge_runs(struct health_tally *tally)
 {
-    const struct nm_job_health *result = runs_find_later(tally, DOWN, NULL), *waiting;
+    const struct nm_job_health *faulty = runs_find_later(tally, DOWN, NULL);
+    const struct nm_job_health *result, *waiting;
     const struct nm_job_health *last =
         store_job_health(tally->store, tally->job->namespace, tally->job->id);
 
-    result = runs_find_later(tally, DEGRADED, result);
-    result = runs_find_later(tally, HEALTHY, result);
+    faulty = runs_find_later(tally, DEGRADED, faulty);
+    result = runs_find_later(tally, HEALTHY, faulty);
+    if (faulty && result != faulty)
+        tally->superseded_index =
+            store_job(tally->store, faulty->namespace, faulty->job_id)->create_index;
     if (health_has_fault(result))
         return VERDICT(tally, DEGRADED, "%s%s",
                        result->ended ? ENDED_RUN_PREFIX : LIVE_RUN_PREFIX,
@@ -3255,6 +3280,11 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
               nm_text_compare);
     health->absent_node_ids = tally->absent_node_ids;
     tally_write_established(tally, &health->established);
+    for (uint32_t i = 0; tally->is_system && i < job->task_groups.n; i++)
+        if (!tally->is_batch && group_is_unmatched(&tally->groups[i]))
+            nm_strings_push(tally->arena, &health->unmatched_groups,
+                            tally->groups[i].group->name);
+    health->superseded_index = tally->superseded_index;
     *ret_valid_ns = tally->valid_ns;
     return health;
 }
