@@ -55,6 +55,17 @@ def unescape(text):
     return re.sub(r'([$%])\1\{', r'\1{', text)
 
 
+def conditions_list(services, name):
+    """Returns the pairs (service, condition) that a service awaits, directly or through its dependencies."""
+    found, names = set(), [name]
+    for current in names:
+        for other, dependency in services[current].get('depends_on', {}).items():
+            found.add((other, CONDITIONS[dependency['condition']]))
+            if other in services and other not in names:
+                names.append(other)
+    return found
+
+
 class Service:
     """Compares one service. Each method removes the fields that it has compared, and yields (what, value of Compose, value of the job)."""
 
@@ -139,6 +150,8 @@ class Service:
             elif name != self.group['Name']:
                 wait = waits.get(name.replace('.', '-'), {})
                 condition = CONDITIONS[dependency['condition']]  # The import reports that a failed start does not stop the others.
+                if condition == 'started' and (name, wait.get('Condition')) in self.project['awaited'][self.name]:
+                    condition = wait['Condition']  # Compose also waits for this, because another dependency does.
                 yield 'depends_on', (condition, dependency['required'] and condition != 'started'), (wait.get('Condition'), wait.get('OnFailure') != 'start')
         checks = [check for service in (self.task['Services'] or [])[:1] for check in service['Checks'] or []]
         kind, *words = take('healthcheck.test', ['NONE'])
@@ -234,6 +247,7 @@ def file_compare(nomad, compose, path):
         return 'refused', re.findall(r'^Error: .*\n.*', ours.stderr, re.M)
     project = texts_map(json.loads(theirs.stdout), lambda text: text.replace('$$', '$'))
     project['folder'] = path.parent
+    project['awaited'] = {name: conditions_list(project['services'], name) for name in project['services']}
     project['builders'] = {fields.get('image', f'{project["name"]}-{name}').removesuffix(':latest'): name
                            for name, fields in project['services'].items() if 'build' in fields}
     for kind in 'networks', 'volumes':  # Compose omits an empty name. The import then uses the default.
