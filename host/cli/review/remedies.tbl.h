@@ -200,4 +200,6 @@ R("requires setting the task", "service.task", "Add task = \"NAME\" to the servi
 R("must have exactly one network", "group.network", "Write one network block with mode = \"bridge\" in the group.")
 R("invalid network mode for", "network.mode", "Write mode = \"bridge\".")
 R("must be exclusively native", "service.connect", "Write exactly one of sidecar_service {}, gateway {} and native = true.")
+R("check invalid: invalid address_mode", "check.address_mode", "Write \"host\", \"alloc\" or \"driver\".")
+R("cannot be larger than MemoryMB", "resources.secrets", "Reduce secrets, or increase memory: the folder secrets/ is a part of the task's memory.")
 R("auto only valid for services", "check.address_mode", "Write \"host\", \"alloc\" or \"driver\".")

@@ -190,6 +190,28 @@ static const struct job_setting *message_find_setting(const struct job_review *r
     return any ? any : review->settings.v[0];
 }
 
+/* Returns the only setting whose name and quoted value the message contains, or NULL. */
+static const struct job_setting *message_find_quoted(const struct job_review *review,
+                                                     const char *message)
+{
+    struct nm_arena *arena = review->cli->arena;
+    const struct job_setting *found = NULL;
+
+    for (uint32_t i = 0; i < review->settings.n; i++) {
+        const struct job_setting *setting = review->settings.v[i];
+
+        if (nm_empty(setting->text) || nm_empty(setting->name) ||
+            !nm_find_text(message, setting->name) ||
+            !nm_find_text(message, nm_quoted(arena, setting->text)) ||
+            !message_can_mean(arena, message, setting))
+            continue;
+        if (found)
+            return NULL;
+        found = setting;
+    }
+    return found;
+}
+
 void review_explain_rejection(const struct job_review *review, const char *text)
 {
     nomad_strings messages = cli_split_errors(review->cli->arena, text);
@@ -198,7 +220,12 @@ void review_explain_rejection(const struct job_review *review, const char *text)
         return;
     for (uint32_t i = 0; review->settings.n && i < messages.n; i++) {
         const struct review_remedy *remedy = remedy_find(messages.v[i], true);
+        const struct job_setting *quoted =
+            remedy ? NULL : message_find_quoted(review, messages.v[i]);
 
+        if (quoted)
+            fprintf(stderr, "\n==> %s:\n    The error above is about this value.\n",
+                    setting_locate(review, quoted));
         if (remedy)
             fprintf(stderr, "\n==> %s:\n    %s\n",
                     setting_locate(review, message_find_setting(review, messages.v[i],

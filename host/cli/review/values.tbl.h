@@ -165,6 +165,8 @@ V(ERROR, "task.config.work_dir", "^(docker|exec|java|raw_exec)$", "^[^/$\\\\][^:
   "The folder must be absolute. Begin it with / or with ${NOMAD_TASK_DIR}.")
 V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^(-[1-9]\\d*|100[1-9]|10[1-9]\\d|1[1-9]\\d\\d|[2-9]\\d{3}|[1-9]\\d{4,})$", ALWAYS,
   "This driver accepts no negative value, and none above 1000. Write a number from 0 to 1000.")
+V(ERROR, "task.config.oom_score_adj", "^docker$", "^-?(100[1-9]|10[1-9]\\d|1[1-9]\\d\\d|[2-9]\\d{3}|[1-9]\\d{4,})$", ALWAYS,
+  "Linux does not accept this value. Write a number from -1000 to 1000.")
 V(ERROR, "task.volume_mount.volume", "^(raw_exec|qemu)$", ".", ALWAYS,
   "This driver cannot mount volumes, so the task will fail. Remove the volume_mount block, or use a driver such as exec or docker.")
 V(ERROR, "task.volume_mount.volume", "^kubernetes$", ".", ALWAYS,
@@ -320,6 +322,8 @@ GROUP_HAS("dns_servers")
 GROUP_HAS("dns_options")
 GROUP_HAS("dns_search_domains")
 GROUP_HAS("mac_address")
+V(ERROR, "task.config.mac_address", "^docker$", "!^$|\\$|^[[:xdigit:]]+([:.-][[:xdigit:]]+)+$|^[[:xdigit:]]{12,}$", ALWAYS,
+  "This is not a MAC address. Write six hexadecimal bytes, such as \"02:42:ac:11:00:02\".")
 ALSO_IN_GROUP("dns_servers", servers)
 ALSO_IN_GROUP("dns_options", options)
 ALSO_IN_GROUP("dns_search_domains", searches)

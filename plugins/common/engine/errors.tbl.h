@@ -64,6 +64,8 @@ E("the default network has no aliases or fixed addresses; set network_mode to a 
   "network-scoped alias", "user defined networks only")
 E("the engine does not know a capability; correct its name in cap_add or cap_drop",
   "unknown capability")
+E("the engine lacks a capability that the container requests; remove it from cap_add, or remove privileged",
+  "unable to apply caps")
 E("the node does not have these cores; correct cpuset_cpus, or use cores in the resources block",
   "for cpuset cpus", "CPUs are not available")
 E("the file system of the engine has no size limits; remove storage_opt",
