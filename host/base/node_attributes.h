@@ -5,6 +5,8 @@
 
 /* Exists while the file system of alloc_dir has no space to start a task. */
 #define NM_STORAGE_FULL "nomad.storage.full"
+/* Lists the namespaces that can preempt other namespaces on a hardened node. */
+#define NM_PREEMPTION_NAMESPACES "nomad.preemption.namespaces"
 /* Each of these attributes lists ports that the node keeps for one namespace, such as
  * "20001,20345", because ingress proxies can still have routes to them. The key ends with
  * the CRC-32C of the namespace, whose name must stay hidden from readers of the node. */

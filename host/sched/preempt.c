@@ -9,6 +9,8 @@
  * a penalty is added to their distance. Afterwards the victims that turn out not to be
  * needed are left out, beginning with the nearest. */
 #include "sched/preempt.h"
+#include "base/node_attributes.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 #include <math.h>
@@ -108,11 +110,16 @@ static bool alloc_belongs_to_job(const struct store_alloc *row, const struct nm_
     return nm_streq(row->job_id, job->id) && nm_streq(row->namespace, job->namespace);
 }
 
-bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim)
+bool preempt_is_allowed(const struct nm_job *job, const struct view_node *node,
+                        const struct store_alloc *victim)
 {
-    return victim->job && !victim->is_planned &&
-           job->priority - victim->job->priority >= NM_PREEMPT_PRIORITY_GAP &&
-           !alloc_belongs_to_job(victim, job);
+    const char *namespaces = NULL;
+
+    if (!victim->job || victim->is_planned)
+        return false;
+    if (!nm_streq(victim->namespace, job->namespace))
+        namespaces = nm_map_value(&node->node->attributes, NM_PREEMPTION_NAMESPACES);
+    return jobspec_job_can_preempt(job, victim->job, namespaces);
 }
 
 bool preempt_may_find_victims(const struct view_node *node, const struct nm_job *job)
@@ -153,7 +160,7 @@ static void victims_find(struct preemption *preemption)
          * removed. */
         if (alloc_belongs_to_job(al, search->job))
             res_add_victim(&preemption->free, &has);
-        else if (preempt_is_allowed(search->job, al))
+        else if (preempt_is_allowed(search->job, node, al))
             victims_add(preemption, al, &has);
     }
 }

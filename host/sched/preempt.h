@@ -42,8 +42,9 @@ struct victim_search {
  * list if that is not possible. */
 nm_list preempt_find_victims(struct victim_search *search,
                              const struct resource_amounts *need);
-/* Returns true if an allocation of `job` can preempt `victim`. */
-bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim);
+/* Returns true if an allocation of `job` can preempt `victim`, which is on `node`. */
+bool preempt_is_allowed(const struct nm_job *job, const struct view_node *node,
+                        const struct store_alloc *victim);
 /* Returns false if the node certainly has no victim for the job, in constant time. */
 bool preempt_may_find_victims(const struct view_node *node, const struct nm_job *job);
 double preempt_score(const nm_list *victims);

@@ -124,7 +124,7 @@ holders_find(const struct device_preemption *preemption,
         const struct store_alloc *al = preemption->node->allocs[i];
 
         if (!al->is_exclusive || alloc_is_victim(preemption, al) ||
-            !preempt_is_allowed(preemption->search->job, al))
+            !preempt_is_allowed(preemption->search->job, preemption->node, al))
             continue;
         v[n] = (struct preempt_devices_holder){
             al, al->job->priority,

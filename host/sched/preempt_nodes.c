@@ -82,7 +82,7 @@ static bool node_has_stopping_victim(const struct node_selector *selector, uint3
 
     for (uint32_t i = 0; node->n_stopping && i < node->n; i++)
         if (node->allocs[i]->is_terminal &&
-            preempt_is_allowed(selector->request.job, node->allocs[i]))
+            preempt_is_allowed(selector->request.job, node, node->allocs[i]))
             return true;
     return false;
 }

@@ -59,7 +59,7 @@ bool preempt_find_reserved_victims(const struct victim_search *search,
     *ret = (nm_list){ 0 };
     for (uint32_t i = 0; i < node->n; i++)
         if (node->allocs[i]->is_exclusive &&
-            preempt_is_allowed(search->job, node->allocs[i]))
+            preempt_is_allowed(search->job, node, node->allocs[i]))
             nm_list_push(search->arena, &holders, (void *)(uintptr_t)node->allocs[i]);
     if (!holders_suffice(selector, search->slot, ret, holders, holders.n))
         return false;

@@ -15,6 +15,7 @@
 #include "client/task/log_sinks.h"
 #include "client/template/template_hook.h"
 #include "client/volumes/volumes.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 enum alloc_event {
@@ -279,9 +280,8 @@ static bool alloc_can_evict(const struct alloc_runner *alloc,
         return true;
     /* Otherwise a job could avoid its preemption by stopping itself. */
     return alloc_is_stopped_by_servers(holder) &&
-           waiting->job->priority - held->job->priority >= NM_PREEMPT_PRIORITY_GAP &&
-           !(nm_streq(waiting->namespace, held->namespace) &&
-             nm_streq(waiting->job_id, held->job_id));
+           jobspec_job_can_preempt(waiting->job, held->job,
+                                   client_get_preempting_namespaces(alloc->client));
 }
 
 static bool alloc_must_yield(const struct alloc_runner *alloc)

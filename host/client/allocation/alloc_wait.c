@@ -18,6 +18,7 @@
 #include "client/node/node.h"
 #include "client/state/server_read.h"
 #include "client/task/task.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 #define BLOCK_TIME NM_MINUTE
@@ -320,8 +321,9 @@ static bool allocs_exclude_each_other(const struct alloc_runner *alloc,
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     /* Each task waits for its own devices (hook_devices.c), but that evicts no holder. */
-    bool with_devices = alloc->alloc->job->priority - holder->alloc->job->priority >=
-                        NM_PREEMPT_PRIORITY_GAP;
+    bool with_devices =
+        jobspec_job_can_preempt(alloc->alloc->job, holder->alloc->job,
+                                client_get_preempting_namespaces(alloc->client));
     nomad_strings wanted = alloc_list_exclusive(alloc, with_devices, arena);
     nomad_strings held = alloc_list_exclusive(holder, with_devices, arena);
 

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "base/node_attributes.h"
 #include "client/fingerprint/fingerprint.h"
 #include "client/services/services.h"
 #include "client/fingerprint/warnings.h"
@@ -145,6 +146,8 @@ void fp_nomad(struct client *client, struct nm_node *node)
     nm_duration_text(client->o.max_kill_timeout_ns, limit);
     fp_attr(node, "nomad.max_kill_timeout", limit);
     fp_attr(node, NM_MIGRATE_PROOF_ATTRIBUTE, "true");
+    if (client_is_hardened(client))
+        fp_attr(node, NM_PREEMPTION_NAMESPACES, client_get_preempting_namespaces(client));
     fp_attr(node, "nomad.version", client->o.version);
     fp_attr(node, "nomad.revision", NM_VERSION);
     fp_attr(node, NM_PROVIDERS_ATTRIBUTE, "1");

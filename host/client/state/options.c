@@ -84,6 +84,15 @@ bool client_allows_writable_proc(const struct client *client, const char *namesp
     return list_allows_namespace(client, allowed, namespace);
 }
 
+const char *client_get_preempting_namespaces(const struct client *client)
+{
+    const char *allowed = client_option(client, "preemption.namespaces", NULL, "default");
+
+    if (!client_is_hardened(client))
+        return NULL;
+    return *allowed ? allowed : ","; /* An empty attribute counts as a missing one. */
+}
+
 bool alloc_can_read_node_files(const struct alloc_runner *alloc)
 {
     return alloc->client->o.template_any_file &&

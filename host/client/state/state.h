@@ -115,6 +115,8 @@ bool client_allows_metadata(const struct client *client, const char *namespace);
 bool client_allows_propagation(const struct client *client, const char *namespace);
 /* Returns true if jobs of the namespace can write to host volumes that contain others. */
 bool client_allows_outer_volumes(const struct client *client, const char *namespace);
+/* Returns the last argument of jobspec_job_can_preempt() for this node. */
+const char *client_get_preempting_namespaces(const struct client *client);
 /* Returns true if isolated processes of the namespace can write to their /proc. */
 bool client_allows_writable_proc(const struct client *client, const char *namespace);
 /* Returns true if tasks of the namespace can write template sources for each other. */

@@ -362,9 +362,10 @@ void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
         governance_check_clusters(arena, ns, job, errors);
 }
 
-bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace)
+/* Searches a list with commas. NULL and the item "*" stand for all namespaces. */
+static bool list_has_namespace(const char *list, const char *namespace)
 {
-    const char *item = nm_map_value(&node->meta, JOBSPEC_NODE_NAMESPACES);
+    const char *item = list;
 
     if (!item)
         return true;
@@ -377,4 +378,20 @@ bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *name
         item += length + strspn(item + length, ", ");
     }
     return false;
+}
+
+bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace)
+{
+    return list_has_namespace(nm_map_value(&node->meta, JOBSPEC_NODE_NAMESPACES),
+                              namespace);
+}
+
+bool jobspec_job_can_preempt(const struct nm_job *job, const struct nm_job *victim,
+                             const char *namespaces)
+{
+    if (job->priority - victim->priority < NM_PREEMPT_PRIORITY_GAP)
+        return false;
+    if (nm_streq(job->namespace, victim->namespace))
+        return !nm_streq(job->id, victim->id);
+    return list_has_namespace(namespaces, job->namespace);
 }

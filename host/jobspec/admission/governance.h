@@ -66,5 +66,10 @@ bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
     "namespace is listed in the node's metadata " JOBSPEC_NODE_NAMESPACES
 
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace);
+/* Returns true if `job` can stop allocations of `victim` on a node. Each job chooses its
+ * own priority, so only the jobs of `namespaces` can preempt those of other namespaces.
+ * Pass the node's attribute NM_PREEMPTION_NAMESPACES, or NULL for all namespaces. */
+bool jobspec_job_can_preempt(const struct nm_job *job, const struct nm_job *victim,
+                             const char *namespaces);
 
 #endif

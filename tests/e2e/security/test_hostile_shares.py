@@ -210,3 +210,29 @@ def test_excess_of_one_user_ends_no_other_stream(load):
         check_contains(job_events(server, 'reader'), 'Exit Code: 0')
         session.stdin.write('x' * 60_000 + 'after\n')
         check_contains(session.stdout.readline(), 'after')
+
+
+@pytest.mark.parametrize('resource', ['port', 'disk'])
+def test_priority_evicts_no_other_namespace(resource):
+    agent = Agent().start()
+    node = agent.get(f'/v1/node/{agent.get("/v1/nodes")[0]["ID"]}')
+    group = {'Networks': [{'ReservedPorts': [{'Label': 'p', 'Value': 8080}]}]} if resource == 'port' else {
+        'EphemeralDisk': {'SizeMB': node['NodeResources']['Disk']['DiskMB'] * 6 // 10}}
+
+    def submit(namespace, priority):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sh', 'args': ['-c', f'exec sleep 3600.{priority}']},
+                'Resources': {'CPU': 20, 'MemoryMB': 32}}
+        agent.cli('namespace', 'apply', namespace)
+        return agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': namespace, 'Type': 'system', 'Priority': priority,
+                                              'TaskGroups': [{'Name': 'g', 'Tasks': [task]} | group]}})['EvalID']
+
+    def find_process(priority):
+        return subprocess.run(['pgrep', '-fx', f'sleep 3600.{priority}'], capture_output=True).stdout
+
+    submit('shop', 50)
+    victim = agent.until(lambda: find_process(50), 'the victim')
+    evaluation = submit('team', 100)
+    agent.until(lambda: agent.get(f'/v1/evaluation/{evaluation}?namespace=team')['FailedTGAllocs'], 'a failed placement')
+    assert find_process(50) == victim
+    submit('default', 90)
+    agent.until(lambda: find_process(90) and not find_process(50), 'the preemption by the operator')

@@ -159,6 +159,29 @@ static struct nm_job *job_new_with_port(const char *namespace, const char *id,
     return job;
 }
 
+static void only_listed_namespaces_preempt_others(void **state)
+{
+    static const struct {
+        const char *namespace;
+        int placed;
+    } cases[] = { { "team", 0 }, { "shop", 1 }, { "operators", 1 } };
+    struct world *world = *state;
+    struct nm_node *node = world_copy_node(world, "n1");
+
+    nm_map_set(nm_arena_of(node), &node->attributes, NM_PREEMPTION_NAMESPACES,
+               "default, operators");
+    world_put_node(world, node);
+    for (int i = 0; i < (int)NM_COUNT(cases); i++) {
+        struct nm_job *job = job_new_with_port("shop", "victim", 80 + i, false, false);
+
+        assert_int_equal(world_run_job(world, job), 1);
+        job = job_new_with_port(cases[i].namespace, "urgent", 80 + i, false, false);
+        job->type = "system";
+        job->priority = 100;
+        assert_int_equal(world_run_job(world, job), cases[i].placed);
+    }
+}
+
 static void other_namespace_cannot_wait_for_a_port(void **state)
 {
     for (int port = 80; port < 88; port++) {
@@ -473,6 +496,7 @@ int main(void)
         WORLD_TEST(stopping_job_cannot_avoid_its_preemption),
         WORLD_TEST(other_namespace_cannot_wait_for_a_port),
         WORLD_TEST(own_network_shares_no_port),
+        WORLD_TEST(only_listed_namespaces_preempt_others),
         WORLD_TEST(paused_evaluation_shares_no_port_of_another_namespace),
         WORLD_TEST(second_address_is_free_on_other_nodes),
         WORLD_TEST(stopping_alloc_moves_no_static_port),

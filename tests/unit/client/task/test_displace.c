@@ -447,7 +447,7 @@ static void world_check_eviction(struct world *world, enum conflict conflict)
     world_set_desired_status(world, OLD, conflict == PREEMPTION ? "evict" : "stop");
     UNTIL(world, client_alloc(world->client, OLD)->ending);
     alloc = world_put_tasks(world, NEW, "service", task_json("new", "{}", ""));
-    alloc->job_id = "urgent";
+    alloc->job_id = alloc->job->id = "urgent";
     alloc->job->priority += 10;
     alloc_add_conflict(world, alloc, conflict);
     UNTIL(world, alloc_has_status(world, NEW, "running"));
