@@ -258,6 +258,8 @@ nomad_strings jobspec_reverted_variables(const struct nm_job *job,
 /* The values of nm_job_health.state, from the best to the worst. */
 #define NM_HEALTH_STATES "healthy", "progressing", "degraded", "down"
 #define NM_HEALTH_STOPPED "stopped"
+/* Returns true if the state is degraded or down. `health` can be NULL. */
+bool jobspec_health_has_fault(const struct nm_job_health *health);
 /* Machines with other versions read these texts of task events, so they never change. */
 #define NM_EVENT_UNHEALTHY "Alloc Unhealthy"
 #define NM_EVENT_WAIT_ENDED "The task has the data that it waited for"

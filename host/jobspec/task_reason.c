@@ -3,6 +3,7 @@
  * hints of commands. */
 #include <stdckdint.h>
 
+#include "base/text/strings.h"
 #include "jobspec/jobspec.h"
 
 #include "nomad/task_events.h"
@@ -214,4 +215,11 @@ const char *jobspec_check_failure_text(struct nm_arena *arena, const char *check
                            jobspec_reason_line(arena, check, NAME_BYTES_MAX),
                            jobspec_reason_line(arena, service, NAME_BYTES_MAX),
                            *answer ? answer : "no answer");
+}
+
+bool jobspec_health_has_fault(const struct nm_job_health *health)
+{
+    static const char *const faults[] = { "degraded", "down" };
+
+    return health && nm_is_one_of(nm_s(health->state), faults, NM_COUNT(faults));
 }

@@ -517,9 +517,9 @@ static bool health_results_are_full(const struct health_watcher *watcher)
 static bool health_needs_verified_nodes(const struct nm_job_health *stored,
                                         const struct nm_job_health *health)
 {
-    if (!health_has_fault(stored) || health->ended)
+    if (!jobspec_health_has_fault(stored) || health->ended)
         return false;
-    return !health_has_fault(health) || health_is_overdue(stored) ||
+    return !jobspec_health_has_fault(health) || health_is_overdue(stored) ||
            (nm_streq(stored->state, health->state) &&
             nm_has_suffix(nm_s(stored->reason), HEALTH_UNCONFIRMED_SUFFIX));
 }
@@ -531,7 +531,7 @@ static bool health_needs_routes(const struct health_job *job,
 {
     if (!nm_map_get(job->watcher->routes.awaited, job->key))
         return false;
-    return health_has_fault(stored) || health_is_healthy(health);
+    return jobspec_health_has_fault(stored) || health_is_healthy(health);
 }
 
 static void health_finish_job(struct health_watcher *watcher)
@@ -709,7 +709,7 @@ static void health_visit_job(void *arg, const void *row)
     health_on_job(watcher, stored);
     job = health_find_job(watcher, stored->namespace, stored->id);
     if (job && health && health->job_modify_index == stored->job_modify_index &&
-        (health_is_healthy(health) || health_has_fault(health)))
+        (health_is_healthy(health) || jobspec_health_has_fault(health)))
         job->healthy_ns = server_now(watcher->server);
 }
 
@@ -849,7 +849,7 @@ static bool alloc_health_depends_on_node(const struct store *store,
     if (!row->is_client_terminal)
         return true;
     health = store_job_health(store, row->namespace, row->job_id);
-    return health_has_fault(health) && !health->ended;
+    return jobspec_health_has_fault(health) && !health->ended;
 }
 
 static void health_touch_node(struct server *server, const char *node_id)

@@ -314,7 +314,8 @@ static bool job_had_fault(const struct health_tally *tally)
     const struct nm_job_health *stored =
         store_job_health(tally->store, job->namespace, job->id);
 
-    return health_has_fault(stored) && stored->job_modify_index == job->job_modify_index;
+    return jobspec_health_has_fault(stored) &&
+           stored->job_modify_index == job->job_modify_index;
 }
 
 /* ---- allocations ------------------------------------------------------------------- */
@@ -1314,6 +1315,22 @@ static bool alloc_has_service_fault(const struct nm_alloc *alloc)
            !nm_streq(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
 }
 
+/* Returns the name of the leader task if it has ended. Its node then stops all others. */
+static const char *alloc_find_ended_leader(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state =
+            task->leader ? nm_dict_get(&alloc->task_states, task->name) : NULL;
+
+        if (state && nm_state_is(state->state, NM_TASK_DEAD))
+            return task->name;
+    }
+    return NULL;
+}
+
 /* Judges an allocation that has not ended. */
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
@@ -1321,7 +1338,7 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     enum node_presence presence = alloc_get_presence(tally, alloc);
     struct health_verdict tasks = { HEALTHY, NULL }, omission;
     const struct nm_service *abandoned;
-    const char *failure, *service;
+    const char *failure, *service, *leader;
 
     /* The scheduler can be paused, or can have a backlog. */
     if (presence == NODE_LOST)
@@ -1335,6 +1352,9 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         if (alloc->task_states.v[i])
             verdict_merge(&tasks, task_judge(tally, alloc, alloc->task_states.k[i],
                                              alloc->task_states.v[i]));
+    if (tasks.state != DOWN && !tally->is_batch &&
+        (leader = alloc_find_ended_leader(alloc)) != NULL)
+        return VERDICT(tally, DOWN, "The leader task \"%s\" has ended", leader);
     if (tasks.state == PROGRESSING && !alloc_has_service_fault(alloc)) {
         struct health_verdict start = alloc_judge_start(tally, alloc);
 
@@ -2522,7 +2542,8 @@ static bool group_continues_outage(const struct health_tally *tally,
     const struct nm_deployment_state *state;
 
     if (tally->is_system || group->present - group->canaries >= group->established ||
-        !health_has_fault(store_job_health(tally->store, job->namespace, job->id)))
+        !jobspec_health_has_fault(
+            store_job_health(tally->store, job->namespace, job->id)))
         return false;
     if (group->present < group->established)
         return true;
@@ -2816,12 +2837,6 @@ bool health_is_healthy(const struct nm_job_health *health)
     return nm_streq(health->state, state_names[HEALTHY]);
 }
 
-bool health_has_fault(const struct nm_job_health *health)
-{
-    return health && (nm_streq(health->state, state_names[DOWN]) ||
-                      nm_streq(health->state, state_names[DEGRADED]));
-}
-
 bool health_is_overdue(const struct nm_job_health *health)
 {
     return health && nm_streq(health->state, state_names[DOWN]) &&
@@ -2881,28 +2896,24 @@ static const struct nm_job_health *runs_find_later(struct health_tally *tally,
     return earlier;
 }
 
-/* Judges a periodic job by its latest run that has ended or has a fault. The verdict
- * about an ended run outlasts its garbage collection. A later run counts if it waits,
+/* Judges a periodic job by its latest run that has ended or has a fault. The garbage
+ * collection keeps that run if it has a fault [G12]. A later run counts if it waits,
  * which can last forever. Ordinary starts would only cause log entries. A fault that a
  * later run has ended does not return if that run is stopped or purged. */
 static struct health_verdict job_judge_runs(struct health_tally *tally)
 {
     const struct nm_job_health *faulty = runs_find_later(tally, DOWN, NULL);
     const struct nm_job_health *result, *waiting;
-    const struct nm_job_health *last =
-        store_job_health(tally->store, tally->job->namespace, tally->job->id);
 
     faulty = runs_find_later(tally, DEGRADED, faulty);
     result = runs_find_later(tally, HEALTHY, faulty);
     if (faulty && result != faulty)
         tally->superseded_index =
             store_job(tally->store, faulty->namespace, faulty->job_id)->create_index;
-    if (health_has_fault(result))
+    if (jobspec_health_has_fault(result))
         return VERDICT(tally, DEGRADED, "%s%s",
                        result->ended ? ENDED_RUN_PREFIX : LIVE_RUN_PREFIX,
                        result->reason);
-    if (!result && last && nm_has_prefix(nm_s(last->reason), ENDED_RUN_PREFIX))
-        return (struct health_verdict){ DEGRADED, last->reason };
     waiting = runs_find_later(tally, PROGRESSING, result);
     if (waiting != result)
         return VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", waiting->reason);
@@ -3065,7 +3076,7 @@ static struct health_verdict job_judge_excused(const struct health_tally *tally)
 
     if (last && health_is_healthy(last))
         return (struct health_verdict){ HEALTHY, NULL };
-    if (!health_has_fault(last))
+    if (!jobspec_health_has_fault(last))
         fault.state = NM_MIN(fault.state, PROGRESSING);
     else if (!job_was_down(tally))
         fault.state = NM_MIN(fault.state, DEGRADED);
@@ -3124,8 +3135,8 @@ static struct health_verdict job_judge_empty_routes(const struct health_tally *t
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
     struct health_verdict verdict = { HEALTHY, NULL };
 
-    for (uint32_t i = 0; health_has_fault(last) && !verdict.reason && i < routes->empty.n;
-         i++) {
+    for (uint32_t i = 0;
+         jobspec_health_has_fault(last) && !verdict.reason && i < routes->empty.n; i++) {
         const struct health_empty_route *route = routes->empty.v[i];
         _cleanup_free_ char *prefix =
             nm_asprintf(HEALTH_ROUTE_FAULT_FORMAT, route->url, "");

@@ -76,8 +76,6 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
                                          const struct health_routes *routes,
                                          int64_t *ret_valid_ns);
 bool health_is_healthy(const struct nm_job_health *health);
-/* Returns true if the state is degraded or down. `health` can be NULL. */
-bool health_has_fault(const struct nm_job_health *health);
 /* Returns true if overdue nodes have taken the job down. Absent nodes then count as
  * overdue for this job, because each election restarts their time. `health` can be NULL.
  */

@@ -52,8 +52,8 @@
  * A failed or lost allocation stays while its replacement starts, and for its first
  * minute.
  * A preempted allocation of a system job stays while its group waits for capacity.
- * The latest result of a periodic job stays as long as an older run. Otherwise the
- * collection would change the health of the job.
+ * The latest result of a periodic job stays if it is a fault, and as long as an older
+ * run. Otherwise the collection would change the health of the job.
  *
  * [G13] A job with a long history loses its superseded allocations and evaluations before
  * the usual age, because many readers unpack all allocations of a job. The last
@@ -946,9 +946,14 @@ static void gc_collect_jobs(struct gc_run *run)
             continue;
         }
         /* The runs are sorted by their launch time [G12]. */
-        if (parent && parent->create_index == run->kept_parent &&
-            job_is_latest_result(run->store, parent, job))
+        if (parent &&
+            (parent->create_index == run->kept_parent ||
+             jobspec_health_has_fault(
+                 store_job_health(run->store, job->namespace, job->id))) &&
+            job_is_latest_result(run->store, parent, job)) {
+            run->kept_parent = parent->create_index;
             continue;
+        }
         lock = object_lock_try_job(run->server, job->namespace, job->id);
         if (!lock)
             continue;
