@@ -448,6 +448,10 @@ static void script_check_secret(struct job_review *review,
 static void script_check_first_line(struct job_review *review,
                                     const struct job_setting *block, bool is_certain)
 {
+    static const char empty_line[] = "^\\s*\\{\\{[^{}]*[^-{}]\\}\\}[ \\t]*\\r?\\n\\s*#!";
+    /* Perl accepts a carriage return after its options, but a shell does not. */
+    static const char carriage_return[] =
+        "^#! ?((/usr/bin/env )?[\\w/.]+|[\\w/.]+sh -\\w+)\\r\\n";
     const struct nm_template *template = block->object;
     const struct job_setting *data = setting_find_child(block, "data");
     const char *text = nm_s(template->embedded_tmpl);
@@ -458,22 +462,36 @@ static void script_check_first_line(struct job_review *review,
                                     : "the task will fail unless the entrypoint of the "
                                       "image passes it to a shell";
 
-    /* An action can write the first line. Windows runs scripts by their extension. */
-    if (!*text || (action && action <= text + strspn(text, " \t\r\n#")) ||
-        review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
+    /* Windows runs scripts by their extension. */
+    if (!*text || review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
         return;
+    if (review_pattern_matches(empty_line, text) && nm_empty(template->left_delim))
+        review_report(review, HCL_WARNING, data,
+                      "The line break after the first action comes before #!, so %s. "
+                      "Write #! first, or end the action with -}}.",
+                      result);
+    if (action && action <= text + strspn(text, " \t\r\n#"))
+        return; /* The action can write the first line. */
     if (!nm_has_prefix(text, "#!"))
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
                       "The script does not begin with #!, so %s. Write #!/bin/sh as its "
                       "first line. For an indented text, write <<- instead of <<.",
                       result);
-    else if (review_pattern_matches("^#! ?(/usr/bin/env )?[\\w/.]+\\r\\n", text) &&
+    else if (review_pattern_matches(carriage_return, text) &&
              !nm_has_prefix(line_end + strspn(line_end, " \t\r\n"),
                             nm_arena_printf(review->cli->arena, "%s-", left)))
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
                       "The script has the line ends of Windows, so %s. Save the file "
                       "with LF instead of CRLF.",
                       result);
+}
+
+static bool template_is_closed_to_user(const struct nm_template *template,
+                                       const char *user)
+{
+    return review_pattern_matches("!^(root|0|)(:|$)|\\$", user) &&
+           review_pattern_matches("^[0-7]*[0-46]$", nm_s(template->perms)) &&
+           !NM_HAS(nm_template, template, uid) && !NM_HAS(nm_template, template, gid);
 }
 
 /* exec and raw_exec set the execute bits of a program, but container engines do not. */
@@ -492,10 +510,55 @@ static void script_check(struct job_review *review, const struct job_setting *co
                       "This file is the command of the container, but it is not "
                       "executable. Add perms = \"755\", unless the entrypoint of "
                       "the image reads the file.");
+    else if (template_is_closed_to_user(template, nm_s(block->task->user)))
+        review_report(review, HCL_WARNING, block,
+                      "This file is the command of the container, but the user of the "
+                      "task does not own it, and cannot execute it. Write perms = "
+                      "\"755\", or set uid.");
     /* An init program calls execvp(3), which passes a file without #! to a shell. */
     else if (!nm_streq(block_get_text(config, "init"), "true") ||
              nm_has_prefix(nm_s(template->embedded_tmpl), "#!"))
         script_check_first_line(review, block, is_entrypoint);
+}
+
+/* Returns the path in the task's folder that a path of the container has, if the
+ * innermost bind mount of `config` provides it. Otherwise, returns `path`. */
+static const char *config_follow_mounts(struct nm_arena *arena,
+                                        const struct job_setting *config,
+                                        const char *path)
+{
+    const char *found = path;
+    size_t longest = 0;
+
+    for (uint32_t i = 0; i < config->children.n; i++) {
+        const struct job_setting *entry = config->children.v[i];
+        const char *source = "", *target = "";
+        size_t length;
+
+        if (nm_streq(entry->name, "volumes") && strchr(nm_s(entry->text), ':')) {
+            char *rest = nm_arena_str(arena, entry->text);
+
+            source = strsep(&rest, ":");
+            target = strsep(&rest, ":");
+            if (*block_get_text(config, "volume_driver"))
+                source = "";
+        } else if (nm_has_prefix(entry->name, "mount")) {
+            target = block_get_text(entry, "target");
+            if (nm_streq(block_get_text(entry, "type"), "bind"))
+                source = block_get_text(entry, "source");
+        }
+        target = path_simplify(arena, target);
+        length = strlen(target);
+        if (length <= longest || strncmp(path, target, length) != 0 ||
+            (path[length] && path[length] != '/'))
+            continue;
+        longest = length;
+        found = !*source || *source == '/'
+                    ? ""
+                    : nm_arena_printf(arena, "%s%s", path_simplify(arena, source),
+                                      path + length);
+    }
+    return found;
 }
 
 /* Checks the template that writes the program of a task, if there is one. */
@@ -504,10 +567,11 @@ static void config_check_script(struct job_review *review,
 {
     struct nm_arena *arena = review->cli->arena;
     const struct job_setting *task = config->parent;
-    const char *program = block_get_text(config, "entrypoint");
+    const char *program = block_get_text(config, "entrypoint"), *path;
 
-    program =
-        task_path_simplify(arena, *program ? program : block_get_text(config, "command"));
+    program = *program ? program : block_get_text(config, "command");
+    path = task_path_simplify(arena, program);
+    program = *program == '/' ? config_follow_mounts(arena, config, path) : path;
     for (uint32_t i = 0; i < task->children.n; i++) {
         const struct job_setting *block = task->children.v[i];
 
@@ -517,7 +581,7 @@ static void config_check_script(struct job_review *review,
             continue;
         if (nm_has_prefix(program, "/local/"))
             script_check(review, config, block);
-        else if (nm_has_prefix(program, "/secrets/"))
+        else if (nm_has_prefix(program, "/secrets/") && program == path)
             script_check_secret(review, block);
     }
 }
