@@ -502,14 +502,14 @@ static void mount_convert_volume(const struct kubernetes_mount *mount,
     } else if (*claim) {
         struct input *object =
             kubernetes_find(mount->pod->kubernetes, "PersistentVolumeClaim", claim);
+        struct kubernetes_mount part = *mount;
 
         if (!object)
             input_report(volume, DIFFERENCE_CLAIM_MISSING);
         mount_check_claim(mount, claim);
-        task_mount_volume(mount->task, mount_convert_claim(mount, object, claim),
-                          mount->target,
-                          input_flag(volume, "persistentVolumeClaim.readOnly", false) ||
-                              mount->is_read_only);
+        part.is_read_only |= input_flag(volume, "persistentVolumeClaim.readOnly", false);
+        task_mount_volume(mount->task, mount_convert_claim(&part, object, claim),
+                          mount->target, part.is_read_only);
     } else if (*path) {
         mount_convert_host_path(mount, path, input_peek(volume, "hostPath.type"));
     } else if (input_member(volume, "emptyDir") || volume->count == 1) {

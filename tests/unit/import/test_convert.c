@@ -124,6 +124,11 @@ static const struct {
     { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
     { SERVICE(""), IMPORT_CHANGED, { "not the ID of the container" } },
     { SERVICE(""), IMPORT_CHANGED, { "!-detach" } },
+    { POD("volumes: [{name: v, persistentVolumeClaim: {claimName: c, readOnly: true}}]",
+          "volumeMounts: [{name: v, mountPath: /v}]")
+      "---\n{kind: PersistentVolumeClaim, metadata: {name: c}}",
+      IMPORT_CHANGED,
+      { "read_only", "!require_mounts_below" } },
     { SERVICE("deploy: {x-a: 1}, healthcheck: {test: t, x-b: 1}, "
               "volumes: [{type: tmpfs, target: /t, x-c: 1}], "
               "ports: [{target: 80, published: 80, x-d: 1}]"),
