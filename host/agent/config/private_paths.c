@@ -290,6 +290,10 @@ nomad_strings config_list_used_paths(const struct nm_agent_config *config,
     };
     nomad_strings shown = plugins_list_chroot_paths(&config->client->chroot_env, arena);
 
+    /* Each private path can be a folder, such as that of the secret store "file". */
+    for (uint32_t i = 0, count = search.found.n; i < count; i++)
+        nm_strings_push(arena, &search.found,
+                        nm_arena_printf(arena, "%s/*", search.found.v[i]));
     for (uint32_t i = 0; i < shown.n; i++)
         search_add_path(&search, shown.v[i]);
     search_add_used(&search, nm_s(config->client->cni_path), true);

@@ -342,12 +342,14 @@ def test_task_writes_to_no_volume_that_all_tasks_see(as_root):
 
 def test_task_cannot_redirect_paths_of_operator(as_root):
     """Each outer volume has a folder on the way to another volume, or to a path of the agent."""
-    outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased', 'secrets', 'images'
+    outer = 'linked', 'crossed', 'left', 'plugins', 'shown', 'dynamic', 'aliased', 'secrets', 'images', 'store'
     paths = {name: f'/srv/{name}' for name in outer + ('plain',)}
     for path in *paths.values(), '/srv/real':
         os.makedirs(f'{path}/inner')
         os.chmod(path, 0o777)
     os.rename('/srv/aliased', '/srv/moved')
+    os.chmod('/srv/store', 0o750)
+    shutil.chown('/srv/store', group='nomad')
     os.mkdir('/srv/free')
     for link, target in {'aliased': 'moved', 'a': 'linked/inner', 'crossed/out': '/srv/real/inner', 'current': 'real'}.items():
         os.symlink(target, f'/srv/{link}')
@@ -358,7 +360,8 @@ def test_task_cannot_redirect_paths_of_operator(as_root):
     shown = ''.join(f'"{path}" = "{path}"\n' for path in ('/bin', '/lib', '/lib64', '/usr', '/srv/shown/inner'))
     agent = agent_create(as_root, 'client {\n host_volume_plugin_dir = "/srv/plugins/inner"\n host_volumes_dir = "/srv/dynamic"\n'
                                   f'common_plugin_dir = "/srv/secrets"\nchroot_env {{\n{shown}}}\n{volumes}}}\n'
-                                  'plugin "qemu" {\n config {\n image_paths = ["/srv/images/inner"]\n}\n}').start()
+                                  'plugin "qemu" {\n config {\n image_paths = ["/srv/images/inner"]\n}\n}\n'
+                                  'plugin "file" {\n config {\n dir = "/srv/store"\n}\n}').start()
 
     for name in outer + ('plain',):
         job_submit(agent, name, f'volume "v" {{\n type = "host"\n source = "{name}"\n}}\n', task_text(
