@@ -112,6 +112,9 @@ X(HOST_VOLUMES_BY_NODE, HOST_VOLUMES, nm_host_volume, 0, 3,
 X(CSI_VOLUMES_BY_PLUGIN, CSI_VOLUMES, nm_csi_volume, 0, 3,
   P(nm_csi_volume, plugin_id, STR), P(nm_csi_volume, namespace, STR),
   P(nm_csi_volume, id, STR))
+X(CSI_VOLUMES_BY_EXTERNAL_ID, CSI_VOLUMES, nm_csi_volume, 0, 3,
+  P(nm_csi_volume, external_id, STR), P(nm_csi_volume, namespace, STR),
+  P(nm_csi_volume, id, STR))
 X(VOLUME_CLAIMS_BY_JOB, VOLUME_CLAIMS, nm_task_group_host_volume_claim, 0, 3,
   P(nm_task_group_host_volume_claim, namespace, STR),
   P(nm_task_group_host_volume_claim, job_id, STR),

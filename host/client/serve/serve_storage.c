@@ -401,6 +401,12 @@ void serve_csi_node_detach(struct rpc_call *call, void *arg)
     struct nomad_volume volume = { .id = rq->external_id, .readonly = rq->read_only };
     struct volume_place at = { .user = rq->alloc_id };
     const struct alloc_runner *user = client_alloc(arg, rq->alloc_id);
+    const struct volume_usage usage = { .namespace = rq->volume_namespace,
+                                        .volume_id = rq->volume_id,
+                                        .external_id = rq->external_id,
+                                        .attachment_mode = rq->attachment_mode,
+                                        .access_mode = rq->access_mode,
+                                        .read_only = rq->read_only };
 
     if (nm_empty(rq->plugin_id) || nm_empty(rq->volume_id) || !nm_is_uuid(rq->alloc_id)) {
         call_refuse(call, 500, "CSI.NodeDetachVolume: %s is required",
@@ -415,8 +421,7 @@ void serve_csi_node_detach(struct rpc_call *call, void *arg)
                     user->id);
         return;
     }
-    at.tail = volume_mount_subpath(call->arena, rq->external_id, rq->read_only,
-                                   rq->attachment_mode, rq->access_mode);
+    at.tail = alloc_volume_find_subpath(user, &usage, call->arena);
     csi_call_node(arg, call, "CSI.NodeDetachVolume", rq->plugin_id, VOLUME_unmount,
                   &volume, &at, NULL);
 }
@@ -436,6 +441,7 @@ void serve_csi_node_expand(struct rpc_call *call, void *arg)
     const struct nm_csi_volume_claim *by = rq->claim;
     struct nomad_volume volume = { .id = rq->external_id };
     struct volume_place at = { 0 };
+    struct volume_usage usage;
 
     if (nm_empty(rq->plugin_id) || nm_empty(rq->external_id) || !by ||
         !nm_is_uuid(by->allocation_id)) {
@@ -454,8 +460,13 @@ void serve_csi_node_expand(struct rpc_call *call, void *arg)
         csi_single_use(call->arena, volume_new_use(call->arena, by->attachment_mode,
                                                    by->access_mode, NULL, NULL));
     at.user = by->allocation_id;
-    at.tail = volume_mount_subpath(call->arena, rq->external_id, by->mode == 0,
-                                   by->attachment_mode, by->access_mode);
+    usage = (struct volume_usage){ .namespace = rq->volume_namespace,
+                                   .volume_id = rq->volume_id,
+                                   .external_id = rq->external_id,
+                                   .attachment_mode = by->attachment_mode,
+                                   .access_mode = by->access_mode,
+                                   .read_only = by->mode == 0 };
+    at.tail = alloc_volume_find_subpath(client_alloc(arg, at.user), &usage, call->arena);
     csi_call_node(arg, call, "CSI.NodeExpandVolume", rq->plugin_id, VOLUME_grow, &volume,
                   &at, csi_on_node_expanded);
 }

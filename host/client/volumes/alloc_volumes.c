@@ -167,6 +167,7 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
     struct alloc_runner *alloc = volume->all->alloc;
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct nm_volume_request *rq = volume_request_find(alloc, volume->name);
+    struct volume_usage usage;
 
     volume->call = NULL;
     if (error &&
@@ -195,8 +196,13 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
                                      ? response->volume->id
                                      : response->volume->external_id);
     volume->plugin = nm_strdup(response->volume->plugin_id);
-    volume->tail = nm_strdup(volume_mount_subpath(ar, volume->external, volume->read_only,
-                                                  rq->attachment_mode, rq->access_mode));
+    usage = (struct volume_usage){ .namespace = alloc->alloc->namespace,
+                                   .volume_id = volume->id,
+                                   .external_id = volume->external,
+                                   .attachment_mode = rq->attachment_mode,
+                                   .access_mode = rq->access_mode,
+                                   .read_only = volume->read_only };
+    volume->tail = nm_strdup(volume_mount_subpath(ar, &usage));
     volume_enter_state(volume, VOL_PLUGIN);
     volume_run_step(volume);
 }
@@ -731,6 +737,23 @@ const char *alloc_volume_path(const struct alloc_runner *alloc, const char *name
             alloc->volumes->v[i].st == VOL_READY)
             return alloc->volumes->v[i].path;
     return NULL;
+}
+
+const char *alloc_volume_find_subpath(const struct alloc_runner *alloc,
+                                      const struct volume_usage *usage,
+                                      struct nm_arena *arena)
+{
+    const char *subpath = volume_mount_subpath(arena, usage);
+
+    for (size_t i = 0; alloc && alloc->volumes && i < alloc->volumes->n; i++) {
+        const struct alloc_volume *volume = &alloc->volumes->v[i];
+
+        /* The last part of the path has the modes. */
+        if (nm_streq(volume->id, usage->volume_id) &&
+            nm_has_suffix(nm_s(volume->tail), strchr(subpath, '/')))
+            return nm_arena_str(arena, volume->tail);
+    }
+    return subpath;
 }
 
 void alloc_volumes_free(struct alloc_runner *alloc)

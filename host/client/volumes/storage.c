@@ -377,20 +377,20 @@ int64_t volume_parse_access(const char *mode)
     return NOMAD_ACCESS_ANY;
 }
 
-/* Returns a path that contains a digest of external_id instead of the ID itself, because
- * the ID can be long and contain slashes. */
-const char *volume_mount_subpath(struct nm_arena *arena, const char *external_id,
-                                 bool read_only, const char *attachment,
-                                 const char *access)
+/* The path contains a digest, because an external ID can be long and contain slashes. */
+const char *volume_mount_subpath(struct nm_arena *arena, const struct volume_usage *usage)
 {
+    const char *names = nm_arena_printf(arena, "%s\n%s\n%s", nm_s(usage->namespace),
+                                        nm_s(usage->volume_id), nm_s(usage->external_id));
     uint8_t digest[64];
     char hex[33];
 
-    nm_digest(NM_SHA256, external_id, strlen(external_id), digest);
+    nm_digest(NM_SHA256, names, strlen(names), digest);
     nm_hex(digest, 16, hex);
-    return nm_arena_printf(arena, "%s/%s-%d%s", hex, read_only ? "ro" : "rw",
-                           (int)volume_parse_access(access),
-                           nm_streq(attachment, "block-device") ? "-device" : "");
+    return nm_arena_printf(arena, "%s/%s-%d%s", hex, usage->read_only ? "ro" : "rw",
+                           (int)volume_parse_access(usage->access_mode),
+                           nm_streq(usage->attachment_mode, "block-device") ? "-device"
+                                                                            : "");
 }
 
 struct nomad_volume_use *volume_new_use(struct nm_arena *arena, const char *attachment,

@@ -60,11 +60,22 @@ struct plugin *storage_plugin(const struct client_storage *storage,
 
 /* Converts a mode such as "single-node-writer" to the number in nomad/storage.h. */
 int64_t volume_parse_access(const char *mode);
-/* Returns the path of a mount relative to the plugin's root, in arena `arena`. The path
- * depends on how the volume is used. */
-const char *volume_mount_subpath(struct nm_arena *arena, const char *external_id,
-                                 bool read_only, const char *attachment,
-                                 const char *access);
+/* All that the users of one staged mount have in common. Volumes with the same external
+ * ID get separate mounts, because their flags, context and secrets can select different
+ * parts of the storage. */
+struct volume_usage {
+    const char *namespace, *volume_id, *external_id;
+    const char *attachment_mode, *access_mode;
+    bool read_only;
+};
+/* Returns the path of a new mount relative to the plugin's root, in `arena`. */
+const char *volume_mount_subpath(struct nm_arena *arena,
+                                 const struct volume_usage *usage);
+/* Returns this path for the mount of an allocation, which an earlier version of the agent
+ * can have chosen. `alloc` is NULL if the client no longer has the allocation. */
+const char *alloc_volume_find_subpath(const struct alloc_runner *alloc,
+                                      const struct volume_usage *usage,
+                                      struct nm_arena *arena);
 /* Merges the mount options of the volume with the options of the request that uses it.
  * Those of the volume have precedence. Both may be NULL. */
 struct nomad_volume_use *volume_new_use(struct nm_arena *arena, const char *attachment,

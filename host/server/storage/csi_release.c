@@ -14,7 +14,7 @@
  * [R2] A claim is released once. Further callers wait for the same result.
  *
  * [R3] A controller detaches a volume from a node only when no other allocation there
- * uses it.
+ * uses its storage, which several volumes can name.
  *
  * [R4] A purged or lost allocation keeps its claims while its tasks can still run. */
 #include "server/storage/csi.h"
@@ -222,6 +222,9 @@ static bool node_has_other_claim(const struct csi_release *release,
                                  const struct nm_csi_volume *volume,
                                  const nm_dict *claims)
 {
+    bool is_released =
+        nm_streq(volume->namespace, release->ns) && nm_streq(volume->id, release->volume);
+
     for (uint32_t i = 0; i < claims->n; i++) {
         const struct nm_alloc *alloc =
             store_alloc(server_store(release->server), claims->k[i]);
@@ -231,12 +234,36 @@ static bool node_has_other_claim(const struct csi_release *release,
 
         if (past && past->state != CSI_LEAVING)
             continue; /* the node has unmounted it */
+        if (is_released && nm_streq(claims->k[i], release->claim->allocation_id))
+            continue;
         /* The tasks of a purged allocation can still run. */
-        if (!nm_streq(claims->k[i], release->claim->allocation_id) &&
-            nm_streq(claim->node_id, release->claim->node_id) &&
+        if (nm_streq(claim->node_id, release->claim->node_id) &&
             (!alloc || !fsm_alloc_is_client_terminal(alloc) ||
              claim_awaits_stop(release->server, claim)))
             return true;
+    }
+    return false;
+}
+
+/* Returns true if the node still needs the storage of `volume`, for any volume [R3]. */
+static bool node_uses_storage(const struct csi_release *release,
+                              const struct nm_csi_volume *volume)
+{
+    const char *remote_id = jobspec_csi_remote_id(volume);
+    const char *external_ids[] = { remote_id, "" }; /* "" stands for the volume's ID */
+
+    for (size_t i = 0; i < NM_COUNT(external_ids); i++) {
+        struct store_iter volumes =
+            store_scan(server_store(release->server), STORE_CSI_VOLUMES_BY_EXTERNAL_ID, 1,
+                       external_ids[i], NULL, NULL);
+        const struct nm_csi_volume *other;
+
+        while ((other = store_next(&volumes)) != NULL)
+            if (nm_streq(other->plugin_id, volume->plugin_id) &&
+                nm_streq(jobspec_csi_remote_id(other), remote_id) &&
+                (node_has_other_claim(release, other, &other->read_claims) ||
+                 node_has_other_claim(release, other, &other->write_claims)))
+                return true;
     }
     return false;
 }
@@ -262,8 +289,7 @@ static void release_detach_by_controller(struct csi_release *release,
         release_store_state(release, CSI_FREE);
         return;
     }
-    if (node_has_other_claim(release, volume, &volume->read_claims) ||
-        node_has_other_claim(release, volume, &volume->write_claims)) {
+    if (node_uses_storage(release, volume)) {
         release_store_state(release, CSI_FREE);
         return;
     }

@@ -275,7 +275,7 @@ def node_stage_volume(rq):
     check_request(rq['publish_context'] == {'device': '/dev/' + rq['volume_id']}, CODE.INVALID_ARGUMENT, 'which device?')
     check_request(rq['volume_context'].get('made-by') == 'csi.py', CODE.INVALID_ARGUMENT, 'the context is missing')
     check_request(rq['volume_id'] != 'vol-unmountable', CODE.INTERNAL, f"mount failed: {rq['secrets']} {rq['volume_capability']}")
-    mount_bind(volume_path(rq), rq['staging_target_path'])
+    mount_bind(os.path.join(volume_path(rq), rq['volume_context'].get('subfolder', '')), rq['staging_target_path'])
     return {}
 
 

@@ -175,6 +175,30 @@ def wait_until_unused(agent, volume):
                 f'no claims to the volume {volume}')
 
 
+def test_volumes_of_one_storage_keep_their_parts():
+    """The context selects a part of the storage when the plugin stages a volume."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    share, attached = agent.dir / 'storage/volumes/share', agent.dir / 'storage/attached/share'
+    for namespace in 'first', 'second':
+        (share / namespace).mkdir(parents=True)
+        (share / namespace).chmod(0o777)
+        agent.cli('namespace', 'apply', namespace)
+        agent.put(f'/v1/volume/csi/v?namespace={namespace}', {'Volumes': [{
+            'ID': 'v', 'Name': 'v', 'ExternalID': 'share', 'PluginID': 'folders', 'Secrets': {'password': 'swordfish'},
+            'Context': {'made-by': 'csi.py', 'subfolder': namespace},
+            'RequestedCapabilities': [{'AccessMode': 'single-node-writer', 'AttachmentMode': 'file-system'}]}]})
+        job = JOB % {'name': 'j', 'type': 'service', 'volume': 'v', 'kind': 'csi', 'script': f'touch /data/by-{namespace}; exec sleep 600'}
+        agent.cli('job', 'run', '-detach', f'-namespace={namespace}', agent.job_file(job))
+        written, = agent.until(lambda: list(share.glob(f'*/by-{namespace}')), 'the file of the task')
+        assert written.parent.name == namespace
+    for namespace in 'second', 'first':
+        assert attached.exists()
+        agent.cli('job', 'stop', '-detach', f'-namespace={namespace}', 'j')
+        agent.until(lambda: not agent.get(f'/v1/volumes?type=csi&namespace={namespace}')[0]['CurrentWriters'], 'the end of the claim')
+    assert not attached.exists() and not volume_mounts(agent)
+
+
 def test_refused_mount_keeps_the_old_task():
     agent = agent_start('raw_exec')
     plugin_run(agent, driver='raw_exec')
