@@ -289,7 +289,8 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         if (!group)
             continue;
         group->established = last->established.v[i];
-        group->was_established = true;
+        /* `nomad system reconcile summaries` forgets collected allocations. */
+        group->was_established = group->had_alloc = true;
     }
     for (uint32_t i = 0; last && i < last->unmatched_groups.n; i++) {
         struct group_tally *group = tally_find_group(tally, last->unmatched_groups.v[i]);
@@ -2310,8 +2311,8 @@ static void tally_read_scheduling(struct health_tally *tally)
 
         if ((group = tally_find_group(tally, summary->summary.k[i]))) {
             group->queued = counts->queued;
-            group->had_alloc = counts->starting || counts->running || counts->complete ||
-                               counts->failed || counts->lost;
+            group->had_alloc |= counts->starting || counts->running || counts->complete ||
+                                counts->failed || counts->lost;
             /* The summary also counts killed tasks, and the work of other releases. */
             if (!group->has_record)
                 group->has_completed = counts->complete > 0;
