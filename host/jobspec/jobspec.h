@@ -226,6 +226,16 @@ bool jobspec_group_passes_disk(const struct nm_task_group *group);
 /* A job can preempt jobs whose priority is lower by at least this number. */
 #define NM_PREEMPT_PRIORITY_GAP 10
 
+/* ---- scripts (environment/script.c) ------------------------------------------------ */
+enum jobspec_script_fault {
+    JOBSPEC_SCRIPT_NO_FAULT, /* or none that each rendering has */
+    JOBSPEC_SCRIPT_NO_INTERPRETER,
+    JOBSPEC_SCRIPT_CARRIAGE_RETURN,
+};
+
+/* Returns why Linux cannot run the file of the template as a program. */
+enum jobspec_script_fault jobspec_script_find_fault(const struct nm_template *template);
+
 /* ---- ports that namespaces share (shared_ports.c) ---------------------------------- */
 struct jobspec_port_sharing {
     bool ignores_collisions; /* at any port, even if the group does not share it */

@@ -560,6 +560,7 @@ static json_t *task_list_binds(const struct nomad_task *task)
 static int image_check_command(struct nomad_task *task, const json_t *image,
                                const json_t *request, json_t *targets)
 {
+    const struct config *config = task->config;
     struct process_program program;
     int code = process_find_program(task, image, json_object_get(request, "Entrypoint"),
                                     json_object_get(request, "Cmd"),
@@ -567,7 +568,7 @@ static int image_check_command(struct nomad_task *task, const json_t *image,
     bool is_missing = program.paths && container_has_plain_root(task);
     json_auto_t *binds = task_list_binds(task);
 
-    process_drop_unusable_paths(task, &program, targets, binds);
+    process_drop_unusable_paths(task, &program, targets, binds, config->init);
     for (size_t i = 0; is_missing && i < json_array_size(program.paths); i++)
         is_missing =
             image_lacks_program(task, image, request, targets,

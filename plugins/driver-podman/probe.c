@@ -100,7 +100,7 @@ static int image_check_process(struct nomad_task *task, const json_t *request,
     bool is_missing = program.paths && !container_can_get_programs(request, image);
     json_auto_t *binds = binds_new(task, &config->volumes);
 
-    process_drop_unusable_paths(task, &program, targets, binds);
+    process_drop_unusable_paths(task, &program, targets, binds, config->init);
     /* The first probe also searches the user. */
     for (size_t i = 0; code == 0 && (needs_account ||
                                      (is_missing && i < json_array_size(program.paths)));

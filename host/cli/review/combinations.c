@@ -449,15 +449,10 @@ static void script_check_first_line(struct job_review *review,
                                     const struct job_setting *block, bool is_certain)
 {
     static const char empty_line[] = "^\\s*\\{\\{[^{}]*[^-{}]\\}\\}[ \\t]*\\r?\\n\\s*#!";
-    /* Perl accepts a carriage return after its options, but a shell does not. */
-    static const char carriage_return[] =
-        "^#! ?((/usr/bin/env )?[\\w/.]+|[\\w/.]+sh -\\w+)\\r\\n";
     const struct nm_template *template = block->object;
     const struct job_setting *data = setting_find_child(block, "data");
     const char *text = nm_s(template->embedded_tmpl);
-    const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
-    const char *action = nm_find_text(text, left),
-               *line_end = text + strcspn(text, "\r\n");
+    enum jobspec_script_fault fault = jobspec_script_find_fault(template);
     const char *result = is_certain ? "the task will fail"
                                     : "the task will fail unless the entrypoint of the "
                                       "image passes it to a shell";
@@ -470,16 +465,12 @@ static void script_check_first_line(struct job_review *review,
                       "The line break after the first action comes before #!, so %s. "
                       "Write #! first, or end the action with -}}.",
                       result);
-    if (action && action <= text + strspn(text, " \t\r\n#"))
-        return; /* The action can write the first line. */
-    if (!nm_has_prefix(text, "#!"))
+    if (fault == JOBSPEC_SCRIPT_NO_INTERPRETER)
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
                       "The script does not begin with #!, so %s. Write #!/bin/sh as its "
                       "first line. For an indented text, write <<- instead of <<.",
                       result);
-    else if (review_pattern_matches(carriage_return, text) &&
-             !nm_has_prefix(line_end + strspn(line_end, " \t\r\n"),
-                            nm_arena_printf(review->cli->arena, "%s-", left)))
+    else if (fault == JOBSPEC_SCRIPT_CARRIAGE_RETURN)
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
                       "The script has the line ends of Windows, so %s. Save the file "
                       "with LF instead of CRLF.",
@@ -568,8 +559,13 @@ static void config_check_script(struct job_review *review,
     struct nm_arena *arena = review->cli->arena;
     const struct job_setting *task = config->parent;
     const char *program = block_get_text(config, "entrypoint"), *path;
+    const char *folder = block_get_text(config, "work_dir");
 
     program = *program ? program : block_get_text(config, "command");
+    folder = *folder ? folder : block_get_text(config, "working_dir");
+    if (*folder && strchr(program, '/') && !strchr("/$", *program) &&
+        review_pattern_matches("^(docker|podman)$", config->task->driver))
+        program = nm_arena_printf(arena, "%s/%s", folder, program);
     path = task_path_simplify(arena, program);
     program = *program == '/' ? config_follow_mounts(arena, config, path) : path;
     for (uint32_t i = 0; i < task->children.n; i++) {

@@ -376,13 +376,19 @@ static void variable_check(const struct reference_scope *scope,
 
     if ((task && !is_own_value && nm_map_value(&task->env, name)) ||
         variable_check_port(scope, setting, name, setting_is_in_config(setting)) ||
-        variable_check_upstream(scope, setting, name) || !task ||
-        variable_check_secret(scope, setting, name) ||
-        variable_check_meta(scope, setting, name) ||
-        nm_is_one_of(name, names, NM_COUNT(names)) ||
-        name_skip_prefix(name, families, NM_COUNT(families)) ||
-        task_has_env_template(task) || task->ingress_plugin ||
-        (task->resources && task->resources->devices.n))
+        variable_check_upstream(scope, setting, name) ||
+        nm_is_one_of(name, names, NM_COUNT(names)))
+        return;
+    /* Outside of tasks, only the network block gets no variables of a task. */
+    if (!task &&
+        (!strstr(setting->path, "group.network.") || nm_has_prefix(name, "NOMAD_META_")))
+        return;
+    if (task &&
+        (variable_check_secret(scope, setting, name) ||
+         variable_check_meta(scope, setting, name) || task_has_env_template(task) ||
+         task->ingress_plugin || (task->resources && task->resources->devices.n)))
+        return;
+    if (name_skip_prefix(name, families, NM_COUNT(families)))
         return;
     near = strpbrk(name, "._") ? nm_did_you_mean(name, names, NM_COUNT(names)) : NULL;
     if (near)
@@ -528,6 +534,8 @@ void review_check_references(struct job_review *review)
         if (setting_is_in_config(setting) || setting_is(setting->parent, "env") ||
             setting_is(setting, "task.user") || setting_is(setting, "service.tags") ||
             setting_is(setting, "artifact.source") ||
+            setting_is(setting, "group.network.hostname") ||
+            setting_is(setting->parent, "group.network.dns") ||
             (setting_is(setting->parent, "task.meta") &&
              strstr(setting->text, "${secret.")))
             text_check(&scope, setting);

@@ -449,6 +449,8 @@ V(WARNING, "restart.attempts", ANY, "^-", ALWAYS,
 /* Shells and many other programs replace ${NAME} in their files themselves. */
 V(WARNING, "template.data", ANY, "(^|[\\n{;])\\s*(listen|proxy_pass|server) [^\\n;]*\\$\\{NOMAD_\\w+\\}[^\\n;]*;", "destination", "\\.conf$",
   "Neither a template nor nginx replaces ${NOMAD_...}. Write {{ env \"NAME\" }}. If envsubst reads the file, end its name with .template.")
+V(WARNING, "template.data", ANY, "(^|\\n)\\s*\\w+=[^\\n]*\\$\\{NOMAD_(PORT|ADDR|IP|HOST_PORT|HOST_ADDR|HOST_IP)_[\\w-]+\\}", "env", "^true$",
+  "A template does not replace ${NOMAD_...}, so the variable gets this text. Write {{ env \"NAME\" }}, or move the variable to the env block.")
 V(WARNING, "template.data", ANY, "\\{\\{-? *env [\"`]\\$", "left_delimiter", "^(\\{\\{)?$",
   "No variable has a name with $, so the result is empty. Write only the name, as in {{ env \"NOMAD_DC\" }}.")
 V(WARNING, "template.data", CONTAINER, "\\{\\{-? *file [\"`]/(etc|home|opt|root|srv|usr|var)/", "left_delimiter", "^(\\{\\{)?$",

@@ -356,6 +356,7 @@ static bool template_is_executable(const struct nm_template *template)
 struct template_files {
     nomad_strings all;
     nomad_strings noexec; /* those that the task cannot execute */
+    nomad_strings invalid_scripts; /* those whose first line names no interpreter */
 };
 
 static struct template_files task_list_template_files(struct task_runner *task,
@@ -379,6 +380,8 @@ static struct template_files task_list_template_files(struct task_runner *task,
             continue;
         path += strlen(folder) - 1;
         nm_strings_push(arena, &files.all, path);
+        if (template_is_executable(template) && jobspec_script_find_fault(template))
+            nm_strings_push(arena, &files.invalid_scripts, path);
         if (template_is_executable(template) &&
             !(has_noexec_secrets && nm_has_prefix(path, "/secrets/")))
             nm_places_put(&executable, path, i);
@@ -419,6 +422,10 @@ const char *const *task_add_file_env(struct task_runner *task, const char *const
         nm_strings_push(
             arena, &all,
             nm_arena_printf(arena, "NOMAD_NOEXEC_FILE=%s", files.noexec.v[i]));
+    for (uint32_t i = 0; i < files.invalid_scripts.n; i++)
+        nm_strings_push(arena, &all,
+                        nm_arena_printf(arena, "NOMAD_INVALID_SCRIPT=%s",
+                                        files.invalid_scripts.v[i]));
     for (uint32_t i = 0; i < files.all.n; i++)
         nm_strings_push(arena, &all,
                         nm_arena_printf(arena, "NOMAD_TEMPLATE_FILE=%s", files.all.v[i]));

@@ -150,7 +150,13 @@ int process_find_program(struct nomad_task *task, const json_t *image,
     return 0;
 }
 
-enum file_fault { FILE_USABLE, FILE_MISSING, FILE_WITHOUT_BIT, FILE_AMONG_SECRETS };
+enum file_fault {
+    FILE_USABLE,
+    FILE_MISSING,
+    FILE_INVALID_SCRIPT,
+    FILE_WITHOUT_BIT,
+    FILE_AMONG_SECRETS
+};
 
 /* Returns FILE_USABLE unless the host has reported a fault of this path. */
 static enum file_fault path_find_fault(const struct nomad_task *task, const char *text,
@@ -169,19 +175,27 @@ static enum file_fault path_find_fault(const struct nomad_task *task, const char
             return FILE_WITHOUT_BIT;
         return has_modes ? FILE_USABLE : FILE_AMONG_SECRETS;
     }
-    if (!strncmp(path, "/local/", strlen("/local/")) && task_lacks_file(task, path))
+    if (task_has_variable(task, "NOMAD_INVALID_SCRIPT", path))
+        return FILE_INVALID_SCRIPT;
+    /* The host's own files in /secrets are not in its list, but none is a program. */
+    if ((!strncmp(path, "/local/", strlen("/local/")) ||
+         !strncmp(path, "/secrets/", strlen("/secrets/"))) &&
+        task_lacks_file(task, path))
         return FILE_MISSING;
     return FILE_USABLE;
 }
 
 void process_drop_unusable_paths(const struct nomad_task *task,
                                  struct process_program *program, json_t *targets,
-                                 const json_t *binds)
+                                 const json_t *binds, bool has_init)
 {
     for (size_t i = json_array_size(program->paths); i-- > 0;) {
         enum file_fault fault = path_find_fault(
             task, json_string_value(json_array_get(program->paths, i)), targets, binds);
 
+        /* An init program calls execvp(3), which passes a file without #! to a shell. */
+        if (fault == FILE_INVALID_SCRIPT && has_init)
+            continue;
         if (fault != FILE_USABLE)
             json_array_remove(program->paths, i);
         if ((int)fault > program->fault)
@@ -207,6 +221,13 @@ int process_fail_program(struct nomad_task *task, const struct process_program *
                           "no template or artifact provides the program %s; correct "
                           "command, entrypoint or the destination",
                           program->name);
+    if (program->fault == FILE_INVALID_SCRIPT)
+        return nomad_fail(
+            task, -ENOENT,
+            "the first line of the script \"%s\" names no interpreter; begin "
+            "its template with #!/bin/sh, without indentation, and with LF "
+            "instead of CRLF",
+            program->name);
     if (program->fault != FILE_USABLE)
         return nomad_fail(
             task, -ENOENT,

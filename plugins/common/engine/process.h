@@ -29,11 +29,11 @@ int process_find_program(struct nomad_task *task, const json_t *image,
                          const json_t *entrypoint, const json_t *command,
                          const char *work_dir, struct process_program *ret);
 /* Removes each path of the program that leads to the task's folder, also through `binds`,
- * and that the host has named in NOMAD_NOEXEC_FILE or omitted from NOMAD_PROVIDED_PATHS.
- */
+ * and that the host has named in NOMAD_NOEXEC_FILE or NOMAD_INVALID_SCRIPT, or omitted
+ * from NOMAD_PROVIDED_PATHS. `has_init` is the task's option `init`. */
 void process_drop_unusable_paths(const struct nomad_task *task,
                                  struct process_program *program, json_t *targets,
-                                 const json_t *binds);
+                                 const json_t *binds, bool has_init);
 /* Returns true if the error of a probe that ran "PROGRAM/." reports a missing file or a
  * folder. */
 bool probe_found_no_file(const char *message);

@@ -1038,7 +1038,10 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     check_contains(wait_for_event(agent, submit(command='/secrets/run'), 'Prefetch Failed'), 'noexec')
     plain = {'Templates': [scripts[1] | {'Perms': '644'}]}
     check_contains(wait_for_event(agent, submit(plain, command='/local/run'), 'Prefetch Failed'), 'perms = "755"')
-    for path in '/local/start', 'local/run2':
+    for text, config in [(' #!/bin/sh\n', {'args': ['/local/run']}), ('#!/bin/sh -e\r\n', {'command': '/run.sh', 'volumes': ['local/run:/run.sh']}),
+                         ('sleep 600', {'entrypoint': ['./run'], 'work_dir' if driver == 'docker' else 'working_dir': '/local'})]:
+        check_contains(wait_for_event(agent, submit({'Templates': [scripts[1] | {'EmbeddedTmpl': text}]}, **config), 'Prefetch Failed'), 'names no interpreter')
+    for path in '/local/start', 'local/run2', '/secrets/start':
         check_contains(wait_for_event(agent, submit(command=path), 'Prefetch Failed'), 'no template or artifact provides')
     for task, volume, command in (plain, 'local/run:/run.sh', '/run.sh'), (plain, 'local:/app', '/app/run'), ({}, 'secrets/run:/run.sh', '/run.sh'):
         check_contains(wait_for_event(agent, submit(task, command=command, volumes=[volume]), 'Prefetch Failed'), 'cannot execute')
@@ -1069,6 +1072,8 @@ def test_program_among_the_secrets_keeps_the_old_container(driver):
     if driver == 'podman':
         agent.wait_for_log(submit(command='/run.sh', volumes=['secrets/run:/run.sh:exec']), 'up')
     agent.wait_for_log(submit(plain, command='/local/run', entrypoint=['/bin/sh']), 'up')
+    if driver == 'docker':  # The init program of Podman is a separate package.
+        agent.wait_for_log(submit({'Templates': [scripts[1] | {'EmbeddedTmpl': 'echo up; sleep 600'}]}, command='/local/run', init=True), 'up')
     agent.wait_for_log(submit(command='/secrets/run', volumes=['local/run:/secrets/run']), 'up')
     if driver == 'docker':  # The prefetch does not follow "..".
         check_contains(wait_for_event(agent, submit(command='/bin/../secrets/run'), 'Driver Failure'), 'write the program to local/')
