@@ -112,12 +112,15 @@ static char *image_format_mark_path(const struct nomad_instance *instance, const
 }
 
 /* Marks an image that the task has just pulled or loaded. */
-static int image_mark_removable(struct nomad_task *task, const char *name)
+static int image_mark_removable(struct nomad_task *task, const char *name,
+                                const char *old_id)
 {
     struct http_answer image;
     int code = image_describe(task, name, &image);
 
-    if (code == 0 && !image_has_several_repositories(image.json)) {
+    /* An image that the name already had can belong to the operator. */
+    if (code == 0 && !image_has_several_repositories(image.json) &&
+        (!old_id || strcmp(old_id, json_text(image.json, "Id")) != 0)) {
         char *mark = image_format_mark_path(task->instance, json_text(image.json, "Id"));
         int file = open(mark, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 
@@ -625,21 +628,114 @@ static void image_remove_refused(struct nomad_task *task, const char *name)
     answer_done(&answer);
 }
 
+static int image_inspect(struct nomad_task *task, const char *image, char **ret_id)
+{
+    struct http_answer answer;
+    int r = engine_inspect_image(task, image, &answer);
+
+    if (r < 0)
+        return r;
+    *ret_id = answer.status < 300 && *json_text(answer.json, "Id")
+                  ? strdup(json_text(answer.json, "Id"))
+                  : NULL;
+    answer_done(&answer);
+    return 0;
+}
+
+/* Judges the result of a request that the engine has passed to a registry. `code` is the
+ * result of the request, and `error` is the one in its stream of progress, or "". */
+static int pull_check_answer(struct nomad_task *task, int code,
+                             const struct nomad_http_response *response,
+                             const char *error, bool has_login, bool *ret_away)
+{
+    const struct config *config = task->config;
+    char message[1024];
+
+    if (code == -ETIMEDOUT) {
+        *ret_away = true;
+        return nomad_fail(
+            task, -EAGAIN,
+            "Failed to pull `%s`: the registry sent nothing for too long, or "
+            "it took longer than image_pull_timeout",
+            config->image);
+    }
+    if (code < 0 || (response->status < 300 && !*error))
+        return code;
+    if (response->status >= 300) {
+        engine_read_error(response->body, response->body_n, message, sizeof message);
+        error = message;
+    }
+    *ret_away = (response->status < 300 || response->status >= 500) &&
+                registry_is_unreachable(error);
+    code = *ret_away ? -EAGAIN : -EIO; /* For -EAGAIN, the restart policy applies. */
+    return nomad_fail(task, response->status == 404 ? -ENOENT : code,
+                      "Failed to pull `%s`: %s%s%s", config->image,
+                      engine_explain_error(error), error,
+                      pull_get_advice(task, has_login));
+}
+
+/* Asks the registry for the manifest of an image with a digest. The engine answers a pull
+ * by digest from its cache, so that pull proves no access. `request` is that of the pull.
+ */
+static int pull_check_access(struct nomad_task *task,
+                             const struct docker_reference *reference,
+                             struct nomad_http_request request, bool *ret_away)
+{
+    struct nomad_http_response response = { 0 };
+    int code;
+
+    request.method = "GET";
+    request.write = NULL;
+    request.body_on_ok = false;
+    code = engine_request_raw(task, task->instance, &request, &response,
+                              "/distribution/%s/json", reference->name);
+    /* An engine that imitates Docker lacks this route, and reports that without JSON. */
+    if (code < 0 || response.status != 404 ||
+        (response.body_n && *(const char *)response.body == '{'))
+        code =
+            pull_check_answer(task, code, &response, "", request.headers.n > 0, ret_away);
+    task->host->http_free(&response);
+    return code;
+}
+
+/* `auth` is the login for the registry, or NULL. */
+static int pull_run(struct nomad_task *task, const struct docker_reference *reference,
+                    const char *auth, bool *ret_away)
+{
+    const struct settings *settings = task->instance->config;
+    const char *key = "X-Registry-Auth";
+    struct docker_pull pull = { .task = task, .event_at = mono_s() };
+    struct nomad_http_request request = { .method = "POST",
+                                          .headers = { auth != NULL, &key, &auth },
+                                          .write = pull_data,
+                                          .poll = pull_poll,
+                                          .body_on_ok = true,
+                                          .ref = &pull,
+                                          .timeout = pull_get_timeout(task, task->config),
+                                          .idle_timeout =
+                                              settings->pull_activity_timeout };
+    struct nomad_http_response response = { 0 };
+    int code = 0;
+
+    task->host->driver->event(task, "Downloading image");
+    if (settings->hardened && strchr(reference->tag, ':'))
+        code = pull_check_access(task, reference, request, ret_away);
+    if (code < 0)
+        return code;
+    code = engine_request_raw(task, task->instance, &request, &response,
+                              "/images/create?fromImage=%s&tag=%s", reference->repo,
+                              reference->tag);
+    code = pull_check_answer(task, code, &response, pull.error, auth != NULL, ret_away);
+    task->host->http_free(&response);
+    return code;
+}
+
 /* Pulls the image. *ret_away is set if the registry could not be reached. */
 static int image_pull(struct nomad_task *task, const struct config *config,
                       const struct docker_reference *reference, bool *ret_away)
 {
     const struct settings *settings = task->instance->config;
-    struct docker_pull pull = { .task = task, .event_at = mono_s() };
-    struct nomad_http_request rq = { .method = "POST",
-                                     .write = pull_data,
-                                     .poll = pull_poll,
-                                     .body_on_ok = true,
-                                     .ref = &pull,
-                                     .idle_timeout = settings->pull_activity_timeout };
-    struct nomad_http_response rs = { 0 };
-    char *auth = NULL, message[1024];
-    const char *key = "X-Registry-Auth", *value;
+    char *auth = NULL, *old_id = NULL;
     int private_pull = -1;
     int ret = pull_check_registry(task, reference);
 
@@ -650,50 +746,20 @@ static int image_pull(struct nomad_task *task, const struct config *config,
         ret = registry_auth(task, config, reference, &auth);
     if (auth && settings->hardened)
         ret = private_pull_begin(task, reference->name, &private_pull);
-    if (ret == 0) {
-        snprintf(message, sizeof message, "Downloading image");
-        task->host->driver->event(task, message);
-        if (auth) {
-            value = auth;
-            rq.headers = (nomad_map){ 1, &key, &value };
-        }
-        rq.timeout = pull_get_timeout(task, config);
-        ret = engine_request_raw(task, task->instance, &rq, &rs,
-                                 "/images/create?fromImage=%s&tag=%s", reference->repo,
-                                 reference->tag);
-        if (ret == -ETIMEDOUT) {
-            *ret_away = true;
-            ret = nomad_fail(
-                task, -EAGAIN,
-                "Failed to pull `%s`: the registry sent nothing for too long, or it "
-                "took longer than image_pull_timeout",
-                config->image);
-        } else if (ret == 0 && rs.status >= 300) {
-            engine_read_error(rs.body, rs.body_n, message, sizeof message);
-            *ret_away = rs.status >= 500 && registry_is_unreachable(message);
-            ret = nomad_fail(task, rs.status == 404 ? -ENOENT : -EIO,
-                             "Failed to pull `%s`: %s%s%s", config->image,
-                             engine_explain_error(message), message,
-                             pull_get_advice(task, auth != NULL));
-        } else if (ret == 0 && *pull.error) {
-            *ret_away = registry_is_unreachable(pull.error);
-            ret = nomad_fail(task, -EIO, "Failed to pull `%s`: %s%s%s", config->image,
-                             engine_explain_error(pull.error), pull.error,
-                             pull_get_advice(task, auth != NULL));
-        }
-        if (ret == -EIO && *ret_away)
-            ret = -EAGAIN; /* the restart policy applies */
-        task->host->http_free(&rs);
-    }
+    if (ret == 0 && settings->hardened) /* The pull can replace an unusable image. */
+        (void)image_inspect(task, reference->name, &old_id);
+    if (ret == 0)
+        ret = pull_run(task, reference, auth, ret_away);
     if (ret == 0 && settings->hardened) {
-        ret = image_record_pull(task, reference->name, auth != NULL);
+        ret = image_record_pull(task, reference->name);
         if (ret == -EFBIG)
             image_remove_refused(task, reference->name);
     }
     private_pull_end(task, private_pull, ret);
-    free(auth);
     if (ret == 0 && settings->hardened)
-        ret = image_mark_removable(task, reference->name);
+        ret = image_mark_removable(task, reference->name, old_id);
+    free(old_id);
+    free(auth);
     return ret;
 }
 
@@ -708,20 +774,6 @@ static int image_load_archive(struct nomad_task *task, const struct config *conf
                           config->load);
     snprintf(path, sizeof path, "local/%s", config->load);
     return engine_load_image(task, path, NULL);
-}
-
-static int image_inspect(struct nomad_task *task, const char *image, char **ret_id)
-{
-    struct http_answer answer;
-    int r = engine_inspect_image(task, image, &answer);
-
-    if (r < 0)
-        return r;
-    *ret_id = answer.status < 300 && *json_text(answer.json, "Id")
-                  ? strdup(json_text(answer.json, "Id"))
-                  : NULL;
-    answer_done(&answer);
-    return 0;
 }
 
 int image_get(struct nomad_task *task, const struct config *config, char **ret_id)
@@ -775,7 +827,7 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     }
     r = *ret_id ? 0 : image_inspect(task, name, ret_id);
     if (*ret_id && !*config->load && settings->hardened &&
-        image_is_withheld(task, *ret_id)) {
+        image_is_withheld(task, *ret_id, config->image)) {
         free(*ret_id);
         *ret_id = NULL;
     }
@@ -800,7 +852,8 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
         return nomad_fail(task, -ENOENT, "Failed to find image '%s' on the engine",
                           config->image);
     if (r == 0 && loaded && settings->hardened)
-        (void)image_mark_removable(task, *ret_id); /* an error only keeps the image */
+        (void)image_mark_removable(task, *ret_id,
+                                   NULL); /* an error only keeps the image */
     if (r == 0 && (is_downloaded || loaded) && image_delay_ns(settings) >= 0)
         image_record_name(task, *ret_id, name);
     if (r == 0)

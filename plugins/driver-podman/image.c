@@ -68,7 +68,7 @@ static bool image_is_usable(struct nomad_task *task, const char *name)
     const struct settings *settings = task->instance->config;
 
     return image_exists(task, name) &&
-           !(settings->hardened && image_is_withheld(task, name));
+           !(settings->hardened && image_is_withheld(task, name, name));
 }
 
 /* Fails a pull, and adds its error to `errors`, which has PULL_ERRORS_MAX bytes. Only the
@@ -182,7 +182,7 @@ static int image_send_pull(struct nomad_task *task, const char *image,
     else if (r == 0)
         r = image_check_pull(task, image, &rs, advice, errors);
     if (r == 0 && settings->hardened)
-        r = image_record_pull(task, image, !is_anonymous);
+        r = image_record_pull(task, image);
     private_pull_end(task, private_pull, r);
     task->host->http_free(&rs);
     json_decref(object);

@@ -218,21 +218,24 @@ void private_pull_end(struct nomad_task *task, int file, int result)
 /* ---- access to images -------------------------------------------------------------- */
 /* A public image can become private later, and must then still be usable while its
  * registry is down. So each pull is recorded. */
-int image_record_pull(struct nomad_task *task, const char *name, bool has_login)
+int image_record_pull(struct nomad_task *task, const char *name)
 {
     struct http_answer image;
     int code = image_describe(task, name, &image);
-    const char *image_id = json_text(image.json, "Id");
 
-    if (code == 0 && has_login && !image_has_several_repositories(image.json))
-        code = record_create(task, image_id, "");
     if (code == 0)
-        code = record_create(task, image_id, task->ns);
+        code = record_create(task, json_text(image.json, "Id"), task->ns);
     answer_done(&image);
     return code;
 }
 
-bool image_is_withheld(struct nomad_task *task, const char *name)
+static bool name_can_be_id(const char *name)
+{
+    return !strncmp(name, "sha256:", strlen("sha256:")) ||
+           !name[strspn(name, "0123456789abcdef")];
+}
+
+bool image_is_withheld(struct nomad_task *task, const char *name, const char *wanted)
 {
     struct http_answer image;
     int code = image_describe(task, name, &image);
@@ -246,6 +249,8 @@ bool image_is_withheld(struct nomad_task *task, const char *name)
     answer_done(&image);
     if (code < 0 || is_accessible)
         return code < 0;
+    if (name_can_be_id(wanted)) /* The event would confirm each guessed digit. */
+        return true;
     snprintf(message, sizeof message,
              "The image must be pulled again: a job of another namespace has pulled it "
              "with credentials (hardened of the agent's plugin \"%s\")",

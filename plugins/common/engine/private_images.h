@@ -4,7 +4,8 @@
  * call these functions.
  *
  * An engine does not download layers that it has. A pull proves access only because
- * rights_check_pull() allows no registry that a job runs itself.
+ * rights_check_pull() allows no registry that a job runs itself, and only if the engine
+ * requests the manifest.
  *
  * The records use IDs, because engines accept many spellings of a name. They are empty
  * files in the plugin's folder:
@@ -32,10 +33,12 @@ bool image_has_several_repositories(const json_t *image);
  * -ECANCELED, the protection continues for some minutes. */
 int private_pull_begin(struct nomad_task *task, const char *name, int *ret_file);
 void private_pull_end(struct nomad_task *task, int file, int result);
-/* Records a successful pull. `has_login` is true if it used any credentials. Returns 0,
- * or a negative code after nomad_fail(). */
-int image_record_pull(struct nomad_task *task, const char *name, bool has_login);
-/* Returns true, and adds a task event, if the task must pull the image before its use. */
-bool image_is_withheld(struct nomad_task *task, const char *name);
+/* Gives the task's namespace the image of a successful pull. private_pull_end() makes the
+ * image private if the pull has added it to the node. Returns 0, or a negative code after
+ * nomad_fail(). */
+int image_record_pull(struct nomad_task *task, const char *name);
+/* Returns true, and adds a task event, if the task must pull the image before its use.
+ * `wanted` is the text with which the job names it. */
+bool image_is_withheld(struct nomad_task *task, const char *name, const char *wanted);
 
 #endif

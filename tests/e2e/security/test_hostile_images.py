@@ -22,7 +22,7 @@ from lib import Agent, Failure, check_contains, check_equal
 from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
 from lib.podman import Podman
-from lib.registry import LOGIN, Registry
+from lib.registry import LOGIN, Registry, digest
 from lib.script_jobs import folder_serve
 
 pytestmark = pytest.mark.engines('current')
@@ -293,7 +293,12 @@ def test_private_image_needs_credentials(driver):
     check_contains(node.run(image, namespace='other'), 'Failed to pull')
     if driver == 'docker':
         start_of_id = node.engine.run_client('inspect', '-f', '{{.Id}}', image)[:len('sha256:0')]
-        check_contains(node.run(start_of_id, namespace='other'), 'Failed to pull')
+        events = node.run(start_of_id, namespace='other')
+        assert 'Failed to pull' in events and 'pulled again' not in events
+    pinned = image.removesuffix(':1') + '@' + digest(registry.files['/v2/private/manifests/1'])
+    for login in '', 'username = "x"\n password = "y"\n':
+        check_contains(node.run(pinned, login=login, namespace='other'), 'Failed to pull')
+    check_contains(node.run(pinned, login=LOGIN, namespace='other'), SUCCESS)
     check_contains(node.run(image, login=LOGIN, namespace='other'), SUCCESS)
 
     # A private copy of the operator's image does not take that image away from others.
@@ -302,6 +307,9 @@ def test_private_image_needs_credentials(driver):
     of_operator = public.add_image('common')
     node.engine.run_client('pull', *tls, of_operator)
     check_contains(node.run(registry.add_image('common'), login=LOGIN), SUCCESS)
+
+    # Neither does a pull of the same image with a login.
+    check_contains(node.run(of_operator, shell('true') + '\n force_pull = true', login=LOGIN), SUCCESS)
 
     registry.stop()
     public.stop()
@@ -501,11 +509,13 @@ def test_image_of_operator_is_not_collected():
     check_contains(node.run('archived:1', load, task=artifact), SUCCESS)
     node.agent.until(lambda: 'archived:1' not in node.list_images(), 'the removal of the image of the archive')
     check_contains(node.run('loaded:1', load, task=artifact), SUCCESS)
-    pulled = registry.add_image('pulled')
+    preloaded, pulled = registry.add_image('preloaded'), registry.add_image('pulled')
+    node.engine.run_client('pull', preloaded)
+    check_contains(node.run(preloaded, shell('true') + '\n force_pull = true'), SUCCESS)
     check_contains(node.run(pulled), SUCCESS)
     node.agent.until(lambda: node.agent.log.read_text().count('is no longer used and was removed') > 1, 'the removal of an image')
     names = node.list_images()
-    assert 'loaded:1' in names and pulled not in names
+    assert 'loaded:1' in names and preloaded in names and pulled not in names
 
 
 def test_image_with_several_tags_is_collected():
