@@ -288,8 +288,8 @@ int container_check_dev_mount(struct nomad_task *task, const char *id);
 /* Returns true if require_mounts or require_mounts_below can refuse an image. */
 bool config_requires_mounts(const struct config *config);
 /* Fails with -EINVAL if these options demand a mount for a VOLUME of the image that has
- * none. `path` is normalized. */
-int volume_check_unmounted(struct nomad_task *task, const char *path);
+ * none. */
+int volume_check_unmounted(struct nomad_task *task, const char *volume);
 
 /* network.c: connects containers to the group's network, which the launcher has created.
  * A keeper container represents this network in the engine. Each container of a task

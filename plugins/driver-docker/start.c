@@ -318,10 +318,13 @@ bool config_requires_mounts(const struct config *config)
     return config->require_mounts || config->require_mounts_below.n;
 }
 
-int volume_check_unmounted(struct nomad_task *task, const char *path)
+int volume_check_unmounted(struct nomad_task *task, const char *volume)
 {
     const struct config *config = task->config;
+    char path[PATH_MAX];
 
+    snprintf(path, sizeof path, "/%s", volume); /* An image can write a relative one. */
+    engine_normalize_path(path);
     if (config->require_mounts)
         return nomad_fail(
             task, -EINVAL,

@@ -560,7 +560,7 @@ def test_volume_of_image_needs_a_mount():
 def test_volume_of_image_does_not_hide_a_claim():
     ethernet_create()
     engine = engine_start()
-    for image, volume in ('inner:1', '/srv/db/rows'), ('beside:1', '/srv/db-cache'):
+    for image, volume in ('inner:1', 'srv/db/rows'), ('beside:1', '/srv/db-cache'):
         engine.run_client('commit', f'--change=VOLUME {volume}', 'owner', image)
     agent = agent_start('image-owner')
     checkout = Checkout('image-owner', engine.env | agent.cli_env)
