@@ -91,6 +91,11 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
                 mount->volume, request->source);
         return NULL;
     }
+    if (host_volume_is_being_deleted(task->alloc->client, config)) {
+        nm_fail(reterr, -ENOENT, "volume '%s': the host volume '%s' is being deleted",
+                mount->volume, config->name);
+        return NULL;
+    }
     if (!host_volume_allows_namespace(task->alloc->client, config,
                                       task->alloc->alloc->namespace)) {
         nm_fail(reterr, -EACCES,

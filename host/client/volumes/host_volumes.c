@@ -28,6 +28,7 @@ struct client_volume {
     char *namespace; /* "" if an earlier version has saved the volume */
     bool made;       /* created by the client, which also deletes its folder */
     bool lost;       /* the plugin program failed to create the volume again */
+    unsigned deletions; /* unfinished requests to delete its storage */
     int64_t bytes;
     struct nm_client_host_volume_request
         *rq; /* counted reference to the request for a plugin program, or NULL */
@@ -237,6 +238,15 @@ const struct nm_client_host_volume_config *host_volumes_find(struct client *clie
             return &volume->v;
     }
     return NULL;
+}
+
+bool host_volume_is_being_deleted(const struct client *client,
+                                  const struct nm_client_host_volume_config *config)
+{
+    const struct client_volume *volume =
+        client->volumes ? nm_map_get(client->volumes, nm_s(config->id)) : NULL;
+
+    return volume && volume->deletions;
 }
 
 bool host_volume_allows_namespace(const struct client *client,
@@ -707,13 +717,25 @@ static void host_volume_remove(struct client *client, struct rpc_call *call)
     host_volume_reply(client, call, "", 0);
 }
 
+static void host_volume_fail_deletion(struct host_volumes_work *work, const char *reason)
+{
+    const struct nm_client_host_volume_request *request = work->call->req;
+    struct client_volume *volume = nm_map_get(work->client->volumes, request->id);
+
+    if (volume && volume->deletions)
+        volume->deletions--;
+    call_refuse(work->call, 500, "%s", reason);
+}
+
 static void host_volume_on_folder_removed(const struct launcher_answer *answer, void *arg)
 {
     struct host_volumes_work *work = arg;
 
     if (answer->code < 0)
-        call_refuse(work->call, 500, "cannot remove the folder of the volume: %s",
-                    answer->error);
+        host_volume_fail_deletion(
+            work,
+            nm_arena_printf(work->call->arena,
+                            "cannot remove the folder of the volume: %s", answer->error));
     else
         host_volume_remove(work->client, work->call);
     work_end(work);
@@ -727,7 +749,7 @@ static void host_volume_on_program_deleted(const struct nm_error *error, const c
     (void)path;
     (void)bytes;
     if (error)
-        call_refuse(work->call, 500, "%s", error->what);
+        host_volume_fail_deletion(work, error->what);
     else
         host_volume_remove(work->client, work->call);
     work_end(work);
@@ -754,7 +776,7 @@ static void host_volume_remove_folder(struct client *client, struct rpc_call *ca
 static void host_volume_delete(struct client *client, struct rpc_call *call)
 {
     const struct nm_client_host_volume_request *rq = call->req;
-    const struct client_volume *volume;
+    struct client_volume *volume;
 
     host_volumes_load(client);
     volume = nm_map_get(client->volumes, rq->id);
@@ -765,9 +787,11 @@ static void host_volume_delete(struct client *client, struct rpc_call *call)
         call_refuse(call, 500, "no such plugin: \"%s\"", volume->rq->plugin_id);
     } else if (volume->rq) {
         volume->rq->host_path = nm_arena_str(nm_arena_of(volume->rq), volume->v.path);
+        volume->deletions++;
         volume_plugin_run(client, "delete", volume->rq, host_volume_on_program_deleted,
                           work_new(client, call, ""));
     } else if (volume->made) {
+        volume->deletions++;
         host_volume_remove_folder(client, call, volume);
     } else {
         host_volume_remove(client, call);

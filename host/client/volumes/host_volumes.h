@@ -7,6 +7,9 @@
 
 #define VOLUMES_FOLDER "host_volumes"
 
+/* Returns true while the storage of a result of host_volumes_find() is being deleted. */
+bool host_volume_is_being_deleted(const struct client *client,
+                                  const struct nm_client_host_volume_config *config);
 /* Returns whether tasks of the namespace can mount a result of host_volumes_find(). The
  * scheduler checks this, too, but the name can have another owner when a task starts.
  * Volumes of the agent's configuration have no namespace. */

@@ -136,6 +136,17 @@ static void csi_claim_attach(struct endpoint_call *call,
         volume->namespace, request->volume_id, csi_claim_on_attached, call);
 }
 
+/* Fails the call if a task would write to storage that is about to disappear. */
+static bool csi_claim_refuse_deleted(struct endpoint_call *call,
+                                     const struct nm_csi_volume *volume)
+{
+    if (!csi_storage_is_being_deleted(call->server, volume))
+        return false;
+    endpoint_fail_http(call, 409, "the storage of the volume \"%s\" is being deleted",
+                       volume->id);
+    return true;
+}
+
 static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,
                                  const struct fsm_result *res)
 {
@@ -151,6 +162,8 @@ static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,
         csi_claim_reply(call, index);
         return;
     }
+    if (csi_claim_refuse_deleted(call, volume)) /* The deletion began meanwhile. */
+        return;
     response->volume = NM_SHALLOW(call->arena, nm_csi_volume, volume);
     jobspec_csi_with_plugin(response->volume, plugin, call->arena);
     if (csi_volume_needs_attachment(volume, plugin))
@@ -243,6 +256,8 @@ static void csi_volume_claim(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
+    if (csi_claim_refuse_deleted(call, volume))
+        return;
     req = call->state = NM_SHALLOW(call->arena, nm_csi_volume_claim_request, in);
     req->opt.namespace = endpoint_ns(call);
     req->opt.auth_token = "";
@@ -286,6 +301,36 @@ static bool alloc_is_terminal_or_deleted(const struct store *store, const char *
     return !stored || fsm_alloc_is_terminal(stored);
 }
 
+/* Detaches the volume from a node whose claim a restore has removed. Returns false if the
+ * volume has no attachments, or if the node has a claim or no plugin. */
+static bool detach_release_unknown(struct csi_claim_detach *detach,
+                                   const struct nm_csi_volume *volume,
+                                   const char *node_id)
+{
+    struct endpoint_call *call = detach->call;
+    const struct store *store = endpoint_store(call);
+    const nm_dict *all[] = { &volume->past_claims, &volume->read_claims,
+                             &volume->write_claims };
+    struct nm_csi_volume_claim *claim = NM_NEW(call->arena, nm_csi_volume_claim);
+
+    for (size_t k = 0; k < NM_COUNT(all); k++)
+        for (uint32_t i = 0; i < all[k]->n; i++)
+            if (nm_streq(((struct nm_csi_volume_claim *)all[k]->v[i])->node_id, node_id))
+                return false;
+    claim->external_node_id =
+        csi_get_external_node_id(store, volume, node_id, call->arena, NM_UNREAD);
+    if (!claim->external_node_id ||
+        !csi_volume_needs_attachment(volume, store_csi_plugin(store, volume->plugin_id)))
+        return false;
+    claim->allocation_id = endpoint_new_uuid(call);
+    claim->node_id = node_id;
+    claim->state = CSI_NODE_DETACHED;
+    detach->busy = 1;
+    csi_release(call->server, volume->namespace, volume->id, claim, detach_on_released,
+                detach);
+    return true;
+}
+
 /* Releases all claims of terminated allocations on a node (`nomad volume detach`). */
 static void detach_release_node(struct csi_claim_detach *detach,
                                 const struct nm_csi_volume *volume, const char *node_id)
@@ -305,7 +350,8 @@ static void detach_release_node(struct csi_claim_detach *detach,
                 nm_list_push(detach->call->arena, &left, claim);
         }
     if (!left.n) {
-        endpoint_fail_http(detach->call, 0, "Unknown allocation");
+        if (!detach_release_unknown(detach, volume, nm_s(node_id)))
+            endpoint_fail_http(detach->call, 0, "Unknown allocation");
         return;
     }
     detach->busy = left.n;
@@ -330,7 +376,11 @@ static void detach_release_alloc(struct csi_claim_detach *detach,
         claim = nm_dict_get(all[i], reported->allocation_id);
     detach->busy = 1;
     if (!claim) {
-        detach_on_released(detach, NULL);
+        if (!call->caller.node ||
+            store_alloc(endpoint_store(call), reported->allocation_id) ||
+            !detach_release_unknown(detach, volume,
+                                    nm_arena_str(call->arena, call->caller.node->id)))
+            detach_on_released(detach, NULL);
         return;
     }
     if ((call->caller.node && !nm_streq(claim->node_id, call->caller.node->id)) ||

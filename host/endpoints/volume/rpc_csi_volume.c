@@ -766,6 +766,12 @@ static void removal_delete_next(struct csi_volume_removal *removal)
                csi_owner_check_secrets(removal->call, volume->namespace,
                                        volume->plugin_id, &in->secrets, &error) < 0) {
         endpoint_fail(removal->call, &error);
+    } else if (csi_storage_is_in_use(endpoint_store(removal->call), volume)) {
+        endpoint_fail_http(
+            removal->call, 0,
+            "volume in use: %s: a job uses another volume with the same "
+            "external ID; to keep the storage, use 'nomad volume deregister'",
+            id);
     } else {
         /* In the arena of the call, the copies of the secrets would add up. */
         _cleanup_unref_ struct nm_client_csi_controller_delete_volume_request *request =

@@ -294,6 +294,22 @@ static bool node_has_host_volume(const struct store *store, const struct nm_node
     return found;
 }
 
+/* Returns whether another namespace has this name on the node. The node does not report
+ * a volume that is unavailable. */
+static bool host_volume_name_is_foreign(const struct store *store,
+                                        const struct nm_host_volume *volume)
+{
+    struct store_iter volumes = store_scan(store, STORE_HOST_VOLUMES_BY_NODE, 1,
+                                           nm_s(volume->node_id), NULL, NULL);
+    const struct nm_host_volume *other;
+
+    while ((other = store_next(&volumes)) != NULL)
+        if (nm_streq(other->name, volume->name) &&
+            !nm_streq(other->namespace, volume->namespace))
+            return true;
+    return false;
+}
+
 /* Returns the volume that an unfinished call writes to the node, or NULL. */
 static const struct nm_host_volume *call_get_pending_volume(const struct nm_list *item,
                                                             const char *node_id)
@@ -794,6 +810,13 @@ static void host_volume_admit(struct endpoint_call *call, struct nm_host_volume 
     if (host_volume_name_is_pending(call, volume, volume->node_id)) {
         endpoint_fail_http(call, 409,
                            "another request is creating a volume \"%s\" on this node",
+                           volume->name);
+        return;
+    }
+    if (host_volume_name_is_foreign(endpoint_store(call), volume)) {
+        endpoint_fail_http(call, 500,
+                           "this node already has a host volume \"%s\": choose another "
+                           "name or node",
                            volume->name);
         return;
     }

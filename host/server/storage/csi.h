@@ -31,6 +31,9 @@ void csi_ask_controller(struct server *server, const char *plugin, enum rpc_meth
                         csi_response_cb *cb, void *arg);
 void csi_ask_node(struct server *server, const char *node_id, enum rpc_method_id id,
                   const void *req, csi_response_cb *cb, void *arg);
+/* Returns true if a request to delete the storage of the volume is unfinished. */
+bool csi_storage_is_being_deleted(const struct server *server,
+                                  const struct nm_csi_volume *volume);
 /* Returns true if the operator trusts the node's report of a controller that no
  * allocation confirms. */
 bool csi_node_is_trusted(struct server *server, const struct nm_node *node);
@@ -62,6 +65,8 @@ void csi_steps_next(struct csi_steps *steps, struct nm_arena *arena,
 typedef void csi_released_cb(void *arg, const struct nm_error *error);
 void csi_release(struct server *server, const char *ns, const char *volume,
                  const struct nm_csi_volume_claim *claim, csi_released_cb *cb, void *arg);
+/* Returns true if a volume with the same plugin and external ID has a claim. */
+bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume *volume);
 /* Returns the storage provider's ID of a node, from the claims of the volume or from the
  * node's plugin. Returns NULL and an error if it is unknown. */
 const char *csi_get_external_node_id(const struct store *store,

@@ -13,8 +13,8 @@
  *
  * [R2] A claim is released once. Further callers wait for the same result.
  *
- * [R3] A controller detaches a volume from a node only when no other allocation there
- * uses its storage, which several volumes can name.
+ * [R3] A controller detaches a volume from a node only when the node has unmounted all
+ * claims of its storage, which several volumes can name.
  *
  * [R4] A purged or lost allocation keeps its claims while its tasks can still run. */
 #include "server/storage/csi.h"
@@ -216,55 +216,64 @@ static bool claim_awaits_stop(struct server *server,
     return jobspec_alloc_stopping_until(alloc) > server_now(server);
 }
 
-/* Returns true if another allocation on the node still uses one of these claims [R3].
- */
-static bool node_has_other_claim(const struct csi_release *release,
-                                 const struct nm_csi_volume *volume,
-                                 const nm_dict *claims)
-{
-    bool is_released =
-        nm_streq(volume->namespace, release->ns) && nm_streq(volume->id, release->volume);
+typedef bool volume_test_fn(const struct nm_csi_volume *volume, const void *arg);
 
-    for (uint32_t i = 0; i < claims->n; i++) {
-        const struct nm_alloc *alloc =
-            store_alloc(server_store(release->server), claims->k[i]);
-        const struct nm_csi_volume_claim *claim = claims->v[i];
-        const struct nm_csi_volume_claim *past =
-            nm_dict_get(&volume->past_claims, claims->k[i]);
-
-        if (past && past->state != CSI_LEAVING)
-            continue; /* the node has unmounted it */
-        if (is_released && nm_streq(claims->k[i], release->claim->allocation_id))
-            continue;
-        /* The tasks of a purged allocation can still run. */
-        if (nm_streq(claim->node_id, release->claim->node_id) &&
-            (!alloc || !fsm_alloc_is_client_terminal(alloc) ||
-             claim_awaits_stop(release->server, claim)))
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if the node still needs the storage of `volume`, for any volume [R3]. */
-static bool node_uses_storage(const struct csi_release *release,
-                              const struct nm_csi_volume *volume)
+/* Returns a volume with the storage of `volume` that passes the test, or NULL. */
+static const struct nm_csi_volume *storage_find_volume(const struct store *store,
+                                                       const struct nm_csi_volume *volume,
+                                                       volume_test_fn *test,
+                                                       const void *arg)
 {
     const char *remote_id = jobspec_csi_remote_id(volume);
     const char *external_ids[] = { remote_id, "" }; /* "" stands for the volume's ID */
 
     for (size_t i = 0; i < NM_COUNT(external_ids); i++) {
-        struct store_iter volumes =
-            store_scan(server_store(release->server), STORE_CSI_VOLUMES_BY_EXTERNAL_ID, 1,
-                       external_ids[i], NULL, NULL);
+        struct store_iter volumes = store_scan(store, STORE_CSI_VOLUMES_BY_EXTERNAL_ID, 1,
+                                               external_ids[i], NULL, NULL);
         const struct nm_csi_volume *other;
 
         while ((other = store_next(&volumes)) != NULL)
             if (nm_streq(other->plugin_id, volume->plugin_id) &&
-                nm_streq(jobspec_csi_remote_id(other), remote_id) &&
-                (node_has_other_claim(release, other, &other->read_claims) ||
-                 node_has_other_claim(release, other, &other->write_claims)))
-                return true;
+                nm_streq(jobspec_csi_remote_id(other), remote_id) && test(other, arg))
+                return other;
     }
+    return NULL;
+}
+
+static bool volume_is_in_use(const struct nm_csi_volume *volume, const void *arg)
+{
+    (void)arg;
+    return jobspec_csi_in_use(volume);
+}
+
+bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume *volume)
+{
+    return storage_find_volume(store, volume, volume_is_in_use, NULL) != NULL;
+}
+
+/* Returns true if the volume can be mounted on the node of the claim `arg`. A client
+ * reports the end of an allocation before it has unmounted its volumes [R3]. */
+static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *arg)
+{
+    const struct nm_csi_volume_claim *released = arg;
+    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+
+    for (size_t k = 0; k < NM_COUNT(all); k++)
+        for (uint32_t i = 0; i < all[k]->n; i++) {
+            const struct nm_csi_volume_claim *claim = all[k]->v[i];
+            const struct nm_csi_volume_claim *past =
+                nm_dict_get(&volume->past_claims, all[k]->k[i]);
+
+            if (past && past->state != CSI_LEAVING)
+                continue; /* the node has unmounted it */
+            if (nm_streq(claim->node_id, released->node_id))
+                return true;
+            /* A node chooses its external ID, and could name that of another node. */
+            if (nm_empty(released->attachment_mode) &&
+                !nm_empty(claim->external_node_id) &&
+                nm_streq(claim->external_node_id, released->external_node_id))
+                return true;
+        }
     return false;
 }
 
@@ -289,7 +298,8 @@ static void release_detach_by_controller(struct csi_release *release,
         release_store_state(release, CSI_FREE);
         return;
     }
-    if (node_uses_storage(release, volume)) {
+    if (storage_find_volume(server_store(release->server), volume, volume_is_on_node,
+                            release->claim)) {
         release_store_state(release, CSI_FREE);
         return;
     }

@@ -363,6 +363,20 @@ void csi_ask_node(struct server *server, const char *node_id, enum rpc_method_id
     csi_request_start(request);
 }
 
+bool csi_storage_is_being_deleted(const struct server *server,
+                                  const struct nm_csi_volume *volume)
+{
+    NM_LIST_EACH (item, &server->csi->questions) {
+        const struct csi_request *request = NM_CONTAINER(item, struct csi_request, node);
+
+        if (request->id == RPC_client_csi_controller_delete_volume &&
+            nm_streq(request->plugin, volume->plugin_id) &&
+            nm_streq(request->subject, volume->external_id))
+            return true;
+    }
+    return false;
+}
+
 void csi_requests_free(struct server_csi *csi)
 {
     while (!nm_list_empty(&csi->questions)) {

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Jobs with volumes of storage plugins: a plugin of the Container Storage Interface (CSI) runs as a job, and its volumes are used while the
 agent and the plugin are killed. Programs of host_volume_plugin_dir create host volumes."""
+import contextlib
 import pathlib
 import shutil
 import signal
 import subprocess
+from concurrent import futures
 
 import pytest
 
@@ -192,11 +194,71 @@ def test_volumes_of_one_storage_keep_their_parts():
         agent.cli('job', 'run', '-detach', f'-namespace={namespace}', agent.job_file(job))
         written, = agent.until(lambda: list(share.glob(f'*/by-{namespace}')), 'the file of the task')
         assert written.parent.name == namespace
+    agent.put('/v1/volume/csi/unused', {'Volumes': [agent.get('/v1/volume/csi/v?namespace=first') | {'ID': 'unused', 'Namespace': 'default'}]})
+    assert 'another volume with the same external ID' in agent.cli('volume', 'delete', 'unused', code=1)
     for namespace in 'second', 'first':
         assert attached.exists()
         agent.cli('job', 'stop', '-detach', f'-namespace={namespace}', 'j')
         agent.until(lambda: not agent.get(f'/v1/volumes?type=csi&namespace={namespace}')[0]['CurrentWriters'], 'the end of the claim')
     assert not attached.exists() and not volume_mounts(agent)
+
+
+@contextlib.contextmanager
+def call_hold(agent, method):
+    """Delays the calls of this method of the plugin. Yields a function that waits for such a call."""
+    hold, call = agent.dir / 'storage/hold' / method, agent.dir / 'storage/calls' / method
+    hold.parent.mkdir(exist_ok=True)
+    call.unlink(missing_ok=True)
+    hold.touch()
+    yield lambda: agent.until(call.exists, f'a call of {method}')
+    hold.unlink()
+
+
+def test_storage_is_detached_after_its_last_unmount():
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('volume', 'create', agent.job_file((VOLUME % {'id': 'both', 'more': ''}).replace('single-node-writer', 'multi-node-multi-writer')))
+    job = JOB % {'name': 'j', 'type': 'service', 'volume': 'both', 'kind': 'csi', 'script': 'exec sleep 600'}
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace('single-node-writer', 'multi-node-multi-writer').replace('group "g" {', 'group "g" {\ncount = 2')))
+    agent.until(lambda: len(agent.allocs('j', 'running')) == 2, 'both allocations')
+    attached = agent.dir / 'storage/attached/vol-both'
+    with call_hold(agent, 'node_unstage_volume') as wait_for_call:
+        agent.cli('job', 'stop', '-detach', 'j')
+        wait_for_call()
+        agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'] == 1, 'the release of the first claim')
+        assert attached.exists()
+    wait_until_unused(agent, 'both')
+    assert not attached.exists()
+
+
+def test_job_gets_no_volume_whose_deletion_has_begun():
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    volume_create(agent, 'old')
+    with futures.ThreadPoolExecutor() as pool, call_hold(agent, 'delete_volume') as wait_for_call:
+        deletion = pool.submit(agent.cli, 'volume', 'delete', 'old')
+        wait_for_call()
+        with pytest.raises(Failure, match='is being deleted'):
+            job_run(agent, 'j', 'old', 'true')
+    deletion.result()
+
+
+def test_volume_returns_to_its_node_after_a_restore():
+    launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
+    (agent,), _ = cluster_start(servers=1, clients=2)
+    plugin_run(agent, nodes=2, driver='raw_exec')
+    volume_create(agent, 'db')
+    attached, starts = agent.dir / 'storage/attached/vol-db', agent.dir / 'storage/volumes/vol-db/starts'
+    job_run(agent, 'db', 'db', 'echo >> /data/starts; exec sleep 600', type_='service')
+    agent.until(starts.exists, 'the first start')
+    first, first_node = agent.allocs('db', 'running')[0], attached.read_text()
+    agent.cli('operator', 'snapshot', 'save', '/tmp/snapshot')
+    agent.cli('node', 'eligibility', '-disable', first['NodeID'])
+    agent.cli('alloc', 'stop', '-detach', first['ID'])
+    agent.until(lambda: len(starts.read_text()) == 2, 'the start on the other node')
+    agent.cli('operator', 'snapshot', 'restore', '/tmp/snapshot')
+    agent.until(lambda: len(starts.read_text()) == 3, 'the start of the restored allocation', timeout=120)
+    assert attached.read_text() == first_node
 
 
 def test_refused_mount_keeps_the_old_task():

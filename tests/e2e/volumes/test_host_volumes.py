@@ -6,6 +6,7 @@ from concurrent import futures
 import pytest
 
 from lib import Agent, Failure, launcher_allow
+from lib.hostile import job_events, job_submit, shell
 
 
 def test_large_request_reaches_the_node_of_a_server():
@@ -68,9 +69,13 @@ fingerprint) echo '{"version": "1.0.0"}';;
 create)
     echo "$DHV_CAPACITY_MIN_BYTES" > /srv/gate/entered
     while [ -e /srv/gate/closed ]; do sleep 0.05; done
+    test ! -e /srv/gate/broken || exit 1
     mkdir -p "$DHV_VOLUMES_DIR/$DHV_VOLUME_ID"
     echo "{\\"path\\": \\"$DHV_VOLUMES_DIR/$DHV_VOLUME_ID\\", \\"bytes\\": $DHV_CAPACITY_MIN_BYTES}";;
-delete) test ! -e /srv/gate/stuck;;
+delete)
+    touch /srv/gate/deleting
+    while [ -e /srv/gate/closed ]; do sleep 0.05; done
+    test ! -e /srv/gate/stuck;;
 esac
 """
 
@@ -92,6 +97,35 @@ def test_registration_gives_no_folder_to_a_plugin():
     with pytest.raises(Failure):
         agent.put('/v1/volume/host/create', {'Volume': volume | {'ID': answer['Volume']['ID'], 'HostPath': ''}})
     assert not pathlib.Path('/srv/gate/entered').exists()
+
+
+def test_task_gets_no_volume_whose_deletion_has_begun():
+    agent = plugin_agent_start()
+    volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'slow'}})['Volume']
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume["ID"]}')['State'] == 'ready', 'the volume')
+    pathlib.Path('/srv/gate/closed').touch()
+    with futures.ThreadPoolExecutor() as pool:
+        pool.submit(agent.call, 'DELETE', f'/v1/volume/host/{volume["ID"]}')
+        agent.until(pathlib.Path('/srv/gate/deleting').exists, 'the deletion')
+        job_submit(agent, 'j', shell('true'), group='volume "v" {\n type = "host"\n source = "data"\n}',
+                   task='volume_mount {\n volume = "v"\n destination = "/v"\n}')
+        events = job_events(agent, 'j')
+        pathlib.Path('/srv/gate/closed').unlink()
+    assert 'is being deleted' in events
+
+
+def test_unavailable_volume_keeps_its_name():
+    agent = plugin_agent_start()
+    agent.cli('namespace', 'apply', 'team')
+    request = {'Name': 'data', 'PluginID': 'slow', 'NodeID': agent.get('/v1/nodes')[0]['ID']}
+    volume = agent.put('/v1/volume/host/create', {'Volume': request})['Volume']
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume["ID"]}')['State'] == 'ready', 'the volume')
+    agent.stop()
+    pathlib.Path('/srv/gate/broken').touch()
+    agent.start()
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume["ID"]}')['State'] == 'unavailable', 'the failure of the plugin')
+    with pytest.raises(Failure, match='already has a host volume'):
+        agent.put('/v1/volume/host/create?namespace=team', {'Volume': request | {'Namespace': 'team', 'PluginID': 'mkdir'}})
 
 
 def test_slow_update_brings_no_deleted_volume_back():
