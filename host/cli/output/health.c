@@ -10,6 +10,7 @@
 
 #define HINTED_JOBS_MAX 20
 /* The leader's verdict follows a change within this time. */
+#define ASKED_GROUPS_MAX 32 /* for the answer of a check */
 #define VERDICT_WAIT_NS (2 * NM_SECOND)
 /* A busy leader can need this time for the first verdict about a version. */
 #define SLOW_VERDICT_WAIT_NS (10 * NM_SECOND)
@@ -274,7 +275,10 @@ static bool job_runs_ignored_check(const json_t *job)
     return false;
 }
 
-const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
+/* Returns the text about a failing check of the allocation, or NULL. If `reason` is not
+ * NULL, it must name the service of the check. */
+static const char *alloc_read_failing_check(struct cli *cli, const char *alloc_id,
+                                            const char *reason)
 {
     json_t *all = NULL, *check;
     const char *id, *text = NULL;
@@ -284,7 +288,10 @@ const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
                                          cli_esc(cli, alloc_id))) < 0)
         return NULL;
     json_object_foreach (all, id, check)
-        if (!text && !strcmp(json_text(check, "Status"), "failure"))
+        if (!text && !strcmp(json_text(check, "Status"), "failure") &&
+            (!reason ||
+             nm_find_text(reason, nm_arena_printf(cli->arena, "\"%s\"",
+                                                  json_text(check, "Service")))))
             text = jobspec_check_failure_text(
                 cli->arena, json_text(check, "Check"), json_text(check, "Service"),
                 json_int(check, "StatusCode"), json_text(check, "Output"));
@@ -292,31 +299,37 @@ const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
     return text;
 }
 
-/* Prints a failing check of one running allocation, because the servers lack the answers
- * of checks with on_update = "ignore". Returns true if it has printed. */
-static bool health_hint_check(struct cli *cli, const json_t *health)
+const char *cli_read_failing_check(struct cli *cli, const char *alloc_id)
 {
-    json_t *instances = NULL, *instance;
-    const char *check = NULL;
+    return alloc_read_failing_check(cli, alloc_id, NULL);
+}
+
+/* Prints a failing check of the service that the reason names, because the servers lack
+ * the answers of checks with on_update = "ignore". Each catalog has only its own
+ * instances, so the function asks one allocation of each group. `last` is the result of
+ * the previous call, or NULL; the same text is not printed again. */
+static const char *health_hint_check(struct cli *cli, const json_t *health,
+                                     const char *last)
+{
+    _cleanup_(nm_map_freep) struct nm_map *asked = nm_map_new();
+    const char *reason = json_text(health, "Reason"), *check = NULL;
+    json_auto_t *allocs = NULL;
+    json_t *alloc;
     size_t i;
 
-    if (!nm_has_prefix(json_text(health, "Reason"), "No instance of service ") ||
-        cli_get(cli, &instances, "/v1/job/%s/services",
+    if (!nm_has_prefix(reason, "No instance of service ") ||
+        cli_get(cli, &allocs, "/v1/job/%s/allocations",
                 cli_esc(cli, json_text(health, "JobID"))) < 0)
-        return false;
-    json_array_foreach (instances, i, instance) {
-        _cleanup_free_ char *name =
-            nm_asprintf("\"%s\"", json_text(instance, "ServiceName"));
-
-        if (!nm_find_text(json_text(health, "Reason"), name))
-            continue;
-        check = cli_read_failing_check(cli, json_text(instance, "AllocID"));
-        break;
-    }
-    if (check)
+        return last;
+    json_array_foreach (allocs, i, alloc)
+        if (!check && nm_map_count(asked) < ASKED_GROUPS_MAX &&
+            nm_state_is(json_text(alloc, "ClientStatus"), NM_ALLOC_RUNNING) &&
+            nm_state_is(json_text(alloc, "DesiredStatus"), NM_DESIRED_RUN) &&
+            !nm_map_put(asked, json_text(alloc, "TaskGroup"), cli))
+            check = alloc_read_failing_check(cli, json_text(alloc, "ID"), reason);
+    if (check && !nm_streq(check, last))
         fprintf(stderr, "    %s\n", check);
-    json_decref(instances);
-    return check != NULL;
+    return check ? check : last;
 }
 
 static bool health_is_starting(const json_t *health)
@@ -332,7 +345,8 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
     int64_t start_ns = nm_mono_ns(), waited_ns;
     unsigned long long index = 0;
     bool awaits_checks = job_runs_ignored_check(job);
-    bool is_decided = false, is_notable = false, has_named_check = false;
+    bool is_decided = false, is_notable = cli->last_health != NULL;
+    const char *check = NULL;
 
     do {
         json_t *list = NULL, *health;
@@ -353,10 +367,10 @@ static void health_follow(struct cli *cli, const json_t *job, int64_t wait_ns)
             is_decided = !awaits_checks || !health_is_starting(health);
             is_notable |= health_has_problem(health) ||
                           (!is_decided && waited_ns >= VERDICT_WAIT_NS);
-            if (is_notable)
+            if (is_notable) {
                 cli_hint_health(cli, health);
-            if (is_notable && !has_named_check)
-                has_named_check = health_hint_check(cli, health);
+                check = health_hint_check(cli, health, check);
+            }
         }
         json_decref(list);
     } while (!is_decided && waited_ns < wait_ns);
@@ -421,7 +435,7 @@ static void health_confirm(struct cli *cli, const json_t *job)
                             (is_current ? VERDICT_WAIT_NS : SLOW_VERDICT_WAIT_NS));
     if (is_current && (health_has_problem(health) || cli->last_health)) {
         cli_hint_health(cli, health);
-        health_hint_check(cli, health);
+        health_hint_check(cli, health, NULL);
     }
     json_decref(list);
 }

@@ -17,7 +17,7 @@ import urllib.parse
 
 import pytest
 
-from lib import BUILD, ROOT, Agent, Failure, fail_unless, free_ports, script_jobs
+from lib import BUILD, ROOT, Agent, Failure, check_contains, fail_unless, free_ports, script_jobs
 from lib.azure import Azure
 from lib.consul import Consul, namespaces_start, program_of_mesh
 from lib.faulty import Faulty
@@ -288,6 +288,12 @@ def test_health_follows_the_servers_of_consul():
     servers.stop()
     health_wait(agent, 'j', 'out of sync')
     agent.close()
+
+
+def test_job_run_names_an_ignored_check_of_consul():
+    agent = agent_start(Consul().start())
+    text = JOB % {'name': 'j', 'group': WEB.replace('"/"', '"/missing"\non_update = "ignore"'), 'task': ''}
+    check_contains(agent.cli('job', 'run', '-', stdin=text, NOMAD_CLI_SHOW_HINTS=''), 'Check "page" of service "web" fails', '/missing: 404')
 
 
 def test_one_instance_must_pass_an_ignored_check_of_consul():
