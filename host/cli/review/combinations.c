@@ -448,27 +448,21 @@ static void script_check_secret(struct job_review *review,
 static void script_check_first_line(struct job_review *review,
                                     const struct job_setting *block, bool is_certain)
 {
-    static const char empty_line[] = "^\\s*\\{\\{[^{}]*[^-{}]\\}\\}[ \\t]*\\r?\\n\\s*#!";
     const struct nm_template *template = block->object;
     const struct job_setting *data = setting_find_child(block, "data");
-    const char *text = nm_s(template->embedded_tmpl);
     enum jobspec_script_fault fault = jobspec_script_find_fault(template);
     const char *result = is_certain ? "the task will fail"
                                     : "the task will fail unless the entrypoint of the "
                                       "image passes it to a shell";
 
     /* Windows runs scripts by their extension. */
-    if (!*text || review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
+    if (review_pattern_matches("(?i)\\.(bat|cmd)$", template->dest_path))
         return;
-    if (review_pattern_matches(empty_line, text) && nm_empty(template->left_delim))
-        review_report(review, HCL_WARNING, data,
-                      "The line break after the first action comes before #!, so %s. "
-                      "Write #! first, or end the action with -}}.",
-                      result);
     if (fault == JOBSPEC_SCRIPT_NO_INTERPRETER)
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,
                       "The script does not begin with #!, so %s. Write #!/bin/sh as its "
-                      "first line. For an indented text, write <<- instead of <<.",
+                      "first line. For an indented text, write <<- instead of <<. End an "
+                      "action before that line with -}}.",
                       result);
     else if (fault == JOBSPEC_SCRIPT_CARRIAGE_RETURN)
         review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, data,

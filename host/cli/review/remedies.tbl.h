@@ -155,6 +155,8 @@ R("Affinity weight", "affinity.weight", "Write a weight from 1 to 100, or a nega
 R("Sum of spread target", "spread", "Reduce percent in the target blocks.")
 R("already reserved by", "port.static", "Define the port once; it serves both TCP and UDP.")
 R("already in use by taskgroup", "network", "Give each port its own label.")
+R("cannot be mapped to", "port.to", "Write the port of the container, from 1 to 65535.")
+R("count can't be negative", "group.count", "Write 0 to run no allocation of the group.")
 R(") cannot be greater than", "port.static", "Write a port from 1 to 65535.")
 R("'cpu' or 'cores'", "resources.cores", "Remove cpu or cores.")
 R("minimum MemoryMB", "resources.memory", "Write the size in MiB, such as memory = 2048 for 2 GiB.")

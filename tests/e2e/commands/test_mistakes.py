@@ -53,6 +53,8 @@ def test_table_of_mistakes(agent):
         printed += output
         cited = [text.splitlines()[int(line) - 1] for line in re.findall(r'stdin:(\d+):\d+:', output)]
         is_explained = (wanted[0] == 'stdin:' or any(wanted[0] in line for line in cited)) and all(part in output for part in wanted) if wanted else not cited
+        # A certain failure is an error, unless the group runs no task.
+        is_explained &= result == 'E' or 'count = 0' in blocks or not re.search(r'task will fail(?! unless| if)', output)
         if not is_explained or ('validation successful' in output) == (result == 'E') or re.search(r'errors? occurred|\dns\b', output):
             failures.append(f'{result} {blocks} {wanted}\n{output}')
     assert not failures, '\n'.join(failures)
