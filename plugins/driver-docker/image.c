@@ -826,10 +826,15 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
             return pulled;
     }
     r = *ret_id ? 0 : image_inspect(task, name, ret_id);
-    if (*ret_id && !*config->load && settings->hardened &&
-        image_is_withheld(task, *ret_id, config->image)) {
+    if (*ret_id && settings->hardened && image_is_withheld(task, *ret_id, name)) {
         free(*ret_id);
         *ret_id = NULL;
+        /* An archive proves no access: the engine skips the layers that it has. */
+        if (*config->load)
+            return nomad_fail(task, -EPERM,
+                              "the node's image \"%s\" is private: remove load, and pull "
+                              "the image with an auth block",
+                              config->image);
     }
     if (r == 0 && !*ret_id && pulled < 0)
         return pulled;

@@ -46,6 +46,11 @@ static int image_load_archive(struct nomad_task *task, const char *file, char **
         *ret = name ? strdup(name) : NULL;
         if (!*ret)
             r = nomad_fail(task, -EINVAL, "the archive '%s' contains no image", file);
+        /* An archive proves no access: the engine skips the layers that it has. */
+        else if (settings->hardened && image_is_withheld(task, name, name))
+            r = nomad_fail(
+                task, -EPERM,
+                "the node's image \"%s\" is private: pull it with an auth block", name);
     }
     json_decref(answer);
     return r;

@@ -492,6 +492,24 @@ const char *guarded_paths_find_chroot(const struct client *client,
     return NULL;
 }
 
+bool path_leads_through(const char *path, const char *folder)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings remote = nm_remote_mounts_list(arena);
+    struct guarded_path *inner = guarded_path_new(path, &remote);
+    struct guarded_path *outer = guarded_path_new(folder, &remote);
+    nm_list mounts = mounts_list(arena);
+    nomad_strings marks = volume_list_marks(outer, &mounts, arena);
+    bool leads_through;
+
+    /* The marks match only paths below the folder. */
+    nm_strings_push(arena, &marks, nm_arena_printf(arena, "\n%s\n", outer->real));
+    leads_through = guarded_path_has_mark(inner, &marks);
+    guarded_path_free(inner);
+    guarded_path_free(outer);
+    return leads_through;
+}
+
 const char *guarded_paths_find_outer_volume(const struct client *client, const char *path)
 {
     struct guarded_path *inner =

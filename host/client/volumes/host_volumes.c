@@ -818,6 +818,42 @@ struct host_volumes_deletion {
     bool is_overdue;
 };
 
+/* Returns a user of another volume whose files the deletion would remove, or NULL. */
+static const struct alloc_runner *host_volume_find_alias_user(struct client *client,
+                                                              const char *id)
+{
+    _cleanup_(nm_map_freep) struct nm_map *checked = nm_map_new();
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct client_volume *volume;
+
+    host_volumes_load(client);
+    volume = nm_map_get(client->volumes, nm_s(id));
+    if (!volume || !(volume->rq || volume->made) || nm_empty(volume->v.path))
+        return NULL;
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *alloc = iter.val;
+
+        if (alloc->phase >= ALLOC_DEAD || !alloc->tg)
+            continue;
+        for (uint32_t i = 0; i < alloc->tg->volumes.n; i++) {
+            const struct nm_volume_request *request = alloc->tg->volumes.v[i];
+            const char *name = host_volume_source_name(alloc->alloc, request, arena);
+            const struct nm_client_host_volume_config *other;
+            const struct client_volume *dynamic;
+
+            if (nm_streq(request->type, "csi") || nm_map_put(checked, name, client))
+                continue;
+            other = host_volumes_find(client, name);
+            dynamic = other ? nm_map_get(client->volumes, nm_s(other->id)) : NULL;
+            /* Only the operator chooses a path. A created folder is no second name. */
+            if (other && !(dynamic && dynamic->made) &&
+                path_leads_through(other->path, volume->v.path))
+                return alloc;
+        }
+    }
+    return NULL;
+}
+
 static void deletion_continue(void *arg)
 {
     struct host_volumes_deletion *deletion = arg;
@@ -825,6 +861,8 @@ static void deletion_continue(void *arg)
     const struct nm_client_host_volume_request *request = deletion->call->req;
     const struct alloc_runner *user = host_volume_find_user(client, request->name, NULL);
 
+    if (!user)
+        user = host_volume_find_alias_user(client, request->id);
     if (client->stopping) {
         call_refuse(deletion->call, 500, "the agent of the node is stopping: try again");
     } else if (!user) {

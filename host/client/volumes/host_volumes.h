@@ -48,6 +48,9 @@ int guarded_paths_check_driver(const struct client *client, const char *driver,
  */
 const char *guarded_paths_find_chroot(const struct client *client,
                                       const struct nm_client_host_volume_config *config);
+/* Returns true if `path` is the folder, or leads through it. Enters no network file
+ * system to follow a link. */
+bool path_leads_through(const char *path, const char *folder);
 /* Returns the path of a writable host volume through which `path` leads, or NULL. */
 const char *guarded_paths_find_outer_volume(const struct client *client,
                                             const char *path);

@@ -293,8 +293,9 @@ def test_private_image_needs_credentials(driver):
     check_contains(node.run(image, namespace='other'), 'Failed to pull')
     if driver == 'docker':
         start_of_id = node.engine.run_client('inspect', '-f', '{{.Id}}', image)[:len('sha256:0')]
-        events = node.run(start_of_id, namespace='other')
-        assert 'Failed to pull' in events and 'pulled again' not in events
+        for name in start_of_id, f'https://{start_of_id}':
+            events = node.run(name, namespace='other')
+            assert 'Failed to pull' in events and 'pulled again' not in events
     pinned = image.removesuffix(':1') + '@' + digest(registry.files['/v2/private/manifests/1'])
     for login in '', 'username = "x"\n password = "y"\n':
         check_contains(node.run(pinned, login=login, namespace='other'), 'Failed to pull')
@@ -495,6 +496,14 @@ def test_common_base_is_not_withheld(driver):
     node.agent.cli('namespace', 'apply', 'other')
     check_contains(node.run(registry.add_image('private'), login=LOGIN), SUCCESS)
     check_contains(node.run(Registry().add_image('derived'), namespace='other'), SUCCESS)
+
+
+def test_archive_opens_no_private_image():
+    registry, node = Registry(is_private=True), Node('docker', 'archive_namespaces = ["other"]')
+    node.agent.cli('namespace', 'apply', 'other')
+    image = registry.add_image('private')
+    check_contains(node.run(image, login=LOGIN), SUCCESS)
+    check_contains(node.run(image, 'load = "missing.tar"\n' + shell('true'), namespace='other'), 'is private')
 
 
 def test_image_of_operator_is_not_collected():

@@ -114,6 +114,21 @@ def test_task_gets_no_volume_whose_deletion_has_begun():
     assert 'is being deleted' in events
 
 
+def test_folder_is_not_deleted_while_a_task_uses_its_second_name():
+    agent = Agent().start()
+    volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'db', 'PluginID': 'mkdir', 'Parameters': {'mode': '0777'}}})['Volume']
+    agent.put('/v1/volume/host/register', {'Volume': {'Name': 'alias', 'NodeID': volume['NodeID'], 'HostPath': volume['HostPath']}})
+    job_submit(agent, 'j', shell('touch /v/file; exec sleep 600'), kind='service', group='volume "v" {\n type = "host"\n source = "alias"\n}',
+               task='volume_mount {\n volume = "v"\n destination = "/v"\n}')
+    file = pathlib.Path(volume['HostPath'], 'file')
+    agent.until(file.exists, 'the file of the task')
+    assert 'in use' in agent.cli('volume', 'delete', '-type=host', volume['ID'], code=1)
+    assert file.exists()
+    agent.cli('job', 'stop', 'j')
+    agent.cli('volume', 'delete', '-type=host', volume['ID'])
+    assert not file.exists()
+
+
 def test_unavailable_volume_keeps_its_name():
     agent = plugin_agent_start()
     agent.cli('namespace', 'apply', 'team')
