@@ -301,33 +301,32 @@ static bool alloc_is_terminal_or_deleted(const struct store *store, const char *
     return !stored || fsm_alloc_is_terminal(stored);
 }
 
-/* Detaches the volume from a node whose claim a restore has removed. Returns false if the
- * volume has no attachments, or if the node has a claim or no plugin. */
-static bool detach_release_unknown(struct csi_claim_detach *detach,
-                                   const struct nm_csi_volume *volume,
-                                   const char *node_id)
+static void detach_on_forced(void *arg, const struct nm_error *error,
+                             const void *response)
+{
+    (void)response;
+    detach_on_released(arg, error);
+}
+
+/* Detaches the volume from a node whose claim a restore has removed. The state does not
+ * show whether the node still has a mount, so only an operator can decide this. Returns
+ * false for other callers, and if there is nothing to detach or the node has a claim. */
+static bool detach_force(struct csi_claim_detach *detach,
+                         const struct nm_csi_volume *volume, const char *node_id)
 {
     struct endpoint_call *call = detach->call;
     const struct store *store = endpoint_store(call);
-    const nm_dict *all[] = { &volume->past_claims, &volume->read_claims,
-                             &volume->write_claims };
-    struct nm_csi_volume_claim *claim = NM_NEW(call->arena, nm_csi_volume_claim);
-
-    for (size_t k = 0; k < NM_COUNT(all); k++)
-        for (uint32_t i = 0; i < all[k]->n; i++)
-            if (nm_streq(((struct nm_csi_volume_claim *)all[k]->v[i])->node_id, node_id))
-                return false;
-    claim->external_node_id =
+    const struct nm_csi_plugin *plugin = store_csi_plugin(store, volume->plugin_id);
+    const char *external_node_id =
         csi_get_external_node_id(store, volume, node_id, call->arena, NM_UNREAD);
-    if (!claim->external_node_id ||
-        !csi_volume_needs_attachment(volume, store_csi_plugin(store, volume->plugin_id)))
+
+    if (call->caller.node || !acl_is_management(call->caller.acl) || !plugin ||
+        nm_empty(external_node_id) || !csi_volume_needs_attachment(volume, plugin) ||
+        csi_storage_is_on_node(store, volume, node_id))
         return false;
-    claim->allocation_id = endpoint_new_uuid(call);
-    claim->node_id = node_id;
-    claim->state = CSI_NODE_DETACHED;
     detach->busy = 1;
-    csi_release(call->server, volume->namespace, volume->id, claim, detach_on_released,
-                detach);
+    csi_detach_by_controller(call->server, volume, external_node_id, detach_on_forced,
+                             detach);
     return true;
 }
 
@@ -350,7 +349,7 @@ static void detach_release_node(struct csi_claim_detach *detach,
                 nm_list_push(detach->call->arena, &left, claim);
         }
     if (!left.n) {
-        if (!detach_release_unknown(detach, volume, nm_s(node_id)))
+        if (!detach_force(detach, volume, nm_s(node_id)))
             endpoint_fail_http(detach->call, 0, "Unknown allocation");
         return;
     }
@@ -376,11 +375,7 @@ static void detach_release_alloc(struct csi_claim_detach *detach,
         claim = nm_dict_get(all[i], reported->allocation_id);
     detach->busy = 1;
     if (!claim) {
-        if (!call->caller.node ||
-            store_alloc(endpoint_store(call), reported->allocation_id) ||
-            !detach_release_unknown(detach, volume,
-                                    nm_arena_str(call->arena, call->caller.node->id)))
-            detach_on_released(detach, NULL);
+        detach_on_released(detach, NULL);
         return;
     }
     if ((call->caller.node && !nm_streq(claim->node_id, call->caller.node->id)) ||

@@ -766,6 +766,11 @@ static void removal_delete_next(struct csi_volume_removal *removal)
                csi_owner_check_secrets(removal->call, volume->namespace,
                                        volume->plugin_id, &in->secrets, &error) < 0) {
         endpoint_fail(removal->call, &error);
+    } else if (nm_empty(volume->external_id)) {
+        endpoint_fail_http(removal->call, 400,
+                           "the volume \"%s\" has no external_id: use 'nomad volume "
+                           "deregister'",
+                           id);
     } else if (csi_storage_is_in_use(endpoint_store(removal->call), volume)) {
         endpoint_fail_http(
             removal->call, 0,

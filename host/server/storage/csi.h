@@ -67,6 +67,14 @@ void csi_release(struct server *server, const char *ns, const char *volume,
                  const struct nm_csi_volume_claim *claim, csi_released_cb *cb, void *arg);
 /* Returns true if a volume with the same plugin and external ID has a claim. */
 bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume *volume);
+/* Returns true if such a volume has a claim that the node has not unmounted yet. */
+bool csi_storage_is_on_node(const struct store *store, const struct nm_csi_volume *volume,
+                            const char *node_id);
+/* Asks a controller to detach the storage, whatever claims exist. Calls `cb` like
+ * csi_ask_controller(). */
+void csi_detach_by_controller(struct server *server, const struct nm_csi_volume *volume,
+                              const char *external_node_id, csi_response_cb *cb,
+                              void *arg);
 /* Returns the storage provider's ID of a node, from the claims of the volume or from the
  * node's plugin. Returns NULL and an error if it is unknown. */
 const char *csi_get_external_node_id(const struct store *store,

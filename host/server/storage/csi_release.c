@@ -251,11 +251,10 @@ bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume
     return storage_find_volume(store, volume, volume_is_in_use, NULL) != NULL;
 }
 
-/* Returns true if the volume can be mounted on the node of the claim `arg`. A client
+/* Returns true if the volume can be mounted on the node with the ID `arg`. A client
  * reports the end of an allocation before it has unmounted its volumes [R3]. */
 static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *arg)
 {
-    const struct nm_csi_volume_claim *released = arg;
     const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
 
     for (size_t k = 0; k < NM_COUNT(all); k++)
@@ -266,15 +265,32 @@ static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *ar
 
             if (past && past->state != CSI_LEAVING)
                 continue; /* the node has unmounted it */
-            if (nm_streq(claim->node_id, released->node_id))
-                return true;
-            /* A node chooses its external ID, and could name that of another node. */
-            if (nm_empty(released->attachment_mode) &&
-                !nm_empty(claim->external_node_id) &&
-                nm_streq(claim->external_node_id, released->external_node_id))
+            if (nm_streq(claim->node_id, arg))
                 return true;
         }
     return false;
+}
+
+bool csi_storage_is_on_node(const struct store *store, const struct nm_csi_volume *volume,
+                            const char *node_id)
+{
+    return storage_find_volume(store, volume, volume_is_on_node, node_id) != NULL;
+}
+
+void csi_detach_by_controller(struct server *server, const struct nm_csi_volume *volume,
+                              const char *external_node_id, csi_response_cb *cb,
+                              void *arg)
+{
+    _cleanup_unref_ struct nm_client_csi_controller_detach_volume_request *request =
+        NM_MAKE(nm_client_csi_controller_detach_volume_request);
+    struct nm_arena *arena = nm_arena_of(request);
+
+    request->volume_id = nm_arena_str(arena, jobspec_csi_remote_id(volume));
+    request->client_csi_node_id = nm_arena_str(arena, external_node_id);
+    for (uint32_t i = 0; i < volume->secrets.n; i++)
+        nm_map_add(arena, &request->secrets, volume->secrets.k[i], volume->secrets.v[i]);
+    csi_ask_controller(server, volume->plugin_id, RPC_client_csi_controller_detach_volume,
+                       request, volume->namespace, request->volume_id, cb, arg);
 }
 
 bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
@@ -291,15 +307,15 @@ static void release_detach_by_controller(struct csi_release *release,
 {
     const struct nm_csi_plugin *plugin =
         store_csi_plugin(server_store(release->server), volume->plugin_id);
-    struct nm_client_csi_controller_detach_volume_request *request;
+    const char *external_node_id = release->claim->external_node_id;
     struct nm_error error = { 0 };
 
     if (!csi_volume_needs_attachment(volume, plugin)) {
         release_store_state(release, CSI_FREE);
         return;
     }
-    if (storage_find_volume(server_store(release->server), volume, volume_is_on_node,
-                            release->claim)) {
+    if (csi_storage_is_on_node(server_store(release->server), volume,
+                               release->claim->node_id)) {
         release_store_state(release, CSI_FREE);
         return;
     }
@@ -308,24 +324,15 @@ static void release_detach_by_controller(struct csi_release *release,
         release_finish(release, &error);
         return;
     }
-    request = NM_NEW(release->arena, nm_client_csi_controller_detach_volume_request);
-    request->volume_id = nm_arena_str(release->arena, jobspec_csi_remote_id(volume));
-    request->client_csi_node_id =
-        nm_empty(release->claim->external_node_id)
-            ? csi_get_external_node_id(server_store(release->server), volume,
-                                       release->claim->node_id, release->arena, &error)
-            : release->claim->external_node_id;
-    if (!request->client_csi_node_id) {
+    if (nm_empty(external_node_id))
+        external_node_id =
+            csi_get_external_node_id(server_store(release->server), volume,
+                                     release->claim->node_id, release->arena, &error);
+    if (external_node_id)
+        csi_detach_by_controller(release->server, volume, external_node_id,
+                                 release_on_controller_detached, release);
+    else
         release_finish(release, &error);
-        return;
-    }
-    for (uint32_t i = 0; i < volume->secrets.n; i++)
-        nm_map_add(release->arena, &request->secrets, volume->secrets.k[i],
-                   volume->secrets.v[i]);
-    csi_ask_controller(release->server, volume->plugin_id,
-                       RPC_client_csi_controller_detach_volume, request,
-                       volume->namespace, request->volume_id,
-                       release_on_controller_detached, release);
 }
 
 /* ---- one release ------------------------------------------------------------------- */

@@ -371,7 +371,7 @@ bool csi_storage_is_being_deleted(const struct server *server,
 
         if (request->id == RPC_client_csi_controller_delete_volume &&
             nm_streq(request->plugin, volume->plugin_id) &&
-            nm_streq(request->subject, volume->external_id))
+            nm_streq(request->subject, jobspec_csi_remote_id(volume)))
             return true;
     }
     return false;
