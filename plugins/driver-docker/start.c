@@ -351,6 +351,22 @@ int volume_check_unmounted(struct nomad_task *task, const char *volume)
     return 0;
 }
 
+/* Returns true if another mount covers the volume. The engine adds one for a relative
+ * VOLUME even if the job mounts this path. */
+static bool mounts_cover_volume(const json_t *mounts, const json_t *volume)
+{
+    char path[PATH_MAX];
+    const json_t *mount;
+    size_t i;
+
+    snprintf(path, sizeof path, "/%s", json_text(volume, "Destination"));
+    engine_normalize_path(path);
+    json_array_foreach (mounts, i, mount)
+        if (mount != volume && !strcmp(json_text(mount, "Destination"), path))
+            return true;
+    return false;
+}
+
 /* Fails if the engine has added a volume, which it would delete with the container. */
 static int container_check_mounts(struct nomad_task *task, const json_t *host,
                                   const char *id)
@@ -366,7 +382,8 @@ static int container_check_mounts(struct nomad_task *task, const json_t *host,
             nomad_fail(task, -EIO, "Failed to inspect the container: %s", answer.message);
     json_array_foreach (json_object_get(answer.json, "Mounts"), i, mount)
         if (code == 0 && !strcmp(json_text(mount, "Type"), "volume") &&
-            !host_config_has_volume(host, json_text(mount, "Name")))
+            !host_config_has_volume(host, json_text(mount, "Name")) &&
+            !mounts_cover_volume(json_object_get(answer.json, "Mounts"), mount))
             code = volume_check_unmounted(task, json_text(mount, "Destination"));
     answer_done(&answer);
     return code;

@@ -560,7 +560,7 @@ def test_volume_of_image_needs_a_mount():
 def test_volume_of_image_does_not_hide_a_claim():
     ethernet_create()
     engine = engine_start()
-    for image, volume in ('inner:1', 'srv/db/rows'), ('beside:1', '/srv/db-cache'):
+    for image, volume in ('inner:1', 'srv/db/rows'), ('beside:1', '/srv/db-cache'), ('exact:1', 'srv/db'):
         engine.run_client('commit', f'--change=VOLUME {volume}', 'owner', image)
     agent = agent_start('image-owner')
     checkout = Checkout('image-owner', engine.env | agent.cli_env)
@@ -569,10 +569,13 @@ def test_volume_of_image_does_not_hide_a_claim():
 ---
 {{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{volumes: [{{name: d, persistentVolumeClaim: {{claimName: {name}}}}}],
   containers: [{{name: {name}, image: "{name}:1", command: [sleep, "9999"], volumeMounts: [{{name: d, mountPath: /srv/db/}}]}}]}}}}
-""" for name in ('inner', 'beside')))
+""" for name in ('inner', 'beside', 'exact')))
     checkout.run_printed_commands(checkout.run('nomad job import compose.yaml'), is_first=True, detach=True)
     agent.until(lambda: 'VOLUME /srv/db/rows' in str(agent.get('/v1/allocations')), 'an error with the path')
     agent.until(lambda: checkout.run('docker ps -qf name=^beside-'), 'the other container')
+    exact = agent.until(lambda: checkout.run('docker ps -qf name=^exact-').strip(), 'the container with a mount at its VOLUME')
+    checkout.run(f'docker exec -u0 {exact} sh -c "echo > /srv/db/row"')
+    assert any(pathlib.Path(agent.get(f'/v1/volume/host/{volume["ID"]}')['HostPath'], 'row').exists() for volume in agent.get('/v1/volumes?type=host'))
     check_equal(checkout.run('docker ps -qf name=^inner-'), '')
     agent.close()
 
