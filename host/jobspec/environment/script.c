@@ -2,13 +2,15 @@
 /* Finds the mistakes in the first line of a template that keep Linux from running its
  * file (execve(2), "Interpreter scripts"). The command line and the client both use it.
  *
- * A fault is reported only if each rendering has it. The first line is therefore read up
- * to the first action that can print, with the trim markers of Go's text/template. */
+ * A fault is reported only if each rendering has it. The search follows both ways of each
+ * branch up to the first action that can print, with the trim markers of Go's
+ * text/template. */
 #include "base/text/strings.h"
 #include "jobspec/jobspec.h"
 
 #define SPACES " \t\r\n"
 #define FIRST_LINE_MAX 256 /* BINPRM_BUF_SIZE of Linux */
+#define BRANCHES_MAX 16    /* Each one can read the whole template again. */
 
 enum action_kind {
     ACTION_NONE,
@@ -16,6 +18,7 @@ enum action_kind {
     ACTION_BRANCH,
     ACTION_DEFINITION,
     ACTION_ELSE,
+    ACTION_ELSE_BRANCH, /* "else if" or "else with" */
     ACTION_END,
     ACTION_OUTPUT
 };
@@ -48,8 +51,13 @@ static enum action_kind action_classify(const char *action)
         return ACTION_BRANCH;
     if (action_has_keyword(action, "define") || action_has_keyword(action, "block"))
         return ACTION_DEFINITION;
-    if (action_has_keyword(action, "else"))
-        return ACTION_ELSE;
+    if (action_has_keyword(action, "else")) {
+        action += strlen("else");
+        action += strspn(action, SPACES);
+        return action_has_keyword(action, "if") || action_has_keyword(action, "with")
+                   ? ACTION_ELSE_BRANCH
+                   : ACTION_ELSE;
+    }
     if (action_has_keyword(action, "end"))
         return ACTION_END;
     return nm_has_prefix(action, "/*") ? ACTION_SILENT : ACTION_OUTPUT;
@@ -101,26 +109,18 @@ static enum action_kind reader_next(struct script_reader *reader)
     return action_classify(action);
 }
 
-/* Returns true if the template prints at most spaces unless it enters all `entered`
- * branches that are open. `kind` is the action that was read last. */
-static bool reader_has_no_alternative(struct script_reader *reader, enum action_kind kind,
-                                      size_t entered)
+/* Skips the rest of a branch. Returns the action that ends it. */
+static enum action_kind reader_skip_branch(struct script_reader *reader)
 {
-    size_t depth = entered;
+    for (size_t depth = 0;;) {
+        enum action_kind kind = reader_next(reader);
+        bool is_else = kind == ACTION_ELSE || kind == ACTION_ELSE_BRANCH;
 
-    for (; entered && kind != ACTION_NONE; kind = reader_next(reader)) {
-        if (kind == ACTION_ELSE && depth == entered)
-            return false;
+        if (kind == ACTION_NONE || (!depth && (is_else || kind == ACTION_END)))
+            return kind;
         depth += kind == ACTION_BRANCH || kind == ACTION_DEFINITION;
-        if (kind == ACTION_END && depth-- == entered)
-            break;
+        depth -= kind == ACTION_END;
     }
-    while (entered && kind == ACTION_END) {
-        kind = reader_next(reader);
-        if (strspn(reader->literal, SPACES) < reader->literal_length)
-            return false;
-    }
-    return !entered || kind == ACTION_NONE;
 }
 
 /* Returns true if the carriage return at `end` becomes a part of the interpreter's name,
@@ -149,28 +149,70 @@ static enum jobspec_script_fault text_find_fault(const char *text)
                : JOBSPEC_SCRIPT_NO_FAULT;
 }
 
-enum jobspec_script_fault jobspec_script_find_fault(const struct nm_template *template)
+/* One way through the branches of a template. */
+struct script_rendering {
+    struct script_reader reader;
+    char line[FIRST_LINE_MAX + 1];
+    size_t length;
+};
+
+struct script_search {
+    enum jobspec_script_fault fault; /* of the first rendering that has one */
+    unsigned branch_count;
+};
+
+static bool rendering_can_run(struct script_rendering rendering,
+                              struct script_search *search);
+
+/* Returns true if a rendering that does not enter the present branch can run. */
+static bool alternative_can_run(struct script_rendering rendering,
+                                struct script_search *search)
 {
-    struct script_reader reader = {
-        .rest = nm_s(template->embedded_tmpl),
-        .left = nm_empty(template->left_delim) ? "{{" : template->left_delim,
-        .right = nm_empty(template->right_delim) ? "}}" : template->right_delim,
-    };
-    char line[FIRST_LINE_MAX + 1] = "";
-    size_t length = 0, entered = 0;
+    if (++search->branch_count > BRANCHES_MAX)
+        return true;
+    if (reader_skip_branch(&rendering.reader) == ACTION_ELSE_BRANCH &&
+        alternative_can_run(rendering, search))
+        return true;
+    return rendering_can_run(rendering, search);
+}
+
+/* Returns false if each continuation of the rendering has a fault, or prints nothing. */
+static bool rendering_can_run(struct script_rendering rendering,
+                              struct script_search *search)
+{
+    struct script_reader *reader = &rendering.reader;
 
     for (;;) {
-        enum action_kind kind = reader_next(&reader);
-        size_t added = NM_MIN(reader.literal_length, FIRST_LINE_MAX - length);
+        enum action_kind kind = reader_next(reader);
+        size_t added = NM_MIN(reader->literal_length, FIRST_LINE_MAX - rendering.length);
         enum jobspec_script_fault fault;
 
-        memcpy(line + length, reader.literal, added);
-        length += added;
-        fault = text_find_fault(line);
-        if (fault && reader_has_no_alternative(&reader, kind, entered))
-            return fault;
-        if (fault || (kind != ACTION_SILENT && kind != ACTION_BRANCH))
-            return JOBSPEC_SCRIPT_NO_FAULT;
-        entered += kind == ACTION_BRANCH;
+        memcpy(rendering.line + rendering.length, reader->literal, added);
+        rendering.length += added;
+        fault = text_find_fault(rendering.line);
+        if (!search->fault)
+            search->fault = fault;
+        if (fault || (kind == ACTION_NONE && !rendering.length))
+            return false;
+        if (kind == ACTION_NONE || kind == ACTION_OUTPUT || kind == ACTION_DEFINITION ||
+            strchr(rendering.line, '\n'))
+            return true;
+        if (kind == ACTION_BRANCH && alternative_can_run(rendering, search))
+            return true;
+        while (kind == ACTION_ELSE || kind == ACTION_ELSE_BRANCH)
+            kind = reader_skip_branch(reader);
     }
+}
+
+enum jobspec_script_fault jobspec_script_find_fault(const struct nm_template *template)
+{
+    const struct script_rendering start = {
+        .reader = { .rest = nm_s(template->embedded_tmpl),
+                    .left = nm_empty(template->left_delim) ? "{{" : template->left_delim,
+                    .right =
+                        nm_empty(template->right_delim) ? "}}" : template->right_delim },
+    };
+    struct script_search search = { 0 };
+
+    return rendering_can_run(start, &search) ? JOBSPEC_SCRIPT_NO_FAULT : search.fault;
 }

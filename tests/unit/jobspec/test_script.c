@@ -13,7 +13,7 @@ static void only_certain_faults_are_reported(void **state)
 {
     static const struct {
         enum jobspec_script_fault fault;
-        const char *texts[20];
+        const char *texts[24];
     } rows[] = {
         { JOBSPEC_SCRIPT_NO_FAULT,
           { "", "#!/bin/sh\n", "#!/usr/bin/perl -w\r\n", "{{ key `a` }}\n", "#{{ .a }}\n",
@@ -22,11 +22,18 @@ static void only_certain_faults_are_reported(void **state)
             "#!/bin/sh\r\n{{- key `a` }}", "{{ if .a }}\n{{ else }}#!/bin/sh{{ end }}",
             "{{ if .a }}x{{ end }}#!/bin/sh", "{{ if .a }}x{{ end }}{{ key `b` }}",
             "{{ if .a }}{{ if .b }}x{{ end }}{{ else }}#!/bin/sh{{ end }}",
-            "{{ define `a` }}x{{ end }}#!/bin/sh", "{{ ending }}x", "{{ $a := `x" } },
+            "{{ define `a` }}x{{ end }}#!/bin/sh", "{{ ending }}x",
+            "{{ if .a }}x{{ else if .b }}y{{ else }}#!/bin/sh\n{{ end }}",
+            "{{ if .a }}x{{ else with .b }}#!/bin/sh\n{{ else }}y{{ end }}",
+            "{{ $a := `x" } },
         { JOBSPEC_SCRIPT_NO_INTERPRETER,
-          { "sleep 9", "  #!/bin/sh", "\xef\xbb\xbf#!/bin/sh", "# {{ env `A` }}\nsleep 9",
-            "{{/* a */}}\n#!/bin/sh", "{{ $a := 1 -}}\n{{ $b := 2 }}\n#!/bin/sh",
-            "{{ $a := 1 -}}\necho", "echo {{ if .a }}a{{ end }} b",
+          { "sleep 9", "  #!/bin/sh",
+            "{{ with .a }}\n#!/bin/sh\n{{ .b }}\n{{ end }}\nexec app",
+            "{{ if .a }}\n#!/bin/sh{{ else if .b }}x{{ else }}\n#!/bin/sh{{ end }}",
+            "{{ if .a }}{{ else }}{{ end }}x", "\xef\xbb\xbf#!/bin/sh",
+            "# {{ env `A` }}\nsleep 9", "{{/* a */}}\n#!/bin/sh",
+            "{{ $a := 1 -}}\n{{ $b := 2 }}\n#!/bin/sh", "{{ $a := 1 -}}\necho",
+            "echo {{ if .a }}a{{ end }} b",
             "{{ with .a }}\n#!/bin/sh\n{{ if .b }}b{{ else }}c{{ end }}\n{{ end }}\n",
             "{{ with .a }}{{ range .b }}\n#!/bin/sh{{ end }}\n{{ end }}" } },
         { JOBSPEC_SCRIPT_CARRIAGE_RETURN,
