@@ -212,6 +212,7 @@ static void certificate_on_signed(const struct nm_error *error, void *resp, void
     free(certificate->root_id);
     certificate->root_id =
         nm_strdup(nm_s(NM_AT(nm_authority_root, response->bundle->roots, 0)->id));
+    certificate->end_ns = env_now(client->env) + response->ttl.ns;
     step = response->ttl.ns / 100;
     certificate->renew_ns = env_now(client->env) + step * RENEW_FROM_PERCENT +
                             (int64_t)nm_rng_below(&client->rng, (uint64_t)step) *

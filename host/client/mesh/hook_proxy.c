@@ -29,6 +29,8 @@ struct own_proxy {
     struct plugin_request *rendering;
     bool has_newer_input; /* the input has changed since `rendering` began */
     struct secret_files *writing;
+    int64_t certificate_end_ns; /* Unix time; of the files that are being written */
+    struct nm_timer expiry;     /* at task->certificate_end_ns */
     bool has_files;
     bool hook; /* the task's start waits for this hook */
 };
@@ -217,6 +219,25 @@ static void proxy_end_hook(struct own_proxy *proxy, const struct nm_error *error
     task_runner_hook_end(proxy->task, error);
 }
 
+/* Makes an expired certificate in the proxy's files a fault of its allocation. The proxy
+ * then runs and answers, but all its connections fail. */
+static void proxy_check_expiry(void *arg)
+{
+    struct own_proxy *proxy = arg;
+    struct task_runner *task = proxy->task;
+    struct nm_env *env = task->alloc->client->env;
+    int64_t left_ns = task->certificate_end_ns - env_now(env);
+    bool has_expired = task->certificate_end_ns && left_ns <= 0;
+
+    if (left_ns > 0)
+        env_timer(env, &proxy->expiry, left_ns, proxy_check_expiry, proxy);
+    if (task->has_expired_certificate == has_expired)
+        return;
+    task->has_expired_certificate = has_expired;
+    task_runner_save(task);
+    alloc_runner_changed(task->alloc);
+}
+
 static void proxy_on_written(void *arg, const struct nm_error *error)
 {
     struct own_proxy *proxy = arg;
@@ -229,6 +250,11 @@ static void proxy_on_written(void *arg, const struct nm_error *error)
     } else {
         proxy->rewrite.failures = 0;
         proxy->has_files = true;
+        if (proxy->task->certificate_end_ns != proxy->certificate_end_ns) {
+            proxy->task->certificate_end_ns = proxy->certificate_end_ns;
+            task_runner_save(proxy->task);
+        }
+        proxy_check_expiry(proxy);
     }
     proxy_end_hook(proxy, error);
 }
@@ -281,6 +307,7 @@ static void proxy_write(void *arg)
         return;
     env = task_runner_env(proxy->task, arena);
     config = proxy_make_config(proxy, env, arena);
+    proxy->certificate_end_ns = proxy->certificate->end_ns;
     mesh_call_cancel(proxy->task, &proxy->rewrite);
     if (!proxy_is_built_in(proxy->task->task)) {
         proxy_render(proxy, config, nm_s(nm_map_value(&env->env, "NOMAD_SECRETS_DIR")));
@@ -406,8 +433,10 @@ void hook_proxy_recovered(struct task_runner *task)
 {
     struct own_proxy *proxy = proxy_get(task);
 
-    if (proxy)
-        proxy->has_files = true;
+    if (!proxy)
+        return;
+    proxy->has_files = true;
+    env_timer(task->alloc->client->env, &proxy->expiry, 0, proxy_check_expiry, proxy);
 }
 
 void hook_proxy_update(struct task_runner *task)
@@ -426,6 +455,7 @@ void hook_proxy_stop(struct task_runner *task)
 
     if (!proxy)
         return;
+    env_timer_cancel(task->alloc->client->env, &proxy->expiry);
     certificate_free(proxy->certificate);
     mesh_call_cancel(task, &proxy->watch);
     mesh_call_cancel(task, &proxy->rewrite);

@@ -55,7 +55,7 @@ struct mesh_certificate {
     struct nm_buf key, chain;
     struct nm_trust_bundle *bundle; /* own reference; NULL before the first answer */
     char *root_id;                  /* ID of the root that signed the certificate */
-    int64_t renew_ns;               /* wall clock */
+    int64_t renew_ns, end_ns;       /* wall clock */
     /* used by certificate.c */
     struct nm_buf next_key, next_public_key;
     struct mesh_call sign, watch;

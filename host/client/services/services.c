@@ -402,7 +402,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
 
         if (jobspec_task_find_mesh_service(alloc->tg, task->task) &&
             (!task_runner_accepts_requests(task) ||
-             proxy_get_state(task) == PROXY_SILENT))
+             proxy_get_state(task) >= PROXY_EXPIRED))
             return false;
     }
     return registration_is_served(registration);
@@ -603,6 +603,8 @@ enum proxy_state proxy_get_state(const struct task_runner *task)
 
     if (is_running && task->is_silent)
         return PROXY_SILENT;
+    if (is_running && task->has_expired_certificate)
+        return PROXY_EXPIRED;
     if (task->proxy_routes == PROXY_ROUTES_MISSING)
         return is_running ? PROXY_WITHOUT_ROUTES : PROXY_LOADING;
     if (task->proxy_routes == PROXY_ROUTES_AWAITED)

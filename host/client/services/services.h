@@ -191,6 +191,7 @@ enum proxy_state {
     PROXY_OUTDATED,
     PROXY_LOADING, /* counts like a pending check */
     PROXY_WITHOUT_ROUTES,
+    PROXY_EXPIRED, /* its certificate */
     PROXY_SILENT
 };
 enum proxy_state proxy_get_state(const struct task_runner *task);

@@ -109,6 +109,8 @@ struct task_runner {
     struct nomad_network network; /* reported by the driver; owned by `run` */
     struct client_services *services;
     bool is_silent;           /* see proxy_set_silent() */
+    int64_t certificate_end_ns;   /* Unix time; in the files of a mesh proxy, or 0 */
+    bool has_expired_certificate; /* that time has passed */
     bool has_silence_warning; /* this run of the agent has logged `is_silent` */
     bool has_outdated_routes; /* it is a proxy, and has not loaded its routes in time */
     enum proxy_routes proxy_routes; /* read it with proxy_get_state() */

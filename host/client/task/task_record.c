@@ -26,6 +26,8 @@
     X(data_is_restored, task->changes.is_restored)                                       \
     X(has_outdated_routes, task->has_outdated_routes)                                    \
     X(is_silent, task->is_silent)                                                        \
+    X(certificate_end_ns, task->certificate_end_ns)                                      \
+    X(has_expired_certificate, task->has_expired_certificate)                            \
     X(proxy_routes, task->proxy_routes)                                                  \
     X(exit_code, task->run->exit.code)                                                   \
     X(exit_signal, task->run->exit.signal)                                               \

@@ -614,6 +614,58 @@ def check_stop(mesh):
     check_equal([(e['ExitCode'], e['Signal']) for e in events if e['Type'] == 'Terminated'], [(0, 0)])
 
 
+EXPIRING = '''
+job "api" {
+  group "g" {
+    network { mode = "bridge" }
+    update { min_healthy_time = "0s" }
+    service {
+      name     = "api"
+      provider = "nomad"
+      port     = "9001"
+      connect {
+        sidecar_service {}
+        sidecar_task {
+          identity {
+            name        = "mesh"
+            certificate = true
+            ttl         = "10s"
+          }
+        }
+      }
+    }
+    task "t" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sleep"
+        args    = ["600"]
+      }
+    }
+  }
+}
+'''
+
+
+def test_expired_certificate_of_a_proxy_is_a_fault():
+    """The node cannot write the renewed certificates while the folder of the proxy is read-only."""
+    server, = servers_start(1)
+    client = client_start([server], 'own', 0)
+
+    def health_wait(text):
+        server.until(lambda: text in '{State}: {Reason}'.format(**server.get('/v1/jobs/health?job=api')[0]), text, WAIT_S)
+
+    job_run(server, EXPIRING)
+    folder = secrets_of(client, server.wait_for_alloc('api'), 'connect-proxy-api')
+    health_wait('healthy')
+    server.until(lambda: not subprocess.run(['mount', '-o', 'remount,ro', folder]).returncode, 'a read-only folder')
+    health_wait('down: Proxy "connect-proxy-api" runs, but its certificate has expired')
+    client.stop()
+    client.start()
+    health_wait('down: Proxy "connect-proxy-api" runs, but its certificate has expired')
+    subprocess.run(['mount', '-o', 'remount,rw', folder], check=True)
+    health_wait('healthy')
+
+
 @pytest.mark.timeout(600)
 def test_mutual_tls():
     """All four pairs of nomad-proxy and Envoy work together. The checks share one cluster, because its start takes longest."""
