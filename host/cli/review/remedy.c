@@ -197,6 +197,9 @@ static const struct job_setting *message_find_quoted(const struct job_review *re
     struct nm_arena *arena = review->cli->arena;
     const struct job_setting *found = NULL;
 
+    /* Other messages can quote a stored job, and have their own remedy. */
+    if (!strstr(message, " validation failed: "))
+        return NULL;
     for (uint32_t i = 0; i < review->settings.n; i++) {
         const struct job_setting *setting = review->settings.v[i];
 
