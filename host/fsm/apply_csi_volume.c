@@ -125,7 +125,9 @@ int apply_csi_volume_deregister(struct fsm_tx *tx,
 
 /* ---- claims ------------------------------------------------------------------------ */
 
-int apply_csi_volume_claim(struct fsm_tx *tx, struct nm_csi_volume_claim_request *req)
+static int csi_volume_change_claim(struct fsm_tx *tx,
+                                   const struct nm_csi_volume_claim_request *req,
+                                   bool is_recovered)
 {
     const struct nm_csi_volume *old =
         store_csi_volume(tx->store, req->opt.namespace, req->volume_id);
@@ -143,6 +145,7 @@ int apply_csi_volume_claim(struct fsm_tx *tx, struct nm_csi_volume_claim_request
     claim->access_mode = req->access_mode;
     claim->attachment_mode = req->attachment_mode;
     claim->state = req->state;
+    claim->is_recovered = is_recovered;
     volume = csi_volume_copy(old);
     jobspec_csi_with_plugin(volume, store_csi_plugin(tx->store, volume->plugin_id),
                             nm_arena_of(volume));
@@ -161,4 +164,16 @@ int apply_csi_volume_claim(struct fsm_tx *tx, struct nm_csi_volume_claim_request
     }
     tx_put_owned(tx, STORE_CSI_VOLUMES, volume, FACT_CSI_VOLUME, old);
     return 0;
+}
+
+int apply_csi_volume_claim(struct fsm_tx *tx, struct nm_csi_volume_claim_request *req)
+{
+    return csi_volume_change_claim(tx, req, false);
+}
+
+void csi_volume_recover_claim(struct fsm_tx *tx,
+                              const struct nm_csi_volume_claim_request *req)
+{
+    if (store_csi_volume(tx->store, req->opt.namespace, req->volume_id))
+        csi_volume_change_claim(tx, req, true);
 }

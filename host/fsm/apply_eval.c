@@ -135,6 +135,8 @@ int apply_eval_delete(struct fsm_tx *tx, struct nm_eval_reap_request *req)
     for (uint32_t i = 0; i < req->new_tombstones.n; i++)
         tx_put_silent(tx, STORE_ALLOC_TOMBSTONES,
                       NM_COPY(NULL, nm_alloc_tombstone, req->new_tombstones.v[i]));
+    for (uint32_t i = 0; i < req->claims.n; i++)
+        csi_volume_recover_claim(tx, req->claims.v[i]);
     for (uint32_t i = 0; i < req->tombstones.n; i++) {
         const void *tombstone = store_alloc_tombstone(tx->store, req->tombstones.v[i]);
 

@@ -127,6 +127,10 @@ int deployment_update_status(struct fsm_tx *tx,
 void deployment_count_alloc(struct fsm_tx *tx, const struct nm_alloc *alloc,
                             const struct nm_alloc *old);
 
+/* apply_csi_volume.c: adds a claim that its node has reported after a restore. */
+void csi_volume_recover_claim(struct fsm_tx *tx,
+                              const struct nm_csi_volume_claim_request *req);
+
 /* apply_csi_plugin.c: update the storage plugins after a change of a node or a job (`now`
  * is NULL: it was deleted), an allocation, or the count of a system job. */
 void csi_plugin_update_for_node(struct fsm_tx *tx, const struct nm_node *old,

@@ -110,34 +110,80 @@ static void volume_store_claim(struct nm_csi_volume *volume, nm_dict *in,
                 NM_COPY(arena, nm_csi_volume_claim, claim));
 }
 
-static int volume_take_claim(struct nm_csi_volume *volume,
-                             const struct nm_csi_volume_claim *claim, bool known,
-                             struct nm_error *error)
+static nm_dict *volume_get_claims(struct nm_csi_volume *volume,
+                                  const struct nm_csi_volume_claim *claim)
+{
+    return claim->mode == CSI_READ ? &volume->read_claims : &volume->write_claims;
+}
+
+static void volume_add_claim(struct nm_csi_volume *volume,
+                             const struct nm_csi_volume_claim *claim)
 {
     struct nm_arena *arena = nm_arena_of(volume);
-    bool read = claim->mode == CSI_READ;
 
-    /* jobspec_csi_claim() has checked this */
-    assert(claim->state == CSI_TAKEN && (read || claim->mode == CSI_WRITE));
-    if (nm_dict_get(read ? &volume->read_claims : &volume->write_claims,
-                    claim->allocation_id))
-        return 0;
-    if (!known)
-        return nm_fail(error, -ENOENT, "Unknown allocation");
-    if (read ? !jobspec_csi_readable(volume) : !jobspec_csi_writable(volume))
-        return nm_fail(error, NM_EVALIDATION, "volume is currently unschedulable");
-    if (read ? !jobspec_csi_room_to_read(volume) : !jobspec_csi_room_to_write(volume))
-        return nm_fail(error, NM_EVALIDATION, "volume max claims reached");
     volume_remove_claims(volume, claim->allocation_id);
-    nm_dict_put(arena, read ? &volume->read_allocs : &volume->write_allocs,
+    nm_dict_put(arena,
+                claim->mode == CSI_READ ? &volume->read_allocs : &volume->write_allocs,
                 claim->allocation_id, NULL);
-    volume_store_claim(volume, read ? &volume->read_claims : &volume->write_claims,
-                       claim);
+    volume_store_claim(volume, volume_get_claims(volume, claim), claim);
     assert(jobspec_csi_in_use(volume));
     if (nm_empty(volume->attachment_mode))
         volume->attachment_mode = nm_arena_str(arena, claim->attachment_mode);
     if (nm_empty(volume->access_mode))
         volume->access_mode = nm_arena_str(arena, claim->access_mode);
+}
+
+/* Returns true if the mode of `claim` does not allow `other` at the same time. */
+static bool claim_excludes(const struct nm_csi_volume_claim *claim,
+                           const struct nm_csi_volume_claim *other)
+{
+    return nm_has_prefix(nm_s(claim->access_mode), "single-node-") ||
+           (other->mode == CSI_WRITE &&
+            !nm_streq(claim->access_mode, "multi-node-multi-writer") &&
+            claim->mode == CSI_WRITE);
+}
+
+/* Returns true if the claim is from a snapshot, and the volume went to another allocation
+ * after that snapshot was saved. */
+static bool claim_is_superseded(const struct nm_csi_volume *volume,
+                                const struct nm_csi_volume_claim *claim)
+{
+    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+
+    for (size_t k = 0; k < NM_COUNT(all) && !claim->is_recovered; k++)
+        for (uint32_t i = 0; i < all[k]->n; i++) {
+            const struct nm_csi_volume_claim *other = all[k]->v[i];
+
+            if (other->is_recovered &&
+                (claim_excludes(claim, other) || claim_excludes(other, claim)))
+                return true;
+        }
+    return false;
+}
+
+static int volume_take_claim(struct nm_csi_volume *volume,
+                             const struct nm_csi_volume_claim *claim, bool known,
+                             struct nm_error *error)
+{
+    const struct nm_csi_volume_claim *stored =
+        nm_dict_get(volume_get_claims(volume, claim), claim->allocation_id);
+    bool read = claim->mode == CSI_READ;
+
+    if (!nm_empty(volume->attachment_mode) && !nm_empty(claim->attachment_mode) &&
+        !nm_streq(volume->attachment_mode, claim->attachment_mode))
+        return nm_fail(error, NM_EVALIDATION,
+                       "cannot change attachment mode of claimed volume");
+    if (stored)
+        return claim_is_superseded(volume, stored)
+                   ? nm_fail(error, NM_EVALIDATION, JOBSPEC_CSI_SAYS_TAKEN)
+                   : 0;
+    if (!known)
+        return nm_fail(error, -ENOENT, "Unknown allocation");
+    if (read ? !jobspec_csi_readable(volume) : !jobspec_csi_writable(volume))
+        return nm_fail(error, NM_EVALIDATION, "volume is currently unschedulable");
+    if (read ? !jobspec_csi_room_to_read(volume) : !jobspec_csi_room_to_write(volume))
+        return nm_fail(error, NM_EVALIDATION, JOBSPEC_CSI_SAYS_TAKEN);
+    volume_add_claim(volume, claim);
     return 0;
 }
 
@@ -145,10 +191,11 @@ int jobspec_csi_claim(struct nm_csi_volume *volume,
                       const struct nm_csi_volume_claim *claim, bool known,
                       struct nm_error *error)
 {
-    if (!nm_empty(volume->attachment_mode) && !nm_empty(claim->attachment_mode) &&
-        !nm_streq(volume->attachment_mode, claim->attachment_mode))
-        return nm_fail(error, NM_EVALIDATION,
-                       "cannot change attachment mode of claimed volume");
+    if (claim->is_recovered) {
+        if (!nm_dict_get(volume_get_claims(volume, claim), claim->allocation_id))
+            volume_add_claim(volume, claim);
+        return 0;
+    }
     if (claim->state == CSI_TAKEN &&
         (claim->mode == CSI_READ || claim->mode == CSI_WRITE))
         return volume_take_claim(volume, claim, known, error);

@@ -37,9 +37,13 @@ const char *jobspec_csi_remote_id(const struct nm_csi_volume *volume);
 bool jobspec_csi_mount_options_are_equal(const struct nm_csi_mount_options *left,
                                          const struct nm_csi_mount_options *right);
 
+/* The error of a claim that must wait. Clients of Nomad retry after this text, too. */
+#define JOBSPEC_CSI_SAYS_TAKEN "volume max claims reached"
+
 /* Acquires a claim, continues releasing it, or frees it, depending on the claim's state.
  * Changes `volume`, or returns an error. `known` is true if the claim's allocation
- * exists. Returns -ENOENT if the operation needs the allocation and `known` is false. */
+ * exists. Returns -ENOENT if the operation needs the allocation and `known` is false.
+ * A recovered claim describes a mount that exists, so it is always added. */
 int jobspec_csi_claim(struct nm_csi_volume *volume,
                       const struct nm_csi_volume_claim *claim, bool known,
                       struct nm_error *reterr);

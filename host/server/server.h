@@ -293,11 +293,13 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 #define SERVER_SPEAKS_KEPT_REKEY 26
 /* Version 27 also stores unmatched_groups and superseded_index of a job's health. */
 #define SERVER_SPEAKS_HEALTH_HISTORY 27
+/* Version 28 also stores the claims of CSI volumes that nodes report after a restore. */
+#define SERVER_SPEAKS_RECOVERED_CLAIMS 28
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not
  * know. A new effect of an existing entry also needs a version, and a member of the entry
  * that requests it. */
-#define SERVER_SPEAKS_OWN SERVER_SPEAKS_HEALTH_HISTORY
+#define SERVER_SPEAKS_OWN SERVER_SPEAKS_RECOVERED_CLAIMS
 /* Returns true if all servers of this region have at least this protocol version
  * (SERVER_SPEAKS), so that the log can contain entries that need it. */
 bool server_all_speak(const struct server *server, int64_t version);

@@ -18,7 +18,6 @@
 #include "client/node/node.h"
 #include "client/state/server_read.h"
 #include "client/task/task.h"
-#include "client/volumes/host_volumes.h"
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
@@ -317,40 +316,6 @@ static bool alloc_continues_forgotten(const struct nm_alloc *alloc,
            (holder->forgotten || alloc->job->create_index != other->job->create_index);
 }
 
-static const char *volume_name_csi_writer(const struct nm_alloc *alloc,
-                                          const struct nm_volume_request *volume,
-                                          struct nm_arena *arena)
-{
-    if (!nm_streq(volume->type, "csi") || volume->read_only ||
-        nm_streq(volume->access_mode, "multi-node-multi-writer"))
-        return NULL;
-    return host_volume_source_name(alloc, volume, arena);
-}
-
-/* Returns true if both allocations write to a CSI volume that allows one writer. The
- * claims of the servers prevent this, unless a restore has removed that of `holder`. */
-static bool alloc_shares_forgotten_claim(const struct alloc_runner *alloc,
-                                         const struct alloc_runner *holder,
-                                         struct nm_arena *arena)
-{
-    _cleanup_(nm_map_freep) struct nm_map *held = nm_map_new();
-    const char *name;
-
-    if (!holder->forgotten ||
-        !nm_streq(alloc->alloc->namespace, holder->alloc->namespace))
-        return false;
-    for (uint32_t i = 0; i < holder->tg->volumes.n; i++)
-        if ((name =
-                 volume_name_csi_writer(holder->alloc, holder->tg->volumes.v[i], arena)))
-            nm_map_put(held, name, held);
-    for (uint32_t i = 0; i < alloc->tg->volumes.n; i++)
-        if ((name =
-                 volume_name_csi_writer(alloc->alloc, alloc->tg->volumes.v[i], arena)) &&
-            nm_map_get(held, name))
-            return true;
-    return false;
-}
-
 static bool allocs_exclude_each_other(const struct alloc_runner *alloc,
                                       const struct alloc_runner *holder)
 {
@@ -362,8 +327,7 @@ static bool allocs_exclude_each_other(const struct alloc_runner *alloc,
     nomad_strings wanted = alloc_list_exclusive(alloc, with_devices, arena);
     nomad_strings held = alloc_list_exclusive(holder, with_devices, arena);
 
-    if (alloc_continues_forgotten(alloc->alloc, holder) ||
-        alloc_shares_forgotten_claim(alloc, holder, arena))
+    if (alloc_continues_forgotten(alloc->alloc, holder))
         return true;
     for (uint32_t i = 0; i < wanted.n; i++)
         if (nm_strings_has(&held, wanted.v[i]))

@@ -7,6 +7,7 @@
 #include "base/text/strings.h"
 #include "client/allocation/allocation.h"
 #include "client/node/node.h"
+#include "client/volumes/volumes.h"
 #include "jobspec/jobspec.h"
 
 #define RETRY_NS (5 * NM_SECOND)
@@ -41,7 +42,8 @@ static void purged_report_on_answer(const struct nm_error *error, void *response
               purged_report_on_retry, client);
 }
 
-/* Lists the allocations that still run although the servers do not know them. */
+/* Lists what a restore can have removed: the allocations that still run although the
+ * servers do not know them, and the claims of volumes. */
 static void purged_report_add_forgotten(struct client *client,
                                         struct nm_alloc_update_request *request)
 {
@@ -63,6 +65,7 @@ static void purged_report_add_forgotten(struct client *client,
         if (alloc->forgotten && alloc->phase < ALLOC_DEAD)
             nm_list_push(arena, &request->forgotten,
                          NM_COPY(arena, nm_alloc_tombstone, &tombstone));
+        alloc_volumes_list_claims(alloc, arena, &request->claims);
     }
 }
 

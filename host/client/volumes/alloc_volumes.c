@@ -207,24 +207,47 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
     volume_run_step(volume);
 }
 
-static void volume_send_claim(struct alloc_volume *volume)
+static struct nm_csi_volume_claim_request *
+volume_describe_claim(const struct alloc_volume *volume, struct nm_arena *arena)
 {
-    struct nm_csi_volume_claim_request *rq = NM_MAKE(nm_csi_volume_claim_request);
     const struct alloc_runner *alloc = volume->all->alloc;
     const struct nm_volume_request *want = volume_request_find(alloc, volume->name);
+    struct nm_csi_volume_claim_request claim = {
+        .volume_id = volume->id,
+        .allocation_id = alloc->id,
+        .node_id = alloc->client->node.id,
+        .claim = volume->read_only ? CLAIM_READ : CLAIM_WRITE,
+        .access_mode = want ? want->access_mode : "",
+        .attachment_mode = want ? want->attachment_mode : "",
+        .opt.namespace = alloc->alloc->namespace,
+    };
+
+    return NM_COPY(arena, nm_csi_volume_claim_request, &claim);
+}
+
+static void volume_send_claim(struct alloc_volume *volume)
+{
+    struct nm_csi_volume_claim_request *rq = volume_describe_claim(volume, NULL);
+    const struct alloc_runner *alloc = volume->all->alloc;
 
     volume->touched = true;
-    rq->volume_id = volume->id;
-    rq->allocation_id = alloc->id;
-    rq->node_id = alloc->client->node.id;
-    rq->claim = volume->read_only ? CLAIM_READ : CLAIM_WRITE;
-    rq->access_mode = want ? want->access_mode : "";
-    rq->attachment_mode = want ? want->attachment_mode : "";
     node_write(alloc->client, &rq->opt);
     rq->opt.namespace = alloc->alloc->namespace;
     volume->call = rpc_call(alloc->client->servers, RPC_csi_volume_claim, rq,
                             volume_on_claimed, volume);
     nm_unref(rq);
+}
+
+static bool volume_release_may_retry(const struct alloc_volume *volume,
+                                     const struct nm_error *error)
+{
+    enum rpc_why why = rpc_error_reason(error);
+
+    /* Servers that return with a restored state may not know the claim yet. */
+    if (!volume_client(volume)->leaving &&
+        (rpc_error_is_unanswered(error) || why == RPC_WHY_VOLUME_TAKEN))
+        return true;
+    return why != RPC_WHY_NOT_FOUND && volume->failures < RELEASE_TRIES;
 }
 
 static void volume_on_claim_released(const struct nm_error *error, void *resp, void *arg)
@@ -233,8 +256,7 @@ static void volume_on_claim_released(const struct nm_error *error, void *resp, v
 
     (void)resp;
     volume->call = NULL;
-    if (error && rpc_error_reason(error) != RPC_WHY_NOT_FOUND &&
-        volume->failures < RELEASE_TRIES) {
+    if (error && volume_release_may_retry(volume, error)) {
         volume_schedule_step(volume, volume_next_backoff(volume));
         return;
     }
@@ -660,6 +682,17 @@ bool alloc_has_volumes(const struct alloc_runner *alloc)
         if (alloc->volumes->v[i].st != VOL_GONE)
             return true;
     return false;
+}
+
+void alloc_volumes_list_claims(const struct alloc_runner *alloc, struct nm_arena *arena,
+                               nm_list *claims)
+{
+    for (size_t i = 0; alloc->volumes && i < alloc->volumes->n; i++) {
+        const struct alloc_volume *volume = &alloc->volumes->v[i];
+
+        if (volume->plugin && volume->st != VOL_GONE)
+            nm_list_push(arena, claims, volume_describe_claim(volume, arena));
+    }
 }
 
 void client_volumes_retry(struct client *client)

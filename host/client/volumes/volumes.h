@@ -24,6 +24,10 @@ void alloc_volumes_cancel(struct alloc_runner *alloc);
 void alloc_volumes_release(struct alloc_runner *alloc);
 /* Returns true if a volume is still mounted or claimed. */
 bool alloc_has_volumes(const struct alloc_runner *alloc);
+/* Appends the claims that servers have granted, and that are not released yet, as
+ * nm_csi_volume_claim_request. */
+void alloc_volumes_list_claims(const struct alloc_runner *alloc, struct nm_arena *arena,
+                               nm_list *claims);
 /* Retries volumes that wait for a storage plugin, after one has become healthy. */
 void client_volumes_retry(struct client *client);
 /* Returns true if ending allocations still need its storage plugin to unmount. */

@@ -13,6 +13,7 @@
 #include "endpoints/list_budget.h"
 #include "endpoints/node_epoch.h"
 #include "endpoints/node_load.h"
+#include "jobspec/admission/governance.h"
 
 #define BATCH_WAIT (50 * NM_MILLISECOND)
 #define BATCH_MAX 12u /* reports in one log entry, so that applying it stays short */
@@ -33,6 +34,7 @@
 #define FORGOTTEN_MAX 2000u
 #define FORGOTTEN_BYTES_MAX 2048u
 #define FORGOTTEN_STOP_MAX_NS NM_HOUR
+#define CLAIM_MODE_BYTES_MAX 32u
 
 /* ---- GetClientAllocs --------------------------------------------------------------- */
 
@@ -730,6 +732,55 @@ static void node_add_forgotten(struct endpoint_call *call,
     nm_list_push(call->arena, &request->new_tombstones, tombstone);
 }
 
+/* Adds a claim that the calling node reports after a restore, unless the state shows that
+ * the node cannot have it. */
+static void node_add_claim(struct endpoint_call *call,
+                           const struct nm_csi_volume_claim_request *reported,
+                           struct nm_eval_reap_request *request)
+{
+    const struct store *store = endpoint_store(call);
+    const struct nm_node *node = call->caller.node;
+    const char *ns = nm_s(reported->opt.namespace);
+    const struct nm_namespace *namespace = store_namespace(store, ns);
+    const struct nm_csi_volume *volume =
+        store_csi_volume(store, ns, nm_s(reported->volume_id));
+    const struct nm_alloc *alloc = store_alloc(store, nm_s(reported->allocation_id));
+    struct nm_csi_volume_claim_request *claim;
+
+    if (!volume || !namespace || !namespace_allows_pool(namespace, node->node_pool) ||
+        !nm_is_uuid(nm_s(reported->allocation_id)) ||
+        (alloc && !nm_streq(alloc->node_id, node->id)) ||
+        strlen(nm_s(reported->access_mode)) > CLAIM_MODE_BYTES_MAX ||
+        strlen(nm_s(reported->attachment_mode)) > CLAIM_MODE_BYTES_MAX)
+        return;
+    claim = NM_NEW(call->arena, nm_csi_volume_claim_request);
+    claim->opt.namespace = ns;
+    claim->volume_id = reported->volume_id;
+    claim->allocation_id = reported->allocation_id;
+    claim->node_id = nm_arena_str(call->arena, node->id);
+    claim->external_node_id =
+        nm_s(csi_get_external_node_id(store, volume, node->id, call->arena, NM_UNREAD));
+    claim->claim = reported->claim == CSI_READ ? CSI_READ : CSI_WRITE;
+    claim->access_mode = reported->access_mode;
+    claim->attachment_mode = reported->attachment_mode;
+    nm_list_push(call->arena, &request->claims, claim);
+}
+
+/* Adds what replaces the restore marker of the calling node. */
+static void node_add_restore_report(struct endpoint_call *call,
+                                    struct nm_eval_reap_request *request)
+{
+    const struct nm_alloc_update_request *in = call->req;
+
+    for (uint32_t i = 0; i < NM_MIN(in->forgotten.n, FORGOTTEN_MAX); i++)
+        node_add_forgotten(call, in->forgotten.v[i], request);
+    if (!server_cluster_speaks(call->server, SERVER_SPEAKS_RECOVERED_CLAIMS))
+        return;
+    for (uint32_t i = 0; i < NM_MIN(in->claims.n, FORGOTTEN_MAX); i++)
+        if (in->claims.v[i])
+            node_add_claim(call, in->claims.v[i], request);
+}
+
 static void node_delete_tombstones(struct endpoint_call *call)
 {
     const struct nm_alloc_update_request *in = call->req;
@@ -739,8 +790,7 @@ static void node_delete_tombstones(struct endpoint_call *call)
     for (uint32_t i = 0; i < in->tombstones.n; i++)
         node_select_tombstone(call, in->tombstones.v[i], request);
     if (node && nm_strings_has(&request->tombstones, node->id)) /* its restore marker */
-        for (uint32_t i = 0; i < NM_MIN(in->forgotten.n, FORGOTTEN_MAX); i++)
-            node_add_forgotten(call, in->forgotten.v[i], request);
+        node_add_restore_report(call, request);
     if (request->tombstones.n)
         endpoint_propose(call, FSM_eval_delete, request, node_on_tombstones_deleted);
     else

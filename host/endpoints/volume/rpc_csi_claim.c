@@ -23,6 +23,20 @@ static bool caller_acts_for_node(const struct endpoint_call *call)
     return call->caller.node || acl_is_management(call->caller.acl);
 }
 
+/* Fails the call if a restore can have removed claims of the volume. Clients retry. */
+static bool csi_claim_refuse_unreported(struct endpoint_call *call,
+                                        const struct nm_csi_volume *volume)
+{
+    const char *node_id = csi_find_unreported_node(endpoint_store(call), volume);
+
+    if (node_id)
+        endpoint_fail_http(call, 409,
+                           JOBSPEC_CSI_SAYS_TAKEN ": node %.8s has not reported its "
+                                                  "volumes since the snapshot restore",
+                           node_id);
+    return node_id != NULL;
+}
+
 /* ---- mount options ----------------------------------------------------------------- */
 
 /* Checks that the options of a job do not weaken those that the volume's owner has set.
@@ -256,7 +270,8 @@ static void csi_volume_claim(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
-    if (csi_claim_refuse_deleted(call, volume))
+    if (csi_claim_refuse_deleted(call, volume) ||
+        csi_claim_refuse_unreported(call, volume))
         return;
     req = call->state = NM_SHALLOW(call->arena, nm_csi_volume_claim_request, in);
     req->opt.namespace = endpoint_ns(call);
@@ -308,8 +323,8 @@ static void detach_on_forced(void *arg, const struct nm_error *error,
     detach_on_released(arg, error);
 }
 
-/* Detaches the volume from a node whose claim a restore has removed. The state does not
- * show whether the node still has a mount, so only an operator can decide this. Returns
+/* Detaches the volume from a node that has not reported its claim after a restore. The
+ * node can still have a mount, so only an operator can decide this. Returns
  * false for other callers, and if there is nothing to detach or the node has a claim. */
 static bool detach_force(struct csi_claim_detach *detach,
                          const struct nm_csi_volume *volume, const char *node_id)
@@ -322,7 +337,7 @@ static bool detach_force(struct csi_claim_detach *detach,
 
     if (call->caller.node || !acl_is_management(call->caller.acl) || !plugin ||
         nm_empty(external_node_id) || !csi_volume_needs_attachment(volume, plugin) ||
-        csi_storage_is_on_node(store, volume, node_id))
+        csi_storage_is_on_node(store, volume, node_id, external_node_id))
         return false;
     detach->busy = 1;
     csi_detach_by_controller(call->server, volume, external_node_id, detach_on_forced,
@@ -408,6 +423,8 @@ static void csi_volume_unpublish(struct endpoint_call *call)
         endpoint_fail_http(call, 0, "missing volume claim");
     } else if (!volume) {
         endpoint_fail_http(call, 0, "no such volume");
+    } else if (csi_claim_refuse_unreported(call, volume)) {
+        return;
     } else if (nm_empty(in->claim->allocation_id)) {
         detach_release_node(detach, endpoint_keep(call, volume), in->claim->node_id);
     } else {

@@ -761,6 +761,11 @@ static void removal_delete_next(struct csi_volume_removal *removal)
                            volume->plugin_id, id);
     } else if (jobspec_csi_in_use(volume)) { /* check before the storage deletes it */
         endpoint_fail_http(removal->call, 0, "volume in use: %s", id);
+    } else if (csi_find_unreported_node(endpoint_store(removal->call), volume)) {
+        endpoint_fail_http(removal->call, 409,
+                           "volume in use: %s: not all nodes have reported their volumes "
+                           "since the snapshot restore; try again in five minutes",
+                           id);
     } else if (csi_owner_check_unshared(removal->call, volume, "deleting it", &error) <
                    0 ||
                csi_owner_check_secrets(removal->call, volume->namespace,

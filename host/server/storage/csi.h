@@ -67,9 +67,14 @@ void csi_release(struct server *server, const char *ns, const char *volume,
                  const struct nm_csi_volume_claim *claim, csi_released_cb *cb, void *arg);
 /* Returns true if a volume with the same plugin and external ID has a claim. */
 bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume *volume);
-/* Returns true if such a volume has a claim that the node has not unmounted yet. */
+/* Returns the ID of a node that can have a claim of the volume which a restore has
+ * removed, and that has not reported its claims yet. Returns NULL if there is none. */
+const char *csi_find_unreported_node(const struct store *store,
+                                     const struct nm_csi_volume *volume);
+/* Returns true if a volume with the same storage has a claim that the node has not
+ * unmounted yet. `external_node_id` also finds the machine under another node ID. */
 bool csi_storage_is_on_node(const struct store *store, const struct nm_csi_volume *volume,
-                            const char *node_id);
+                            const char *node_id, const char *external_node_id);
 /* Asks a controller to detach the storage, whatever claims exist. Calls `cb` like
  * csi_ask_controller(). */
 void csi_detach_by_controller(struct server *server, const struct nm_csi_volume *volume,

@@ -16,7 +16,10 @@
  * [R3] A controller detaches a volume from a node only when the node has unmounted all
  * claims of its storage, which several volumes can name.
  *
- * [R4] A purged or lost allocation keeps its claims while its tasks can still run. */
+ * [R4] A purged or lost allocation keeps its claims while its tasks can still run.
+ *
+ * [R5] After a restore, nodes report their claims. Until all have done
+ * so, no claim of a restored volume is granted or released. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "base/backoff.h"
@@ -251,11 +254,23 @@ bool csi_storage_is_in_use(const struct store *store, const struct nm_csi_volume
     return storage_find_volume(store, volume, volume_is_in_use, NULL) != NULL;
 }
 
-/* Returns true if the volume can be mounted on the node with the ID `arg`. A client
+const char *csi_find_unreported_node(const struct store *store,
+                                     const struct nm_csi_volume *volume)
+{
+    struct store_iter markers =
+        store_scan(store, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, "", "", NULL);
+    const struct nm_alloc_tombstone *marker = store_next(&markers);
+
+    return marker && volume->create_index < marker->restore_index ? marker->node_id
+                                                                  : NULL;
+}
+
+/* Returns true if the volume can be mounted on the node of the claim `arg`. A client
  * reports the end of an allocation before it has unmounted its volumes [R3]. */
 static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *arg)
 {
     const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+    const struct nm_csi_volume_claim *of_node = arg;
 
     for (size_t k = 0; k < NM_COUNT(all); k++)
         for (uint32_t i = 0; i < all[k]->n; i++) {
@@ -265,16 +280,21 @@ static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *ar
 
             if (past && past->state != CSI_LEAVING)
                 continue; /* the node has unmounted it */
-            if (nm_streq(claim->node_id, arg))
+            if (nm_streq(claim->node_id, of_node->node_id) ||
+                (!nm_empty(claim->external_node_id) &&
+                 nm_streq(claim->external_node_id, of_node->external_node_id)))
                 return true;
         }
     return false;
 }
 
 bool csi_storage_is_on_node(const struct store *store, const struct nm_csi_volume *volume,
-                            const char *node_id)
+                            const char *node_id, const char *external_node_id)
 {
-    return storage_find_volume(store, volume, volume_is_on_node, node_id) != NULL;
+    struct nm_csi_volume_claim of_node = { .node_id = node_id,
+                                           .external_node_id = external_node_id };
+
+    return storage_find_volume(store, volume, volume_is_on_node, &of_node) != NULL;
 }
 
 void csi_detach_by_controller(struct server *server, const struct nm_csi_volume *volume,
@@ -315,7 +335,7 @@ static void release_detach_by_controller(struct csi_release *release,
         return;
     }
     if (csi_storage_is_on_node(server_store(release->server), volume,
-                               release->claim->node_id)) {
+                               release->claim->node_id, external_node_id)) {
         release_store_state(release, CSI_FREE);
         return;
     }
@@ -457,7 +477,8 @@ static bool claim_is_unused(const struct store *store,
 }
 
 /* Lists the claims that are no longer used, by allocation, with the step that each has
- * reached. Returns true if further claims only wait for the end of their tasks. */
+ * reached. Returns true if further claims only wait for the end of their tasks [R4], or
+ * for the reports of nodes [R5]. */
 static bool volume_list_unused_claims(struct server *server,
                                       const struct nm_csi_volume *volume,
                                       struct nm_arena *arena, nm_dict *ret)
@@ -465,6 +486,8 @@ static bool volume_list_unused_claims(struct server *server,
     const nm_dict *now[] = { &volume->read_claims, &volume->write_claims };
     bool awaits_stop = false;
 
+    if (csi_find_unreported_node(server_store(server), volume))
+        return true;
     for (uint32_t i = 0; i < volume->past_claims.n; i++)
         nm_dict_put(arena, ret, volume->past_claims.k[i], volume->past_claims.v[i]);
     for (size_t k = 0; k < NM_COUNT(now); k++)
@@ -567,13 +590,28 @@ static void csi_on_plugin(struct server_csi *csi, const struct nm_csi_plugin *pl
     }
 }
 
+/* Returns true if the volume has a claim that no end of an allocation will release. */
+static bool volume_has_unused_claim(const struct store *store,
+                                    const struct nm_csi_volume *volume)
+{
+    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+
+    for (size_t k = 0; k < NM_COUNT(all); k++)
+        for (uint32_t i = 0; i < all[k]->n; i++) {
+            const struct nm_csi_volume_claim *claim = all[k]->v[i];
+
+            if (claim->is_recovered && claim_is_unused(store, claim))
+                return true;
+        }
+    return volume->past_claims.n > 0;
+}
+
 static void csi_on_fact(struct server *server, uint64_t index,
                         const struct fsm_fact *fact, void *arg)
 {
     struct server_csi *csi = arg;
     const struct nm_csi_volume *volume = fact->obj;
 
-    (void)server;
     (void)index;
     if (!csi->enabled)
         return;
@@ -582,7 +620,8 @@ static void csi_on_fact(struct server *server, uint64_t index,
         csi_on_alloc(csi, fact->obj, fact->kind == FACT_ALLOC_DELETED);
     else if (fact->kind == FACT_CSI_PLUGIN)
         csi_on_plugin(csi, fact->obj, fact->old);
-    else if (fact->kind == FACT_CSI_VOLUME && volume->past_claims.n)
+    else if (fact->kind == FACT_CSI_VOLUME &&
+             volume_has_unused_claim(server_store(server), volume))
         volume_watch_start(csi, volume->namespace, volume->id, CLIENT_TIME);
 }
 

@@ -256,22 +256,23 @@ def test_volume_returns_to_its_node_after_a_restore():
     agent.cli('node', 'eligibility', '-disable', first['NodeID'])
     agent.cli('alloc', 'stop', '-detach', first['ID'])
     agent.until(lambda: len(starts.read_text()) == 2, 'the start on the other node')
-    second, = [alloc for alloc in agent.allocs('db') if alloc['ID'] != first['ID']]
     agent.cli('operator', 'snapshot', 'restore', '/tmp/snapshot')
-    agent.until(lambda: subprocess.run(['pgrep', '-fx', 'sleep 600'], capture_output=True).returncode, 'the end of the newer task')
-    agent.cli('volume', 'detach', 'db', second['NodeID'])
     agent.until(lambda: len(starts.read_text()) == 3, 'the start of the restored allocation', timeout=120)
     assert attached.read_text() == first_node
 
 
-def test_restored_job_waits_for_the_writer_of_its_volume():
-    agent = agent_start('raw_exec')
-    plugin_run(agent, driver='raw_exec')
+@pytest.mark.parametrize('nodes', [1, 2])
+def test_restored_job_waits_for_the_writer_of_its_volume(nodes):
+    launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
+    (agent,), _ = cluster_start(servers=1, clients=nodes)
+    plugin_run(agent, nodes=nodes, driver='raw_exec')
     volume_create(agent, 'db')
     folder = agent.dir / 'storage/volumes/vol-db'
     job_run(agent, 'old', 'db', 'echo old >> /data/log; exec sleep 600', type_='service')
     agent.until((folder / 'log').exists, 'the first start')
     agent.cli('operator', 'snapshot', 'save', '/tmp/snapshot')
+    if nodes == 2:
+        agent.cli('node', 'eligibility', '-disable', agent.allocs('old')[0]['NodeID'])
     agent.cli('job', 'stop', '-detach', 'old')
     wait_until_unused(agent, 'db')
     script = "trap '' INT TERM; echo new >> /data/log; until test -e /data/end; do sleep 0.1; done; echo ended >> /data/log"
@@ -279,7 +280,8 @@ def test_restored_job_waits_for_the_writer_of_its_volume():
     agent.cli('job', 'run', '-detach', agent.job_file(job.replace('kill_timeout = "1s"', 'kill_timeout = "30s"')))
     agent.until(lambda: 'new' in (folder / 'log').read_text(), 'the second writer')
     agent.cli('operator', 'snapshot', 'restore', '/tmp/snapshot')
-    agent.until(lambda: 'Waiting for resources' in str(agent.allocs('old')), 'the wait of the restored job')
+    agent.until(lambda: 'Waiting for volume' in str(agent.allocs('old')), 'the wait of the restored job')
+    agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'] == 2, 'the claim of the newer writer')
     (folder / 'end').touch()
     agent.until(lambda: (folder / 'log').read_text().split() == ['old', 'new', 'ended', 'old'], 'one writer after the other')
 
