@@ -237,6 +237,77 @@ static void volume_is_reserved_for_its_allocations(void **state)
         store_csi_volume(world->server->store, "default", "db")->read_claims.n, 0);
 }
 
+#define FORGOTTEN_ID "0f0f0f0f-0000-4000-8000-000000000001"
+
+static void restore_marker_add(struct world *world, const struct toy *toy)
+{
+    struct nm_eval_reap_request *request = REQ(world, nm_eval_reap_request);
+    struct nm_alloc_tombstone *marker = NM_NEW(nm_arena_of(request), nm_alloc_tombstone);
+
+    marker->id = marker->node_id = toy->id;
+    marker->expire_time = server_now(world->server) + NM_HOUR;
+    marker->restore_index = INT64_MAX;
+    marker->node_is_newer = true;
+    nm_list_push(nm_arena_of(request), &request->new_tombstones, marker);
+    server_propose(world->server, FSM_eval_delete, &nm_eval_reap_request_schema, request,
+                   NULL, NULL);
+    world_advance(world, NM_SECOND);
+}
+
+/* Sends the report that replaces a restore marker, and returns the number of writers. */
+static uint32_t claim_report(struct world *world, const struct toy *toy,
+                             const char *alloc)
+{
+    struct nm_alloc_update_request *request = REQ(world, nm_alloc_update_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_csi_volume_claim_request *claim =
+        NM_NEW(arena, nm_csi_volume_claim_request);
+
+    claim->volume_id = "db";
+    claim->opt.namespace = "default";
+    claim->allocation_id = alloc;
+    claim->node_id = world->toy[1].id;
+    claim->external_node_id = "n1";
+    claim->claim = CSI_WRITE;
+    nm_list_push(arena, &request->claims, claim);
+    nm_strings_push(arena, &request->tombstones, toy->id);
+    request->opt.auth_token = toy->secret;
+    world_call(world, RPC_node_update_alloc, request);
+    return store_csi_volume(world->server->store, "default", "db")->write_claims.n;
+}
+
+static void node_recovers_only_its_own_claims(void **state)
+{
+    struct world *world = *state;
+    const struct toy *thief = &world->toy[0], *owner = &world->toy[1];
+    const char *alloc;
+    char refusal[128];
+
+    volume_register(world);
+    alloc = job_place(world, "db", owner, VOLUME_BLOCK(""));
+    assert_int_equal(claim_report(world, thief, FORGOTTEN_ID), 0); /* without a restore */
+    restore_marker_add(world, thief);
+    assert_int_equal(claim_report(world, thief, alloc), 0);
+
+    restore_marker_add(world, owner);
+    snprintf(refusal, sizeof refusal,
+             "%s: node %.8s has not reported its volumes since the snapshot restore",
+             JOBSPEC_CSI_SAYS_TAKEN, owner->id);
+    call_fails(world, RPC_csi_volume_claim,
+               request_from_json(world, RPC_csi_volume_claim, owner->secret, CLAIM, alloc,
+                                 owner->id, CSI_WRITE, 0),
+               409, refusal);
+    restore_marker_add(world, thief);
+    assert_int_equal(claim_report(world, thief, FORGOTTEN_ID), 1);
+    world_advance(world, 15 * NM_SECOND);
+    assert_string_equal(controller_log, "");
+    assert_int_equal(claim_report(world, owner, alloc), 2);
+    world_advance(world, 15 * NM_SECOND);
+    assert_string_equal(controller_log, "-n0");
+    assert_int_equal(
+        store_csi_volume(world->server->store, "default", "db")->write_claims.n, 1);
+}
+
 /* Lets a node without the plugin's job report a controller that cannot attach. */
 static const struct nm_csi_plugin *controller_forge(struct world *world, bool is_required)
 {
@@ -1616,6 +1687,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         HOSTILE_TEST(volume_is_reserved_for_its_allocations),
+        HOSTILE_TEST(node_recovers_only_its_own_claims),
         HOSTILE_TEST(node_cannot_falsify_a_controller),
         HOSTILE_TEST(node_cannot_add_a_controller),
         HOSTILE_TEST(controller_without_job_gets_no_mount_flags),
