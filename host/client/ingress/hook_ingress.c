@@ -78,6 +78,7 @@ struct ingress_hook {
     struct ingress_file routes_file, certificates_file;
     struct mesh_call collect; /* its timer writes the certificates */
     bool is_collecting;       /* the timer of `collect` is running */
+    int64_t certificates_end_ns; /* the first expiry in certificates_file.input, or 0 */
     bool lacks_space;         /* the last file omits certificates */
     bool has_routes;          /* the routes file exists */
     bool hook;                /* the task's start waits for this hook */
@@ -328,6 +329,8 @@ static void ingress_file_on_written(void *arg, const struct nm_error *error)
     }
     file->is_written = !error;
     ingress_file_await_load(file);
+    if (file == &in->certificates_file && !error)
+        proxy_set_certificate_end(in->task, in->certificates_end_ns);
     if (file != &in->routes_file)
         return;
     if (error)
@@ -473,10 +476,14 @@ static void ingress_write_certificates(void *arg)
         return;
     input = ingress_input_new();
     space = NM_MIN(space, CERTIFICATES_SPACE_MAX);
+    in->certificates_end_ns = 0;
     for (size_t i = 0; i < in->certificates_n; i++) {
         if (!in->certificates[i]->key.n)
             continue;
         total++;
+        if (!in->certificates_end_ns ||
+            in->certificates[i]->end_ns < in->certificates_end_ns)
+            in->certificates_end_ns = in->certificates[i]->end_ns;
         input_add_fitting_certificate(input, nm_buf_cstr(&in->certificates[i]->chain),
                                       nm_buf_cstr(&in->certificates[i]->key), &space);
     }

@@ -6,12 +6,17 @@
  *
  * The task starts when all files exist. After a renewal, change_mode applies when all new
  * files are written. The time of the next renewal is saved with the task, so a restart of
- * the agent neither signals nor restarts the task. */
+ * the agent neither signals nor restarts the task.
+ *
+ * This hook also watches the expiry of all certificates in the task's files, including
+ * those of a proxy. An expired one is a fault: the task runs, but its peers refuse it. */
 #include "client/mesh/mesh.h"
 #include "client/state/record.h"
 #include "client/task/task_run.h"
 
 #define RENEWED "Certificate was renewed"
+/* Timers use the monotonic clock, but certificates expire by the wall clock. */
+#define EXPIRY_CHECK_NS NM_MINUTE
 
 struct provided_certificate {
     struct certificates_hook *all;
@@ -49,6 +54,46 @@ static uint32_t task_hash_names(const struct task_runner *task)
     return sum;
 }
 
+/* Returns the Unix time at which the first certificate of the task expires, or 0. */
+static int64_t task_get_certificate_end(const struct task_runner *task)
+{
+    int64_t end_ns = task->certificate_end_ns;
+
+    for (uint32_t i = 0; i < task->certificates.n; i++) {
+        const struct nm_saved_certificate *saved = task->certificates.v[i];
+
+        if (saved->end_ns && (!end_ns || saved->end_ns < end_ns))
+            end_ns = saved->end_ns;
+    }
+    return end_ns;
+}
+
+static void task_check_certificate_end(void *arg)
+{
+    struct task_runner *task = arg;
+    struct nm_env *env = task->alloc->client->env;
+    int64_t end_ns = task_get_certificate_end(task), left_ns = end_ns - env_now(env);
+    bool has_expired = end_ns && left_ns <= 0;
+
+    if (left_ns > 0)
+        env_timer(env, &task->certificate_timer, NM_MIN(left_ns, EXPIRY_CHECK_NS),
+                  task_check_certificate_end, task);
+    if (task->has_expired_certificate == has_expired)
+        return;
+    task->has_expired_certificate = has_expired;
+    task_runner_save(task);
+    alloc_runner_changed(task->alloc);
+}
+
+void proxy_set_certificate_end(struct task_runner *task, int64_t end_ns)
+{
+    if (task->certificate_end_ns != end_ns) {
+        task->certificate_end_ns = end_ns;
+        task_runner_save(task);
+    }
+    task_check_certificate_end(task);
+}
+
 static void certificates_end_hook(struct certificates_hook *all,
                                   const struct nm_error *error)
 {
@@ -69,6 +114,7 @@ static void provided_save(const struct provided_certificate *certificate)
     saved->names = certificate->signed_names;
     NM_SET(nm_saved_certificate, saved, names);
     saved->renew_ns = certificate->certificate->renew_ns;
+    saved->end_ns = certificate->certificate->end_ns;
     task->certificates =
         record_copy_dict(&nm_saved_certificate_schema, &task->certificates, arena);
     nm_arena_free(task->certificates_arena);
@@ -76,6 +122,7 @@ static void provided_save(const struct provided_certificate *certificate)
     nm_dict_put(arena, &task->certificates,
                 nm_arena_str(arena, certificate->certificate->identity), saved);
     task_runner_save(task);
+    task_check_certificate_end(task);
 }
 
 static void provided_on_written(void *arg, const struct nm_error *error)
@@ -225,12 +272,15 @@ void hook_certificates_recovered(struct task_runner *task)
     if (!task->hook_data[HOOK_certificates])
         task->hook_data[HOOK_certificates] = certificates_new(task, true);
     hook_certificates_update(task);
+    env_timer(task->alloc->client->env, &task->certificate_timer, 0,
+              task_check_certificate_end, task);
 }
 
 void hook_certificates_stop(struct task_runner *task)
 {
     struct certificates_hook *all = nm_take(&task->hook_data[HOOK_certificates]);
 
+    env_timer_cancel(task->alloc->client->env, &task->certificate_timer);
     for (size_t i = 0; all && i < all->n; i++) {
         certificate_free(all->v[i].certificate);
         secret_files_cancel(all->v[i].writing);

@@ -30,7 +30,6 @@ struct own_proxy {
     bool has_newer_input; /* the input has changed since `rendering` began */
     struct secret_files *writing;
     int64_t certificate_end_ns; /* Unix time; of the files that are being written */
-    struct nm_timer expiry;     /* at task->certificate_end_ns */
     bool has_files;
     bool hook; /* the task's start waits for this hook */
 };
@@ -219,25 +218,6 @@ static void proxy_end_hook(struct own_proxy *proxy, const struct nm_error *error
     task_runner_hook_end(proxy->task, error);
 }
 
-/* Makes an expired certificate in the proxy's files a fault of its allocation. The proxy
- * then runs and answers, but all its connections fail. */
-static void proxy_check_expiry(void *arg)
-{
-    struct own_proxy *proxy = arg;
-    struct task_runner *task = proxy->task;
-    struct nm_env *env = task->alloc->client->env;
-    int64_t left_ns = task->certificate_end_ns - env_now(env);
-    bool has_expired = task->certificate_end_ns && left_ns <= 0;
-
-    if (left_ns > 0)
-        env_timer(env, &proxy->expiry, left_ns, proxy_check_expiry, proxy);
-    if (task->has_expired_certificate == has_expired)
-        return;
-    task->has_expired_certificate = has_expired;
-    task_runner_save(task);
-    alloc_runner_changed(task->alloc);
-}
-
 static void proxy_on_written(void *arg, const struct nm_error *error)
 {
     struct own_proxy *proxy = arg;
@@ -250,11 +230,7 @@ static void proxy_on_written(void *arg, const struct nm_error *error)
     } else {
         proxy->rewrite.failures = 0;
         proxy->has_files = true;
-        if (proxy->task->certificate_end_ns != proxy->certificate_end_ns) {
-            proxy->task->certificate_end_ns = proxy->certificate_end_ns;
-            task_runner_save(proxy->task);
-        }
-        proxy_check_expiry(proxy);
+        proxy_set_certificate_end(proxy->task, proxy->certificate_end_ns);
     }
     proxy_end_hook(proxy, error);
 }
@@ -433,10 +409,8 @@ void hook_proxy_recovered(struct task_runner *task)
 {
     struct own_proxy *proxy = proxy_get(task);
 
-    if (!proxy)
-        return;
-    proxy->has_files = true;
-    env_timer(task->alloc->client->env, &proxy->expiry, 0, proxy_check_expiry, proxy);
+    if (proxy)
+        proxy->has_files = true;
 }
 
 void hook_proxy_update(struct task_runner *task)
@@ -455,7 +429,6 @@ void hook_proxy_stop(struct task_runner *task)
 
     if (!proxy)
         return;
-    env_timer_cancel(task->alloc->client->env, &proxy->expiry);
     certificate_free(proxy->certificate);
     mesh_call_cancel(task, &proxy->watch);
     mesh_call_cancel(task, &proxy->rewrite);

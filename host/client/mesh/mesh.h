@@ -112,6 +112,9 @@ struct plugin *proxy_find_mesh_plugin(const struct client *client,
                                       const struct nm_task *task);
 
 /* ---- hook_certificates.c ----------------------------------------------------------- */
+/* Sets the Unix time at which the first certificate in the files of a mesh proxy or an
+ * ingress proxy expires. 0: the files have no certificate of the cluster's authority. */
+void proxy_set_certificate_end(struct task_runner *task, int64_t end_ns);
 void hook_certificates_cancel(struct task_runner *task);
 void hook_certificates_update(
     struct task_runner *task); /* the job has changed in place */

@@ -401,8 +401,8 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
         const struct task_runner *task = alloc->tasks[i];
 
         if (jobspec_task_find_mesh_service(alloc->tg, task->task) &&
-            (!task_runner_accepts_requests(task) ||
-             proxy_get_state(task) >= PROXY_EXPIRED))
+            (!task_runner_accepts_requests(task) || task->has_expired_certificate ||
+             proxy_get_state(task) == PROXY_SILENT))
             return false;
     }
     return registration_is_served(registration);
@@ -597,14 +597,18 @@ void proxy_set_silent(struct task_runner *task, bool is_silent)
     alloc_runner_changed(task->alloc);
 }
 
+bool task_runner_lacks_certificate(const struct task_runner *task)
+{
+    return task->has_expired_certificate &&
+           (task->st == TASK_RUNNING || task->st == TASK_RECOVERING);
+}
+
 enum proxy_state proxy_get_state(const struct task_runner *task)
 {
     bool is_running = task->st == TASK_RUNNING || task->st == TASK_RECOVERING;
 
     if (is_running && task->is_silent)
         return PROXY_SILENT;
-    if (is_running && task->has_expired_certificate)
-        return PROXY_EXPIRED;
     if (task->proxy_routes == PROXY_ROUTES_MISSING)
         return is_running ? PROXY_WITHOUT_ROUTES : PROXY_LOADING;
     if (task->proxy_routes == PROXY_ROUTES_AWAITED)

@@ -191,10 +191,12 @@ enum proxy_state {
     PROXY_OUTDATED,
     PROXY_LOADING, /* counts like a pending check */
     PROXY_WITHOUT_ROUTES,
-    PROXY_EXPIRED, /* its certificate */
     PROXY_SILENT
 };
 enum proxy_state proxy_get_state(const struct task_runner *task);
+/* Returns true if the task runs with an expired certificate (mesh/hook_certificates.c).
+ */
+bool task_runner_lacks_certificate(const struct task_runner *task);
 /* Removes the service from the servers or its catalog. (services.c) */
 void service_remove(struct services_registration *registration);
 /* Removes the registrations of a group that an earlier run of the agent may have left. */

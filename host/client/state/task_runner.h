@@ -109,8 +109,9 @@ struct task_runner {
     struct nomad_network network; /* reported by the driver; owned by `run` */
     struct client_services *services;
     bool is_silent;           /* see proxy_set_silent() */
-    int64_t certificate_end_ns;   /* Unix time; in the files of a mesh proxy, or 0 */
-    bool has_expired_certificate; /* that time has passed */
+    int64_t certificate_end_ns;        /* see proxy_set_certificate_end() */
+    bool has_expired_certificate;      /* that one, or one of `certificates` */
+    struct nm_timer certificate_timer; /* at the next expiry */
     bool has_silence_warning; /* this run of the agent has logged `is_silent` */
     bool has_outdated_routes; /* it is a proxy, and has not loaded its routes in time */
     enum proxy_routes proxy_routes; /* read it with proxy_get_state() */

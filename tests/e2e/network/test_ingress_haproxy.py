@@ -10,6 +10,7 @@ import ssl
 import subprocess
 
 from lib import Agent, Unavailable, check_contains, check_equal
+from lib.clock import clock_create
 from lib.container import package_find
 from lib.traefik import check_ambiguous_paths, request
 
@@ -117,7 +118,22 @@ def test_haproxy_serves_routes():
         invalid.unlink()
         until_equal(read_statuses, {'ready'})
 
+    def check_expired_certificate():
+        """Two days pass, and the node cannot write the renewed certificate."""
+        def read_reason():
+            return agent.get('/v1/jobs/health?job=ingress')[0]['Reason']
+
+        secrets, = agent.data.glob('alloc/*/haproxy/secrets')
+        agent.until(lambda: subprocess.run(['mount', secrets, '-o', 'remount,ro']).returncode == 0, 'a folder without open files', WAIT_S)
+        agent.stop()
+        agent.env |= clock_create(agent.dir, 2 * 86400)
+        agent.start()
+        agent.until(lambda: 'its certificate has expired' in read_reason(), 'the fault', WAIT_S)
+        subprocess.run(['mount', secrets, '-o', 'remount,rw'], check=True)
+        until_equal(lambda: agent.get('/v1/jobs/health?job=ingress')[0]['State'], 'healthy')
+
     check_outdated_after_restart()
+    check_expired_certificate()
 
     # The kernel still accepts connections for a proxy that hangs.
     until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})

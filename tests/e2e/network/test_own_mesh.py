@@ -640,14 +640,20 @@ job "api" {
         command = "/bin/sleep"
         args    = ["600"]
       }
+      identity {
+        name        = "own"
+        certificate = true
+        ttl         = "10s"
+      }
     }
   }
 }
 '''
 
 
-def test_expired_certificate_of_a_proxy_is_a_fault():
-    """The node cannot write the renewed certificates while the folder of the proxy is read-only."""
+@pytest.mark.parametrize('task', ['connect-proxy-api', 't'])
+def test_expired_certificate_is_a_fault(task):
+    """The node cannot write the renewed certificates while the folder of the task is read-only."""
     server, = servers_start(1)
     client = client_start([server], 'own', 0)
 
@@ -655,13 +661,13 @@ def test_expired_certificate_of_a_proxy_is_a_fault():
         server.until(lambda: text in '{State}: {Reason}'.format(**server.get('/v1/jobs/health?job=api')[0]), text, WAIT_S)
 
     job_run(server, EXPIRING)
-    folder = secrets_of(client, server.wait_for_alloc('api'), 'connect-proxy-api')
+    folder = secrets_of(client, server.wait_for_alloc('api'), task)
     health_wait('healthy')
     server.until(lambda: not subprocess.run(['mount', '-o', 'remount,ro', folder]).returncode, 'a read-only folder')
-    health_wait('down: Proxy "connect-proxy-api" runs, but its certificate has expired')
+    health_wait(f'down: Task "{task}" runs, but its certificate has expired')
     client.stop()
     client.start()
-    health_wait('down: Proxy "connect-proxy-api" runs, but its certificate has expired')
+    health_wait(f'down: Task "{task}" runs, but its certificate has expired')
     subprocess.run(['mount', '-o', 'remount,rw', folder], check=True)
     health_wait('healthy')
 
