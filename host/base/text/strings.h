@@ -32,4 +32,25 @@ static inline bool nm_strings_has(const nomad_strings *strings, const char *text
     return false;
 }
 
+/* Returns the next item of a list such as "a, b", or NULL at its end. */
+static inline const char *nm_comma_list_next(const char **list, size_t *ret_length)
+{
+    const char *item = *list + strspn(*list, ", ");
+
+    *ret_length = strcspn(item, ", ");
+    *list = item + *ret_length;
+    return *ret_length ? item : NULL;
+}
+
+static inline bool nm_comma_list_has(const char *list, const char *name, size_t length)
+{
+    const char *item;
+    size_t item_length;
+
+    while ((item = nm_comma_list_next(&list, &item_length)))
+        if (item_length == length && !strncmp(item, name, length))
+            return true;
+    return false;
+}
+
 #endif

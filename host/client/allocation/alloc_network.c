@@ -13,6 +13,7 @@
 #include <dirent.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/allocation/allocation.h"
 #include "client/network/providers.h"
 #include "client/network/network.h"
@@ -533,13 +534,13 @@ static int alloc_network_check_arguments(struct alloc_runner *alloc,
     const char *allowed = client_option(alloc->client, "network.args", NULL, "");
 
     if (geteuid() != 0 || !client_is_hardened(alloc->client) || !config || !config->cni ||
-        !network_mode_has_plugin(config->mode) || option_list_has(allowed, "*", 1))
+        !network_mode_has_plugin(config->mode) || nm_comma_list_has(allowed, "*", 1))
         return 0;
     for (uint32_t i = 0; i < config->cni->args.n; i++) {
         const char *name = config->cni->args.k[i];
 
         if (!nm_has_prefix(name, "NOMAD_") &&
-            !option_list_has(allowed, name, strlen(name)))
+            !nm_comma_list_has(allowed, name, strlen(name)))
             return nm_fail(reterr, -EPERM,
                            "the network argument '%.100s' is not allowed: add it to the "
                            "client's option \"network.args\"",

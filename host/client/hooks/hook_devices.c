@@ -6,6 +6,7 @@
  * its previous task, and stopping can take time. The hook waits until the device is free.
  * The devices of a task are saved with the task's state, so that they stay reserved after
  * a restart of the agent. */
+#include "base/text/strings.h"
 #include "client/hooks/hooks.h"
 #include "client/node/node.h"
 #include "plugin/kinds/device.h"
@@ -125,7 +126,7 @@ nomad_map hook_devices_get_used_env(const struct task_runner *task,
             const char *value = user->device_env.v[k];
 
             if (task_shares_all_groups(task, user) ||
-                option_list_has(value, id, strlen(id)))
+                nm_comma_list_has(value, id, strlen(id)))
                 nm_map_set(arena, &env, user->device_env.k[k], value);
         }
     }

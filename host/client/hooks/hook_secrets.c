@@ -16,6 +16,7 @@
  * (secret_store_saved.c). They are fetched again only if they were not saved. */
 #include <dirent.h>
 
+#include "base/text/strings.h"
 #include "base/backoff.h"
 #include "base/crypto/secret.h"
 #include "client/node/node.h"
@@ -376,7 +377,7 @@ static const char *secrets_check_input(struct secrets_hook *hook, const char *pa
     if (*path == '-')
         return "the path must not begin with \"-\"";
     for (uint32_t i = 0; i < env->n; i++)
-        if (!*env->k[i] || !option_list_has(allowed, env->k[i], strlen(env->k[i])))
+        if (!*env->k[i] || !nm_comma_list_has(allowed, env->k[i], strlen(env->k[i])))
             return nm_arena_printf(hook->arena,
                                    "the variable \"%s\" in env is not allowed: add it to "
                                    "the client's option \"secrets.%s.env\"",

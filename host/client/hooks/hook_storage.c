@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/hooks/hooks.h"
 #include "client/volumes/storage.h"
 #include "model/service_fault.h"
@@ -198,8 +199,8 @@ static bool storage_task_is_trusted(const struct task_runner *task)
         if (!listed || !plugin_is_described(driver) ||
             (plugin_driver_flags(driver) & NOMAD_NO_MOUNTS))
             continue;
-        if (option_list_has(listed, "*", 1) ||
-            option_list_has(listed, job_ns, strlen(job_ns)))
+        if (nm_comma_list_has(listed, "*", 1) ||
+            nm_comma_list_has(listed, job_ns, strlen(job_ns)))
             return true;
         has_list = true;
     }

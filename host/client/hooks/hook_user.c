@@ -12,6 +12,7 @@
 #include <pwd.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/hooks/hooks.h"
 #include "client/task/task_run.h"
 #include "common/text/task_user.h"
@@ -75,7 +76,7 @@ static bool account_is_listed(const struct user_account *account, const char *li
     const char *name;
     size_t length;
 
-    while (account->uid >= 0 && (name = option_list_next(&list, &length))) {
+    while (account->uid >= 0 && (name = nm_comma_list_next(&list, &length))) {
         _cleanup_free_ char *text = nm_asprintf("%.*s", (int)length, name);
 
         account_find(text, &listed);
@@ -137,7 +138,7 @@ static void user_check_run(void *arg)
         check->refusal = "the client's option \"user.denylist\" has an empty entry, as "
                          "in \"root,\"; set user in the task, or ask the operator to "
                          "remove the extra comma";
-    else if (option_list_has(denylist, check->user, strlen(check->user)) ||
+    else if (nm_comma_list_has(denylist, check->user, strlen(check->user)) ||
              account_is_listed(&account, denylist))
         check->refusal = USER_IS_LISTED;
     else if (check->has_image && check->denies_default_user && !account.user.is_number)
@@ -187,7 +188,7 @@ static bool task_user_is_checked(const struct task_runner *task)
     const char *checked =
         client_option(task->alloc->client, "user.checked_drivers", NULL, NULL);
 
-    return option_list_has(checked, task->task->driver, strlen(task->task->driver));
+    return nm_comma_list_has(checked, task->task->driver, strlen(task->task->driver));
 }
 
 /* Returns true for a list such as "root,". As in Nomad, its empty entry denies tasks

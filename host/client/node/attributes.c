@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/node/node.h"
 
 void fp_attr(struct nm_node *node, const char *key, const char *value)
@@ -45,9 +46,9 @@ int fp_read(const char *path, char *buf, size_t cap)
 static bool fp_list_has(const char *list, const char *name)
 {
     /* Operators name this probe after its resource. Without it, the node runs no job. */
-    if (nm_streq(name, "storage") && option_list_has(list, "disk", strlen("disk")))
+    if (nm_streq(name, "storage") && nm_comma_list_has(list, "disk", strlen("disk")))
         return true;
-    return option_list_has(list, name, strlen(name));
+    return nm_comma_list_has(list, name, strlen(name));
 }
 
 bool fp_is_enabled(const struct client *client, const char *name)

@@ -17,6 +17,7 @@
  * node, calls carry the node's secret instead. */
 #include <fcntl.h>
 
+#include "base/text/strings.h"
 #include "base/backoff.h"
 #include "client/node/node.h"
 #include "client/state/record.h"
@@ -215,8 +216,8 @@ bool node_allows_driver(const struct client *client, const char *name)
     const char *denied = client_option(client, "driver.denylist", "driver.blacklist", "");
     size_t n = strlen(name);
 
-    return (nm_empty(allowed) || option_list_has(allowed, name, n)) &&
-           !option_list_has(denied, name, n);
+    return (nm_empty(allowed) || nm_comma_list_has(allowed, name, n)) &&
+           !nm_comma_list_has(denied, name, n);
 }
 
 void node_update_driver(struct client *client, struct plugin *plugin,

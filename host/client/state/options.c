@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the options in the configuration block client { options }. Some values are
  * comma-separated lists. If an option is missing, its older name is used. */
+#include "base/text/strings.h"
 #include "client/state/state.h"
 
 static const char *const default_options[][2] = {
@@ -22,26 +23,6 @@ const char *client_option(const struct client *client, const char *name,
     return value ? value : otherwise;
 }
 
-const char *option_list_next(const char **list, size_t *ret_n)
-{
-    const char *item = *list + strspn(*list, ", ");
-
-    *ret_n = strcspn(item, ", ");
-    *list = item + *ret_n;
-    return *ret_n ? item : NULL;
-}
-
-bool option_list_has(const char *list, const char *name, size_t length)
-{
-    const char *item;
-    size_t k;
-
-    while ((item = option_list_next(&list, &k)))
-        if (k == length && !strncmp(item, name, length))
-            return true;
-    return false;
-}
-
 bool client_is_hardened(const struct client *client)
 {
     const char *value = client_option(client, "driver.hardened", NULL, "false");
@@ -58,8 +39,8 @@ bool client_assigns_ports_per_address(const struct client *client)
 static bool list_allows_namespace(const struct client *client, const char *allowed,
                                   const char *namespace)
 {
-    return !client_is_hardened(client) || option_list_has(allowed, "*", 1) ||
-           option_list_has(allowed, namespace, strlen(namespace));
+    return !client_is_hardened(client) || nm_comma_list_has(allowed, "*", 1) ||
+           nm_comma_list_has(allowed, namespace, strlen(namespace));
 }
 
 static bool option_allows_namespace(const struct client *client, const char *option,

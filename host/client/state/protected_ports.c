@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Combines the sources of protected ports (protected_ports.h). */
+#include "base/text/strings.h"
 #include "client/state/protected_ports.h"
 
 #include "plugin/config.h"
@@ -26,7 +27,7 @@ static nomad_strings option_split(const nomad_map *options, struct nm_arena *are
     nomad_strings items = { 0 };
     size_t length;
 
-    while ((item = option_list_next(&list, &length)))
+    while ((item = nm_comma_list_next(&list, &length)))
         nm_strings_push(arena, &items, nm_arena_strn(arena, item, length));
     return items;
 }

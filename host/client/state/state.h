@@ -128,9 +128,6 @@ bool alloc_can_read_node_files(const struct alloc_runner *alloc);
 /* Returns true if jobs of the namespace can use the agent's credential for a catalog. */
 bool client_allows_catalog_token(const struct client *client, const char *catalog,
                                  const char *namespace);
-/* Returns the next item of a list such as "a, b", or NULL at its end. */
-const char *option_list_next(const char **list, size_t *ret_n);
-bool option_list_has(const char *list, const char *name, size_t length);
 
 /* ---- statedb.c --------------------------------------------------------------------- */
 /* Creates a key-value store in one file of state_dir. A worker thread writes the values

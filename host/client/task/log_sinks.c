@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "base/backoff.h"
 #include "client/task/log_files.h"
 #include "client/task/log_sinks.h"
@@ -560,7 +561,7 @@ static bool task_declines_sink(const struct task_runner *task, const char *name)
         task_env_meta(task->alloc->alloc->job, task->alloc->tg, task->task, arena);
     const char *list = nm_map_value(&meta, SINKS_META);
 
-    return list && !option_list_has(list, name, strlen(name));
+    return list && !nm_comma_list_has(list, name, strlen(name));
 }
 
 /* Warns about unknown plugin names when the task starts, because the user would otherwise
@@ -573,7 +574,7 @@ static void task_check_sink_names(const struct task_runner *task)
     const char *list = nm_map_value(&meta, SINKS_META), *item;
     size_t n;
 
-    while (list && (item = option_list_next(&list, &n))) {
+    while (list && (item = nm_comma_list_next(&list, &n))) {
         const char *name = nm_arena_strn(arena, item, n);
 
         if (strcmp(name, "none") &&

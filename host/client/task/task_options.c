@@ -3,6 +3,7 @@
  * resources, network, and mounts. */
 #include <unistd.h>
 
+#include "base/text/strings.h"
 #include "client/network/network.h"
 #include "client/network/transparent.h"
 #include "client/task/pids.h"
@@ -43,10 +44,10 @@ static bool task_env_is_allowed(const struct task_runner *task, const char *name
     if (!client_is_hardened(client) ||
         plugins_driver_lacks_isolation(client->plugins, task->task->driver))
         return true;
-    return option_list_has(ALLOWED_ENV, name, length) ||
+    return nm_comma_list_has(ALLOWED_ENV, name, length) ||
            plugins_share_variable(client->plugins, name, length) ||
-           option_list_has(client_option(client, "env.allowlist", NULL, ""), name,
-                           length);
+           nm_comma_list_has(client_option(client, "env.allowlist", NULL, ""), name,
+                             length);
 }
 
 static bool task_env_is_denied(const struct client *client, const char *name,
@@ -54,9 +55,9 @@ static bool task_env_is_denied(const struct client *client, const char *name,
 {
     return strncmp(name, "NOMAD_SECRET_", 13) ==
                0 || /* read by the secrets plugin "env" */
-           option_list_has(OWN_ENV, name, length) ||
-           option_list_has(client_option(client, "env.denylist", "env.blacklist", NULL),
-                           name, length);
+           nm_comma_list_has(OWN_ENV, name, length) ||
+           nm_comma_list_has(client_option(client, "env.denylist", "env.blacklist", NULL),
+                             name, length);
 }
 
 static void task_add_host_env(const struct task_runner *task, struct nm_arena *arena,

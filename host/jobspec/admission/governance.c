@@ -365,19 +365,8 @@ void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
 /* Searches a list with commas. NULL and the item "*" stand for all namespaces. */
 static bool list_has_namespace(const char *list, const char *namespace)
 {
-    const char *item = list;
-
-    if (!item)
-        return true;
-    while (*item) {
-        size_t length = strcspn(item, ", ");
-
-        if ((length == 1 && *item == '*') ||
-            (length == strlen(namespace) && !strncmp(item, namespace, length)))
-            return true;
-        item += length + strspn(item + length, ", ");
-    }
-    return false;
+    return !list || nm_comma_list_has(list, "*", 1) ||
+           nm_comma_list_has(list, namespace, strlen(namespace));
 }
 
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace)

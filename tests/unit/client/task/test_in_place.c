@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests that a running allocation follows updates in place, and how its tasks end. */
+#include "base/text/strings.h"
 #include "world.h"
 
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
@@ -119,8 +120,8 @@ static void schema_check_rows(const struct nomad_schema *schema, const char *obj
         const char *name = nm_row(schema, row)->api;
         _cleanup_free_ char *full = nm_asprintf("%s.%s", object, name);
         bool is_decided = (nm_row_flags(schema, row) & NM_C_REPLACE) ||
-                          option_list_has(exempt, name, strlen(name)) ||
-                          option_list_has(exempt, full, strlen(full));
+                          nm_comma_list_has(exempt, name, strlen(name)) ||
+                          nm_comma_list_has(exempt, full, strlen(full));
 
         for (size_t i = 0; i < NM_COUNT(changes); i++)
             is_decided |= changes[i].schema == schema && changes[i].row == row;

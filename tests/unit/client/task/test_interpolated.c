@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests in which fields of a job the client replaces references to variables. */
+#include "base/text/strings.h"
 #include "client/task/task.h"
 #include "world.h"
 
@@ -77,7 +78,7 @@ static void each_text_is_interpolated_or_literal(void **state)
 
             if (field_get_example(field) && !(nm_row_flags(schema, row) & NM_C_CLIENT) &&
                 field_is_interpolated(env, schema, field) ==
-                    option_list_has(objects[i].literal, field->api, strlen(field->api)))
+                    nm_comma_list_has(objects[i].literal, field->api, strlen(field->api)))
                 fail_msg("list %s either in interpolated.tbl.h or here", field->api);
         }
     }
