@@ -81,7 +81,8 @@ static bool engine_report(struct nomad_instance *in, struct nomad_fingerprint *o
     if (settings->hardened || settings->old_runtime_namespaces.v) {
         runtime_inspect_docker(version, answer.json, "", &defects);
         if (!settings->allow_unconfined)
-            runtime_inspect_confinement(answer.json, &defects);
+            runtime_inspect_confinement(answer.json, runtime_null_is_read_only(),
+                                        &defects);
     }
     if (*defects.text)
         runtime_report_namespaces(

@@ -67,7 +67,7 @@ int task_check_engine(struct nomad_task *task)
     if (code == 0) {
         runtime_inspect_docker(version.json, info.json, selected, &defects);
         if (!settings->allow_unconfined)
-            runtime_inspect_confinement(info.json, &defects);
+            runtime_inspect_confinement(info.json, runtime_null_is_read_only(), &defects);
         code = runtime_refuse_if_old(task, &defects);
     }
     answer_done(&version);

@@ -188,7 +188,8 @@ static int defects_read(struct nomad_task *task, struct runtime_defects *ret)
             plugin->checked = (struct runtime_defects){ "" };
             runtime_inspect_podman(info, &plugin->checked);
             if (!settings->allow_unconfined)
-                runtime_inspect_confinement(info, &plugin->checked);
+                runtime_inspect_confinement(info, runtime_null_is_read_only(),
+                                            &plugin->checked);
             code = 0;
         } else if (code != -ECANCELED) {
             code = -EAGAIN;
@@ -236,7 +237,7 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
         if (settings->hardened || settings->old_runtime_namespaces.v) {
             runtime_inspect_podman(info, &defects);
             if (!settings->allow_unconfined)
-                runtime_inspect_confinement(info, &defects);
+                runtime_inspect_confinement(info, runtime_null_is_read_only(), &defects);
         }
         if (r == 0)
             info_save(in, info, &defects);

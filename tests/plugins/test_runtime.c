@@ -255,8 +255,12 @@ static void root_must_be_confined(void **state)
                                  "name=seccomp", rows[i].of_docker, "host", "security",
                                  rows[i].of_podman, *rows[i].of_podman);
 
-        runtime_inspect_confinement(info, &defects);
+        runtime_inspect_confinement(info, true, &defects);
         assert_int_equal(!*defects.text, rows[i].is_confined);
+        runtime_inspect_confinement(info, false, &defects);
+        assert_int_equal(!*defects.text, strstr(rows[i].of_docker, "userns") ||
+                                             strstr(rows[i].of_docker, "rootless") ||
+                                             strstr(rows[i].of_podman, "rootless"));
         json_decref(info);
     }
 }

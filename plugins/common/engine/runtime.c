@@ -184,21 +184,19 @@ void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects)
     go_inspect(json_text(json_object_get(info, "version"), "GoVersion"), defects);
 }
 
-/* If a job replaces /dev/null in its container, crun leaves the node's file as the input.
- * Links in the image can hide the target of such a mount. runc refuses to start. */
-static bool runtime_exposes_null(const json_t *info)
+/* Runtimes can leave the node's /dev/null as the input of a container that has mounts in
+ * its /dev. Links in the image can hide the target of such a mount from the driver. */
+bool runtime_null_is_read_only(void)
 {
-    const json_t *runtime = json_object_get(json_object_get(info, "host"), "ociRuntime");
     struct statvfs mount;
 
-    return (strstr(json_text(runtime, "version"), "crun version") ||
-            !strcmp(json_text(info, "DefaultRuntime"), "crun")) &&
-           (statvfs("/dev/null", &mount) < 0 || !(mount.f_flag & ST_RDONLY));
+    return statvfs("/dev/null", &mount) == 0 && (mount.f_flag & ST_RDONLY);
 }
 
 /* Root owns /dev/null and the kernel's files in /proc, and needs no capability to change
  * them. */
-void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects)
+void runtime_inspect_confinement(const json_t *info, bool null_is_read_only,
+                                 struct runtime_defects *defects)
 {
     /* A job of Podman chooses its own userns. */
     if (engine_has_feature(info, "name=rootless", "rootless") ||
@@ -209,10 +207,9 @@ void runtime_inspect_confinement(const json_t *info, struct runtime_defects *def
         defects_add(defects,
                     "The engine does not confine root in containers; enable "
                     "AppArmor or SELinux, or accept the risk with allow_unconfined");
-    if (runtime_exposes_null(info))
-        defects_add(defects, "crun lets containers change the node's /dev/null; run "
-                             "\"mount --bind -o ro /dev/null /dev/null\" at each boot, "
-                             "or use runc");
+    if (!null_is_read_only)
+        defects_add(defects, "Containers can change the node's /dev/null; run "
+                             "\"mount --bind -o ro /dev/null /dev/null\" at each boot");
 }
 
 bool runtime_task_is_exempt(const struct nomad_task *task, const nomad_strings *listed,

@@ -12,8 +12,9 @@
     "reach the node's files. \"*\" means all. Not set: all, or with hardened only "      \
     "\"default\" and those to which allow_privileged applies."
 #define RUNTIME_UNCONFINED_DOC                                                           \
-    "Accept an engine without AppArmor, SELinux or user namespace remapping. Otherwise " \
-    "old_runtime_namespaces applies to it."
+    "Accept that root in containers can harm the node: the engine lacks AppArmor and "   \
+    "SELinux, or /dev/null is not read-only. Otherwise "                                 \
+    "old_runtime_namespaces applies to the engine."
 
 /* The defects of an engine with their remedies; "": none is known. */
 struct runtime_defects {
@@ -27,7 +28,10 @@ void runtime_inspect_docker(const json_t *version, const json_t *info,
 void runtime_inspect_podman(const json_t *info, struct runtime_defects *defects);
 /* Adds a defect if nothing confines the user root of containers. `info` is the response
  * of Docker or Podman to /info. */
-void runtime_inspect_confinement(const json_t *info, struct runtime_defects *defects);
+void runtime_inspect_confinement(const json_t *info, bool null_is_read_only,
+                                 struct runtime_defects *defects);
+/* Returns true if the node's /dev/null is on a read-only mount. */
+bool runtime_null_is_read_only(void);
 
 /* Returns true if the task can use an engine with defects. `listed` is the setting
  * old_runtime_namespaces. */

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """With an old runc or engine, a hardened driver starts containers only for the namespaces that the operator trusts."""
-import json
 import pathlib
 import re
 import shutil
@@ -132,6 +131,7 @@ def test_driver_follows_an_upgrade_and_a_downgrade(driver):
 
 @pytest.mark.engines('current')
 def test_engine_must_confine_root(driver):
+    subprocess.run('mount --bind -o ro /dev/null /dev/null'.split(), check=True)
     node = Node(driver)
     settings = node.agent.etc / 'sandbox.hcl'
     settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
@@ -151,13 +151,8 @@ def test_engine_must_confine_root(driver):
 
 
 @pytest.mark.engines('current')
-def test_crun_needs_a_read_only_null_device(driver):
-    """runc plays the part of crun, which can leave this file of the node as the input of a container."""
-    program_wrap('runc', 'if [ "$1" = --version ]; then echo "crun version 1.27"; exit; fi')
-    engine = Engine() if driver == 'docker' else Podman()
-    if driver == 'docker':
-        (engine.dir / 'daemon.json').write_text(json.dumps({'default-runtime': 'crun', 'runtimes': {'crun': {'path': shutil.which('runc')}}}))
-    engine.start()
+def test_engine_needs_a_read_only_null_device(driver):
+    (Engine() if driver == 'docker' else Podman()).start()
     agent = Agent()
     settings = agent.etc / 'sandbox.hcl'
     settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
