@@ -302,16 +302,20 @@ bool call_memory_reserve(struct endpoint_call *call, void (*again)(void *arg))
 {
     const struct rpc_method *method = call->rpc->method;
     struct call_weight weight = { endpoint_store(call), 0, NULL };
+    bool is_claim =
+        method->id == RPC_csi_volume_claim || method->id == RPC_csi_volume_unpublish;
 
-    /* Queries refer to stored objects without copying them. node_load.c limits nodes. */
+    /* Queries refer to stored objects without copying them. node_load.c limits nodes, but
+     * the number and the size of claims depend on jobs and volumes. */
     if (method->mode == RPC_BLOCKING || method->audience == RPC_SERVER ||
-        call->caller.node)
+        (call->caller.node && !is_claim))
         return true;
     weight_add_object(&weight, method->req, call->req, endpoint_ns(call));
     if (!weight.namespace)
         return true;
     /* A member that the method ignores can name an object of another namespace. */
-    if (call->need->kind == ACL_NEED_NS && !endpoint_may_see(call, weight.namespace))
+    if (!call->caller.node && call->need->kind == ACL_NEED_NS &&
+        !endpoint_may_see(call, weight.namespace))
         weight.namespace = "";
     return call_enter_queue(call, weight.namespace,
                             weight.bytes + object_get_size(call->req), again);

@@ -174,6 +174,11 @@ int apply_csi_volume_claim(struct fsm_tx *tx, struct nm_csi_volume_claim_request
 void csi_volume_recover_claim(struct fsm_tx *tx,
                               const struct nm_csi_volume_claim_request *req)
 {
-    if (store_csi_volume(tx->store, req->opt.namespace, req->volume_id))
+    const struct nm_csi_volume *volume =
+        store_csi_volume(tx->store, req->opt.namespace, req->volume_id);
+
+    if (volume && !nm_dict_get(req->claim == CSI_READ ? &volume->read_claims
+                                                      : &volume->write_claims,
+                               req->allocation_id))
         csi_volume_change_claim(tx, req, true);
 }

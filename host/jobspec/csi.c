@@ -83,6 +83,12 @@ bool jobspec_csi_in_use(const struct nm_csi_volume *volume)
     return volume->read_claims.n || volume->write_claims.n;
 }
 
+void jobspec_csi_omit_claims(struct nm_csi_volume *volume)
+{
+    volume->read_allocs = volume->write_allocs = (nm_dict){ 0 };
+    volume->read_claims = volume->write_claims = volume->past_claims = (nm_dict){ 0 };
+}
+
 const char *jobspec_csi_remote_id(const struct nm_csi_volume *volume)
 {
     return nm_empty(volume->external_id) ? volume->id : volume->external_id;
@@ -192,8 +198,7 @@ int jobspec_csi_claim(struct nm_csi_volume *volume,
                       struct nm_error *error)
 {
     if (claim->is_recovered) {
-        if (!nm_dict_get(volume_get_claims(volume, claim), claim->allocation_id))
-            volume_add_claim(volume, claim);
+        volume_add_claim(volume, claim);
         return 0;
     }
     if (claim->state == CSI_TAKEN &&

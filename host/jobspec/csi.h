@@ -30,6 +30,8 @@ bool jobspec_csi_writable(const struct nm_csi_volume *volume);
 bool jobspec_csi_room_to_read(const struct nm_csi_volume *volume);
 bool jobspec_csi_room_to_write(const struct nm_csi_volume *volume);
 bool jobspec_csi_in_use(const struct nm_csi_volume *volume);
+/* Empties the claims and the lists of their allocations. */
+void jobspec_csi_omit_claims(struct nm_csi_volume *volume);
 /* Returns the id that the storage provider uses for the volume. */
 const char *jobspec_csi_remote_id(const struct nm_csi_volume *volume);
 /* Compares mount options. Absent options equal empty options, so that a volume in use can

@@ -18,9 +18,11 @@
 #include "base/node_mounts.h"
 #include "base/backoff.h"
 #include "client/node/node.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
+#include "jobspec/jobspec.h"
 #include "rpc/rpc.h"
 
 #define RETRY_MIN NM_SECOND
@@ -160,6 +162,19 @@ static bool volume_claim_may_retry(const struct nm_error *error, int64_t since_n
     }
 }
 
+/* Returns a copy without the claims of other allocations. */
+static struct nm_csi_volume_claim_response *
+claim_copy_for_mount(const struct nm_csi_volume_claim_response *response)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_csi_volume_claim_response *part =
+        NM_SHALLOW(arena, nm_csi_volume_claim_response, response);
+
+    part->volume = NM_SHALLOW(arena, nm_csi_volume, response->volume);
+    jobspec_csi_omit_claims(part->volume);
+    return NM_COPY(NULL, nm_csi_volume_claim_response, part);
+}
+
 static void volume_on_claimed(const struct nm_error *error, void *resp, void *arg)
 {
     struct nm_csi_volume_claim_response *response = resp;
@@ -167,6 +182,7 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
     struct alloc_runner *alloc = volume->all->alloc;
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct nm_volume_request *rq = volume_request_find(alloc, volume->name);
+    struct nm_error refusal = { 0 };
     struct volume_usage usage;
 
     volume->call = NULL;
@@ -188,7 +204,7 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
         return;
     }
     nm_unref(volume->claim);
-    volume->claim = NM_COPY(NULL, nm_csi_volume_claim_response, response);
+    volume->claim = claim_copy_for_mount(response);
     free(volume->external);
     free(volume->plugin);
     free(volume->tail);
@@ -203,6 +219,11 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
                                    .access_mode = rq->access_mode,
                                    .read_only = volume->read_only };
     volume->tail = nm_strdup(volume_mount_subpath(ar, &usage));
+    if (alloc_memory_charge(alloc, nm_arena_of(volume->claim), 0, &refusal) < 0) {
+        nm_unref(nm_take(&volume->claim));
+        volume_finish_mount(volume, refusal.what);
+        return;
+    }
     volume_enter_state(volume, VOL_PLUGIN);
     volume_run_step(volume);
 }

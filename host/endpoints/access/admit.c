@@ -14,7 +14,10 @@
 #include "endpoints/access/author.h"
 #include "endpoints/access/policy.h"
 
-#define VOLUME_BYTES_MAX (4u << 20)
+/* Each claim copies the definition of its volume. A request to a storage plugin repeats
+ * the mount options for each capability, of which only ten differ. */
+#define VOLUME_BYTES_MAX (64u << 10)
+#define VOLUME_CAPABILITIES_MAX 16u
 
 struct admit_call {
     struct server *server;
@@ -555,21 +558,40 @@ static void admit_find_policies(struct admit_call *admit)
     }
 }
 
-/* A node or a plugin acts before the log entry of a volume is written. The size of this
- * entry must not make it fail afterward. `volume` can be NULL. */
 static int volume_check_form(const struct nomad_schema *schema, const void *volume,
-                             struct nm_error *reterr)
+                             const nm_list *capabilities, struct nm_error *reterr)
 {
     _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
 
-    if (volume)
-        nm_msgpack_encode(schema, volume, &encoded);
+    if (capabilities->n > VOLUME_CAPABILITIES_MAX)
+        return nm_fail_http(reterr, 400,
+                            "the volume has %u capability blocks, but the limit is %u: "
+                            "remove the repeated ones",
+                            capabilities->n, VOLUME_CAPABILITIES_MAX);
+    nm_msgpack_encode(schema, volume, &encoded);
     if (encoded.n > VOLUME_BYTES_MAX)
         return nm_fail_http(reterr, 413,
                             "the volume's definition has %zu bytes, but the limit is %u: "
-                            "shorten its parameters or constraints",
+                            "shorten its parameters, secrets or constraints",
                             encoded.n, VOLUME_BYTES_MAX);
     return volume_check_keys(schema, volume, reterr);
+}
+
+static int admit_check_volume(const struct admit_call *admit, struct nm_error *reterr)
+{
+    const struct nm_host_volume *host = admit->request.host_volume;
+    struct nm_csi_volume *csi;
+
+    if (host)
+        return volume_check_form(&nm_host_volume_schema, host,
+                                 &host->requested_capabilities, reterr);
+    if (!admit->request.csi_volume)
+        return 0;
+    /* An updated volume has the stored claims, which are no part of its definition. */
+    csi = NM_SHALLOW(admit->call->arena, nm_csi_volume, admit->request.csi_volume);
+    jobspec_csi_omit_claims(csi);
+    return volume_check_form(&nm_csi_volume_schema, csi, &csi->requested_capabilities,
+                             reterr);
 }
 
 static void admit_start(struct admit_call *admit)
@@ -580,9 +602,7 @@ static void admit_start(struct admit_call *admit)
     admit_set_object(admit);
     if (admit_check_rights(admit, &error) < 0 ||
         admit_check_namespace(admit, &error) < 0 ||
-        volume_check_form(&nm_host_volume_schema, admit->request.host_volume, &error) <
-            0 ||
-        volume_check_form(&nm_csi_volume_schema, admit->request.csi_volume, &error) < 0) {
+        admit_check_volume(admit, &error) < 0) {
         admit_fail(admit, &error);
         return;
     }

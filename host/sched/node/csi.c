@@ -132,6 +132,11 @@ static const char *csi_volume_check_node(struct group_request *request,
             request->arena,
             "CSI plugin %s has the maximum number of volumes on client %s",
             volume->plugin_id, node->id);
+    for (uint32_t i = 0; i < volume->topologies.n; i++) {
+        const struct nm_csi_topology *topology = volume->topologies.v[i];
+
+        request->volume_work += WORK_VISIT * (1 + (topology ? topology->segments.n : 0));
+    }
     if (!jobspec_csi_reaches(info->node_info->accessible_topology, &volume->topologies))
         return "did not meet topology requirement";
     if (volume_request->read_only)

@@ -222,7 +222,8 @@ def controller_publish_volume(rq):
     check_password(rq)
     check_request(rq['node_id'], CODE.INVALID_ARGUMENT, 'which node?')
     check_request(attached_node(rq) in ('', rq['node_id']), CODE.FAILED_PRECONDITION, f'it is attached to {attached_node(rq)}')
-    open(attachment_path(rq), 'w').write(rq['node_id'])
+    if not attached_node(rq):  # A concurrent mount reads the file.
+        open(attachment_path(rq), 'w').write(rq['node_id'])
     return {'publish_context': {'device': '/dev/' + rq['volume_id']}}
 
 

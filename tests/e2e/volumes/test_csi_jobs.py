@@ -286,6 +286,28 @@ def test_restored_job_waits_for_the_writer_of_its_volume(nodes):
     agent.until(lambda: (folder / 'log').read_text().split() == ['old', 'new', 'ended', 'old'], 'one writer after the other')
 
 
+def test_claims_of_the_largest_volume():
+    """Each claim holds copies of its volume while it waits for the controller."""
+    def server_read_peak_mb():
+        return int(pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text().partition('VmHWM:')[2].split()[0]) >> 10
+
+    launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
+    (agent,), _ = cluster_start(servers=1, clients=1)
+    plugin_run(agent, driver='raw_exec')
+    modes = 'access_mode = "multi-node-multi-writer"\n attachment_mode = "file-system"\n'
+    for more, reason in (f'capability {{\n{modes}}}\n' * 16, 'the limit is 16'), (f'parameters {{ a = "{"a" * 66000}" }}', 'the limit is 65536'):
+        with pytest.raises(Failure, match=reason):
+            volume_create(agent, 'large', more)
+    volume_create(agent, 'large', f'capability {{\n{modes}}}\n mount_options {{ mount_flags = ["uid={"1" * 60000}"] }}')
+    blocks = ''.join(f'volume "v{i}" {{\n type = "csi"\n source = "large"\n {modes}}}\n' for i in range(255))
+    job = JOB % {'name': 'j', 'type': 'service', 'volume': 'large', 'script': 'exec sleep 600', 'kind': 'csi'}
+    job = job.replace('single-node-writer', 'multi-node-multi-writer').replace('restart {', f'count = 4\n{blocks} restart {{')
+    before_mb = server_read_peak_mb()
+    agent.cli('job', 'run', '-detach', agent.job_file(job))
+    agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'] == 4, 'the claims of all allocations', 120)
+    assert server_read_peak_mb() - before_mb < 64
+
+
 def test_refused_mount_keeps_the_old_task():
     agent = agent_start('raw_exec')
     plugin_run(agent, driver='raw_exec')
