@@ -54,6 +54,9 @@ void task_set_lifecycle(struct import_task *task, const char *hook, bool is_side
 
     output_text(lifecycle, "hook", hook);
     output_flag(lifecycle, "sidecar", is_sidecar);
+    /* No task provides the image of another, so a failed pull must prevent an update. */
+    if (!nm_streq(task->group->job->type, "batch"))
+        output_flag(output_block(task->group->block, "update", NULL), "prefetch", true);
 }
 
 void task_join_network(struct import_task *task, struct import_task *owner)

@@ -580,6 +580,35 @@ def test_volume_of_image_does_not_hide_a_claim():
     agent.close()
 
 
+def test_mistyped_image_stops_no_container_of_a_pod():
+    """The init container provides the program of the others."""
+    def deploy(image, release):
+        container = f'command: [/work/run], volumeMounts: [{{name: w, mountPath: /work}}], env: [{{name: R, value: "{release}"}}]'
+        checkout.file.write_text(f"""
+{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{volumes: [{{name: w, emptyDir: {{}}}}], terminationGracePeriodSeconds: 1,
+  initContainers: [{{name: init, image: "busybox:1", volumeMounts: [{{name: w, mountPath: /work}}],
+    command: [sh, -c, "(echo '#!/bin/sh'; echo exec sleep 9999) > /work/run; chmod +x /work/run"]}}],
+  containers: [{{name: main, image: "busybox:1", {container}}}, {{name: side, image: "{image}", {container}}}]}}}}
+""")
+        checkout.run_printed_commands(checkout.run('nomad job import -force compose.yaml'), is_first=release == 1, detach=True)
+
+    def containers_list():
+        return set(checkout.run('docker ps -qf name=^main- -f name=^side-').split())
+
+    ethernet_create()
+    engine = engine_start()
+    agent = agent_start('image-owner')
+    checkout = Checkout('image-owner', engine.env | agent.cli_env)
+    containers = set()
+    for release in 1, 2:
+        deploy('busybox:1', release)
+        containers = agent.until(lambda: len(new := containers_list() - containers) == 2 and new, 'two new containers')
+    deploy('127.0.0.1:1/mistyped:1', 3)
+    agent.until(lambda: 'Prefetch Failed' in str(agent.get('/v1/allocations')), 'the failed download')
+    check_equal(containers_list(), containers)
+    agent.close()
+
+
 @pytest.mark.parametrize('source, target', [('master.key', '/a'), ('db_password.txt', '/a'), ('.env.live', '/a'), ('a', '/run/secrets/a'), ('a', '/a')])
 def test_mounted_secret_is_not_in_the_job(source, target):
     checkout = Checkout('same-port', None)
