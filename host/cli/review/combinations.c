@@ -53,6 +53,30 @@ static void block_check_constraints(struct job_review *review,
     }
 }
 
+/* Finds a leader that is meant to end before the main tasks have done their work. */
+static void group_check_leader(struct job_review *review, const struct job_setting *block)
+{
+    const char *type = block_get_text(block->parent, "type");
+    bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
+
+    for (uint32_t i = 0; i < block->children.n; i++) {
+        const struct job_setting *child = block->children.v[i];
+        const struct nm_task *task = nm_streq(child->name, "task") ? child->task : NULL;
+        const struct job_setting *leader = setting_find_child(child, "leader");
+        bool is_prestart;
+
+        if (!task || !leader || !task->leader || !task->lifecycle ||
+            task->lifecycle->sidecar)
+            continue;
+        is_prestart = nm_streq(task->lifecycle->hook, "prestart");
+        if (is_prestart || (!is_batch && nm_streq(task->lifecycle->hook, "poststart")))
+            review_report(review, is_prestart ? HCL_ERROR : HCL_WARNING, leader,
+                          "The end of the leader stops all other tasks, so the main "
+                          "tasks %s. Remove leader; the lifecycle block sets the order.",
+                          is_prestart ? "never start" : "fail when this task has ended");
+    }
+}
+
 static void group_check_tasks(struct job_review *review, const struct job_setting *block)
 {
     const nm_list *tasks = &block->group->tasks;
@@ -60,8 +84,10 @@ static void group_check_tasks(struct job_review *review, const struct job_settin
 
     block_check_constraints(review, block, &values);
     for (uint32_t i = 0; i < tasks->n; i++)
-        if (!tasks->v[i] || !NM_AT(nm_task, *tasks, i)->lifecycle)
+        if (!tasks->v[i] || !NM_AT(nm_task, *tasks, i)->lifecycle) {
+            group_check_leader(review, block);
             return;
+        }
     if (tasks->n)
         review_report(review, HCL_WARNING, block,
                       "The group has no main task. Remove the lifecycle block from the "

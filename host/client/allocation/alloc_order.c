@@ -20,7 +20,7 @@ struct task_order {
     struct change_wait users_wait; /* a storage plugin delays its stop for its users */
     int64_t hold_until_ns;         /* monotonic deadline of users_wait */
     struct nm_timer overdue_timer; /* for the earliest deadline of a stop */
-    int64_t report_by_ns;          /* monotonic; 0 until a task has failed */
+    int64_t report_by_ns;          /* monotonic; 0 until it ends by itself */
 };
 
 #define STORAGE_TIMEOUT (20 * NM_SECOND)
@@ -234,6 +234,37 @@ static void alloc_order_report_leader_dead(struct alloc_runner *alloc)
     alloc->order->leader_death_reported = true;
 }
 
+/* Returns true if the normal end of this leader leaves the main tasks no time to work. */
+static bool leader_ends_too_early(const struct task_runner *leader)
+{
+    const char *type = leader->alloc->alloc->job->type;
+
+    return task_role(leader) == PRESTART ||
+           (task_role(leader) == POSTSTART &&
+            (nm_streq(type, "service") || nm_streq(type, "system")));
+}
+
+/* A complete allocation would count as finished work, or be replaced without a delay. */
+static void alloc_order_fail_main_tasks(struct alloc_runner *alloc,
+                                        const struct task_runner *leader)
+{
+    _cleanup_free_ char *text =
+        nm_asprintf("The %s task \"%.100s\" is the leader, so its end stops this task. "
+                    "Remove its setting leader",
+                    leader->task->lifecycle->hook, leader->task->name);
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        struct nm_task_event *event;
+
+        if (task_role(alloc->tasks[i]) != MAIN || task_runner_is_dead(alloc->tasks[i]))
+            continue;
+        event = task_new_killing_event(alloc->tasks[i]);
+        event->kill_reason = nm_arena_str(nm_arena_of(event), text);
+        task_event_fails(event);
+        task_runner_kill(alloc->tasks[i], event);
+    }
+}
+
 /* Stops the allocation if one of its tasks has failed or exited in a way that must stop
  * the other tasks. */
 static void alloc_order_end_siblings(struct alloc_runner *alloc,
@@ -250,10 +281,14 @@ static void alloc_order_end_siblings(struct alloc_runner *alloc,
     else
         return;
     alloc->ending = true;
+    if (!summary->failed && summary->leader_dead &&
+        leader_ends_too_early(summary->leader_dead))
+        alloc_order_fail_main_tasks(alloc, summary->leader_dead);
 }
 
 /* Reports wait while the remaining tasks stop, so that the servers receive one report
- * with the final status. But a slow stop must not hide a failure. */
+ * with the final status. But a slow stop must not hide an end that the servers have not
+ * requested. */
 int64_t alloc_order_get_report_time(const struct alloc_runner *alloc)
 {
     if (!alloc->ending || alloc->phase != ALLOC_RUNNING ||
@@ -296,12 +331,13 @@ void alloc_order_apply(struct alloc_runner *alloc)
 {
     struct order_summary summary = task_summary_of(alloc);
 
-    if (summary.failed && !alloc->order->report_by_ns)
-        alloc->order->report_by_ns = env_mono(alloc->client->env) + FAILURE_REPORT_NS;
     if (alloc->phase == ALLOC_RUNNING && !alloc->ending)
         alloc_order_end_siblings(alloc, &summary);
     else if (alloc->ending && summary.leader_dead && !summary.failed)
         alloc_order_report_leader_dead(alloc);
+    if (!alloc->order->report_by_ns &&
+        (summary.failed || (alloc->ending && !alloc_is_stopped_by_servers(alloc))))
+        alloc->order->report_by_ns = env_mono(alloc->client->env) + FAILURE_REPORT_NS;
     if (summary.failed && !summary.others_alive) /* only poststop tasks can remain */
         alloc_services_stop(alloc);
     /* alloc->delay is also armed during the group's shutdown_delay */
