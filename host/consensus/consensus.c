@@ -679,6 +679,25 @@ static void consensus_report_advance(struct consensus *consensus)
 
 /* Runs all callbacks that result from a step of the engine. Callbacks can submit entries
  * (this only queues them) and even call this function again, which then does nothing. */
+static void consensus_track_commits(struct consensus *consensus)
+{
+    uint64_t index = raft_commit_index(&consensus->raft);
+    bool is_waiting = wal_is_full(consensus->wal) ||
+                      (consensus->log.n && index < clog_last_index(&consensus->log));
+
+    if (!is_waiting)
+        consensus->waiting_since_ns = 0;
+    else if (!consensus->waiting_since_ns || consensus->waiting_index != index)
+        consensus->waiting_since_ns = env_mono(consensus->env);
+    consensus->waiting_index = index;
+}
+
+bool consensus_is_stalled(const struct consensus *consensus)
+{
+    return consensus->waiting_since_ns &&
+           env_mono(consensus->env) - consensus->waiting_since_ns >= CONSENSUS_STALL_NS;
+}
+
 void consensus_advance(struct consensus *consensus)
 {
     if (consensus->advancing || consensus->dead || consensus->stopping ||
@@ -695,6 +714,7 @@ void consensus_advance(struct consensus *consensus)
         replacement_continue(consensus);
         consensus_continue_changes(consensus);
         handover_continue(consensus);
+        consensus_track_commits(consensus);
     }
     consensus_report_advance(consensus);
     consensus->advancing = false;

@@ -268,6 +268,10 @@ bool consensus_get_disk(const struct consensus *consensus, uint64_t id,
 /* Returns true if this leader cannot write its log and another server can: leadership is
  * about to be transferred. */
 bool consensus_is_handing_over(const struct consensus *consensus);
+/* Returns true if no entry has been committed for CONSENSUS_STALL_NS, although entries
+ * wait or the disk is full. A leader can exist meanwhile. */
+#define CONSENSUS_STALL_NS (5 * NM_SECOND)
+bool consensus_is_stalled(const struct consensus *consensus);
 /* Returns why a submit would fail now (-NM_ENOLEADER, -ENOSPC), or 0. */
 int consensus_check_ready(const struct consensus *consensus);
 

@@ -291,6 +291,8 @@ struct consensus {
         uint64_t index, term;
         int64_t used;
     } serving[SNAPSHOT_READERS_MAX];
+    uint64_t waiting_index;   /* the commit index at waiting_since_ns */
+    int64_t waiting_since_ns; /* monotonic; 0 while no entry waits for its commit */
     uint64_t snap_index, snap_term, bytes_since; /* last snapshot; bytes applied since */
     uint64_t bytes_before_pause; /* bytes_since when idle_timer was started */
     uint64_t snap_bytes;         /* size of the snapshot last written or loaded, or 0 */

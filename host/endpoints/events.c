@@ -22,7 +22,7 @@
  *   [V6] The ring keeps purged jobs alive. It has fewer batches if its jobs are large.
  *   [V7] A server without a leader gets no changes, but the other servers can continue.
  *        Silence means that the health of a job is unchanged, so such a server ends and
- *        refuses streams with this topic. */
+ *        refuses streams with this topic. So does a server whose log is stalled. */
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
@@ -749,8 +749,10 @@ static bool subscriber_needs_leader(const struct event_subscriber *sub)
 static int subscriber_check_leader(const struct event_subscriber *sub,
                                    struct nm_error *error)
 {
-    if (server_leader_address(sub->ev->server) || !subscriber_needs_leader(sub))
+    if (!subscriber_needs_leader(sub))
         return 0;
+    if (server_leader_address(sub->ev->server))
+        return server_check_commits(sub->ev->server, error);
     return nm_fail(error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
 }
 
@@ -773,7 +775,9 @@ void events_on_readiness(struct server *server)
 
     if (!ev)
         return;
-    if (server_leader_address(server))
+    if (server_check_commits(server, NM_UNREAD) < 0)
+        env_timer(server_env(server), &ev->election, 0, events_on_election_overdue, ev);
+    else if (server_leader_address(server))
         env_timer_cancel(server_env(server), &ev->election);
     else if (!ev->election.armed && !nm_list_empty(&ev->subs))
         env_timer(server_env(server), &ev->election, ELECTION_WAIT_NS,

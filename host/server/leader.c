@@ -126,7 +126,8 @@ void readiness_report_changes(struct server *server)
                    (unsigned)consensus_is_handing_over(server->consensus) << 3 |
                    /* check the lease only while a read waits for confirmation */
                    (unsigned)(server->asked_at && consensus_has_lease(server->consensus))
-                       << 4;
+                       << 4 |
+                   (unsigned)consensus_is_stalled(server->consensus) << 5;
 
     if (leader == server->known_leader && now == server->readiness)
         return;

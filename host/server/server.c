@@ -634,6 +634,15 @@ bool server_is_ready(const struct server *server)
     return server->leader && server->ready && !server->stopping && !server->dead;
 }
 
+int server_check_commits(const struct server *server, struct nm_error *reterr)
+{
+    if (!server_leader_address(server) || !consensus_is_stalled(server->consensus))
+        return 0;
+    return nm_fail_http(reterr, 503,
+                        "the servers cannot store changes: check their disks with "
+                        "\"nomad operator autopilot health\"");
+}
+
 const char *server_leader_address(const struct server *server)
 {
     const char *address = NULL;

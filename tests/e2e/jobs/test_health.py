@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Each way in which a service can be down appears in each view, with the same reason."""
+import contextlib
 import itertools
 import json
 import os
@@ -16,7 +17,7 @@ import pytest
 from lib import Agent, check_contains, check_equal, free_ports
 from lib.browser import Browser
 from lib.clock import clock_create, clock_set
-from lib.installed import cluster_start
+from lib.installed import cluster_create, cluster_start, cluster_wait_until_ready
 from lib.servers import Cluster
 
 JOB = '''job "%(name)s" {
@@ -561,6 +562,20 @@ def test_crash_loop_through_new_allocations_is_down():
     check_equal(states, {'down'})
 
 
+@pytest.mark.parametrize('type_, hook', [('service', 'prestart'), ('service', 'poststart'), ('batch', 'prestart')])
+def test_leader_that_ends_before_the_work_is_a_failure(type_, hook):
+    agent = Agent().start()
+    task = {'Driver': 'raw_exec', 'Resources': {'CPU': 50, 'MemoryMB': 32}}
+    tasks = [task | {'Name': 'first', 'Leader': True, 'Lifecycle': {'Hook': hook}, 'Config': {'command': '/bin/true'}},
+             task | {'Name': 'main', 'Config': {'command': '/bin/sleep', 'args': ['600']}}]
+    group = {'Name': 'g', 'Tasks': tasks, 'ReschedulePolicy': {'Attempts': 0, 'Delay': 600 * 10**9, 'DelayFunction': 'constant', 'Unlimited': True}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'Type': type_, 'TaskGroups': [group]}})
+    agent.until(lambda: agent.allocs('web', 'failed'), 'the failure')
+    health_wait(agent, 'web', 'down')
+    check_contains(agent.get('/v1/jobs/health?job=web')[0]['Reason'], 'is the leader')
+    check_equal(len(agent.allocs('web')), 1)
+
+
 def test_service_without_a_network_has_the_address_of_its_node():
     agent = Agent().start()
     task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['900']}}
@@ -929,6 +944,56 @@ def test_job_is_down_while_the_siblings_of_its_failed_task_end():
     agent.cli('alloc', 'signal', '-s', 'SIGKILL', agent.wait_for_alloc('web')['ID'], 't')
     health_wait(agent, 'web', 'down', 'Task "t" fails: Terminated', timeout=60)
     agent.kill()
+
+
+@pytest.mark.parametrize('lifecycle', ['hook = "poststart"', 'hook = "prestart"\n sidecar = true'])
+def test_job_is_down_while_the_siblings_of_its_leader_end(lifecycle):
+    agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
+    text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
+    leader = (f'task "l" {{\n driver = "raw_exec"\n leader = true\n lifecycle {{\n {lifecycle}\n}}\n restart {{\n attempts = 0\n}}\n'
+              'config {\n command = "/bin/sh"\n args = ["-c", "until test -e /srv/end; do sleep 0.1; done"]\n}\n}\n')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', leader + 'task "t" {\n kill_timeout = "5m"\n kill_signal = "SIGCONT"'))
+    agent.wait_for_alloc('web')
+    pathlib.Path('/srv/end').touch()
+    health_wait(agent, 'web', 'down', timeout=60)
+    agent.kill()
+
+
+@pytest.mark.parametrize('count', [1, 3])
+def test_health_is_unknown_while_the_log_is_full(count):
+    """The leader of three servers has space, but its followers have none."""
+    def read_views(server):
+        gauges = [gauge['Value'] for gauge in server.get('/v1/metrics')['Gauges'] if gauge['Name'] == 'nomad.nomad.job_health']
+        return gauges, 'is healthy' in server.cli('job', 'status', 'web', NOMAD_CLI_SHOW_HINTS='1'), server.get('/v1/jobs?health=true')[0].get('Health')
+
+    def write_until_refused():
+        with contextlib.suppress(Exception):
+            while not is_over.is_set():
+                leader.put('/v1/var/x', {'Items': {'a': os.urandom(30000).hex()}})
+
+    is_over = threading.Event()
+    servers, (client,) = cluster_create(count, 1)
+    for server in servers:
+        (folder := server.data / 'server').mkdir(exist_ok=True)
+        subprocess.run(f'cp -a {folder} /tmp/{server.name} && mount -t tmpfs -o size=100m none {folder} && cp -a /tmp/{server.name}/. {folder} && '
+                       f'chown nomad: {folder}', shell=True, check=True)
+    for agent in *servers, client:
+        agent.spawn()
+    cluster_wait_until_ready(servers, [client])
+    leader, = [server for server in servers if server.get('/v1/agent/self')['stats']['nomad']['leader'] == 'true']
+    leader.cli('job', 'run', '-detach', '-', stdin=JOB % dict(name='web', node=client.name, service='', script='exec sleep 900'))
+    health_wait(leader, 'web', 'healthy')
+    fillers = [server.data / 'server/filler' for server in servers if count == 1 or server is not leader]
+    for filler in fillers:
+        subprocess.run(f'cat /dev/zero > {filler}', shell=True)
+    threading.Thread(target=write_until_refused, daemon=True).start()
+    for server in servers:
+        server.until(lambda: read_views(server) == ([], False, None), 'no health', 120)
+    check_contains(leader.cli('job', 'status', 'web', NOMAD_CLI_SHOW_HINTS='1'), 'The health of jobs is unknown', 'cannot store')
+    check_contains(leader.cli('operator', 'api', '/v1/event/stream?topic=JobHealth', code=None), 'cannot store')
+    is_over.set()
+    subprocess.run(['rm', *fillers], check=True)
+    leader.until(lambda: read_views(leader)[:2] == ([0], True), 'the health')
 
 
 def test_run_names_a_check_that_the_update_does_not_wait_for():
