@@ -393,6 +393,21 @@ int request_check_confinement(struct nomad_task *task, json_t *request)
     return code < 0 ? code : request_check_mounts(task, request);
 }
 
+/* Each VOLUME takes one of Podman's 2,048 locks. If they do not suffice, the volumes stay
+ * without a container, and the engine can create nothing else. */
+static int image_check_volumes(struct nomad_task *task, const json_t *volumes)
+{
+    enum { VOLUMES_MAX = 32 };
+
+    if (json_object_size(volumes) <= VOLUMES_MAX || task_is_trusted(task))
+        return 0;
+    return nomad_fail(task, -EPERM,
+                      "the image has more than %d VOLUME paths: remove some, or list the "
+                      "namespace in old_runtime_namespaces of the agent's plugin "
+                      "\"podman\"",
+                      VOLUMES_MAX);
+}
+
 int request_confine_image(struct nomad_task *task, json_t *request)
 {
     struct http_answer image;
@@ -401,6 +416,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
 
     if (code == 0)
         code = image_check_variables(task, json_object_get(config, "Env"));
+    if (code == 0)
+        code = image_check_volumes(task, json_object_get(config, "Volumes"));
     /* Another pull can give the name to an image that was not checked. */
     json_put_text(request, "image", json_text(image.json, "Id"));
     /* With this member, Podman creates no working directory. */

@@ -890,3 +890,11 @@ def test_update_needs_a_network_that_remapped_docker_can_join():
                                               for alloc in agent.allocs('web') for state in (alloc['TaskStates'] or {}).values()
                                               for event in state['Events']), 'the refusal', timeout=30)
         check_equal(engine.run_client('ps', '-q'), containers)
+
+
+def test_image_cannot_take_the_locks_of_podman():
+    registry, node = Registry(), Node('podman')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    image = registry.add_image('many', {'Volumes': {f'/v{i}': {} for i in range(33)}})
+    check_contains(node.run(image, shell('true'), namespace='team'), 'more than 32 VOLUME', 'old_runtime_namespaces')
+    check_equal(node.engine.run_client('volume', 'ls', '-q').strip(), '')
