@@ -22,8 +22,8 @@
 #define ALLOWED_ENV                                                                      \
     "PATH,HOME,USER,LOGNAME,SHELL,TERM,TMPDIR,TZ,LANG,LANGUAGE,LC_ALL,LC_CTYPE,"         \
     "LD_LIBRARY_PATH,SSL_CERT_FILE,SSL_CERT_DIR,OPENSSL_CONF,"                           \
-    "OPENSSL_MODULES,NOMAD_FIPS,HTTP_PROXY,HTTPS_PROXY,NO_PROXY,http_proxy,"             \
-    "https_proxy,no_proxy"
+    "OPENSSL_MODULES,NOMAD_FIPS,NO_PROXY,no_proxy," PROXY_ENV
+#define PROXY_ENV "HTTP_PROXY,HTTPS_PROXY,http_proxy,https_proxy"
 
 /* Returns true if a driver declares that the variable is harmless. */
 static bool plugins_share_variable(struct plugins *plugins, const char *name,
@@ -35,16 +35,18 @@ static bool plugins_share_variable(struct plugins *plugins, const char *name,
            plugins_find_by_fact(plugins, NOMAD_DRIVER, FACT_PUBLIC_VARIABLES, word);
 }
 
+/* `name` is an entry of the environment, whose name has this length. */
 static bool task_env_is_allowed(const struct task_runner *task, const char *name,
                                 size_t length)
 {
     const struct client *client = task->alloc->client;
+    bool has_login = nm_comma_list_has(PROXY_ENV, name, length) && strchr(name, '@');
 
     /* A task without isolation has the rights of the agent. */
     if (!client_is_hardened(client) ||
         plugins_driver_lacks_isolation(client->plugins, task->task->driver))
         return true;
-    return nm_comma_list_has(ALLOWED_ENV, name, length) ||
+    return (nm_comma_list_has(ALLOWED_ENV, name, length) && !has_login) ||
            plugins_share_variable(client->plugins, name, length) ||
            nm_comma_list_has(client_option(client, "env.allowlist", NULL, ""), name,
                              length);

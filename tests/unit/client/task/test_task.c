@@ -160,7 +160,13 @@ static void hardened_task_gets_only_listed_variables(void **state)
 
     world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
     setenv("DATABASE_PASSWORD", "unlisted", 1);
+    setenv("HTTPS_PROXY", "http://node:password@proxy.test", 1);
+    setenv("HTTP_PROXY", "http://proxy.test", 1);
     env = task_run_with_agent_environment(world);
+    unsetenv("HTTPS_PROXY");
+    unsetenv("HTTP_PROXY");
+    assert_null(nm_map_value(env, "HTTPS_PROXY"));
+    assert_non_null(nm_map_value(env, "HTTP_PROXY"));
     assert_null(nm_map_value(env, "DATABASE_PASSWORD"));
     assert_null(nm_map_value(env, "VAULT_TOKEN"));
     assert_non_null(nm_map_value(env, "PLAIN"));
