@@ -337,7 +337,7 @@ static void service_convert_image(struct compose_service *service)
     } else if (!*image) {
         input_reject(node, "Give the service an image.");
     }
-    output_text(service->task->config, "image", image);
+    task_set_image(service->task, image);
     if (is_forced)
         output_flag(service->task->config, "force_pull", true);
     if (is_forced || image_is_latest(image)) /* Compose pulls only in `up` */

@@ -204,7 +204,7 @@ static struct import_task *pod_add_container(struct kubernetes_pod *pod,
     input_get(node, "lifecycle"); /* accepts an empty map */
     if (!*input_text(node, "image"))
         input_reject(node, "Give the container an image.");
-    output_text(config, "image", input_text(node, "image"));
+    task_set_image(task, input_text(node, "image"));
     if (input_accept(node, "imagePullPolicy", "IfNotPresent") &&
         image_is_latest(input_text(node, "image")))
         task_record_pull(task);

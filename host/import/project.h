@@ -124,6 +124,7 @@ struct import_task *group_add_task(struct import_group *group, struct input *ori
                                    const char *name);
 /* Returns true if the node pulls an image before each start, because of its tag. */
 bool image_is_latest(const char *image);
+void task_set_image(struct import_task *task, const char *image);
 /* Records that a restart pulls the image of a task, although its source keeps it. */
 void task_record_pull(struct import_task *task);
 void task_join_network(struct import_task *task, struct import_task *owner);

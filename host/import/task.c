@@ -40,6 +40,14 @@ bool image_is_latest(const char *image)
     return !tag || strchr(tag, '/') || nm_streq(tag, ":latest");
 }
 
+void task_set_image(struct import_task *task, const char *image)
+{
+    if (nm_has_suffix(image, ":") || nm_has_suffix(image, "@"))
+        input_reject(task->origin, "The image has an empty tag. Write a tag, or give its "
+                                   "variable a value.");
+    output_text(task->config, "image", image);
+}
+
 void task_record_pull(struct import_task *task)
 {
     struct input *image = input_get(task->origin, "image");

@@ -57,7 +57,6 @@ static void file_print_argument(struct import *import, const struct import_file 
     fputs(import_quote_word(import, path), stdout);
     if (file->fetch_command)
         printf(" && rm -f %s", import_quote_word(import, unsent_mark_path(import, path)));
-    putchar('\n');
 }
 
 /* Prints how to get the earlier versions of the files that are new in the folder. */
@@ -77,6 +76,7 @@ static void files_print_fetch_commands(struct import *import, nomad_strings path
             continue;
         printf("%s  # %s > ", head, file->fetch_command);
         file_print_argument(import, file, paths.v[i]);
+        putchar('\n');
         head = "";
     }
 }
@@ -120,7 +120,8 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
         const struct import_file *file = import->files.v[i];
 
         if (is_setup && (file->is_job || file->is_secret)) {
-            puts("\nRun after this import:");
+            /* After a refused step, the next job would follow the old version's work. */
+            puts("\nRun after this import, and stop if a command fails:\n  (set -e");
             is_setup = false;
         }
         if (file->is_secret && !file->fetch_command)
@@ -129,7 +130,11 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
                 "or\n  # changed only in the cluster are lost.");
         printf("  %s", file->command);
         file_print_argument(import, file, paths.v[i]);
+        /* "set -e" ignores a failure before "&&". */
+        puts(!is_setup && file->fetch_command ? " || false" : "");
     }
+    if (!is_setup)
+        puts("  )");
     files_print_fetch_commands(import, paths);
     return 0;
 }

@@ -530,6 +530,21 @@ def test_import_in_a_new_folder_replaces_nothing():
     agent.close()
 
 
+def test_printed_steps_end_at_the_first_failure():
+    agent = Agent().start()
+    checkout = Checkout('same-port', os.environ | agent.cli_env)
+    text = 'services: {mig: {image: "a:%s", command: x}, web: {image: "a:1", depends_on: {mig: {condition: service_completed_successfully}}}}'
+    checkout.file.write_text(text % '')
+    check_contains(checkout.run('! nomad job import -host absent compose.yaml'), 'empty tag')
+    checkout.file.write_text(text % '1')
+    for is_first in True, False:
+        block = re.search(r'after this import.*\n((?:  .*\n)+)', checkout.run('nomad job import -force -host absent compose.yaml'))[1]
+        assert block.count('nomad ') > 1 and ('.unsent' in block) == is_first
+        check_equal(checkout.run(f'nomad() {{ echo called; return 1; }}\n{block}\ntest $? = 1'), 'called\n')
+        checkout.run(block.replace('job run', 'job run -detach'))
+    agent.close()
+
+
 def test_import_reports_what_it_has_not_compared():
     checkout = Checkout('same-port', None)
     checkout.file.write_text('services: {db: {image: a:1}}')
