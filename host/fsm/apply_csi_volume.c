@@ -145,7 +145,7 @@ static int csi_volume_change_claim(struct fsm_tx *tx,
     claim->access_mode = req->access_mode;
     claim->attachment_mode = req->attachment_mode;
     claim->state = req->state;
-    claim->is_recovered = is_recovered;
+    claim->recovery_index = is_recovered ? tx->index : 0;
     volume = csi_volume_copy(old);
     jobspec_csi_with_plugin(volume, store_csi_plugin(tx->store, volume->plugin_id),
                             nm_arena_of(volume));
@@ -177,8 +177,8 @@ void csi_volume_recover_claim(struct fsm_tx *tx,
     const struct nm_csi_volume *volume =
         store_csi_volume(tx->store, req->opt.namespace, req->volume_id);
 
-    if (volume && !nm_dict_get(req->claim == CSI_READ ? &volume->read_claims
-                                                      : &volume->write_claims,
-                               req->allocation_id))
+    if (volume && !nm_dict_get(&volume->write_claims, req->allocation_id) &&
+        (req->claim == CSI_WRITE ||
+         !nm_dict_get(&volume->read_claims, req->allocation_id)))
         csi_volume_change_claim(tx, req, true);
 }

@@ -156,11 +156,11 @@ static bool claim_is_superseded(const struct nm_csi_volume *volume,
 {
     const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
 
-    for (size_t k = 0; k < NM_COUNT(all) && !claim->is_recovered; k++)
+    for (size_t k = 0; k < NM_COUNT(all); k++)
         for (uint32_t i = 0; i < all[k]->n; i++) {
             const struct nm_csi_volume_claim *other = all[k]->v[i];
 
-            if (other->is_recovered &&
+            if (other->recovery_index > claim->recovery_index &&
                 (claim_excludes(claim, other) || claim_excludes(other, claim)))
                 return true;
         }
@@ -197,7 +197,7 @@ int jobspec_csi_claim(struct nm_csi_volume *volume,
                       const struct nm_csi_volume_claim *claim, bool known,
                       struct nm_error *error)
 {
-    if (claim->is_recovered) {
+    if (claim->recovery_index) {
         volume_add_claim(volume, claim);
         return 0;
     }

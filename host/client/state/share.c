@@ -45,6 +45,8 @@ static const struct {
     [SHARE_UPDATE_CHECK] = { "checks of updates", RUNNING_ASSURED, 250, 1 },
     /* a call that counts once for each signature of the servers */
     [SHARE_SIGNING] = { "requests for identities", 32, 200, 0 },
+    /* a call that waits for the controller of a storage plugin */
+    [SHARE_CLAIM] = { "claims of volumes", 64, 200, 0 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */

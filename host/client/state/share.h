@@ -18,6 +18,7 @@ enum share_kind {
     SHARE_SECRET_READ,
     SHARE_UPDATE_CHECK,
     SHARE_SIGNING,
+    SHARE_CLAIM,
     SHARE_KIND_COUNT
 };
 

@@ -12,18 +12,22 @@
  * may be mounted. So an agent that starts after a crash can unmount it.
  * [V2] Requests to servers and plugins can be repeated.
  * [V3] The plugin gets one request at a time for a volume. In its worker, the others
- * would wait with a thread each, and their deadlines would restart the worker. */
+ * would wait with a thread each, and their deadlines would restart the worker.
+ * [V4] The blocks of an allocation for one volume share a claim. The last one releases
+ * it. */
 #include <sys/stat.h>
 
 #include "base/node_mounts.h"
 #include "base/backoff.h"
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
+#include "client/state/share.h"
 #include "client/task/task.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
 #include "jobspec/jobspec.h"
 #include "rpc/rpc.h"
+#include "rpc/write_epoch.h"
 
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX NM_MINUTE
@@ -60,6 +64,7 @@ struct alloc_volume {
     /* the granted claim, with secrets for the mount; own reference */
     struct nm_csi_volume_claim_response *claim;
     struct rpc_pending *call;
+    struct share_ticket ticket; /* for `call`, or for the call that waits for its turn */
     bool busy; /* a request to the plugin, or a write of the state, is in progress */
     bool is_in_plugin; /* the plugin has the request */
     /* the next request for the same volume; it is busy, but the plugin lacks it [V3] */
@@ -144,15 +149,42 @@ static void volume_finish_mount(struct alloc_volume *volume, const char *reason)
 }
 
 /* ---- claims ------------------------------------------------------------------------ */
+/* Ends the call to the servers, or the wait for its turn. */
+static void volume_end_call(struct alloc_volume *volume)
+{
+    if (volume->call)
+        rpc_call_cancel(nm_take(&volume->call));
+    share_release(&volume->ticket);
+}
+
+static void volume_start_call(struct alloc_volume *volume, void (*send)(void *volume))
+{
+    volume->ticket =
+        (struct share_ticket){ .kind = SHARE_CLAIM, .on_granted = send, .arg = volume };
+    if (share_acquire(volume_client(volume), volume->all->alloc->alloc->namespace,
+                      &volume->ticket))
+        send(volume);
+}
+
+/* Returns true if the servers have not decided about the request. */
+static bool volume_call_is_undecided(const struct nm_error *error)
+{
+    uint64_t epoch;
+
+    return rpc_error_is_unanswered(error) || error->http == 429 ||
+           rpc_epoch_parse_refusal(error, &epoch);
+}
+
 /* Returns true if the claim may succeed later. Some errors disappear when a restarted
  * node or plugin has registered with the servers. */
 static bool volume_claim_may_retry(const struct nm_error *error, int64_t since_ns)
 {
+    if (volume_call_is_undecided(error)) /* [V2] */
+        return since_ns < CLAIM_TIMEOUT;
     switch (rpc_error_reason(error)) {
     case RPC_WHY_VOLUME_TAKEN:
     case RPC_WHY_ASK_ANOTHER:
     case RPC_WHY_NO_SERVER:
-    case RPC_WHY_LOST: /* A repeated claim changes nothing. */
         return since_ns < CLAIM_TIMEOUT;
     case RPC_WHY_NO_PATH:
     case RPC_WHY_NO_PLUGIN:
@@ -186,6 +218,7 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
     struct volume_usage usage;
 
     volume->call = NULL;
+    share_release(&volume->ticket);
     if (error &&
         volume_claim_may_retry(error, env_mono(alloc->client->env) - volume->since_ns)) {
         log_info(CLIENT_LOG, "waiting for a volume", "alloc_id", alloc->id, "volume",
@@ -246,8 +279,9 @@ volume_describe_claim(const struct alloc_volume *volume, struct nm_arena *arena)
     return NM_COPY(arena, nm_csi_volume_claim_request, &claim);
 }
 
-static void volume_send_claim(struct alloc_volume *volume)
+static void volume_send_claim(void *arg)
 {
+    struct alloc_volume *volume = arg;
     struct nm_csi_volume_claim_request *rq = volume_describe_claim(volume, NULL);
     const struct alloc_runner *alloc = volume->all->alloc;
 
@@ -259,6 +293,13 @@ static void volume_send_claim(struct alloc_volume *volume)
     nm_unref(rq);
 }
 
+static void volume_finish_release(struct alloc_volume *volume)
+{
+    volume_enter_state(volume, VOL_GONE);
+    alloc_runner_save(volume->all->alloc);
+    alloc_runner_changed(volume->all->alloc);
+}
+
 static bool volume_release_may_retry(const struct alloc_volume *volume,
                                      const struct nm_error *error)
 {
@@ -266,7 +307,7 @@ static bool volume_release_may_retry(const struct alloc_volume *volume,
 
     /* Servers that return with a restored state may not know the claim yet. */
     if (!volume_client(volume)->leaving &&
-        (rpc_error_is_unanswered(error) || why == RPC_WHY_VOLUME_TAKEN))
+        (volume_call_is_undecided(error) || why == RPC_WHY_VOLUME_TAKEN))
         return true;
     return why != RPC_WHY_NOT_FOUND && volume->failures < RELEASE_TRIES;
 }
@@ -277,19 +318,19 @@ static void volume_on_claim_released(const struct nm_error *error, void *resp, v
 
     (void)resp;
     volume->call = NULL;
+    share_release(&volume->ticket);
     if (error && volume_release_may_retry(volume, error)) {
         volume_schedule_step(volume, volume_next_backoff(volume));
         return;
     }
     /* after RELEASE_TRIES the servers release the claim themselves, because the
      * allocation has ended */
-    volume_enter_state(volume, VOL_GONE);
-    alloc_runner_save(volume->all->alloc);
-    alloc_runner_changed(volume->all->alloc);
+    volume_finish_release(volume);
 }
 
-static void volume_release_claim(struct alloc_volume *volume)
+static void volume_send_release(void *arg)
 {
+    struct alloc_volume *volume = arg;
     struct nm_csi_volume_unpublish_request *rq = NM_MAKE(nm_csi_volume_unpublish_request);
     const struct alloc_runner *alloc = volume->all->alloc;
 
@@ -304,6 +345,20 @@ static void volume_release_claim(struct alloc_volume *volume)
     volume->call = rpc_call(alloc->client->servers, RPC_csi_volume_unpublish, rq,
                             volume_on_claim_released, volume);
     nm_unref(rq);
+}
+
+static void volume_release_claim(struct alloc_volume *volume)
+{
+    for (size_t i = 0; i < volume->all->n; i++) {
+        struct alloc_volume *other = &volume->all->v[i];
+
+        if (other != volume && other->st != VOL_GONE && nm_streq(other->id, volume->id)) {
+            other->touched = true; /* [V4] */
+            volume_finish_release(volume);
+            return;
+        }
+    }
+    volume_start_call(volume, volume_send_release);
 }
 
 /* ---- requests to the plugin -------------------------------------------------------- */
@@ -548,7 +603,7 @@ static void volume_run_step(void *arg)
 {
     struct alloc_volume *volume = arg;
 
-    if (volume->all->alloc->detached || volume->busy || volume->call)
+    if (volume->all->alloc->detached || volume->busy || volume->ticket.share)
         return;
     if (volume->release && volume->st < VOL_UNMOUNT)
         volume_enter_state(volume, volume->path      ? VOL_UNMOUNT
@@ -557,7 +612,7 @@ static void volume_run_step(void *arg)
     switch (volume->st) {
     case VOL_CLAIM:
         if (volume_client(volume)->node.registered)
-            volume_send_claim(volume);
+            volume_start_call(volume, volume_send_claim);
         else
             volume_schedule_step(volume, PLUGIN_CHECK_INTERVAL);
         break;
@@ -674,8 +729,7 @@ void alloc_volumes_cancel(struct alloc_runner *alloc)
         if (volume->st >= VOL_READY && !alloc->detached)
             continue;
         env_timer_cancel(alloc->client->env, &volume->timer);
-        if (volume->call)
-            rpc_call_cancel(nm_take(&volume->call));
+        volume_end_call(volume);
         if (!volume->busy && volume->st < VOL_READY)
             volume->st = VOL_IDLE;
     }
@@ -690,8 +744,7 @@ void alloc_volumes_release(struct alloc_runner *alloc)
 
         volume->release = true;
         if (volume->st < VOL_UNMOUNT) {
-            if (volume->call)
-                rpc_call_cancel(nm_take(&volume->call));
+            volume_end_call(volume);
             volume_schedule_step(volume, 0);
         }
     }
@@ -708,12 +761,17 @@ bool alloc_has_volumes(const struct alloc_runner *alloc)
 void alloc_volumes_list_claims(const struct alloc_runner *alloc, struct nm_arena *arena,
                                nm_list *claims)
 {
+    nm_dict by_id = { 0 };
+
     for (size_t i = 0; alloc->volumes && i < alloc->volumes->n; i++) {
         const struct alloc_volume *volume = &alloc->volumes->v[i];
 
-        if (volume->plugin && volume->st != VOL_GONE)
-            nm_list_push(arena, claims, volume_describe_claim(volume, arena));
+        if (volume->plugin && volume->st != VOL_GONE &&
+            (!volume->read_only || !nm_dict_get(&by_id, volume->id))) /* [V4] */
+            nm_dict_put(arena, &by_id, volume->id, volume_describe_claim(volume, arena));
     }
+    for (uint32_t i = 0; i < by_id.n; i++)
+        nm_list_push(arena, claims, by_id.v[i]);
 }
 
 void client_volumes_retry(struct client *client)
@@ -815,7 +873,7 @@ void alloc_volumes_free(struct alloc_runner *alloc)
     for (size_t i = 0; alloc->volumes && i < alloc->volumes->n; i++) {
         struct alloc_volume *volume = &alloc->volumes->v[i];
 
-        assert(!volume->busy && !volume->call);
+        assert(!volume->busy && !volume->ticket.share);
         env_timer_cancel(alloc->client->env, &volume->timer);
         nm_unref(volume->claim);
         free(volume->name);

@@ -7,13 +7,13 @@
  * Otherwise the batch waits for that one, at most 50 ms. The reports of one call can be
  * in several batches. The call is answered after all of them, and fails if one fails. */
 #include "acl/acl.h"
+#include "base/logging/log.h"
 #include "base/text/strings.h"
 #include "endpoints/call_memory.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
 #include "endpoints/node_epoch.h"
 #include "endpoints/node_load.h"
-#include "jobspec/admission/governance.h"
 
 #define BATCH_WAIT (50 * NM_MILLISECOND)
 #define BATCH_MAX 12u /* reports in one log entry, so that applying it stays short */
@@ -30,7 +30,8 @@
 #define REPORT_TEXT_BYTES 4096u  /* the size of a task's result */
 #define REPORT_TEXT_BYTES_MIN 64u
 #define LISTED_JOBS_BYTES_MAX (64u << 20) /* in one answer of GetAllocs */
-/* Limits for the allocations that one node reports after a restore. */
+/* Limits for the allocations, and for the claims, that one node reports after a restore.
+ * Each namespace has its own limit, so that it cannot displace those of others. */
 #define FORGOTTEN_MAX 2000u
 #define FORGOTTEN_BYTES_MAX 2048u
 #define FORGOTTEN_STOP_MAX_NS NM_HOUR
@@ -713,7 +714,7 @@ static void node_add_forgotten(struct endpoint_call *call,
     _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
     struct nm_alloc_tombstone *tombstone;
 
-    if (!reported || !nm_is_uuid(nm_s(reported->id)) || nm_empty(reported->job_id) ||
+    if (!nm_is_uuid(nm_s(reported->id)) || nm_empty(reported->job_id) ||
         store_alloc_record(store, reported->id) ||
         store_alloc_tombstone(store, reported->id))
         return;
@@ -741,14 +742,12 @@ static void node_add_claim(struct endpoint_call *call,
     const struct store *store = endpoint_store(call);
     const struct nm_node *node = call->caller.node;
     const char *ns = nm_s(reported->opt.namespace);
-    const struct nm_namespace *namespace = store_namespace(store, ns);
     const struct nm_csi_volume *volume =
         store_csi_volume(store, ns, nm_s(reported->volume_id));
     const struct nm_alloc *alloc = store_alloc(store, nm_s(reported->allocation_id));
     struct nm_csi_volume_claim_request *claim;
 
-    if (!volume || !namespace || !namespace_allows_pool(namespace, node->node_pool) ||
-        !nm_is_uuid(nm_s(reported->allocation_id)) ||
+    if (!volume || !nm_is_uuid(nm_s(reported->allocation_id)) ||
         (alloc && !nm_streq(alloc->node_id, node->id)) ||
         strlen(nm_s(reported->access_mode)) > CLAIM_MODE_BYTES_MAX ||
         strlen(nm_s(reported->attachment_mode)) > CLAIM_MODE_BYTES_MAX)
@@ -766,19 +765,41 @@ static void node_add_claim(struct endpoint_call *call,
     nm_list_push(call->arena, &request->claims, claim);
 }
 
+/* Counts a reported object, and returns false if its namespace has too many. */
+static bool restore_report_has_room(struct endpoint_call *call, nm_int_map *counts,
+                                    const char *ns)
+{
+    const char *key = store_namespace(endpoint_store(call), nm_s(ns)) ? ns : "";
+    int64_t count = nm_int_map_get(counts, key);
+
+    nm_int_map_put(call->arena, counts, key, count + 1);
+    if (count == FORGOTTEN_MAX)
+        log_warn("server", "a node reports too many objects after a restore", "node_id",
+                 call->caller.node->id, "namespace", key, NULL);
+    return count < FORGOTTEN_MAX;
+}
+
 /* Adds what replaces the restore marker of the calling node. */
 static void node_add_restore_report(struct endpoint_call *call,
                                     struct nm_eval_reap_request *request)
 {
     const struct nm_alloc_update_request *in = call->req;
+    nm_int_map alloc_counts = { 0 }, claim_counts = { 0 };
 
-    for (uint32_t i = 0; i < NM_MIN(in->forgotten.n, FORGOTTEN_MAX); i++)
-        node_add_forgotten(call, in->forgotten.v[i], request);
+    for (uint32_t i = 0; i < in->forgotten.n; i++) {
+        const struct nm_alloc_tombstone *alloc = in->forgotten.v[i];
+
+        if (alloc && restore_report_has_room(call, &alloc_counts, alloc->namespace))
+            node_add_forgotten(call, alloc, request);
+    }
     if (!server_cluster_speaks(call->server, SERVER_SPEAKS_RECOVERED_CLAIMS))
         return;
-    for (uint32_t i = 0; i < NM_MIN(in->claims.n, FORGOTTEN_MAX); i++)
-        if (in->claims.v[i])
-            node_add_claim(call, in->claims.v[i], request);
+    for (uint32_t i = 0; i < in->claims.n; i++) {
+        const struct nm_csi_volume_claim_request *claim = in->claims.v[i];
+
+        if (claim && restore_report_has_room(call, &claim_counts, claim->opt.namespace))
+            node_add_claim(call, claim, request);
+    }
 }
 
 static void node_delete_tombstones(struct endpoint_call *call)

@@ -242,7 +242,25 @@ static int csi_claim_check(struct endpoint_call *call, const struct nm_csi_volum
         if (mount_options_check(volume, request->mount_options, error) < 0)
             return error->code;
     }
-    return claim_check_capabilities(in, volume, error);
+    return 0;
+}
+
+/* An allocation has one claim for all its blocks of a volume. If one of them writes, the
+ * claim of another must not turn the allocation into a reader. */
+static void claim_use_strongest_mode(struct endpoint_call *call,
+                                     const struct nm_alloc *alloc,
+                                     struct nm_csi_volume_claim_request *claim)
+{
+    nm_list requests = endpoint_alloc_get_csi_requests(call, alloc, claim->volume_id);
+
+    for (uint32_t i = 0; i < requests.n && claim->claim == CSI_READ; i++) {
+        const struct nm_volume_request *request = requests.v[i];
+
+        if (!request->read_only) {
+            claim->claim = CSI_WRITE;
+            claim->access_mode = nm_arena_str(call->arena, request->access_mode);
+        }
+    }
 }
 
 static void csi_volume_claim(struct endpoint_call *call)
@@ -274,6 +292,11 @@ static void csi_volume_claim(struct endpoint_call *call)
         csi_claim_refuse_unreported(call, volume))
         return;
     req = call->state = NM_SHALLOW(call->arena, nm_csi_volume_claim_request, in);
+    claim_use_strongest_mode(call, alloc, req);
+    if (claim_check_capabilities(req, volume, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     req->opt.namespace = endpoint_ns(call);
     req->opt.auth_token = "";
     req->node_id = nm_arena_str(call->arena, alloc->node_id);

@@ -140,7 +140,7 @@ F(nm_csi_volume_claim, INT, mode, "Mode", NULL, 0, "")
 F(nm_csi_volume_claim, STRING, access_mode, "AccessMode", NULL, 0, "")
 F(nm_csi_volume_claim, STRING, attachment_mode, "AttachmentMode", NULL, 0, "")
 F(nm_csi_volume_claim, INT, state, "State", NULL, 0, "")
-F(nm_csi_volume_claim, BOOL, is_recovered, "Recovered", NULL, ADDED | RPC_ONLY, "A restore had removed the claim, and its node has reported it.")
+F(nm_csi_volume_claim, UINT, recovery_index, "RecoveryIndex", NULL, ADDED | RPC_ONLY, "Index at which the node has reported this claim, which a restore had removed; or 0.")
 END(nm_csi_volume_claim)
 
 OBJECT(nm_csi_vol_list_stub, "CSIVolListStub", SORT_HTTP)

@@ -600,7 +600,7 @@ static bool volume_has_unused_claim(const struct store *store,
         for (uint32_t i = 0; i < all[k]->n; i++) {
             const struct nm_csi_volume_claim *claim = all[k]->v[i];
 
-            if (claim->is_recovered && claim_is_unused(store, claim))
+            if (claim->recovery_index && claim_is_unused(store, claim))
                 return true;
         }
     return volume->past_claims.n > 0;

@@ -286,6 +286,43 @@ def test_restored_job_waits_for_the_writer_of_its_volume(nodes):
     agent.until(lambda: (folder / 'log').read_text().split() == ['old', 'new', 'ended', 'old'], 'one writer after the other')
 
 
+def test_reading_block_does_not_end_the_claim_of_a_writer():
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('volume', 'create', agent.job_file((VOLUME % {'id': 'db', 'more': ''}).replace('single-node-writer', 'multi-node-single-writer')))
+    log = agent.dir / 'storage/volumes/vol-db/log'
+    view = 'volume "view" {\n type = "csi"\n source = "db"\n read_only = true\n access_mode = "single-node-writer"\n attachment_mode = "file-system"\n}\n'
+    for name, script in ('first', "trap 'echo ended >> /data/log; exit' INT; while sleep 0.1; do :; done"), ('second', 'exec sleep 600'):
+        job = JOB % {'name': name, 'type': 'service', 'volume': 'db', 'kind': 'csi', 'script': f'echo {name} >> /data/log; {script}'}
+        job = job.replace('restart {', view + 'restart {').replace('single-node-writer', 'multi-node-single-writer').replace('"1s"', '"30s"')
+        agent.cli('job', 'run', '-detach', agent.job_file(job))
+        agent.until(log.exists, 'the first start')
+    agent.until(lambda: 'exhausted its available writer claims' in str(agent.get('/v1/job/second/evaluations')), 'the wait of the second job')
+    agent.cli('job', 'stop', '-detach', 'first')
+    agent.until(lambda: log.read_text().split() == ['first', 'ended', 'second'], 'one writer after the other')
+
+
+def test_claims_of_one_namespace_wait_in_its_share():
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('namespace', 'apply', 'team')
+    shared = (VOLUME % {'id': 'many', 'more': 'namespace = "team"'}).replace('single-node-writer', 'multi-node-multi-writer')
+    agent.cli('volume', 'create', agent.job_file(shared))
+    volume_create(agent, 'db')
+    block = 'type = "csi"\n source = "many"\n access_mode = "single-node-writer"\n attachment_mode = "file-system"\n'
+    job = JOB % {'name': 'flood', 'type': 'service', 'volume': 'many', 'kind': 'csi', 'script': 'exec sleep 600'}
+    job = job.replace('restart {', 'count = 17\n' + ''.join(f'volume "v{i}" {{\n{block}}}\n' for i in range(255)) + 'restart {')
+    with call_hold(agent, 'controller_publish_volume') as wait_for_call:
+        agent.cli('job', 'run', '-detach', '-namespace=team', agent.job_file(job.replace('single-node-writer', 'multi-node-multi-writer')))
+        wait_for_call()
+        agent.until(lambda: agent.log.read_text().count('task=t type=Received') == 17, 'all allocations of the flood')
+        job = JOB % {'name': 'work', 'type': 'batch', 'volume': 'db', 'kind': 'csi', 'script': 'echo > /data/done'}
+        agent.cli('job', 'run', '-detach', agent.job_file(job))
+        agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'], 'the claim of the other namespace')
+    agent.until((agent.dir / 'storage/volumes/vol-db/done').exists, 'the work')
+    assert len(agent.allocs('work')) == 1
+
+
 def test_claims_of_the_largest_volume():
     """Each claim holds copies of its volume while it waits for the controller."""
     def server_read_peak_mb():
