@@ -752,7 +752,7 @@ static int subscriber_check_leader(const struct event_subscriber *sub,
     if (!subscriber_needs_leader(sub))
         return 0;
     if (server_leader_address(sub->ev->server))
-        return server_check_commits(sub->ev->server, error);
+        return server_check_reports(sub->ev->server, error);
     return nm_fail(error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
 }
 
@@ -775,7 +775,7 @@ void events_on_readiness(struct server *server)
 
     if (!ev)
         return;
-    if (server_check_commits(server, NM_UNREAD) < 0)
+    if (server_check_reports(server, NM_UNREAD) < 0)
         env_timer(server_env(server), &ev->election, 0, events_on_election_overdue, ev);
     else if (server_leader_address(server))
         env_timer_cancel(server_env(server), &ev->election);

@@ -634,8 +634,12 @@ bool server_is_ready(const struct server *server)
     return server->leader && server->ready && !server->stopping && !server->dead;
 }
 
-int server_check_commits(const struct server *server, struct nm_error *reterr)
+int server_check_reports(const struct server *server, struct nm_error *reterr)
 {
+    if (server->leader && keyring_is_locked(server->keyring))
+        return nm_fail_http(reterr, 503,
+                            "the leader cannot decrypt its root key, so it accepts no "
+                            "reports of nodes: check its log and its key service");
     if (!server_leader_address(server) || !consensus_is_stalled(server->consensus))
         return 0;
     return nm_fail_http(reterr, 503,

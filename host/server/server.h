@@ -378,9 +378,9 @@ uint64_t server_state_index(const struct server *server, uint64_t log_index);
 bool server_is_blank(const struct server *server);
 /* Returns the RPC address of the leader, or NULL. */
 const char *server_leader_address(const struct server *server);
-/* Fails if the log accepts no entries although there is a leader. The stored health of
- * jobs can then be outdated for any time. */
-int server_check_commits(const struct server *server, struct nm_error *reterr);
+/* Fails if there is a leader, but the reports of nodes cannot be stored. The stored
+ * health of jobs can then be outdated for any time. */
+int server_check_reports(const struct server *server, struct nm_error *reterr);
 struct store *server_store(const struct server *server);
 /* Packs the allocations that a reader has unpacked, even if no log entry follows. */
 void server_schedule_packing(struct server *server);

@@ -19,6 +19,9 @@ struct keyring *keyring_hold(struct keyring *keyring);
 bool keyring_release(struct keyring *keyring);
 /* Returns true if there is an active key and this server can use it. */
 bool keyring_ready(struct keyring *keyring);
+/* Returns true if no service has decrypted the active key for this server yet. The server
+ * then cannot verify the identities of nodes. */
+bool keyring_is_locked(struct keyring *keyring);
 /* Returns the ID of the active root key, or NULL if there is no key yet. */
 const char *keyring_active_id(const struct keyring *keyring);
 

@@ -350,7 +350,7 @@ static void summaries_measure_changed(struct agent *ag, const struct store *stor
     collector->summaries_interval = interval;
     collector->summaries_index = store_latest_index(store);
     /* Without a leader or commits, the stored health can be outdated for any time. */
-    if (server_check_commits(ag->server, NM_UNREAD) < 0) {
+    if (server_check_reports(ag->server, NM_UNREAD) < 0) {
         collector->summaries_interval = 0;
         metrics_remove_job_health(ag->metrics);
     } else if (server_leader_address(ag->server)) {

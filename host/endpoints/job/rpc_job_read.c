@@ -92,7 +92,7 @@ static int health_run_list(struct endpoint_call *call, struct nm_error *error)
     if (has_job && !has_namespace)
         return nm_fail_http(error, 400,
                             "the parameter job needs one namespace, not \"*\"");
-    if (!in->opt.allow_stale && server_check_commits(call->server, error) < 0)
+    if (!in->opt.allow_stale && server_check_reports(call->server, error) < 0)
         return error->code;
     page.it =
         store_scan(endpoint_store(call), STORE_BY_JOB_HEALTH,
@@ -132,7 +132,7 @@ static const struct nm_job_health *job_get_listed_health(struct endpoint_call *c
 {
     const struct nm_job_list_request *in = call->req;
     const struct nm_job_health *health =
-        in->health && server_check_commits(call->server, NM_UNREAD) == 0
+        in->health && server_check_reports(call->server, NM_UNREAD) == 0
             ? store_job_health(endpoint_store(call), job->namespace, job->id)
             : NULL;
 

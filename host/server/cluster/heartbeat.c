@@ -14,7 +14,10 @@
  *
  * [H2] After a pause as long as a TTL (a suspended machine, a debugger), nodes may have
  * given up on this server and wait before they try again. So all of them get the failover
- * TTL. */
+ * TTL.
+ *
+ * [H3] A leader without its root key refuses all heartbeats, so it loses no node. When it
+ * gets the key, all nodes get the failover TTL. */
 #include "server/watchers.h"
 #include "server/internal.h"
 
@@ -47,6 +50,7 @@ struct heartbeat {
     struct store_iter unvisited;
     struct nm_timer visit;
     bool enabled;
+    bool was_locked; /* at the last pulse [H3] */
 };
 
 static void heartbeat_on_expired(void *arg);
@@ -109,7 +113,11 @@ static void heartbeat_check_pulse(void *arg)
 {
     struct heartbeat *heartbeat = arg;
     int64_t late = env_mono(heartbeat->server->env) - heartbeat->pulse.at_ns;
+    bool was_locked = heartbeat->was_locked;
 
+    heartbeat->was_locked = keyring_is_locked(heartbeat->server->keyring);
+    if (was_locked && !heartbeat->was_locked)
+        heartbeat_start_all_timers(heartbeat); /* [H3] */
     if (late < PULSE_SLACK && heartbeat->pulse.armed)
         return;
     env_timer(heartbeat->server->env, &heartbeat->pulse, PULSE, heartbeat_check_pulse,
@@ -192,6 +200,10 @@ static void heartbeat_on_expired(void *arg)
     heartbeat_check_pulse(h);
     if (heartbeat->timer.armed)
         return;
+    if (h->was_locked) {
+        heartbeat_start_failover(h, heartbeat->id); /* [H3] */
+        return;
+    }
     if (h->deaf > heartbeat->deaf) {
         heartbeat_start_timer(h, heartbeat->id, h->deaf - heartbeat->deaf);
         return;

@@ -645,7 +645,8 @@ static void health_run(void *arg)
     const struct nm_alloc *alloc;
 
     assert(!watcher->proposal); /* [H1] */
-    if (!health_is_storable(watcher->server)) {
+    if (!health_is_storable(watcher->server) ||
+        keyring_is_locked(watcher->server->keyring)) {
         health_wake(watcher, UPGRADE_POLL_NS);
         return;
     }

@@ -27,6 +27,9 @@
 #include "base/logging/log.h"
 #include "server/watchers.h"
 
+/* A locked leader waits this long for its key service, and then lets another server try.
+ */
+#define LOCKED_HANDOVER_NS (15 * NM_SECOND)
 #define RSA_BITS 2048
 #define KEY_BYTES KEK_BYTES
 #define NONCE_BYTES KEK_NONCE_BYTES
@@ -48,6 +51,7 @@ struct keyring {
     struct store_watch watch; /* of the root keys [K2] */
     bool making;              /* the first key is being created */
     struct nm_timer again;    /* creates the first key after a failure */
+    struct nm_timer handover; /* runs while this server leads and is locked */
     /* number of tasks on worker threads; if the keyring is closed, the last task to
      * finish frees it */
     size_t works;
@@ -293,6 +297,11 @@ bool keyring_ready(struct keyring *keyring)
     return id && keyring_find_key(keyring, id);
 }
 
+bool keyring_is_locked(struct keyring *keyring)
+{
+    return keyring_active_id(keyring) && !keyring_ready(keyring);
+}
+
 /* ---- new keys ---------------------------------------------------------------------- */
 
 /* A key that is being created: first on a worker, then in the log. */
@@ -481,6 +490,32 @@ static void keyring_create_first_key(void *arg)
     keyring_create_key(keyring, &how, keyring_on_first_key, keyring);
 }
 
+/* A server that has run since before an outage of the key service still has the key. The
+ * choice is random, so that two locked servers cannot keep choosing each other. */
+static void keyring_hand_over(void *arg)
+{
+    struct keyring *keyring = arg;
+    struct server *server = keyring->server;
+    struct consensus_server all[CONSENSUS_SERVERS_MAX];
+    size_t count = consensus_get_servers(server->consensus, all);
+    size_t first = (size_t)nm_rng_below(&server->rng, NM_MAX(count, 1));
+
+    if (!server->leader || !keyring_is_locked(keyring))
+        return;
+    env_timer(server->env, &keyring->handover, LOCKED_HANDOVER_NS, keyring_hand_over,
+              keyring);
+    for (size_t i = 0; i < count; i++) {
+        const struct consensus_server *other = &all[(first + i) % count];
+
+        if (other->id == server->id || other->role != CONSENSUS_VOTER ||
+            consensus_transfer_leadership(server->consensus, other->id) < 0)
+            continue;
+        log_warn("keyring", "this leader lacks the root key: it transfers leadership",
+                 "address", other->address, NULL);
+        return;
+    }
+}
+
 static void keyring_establish(struct server *server, void *arg)
 {
     struct keyring *keyring = arg;
@@ -488,6 +523,9 @@ static void keyring_establish(struct server *server, void *arg)
 
     if (id)
         keks_warn_unprotected(keyring->keks, store_root_key(server->store, id));
+    if (keyring_is_locked(keyring))
+        env_timer(server->env, &keyring->handover, LOCKED_HANDOVER_NS, keyring_hand_over,
+                  keyring);
     keyring_create_first_key(keyring);
 }
 
@@ -926,6 +964,7 @@ void keyring_free(struct server *server)
     keyring->closed = true;
     store_watch_done(&keyring->watch);
     env_timer_cancel(server->env, &keyring->again);
+    env_timer_cancel(server->env, &keyring->handover);
     keks_free(keyring->keks);
     if (keyring->works == 0)
         keyring_free_all(keyring);

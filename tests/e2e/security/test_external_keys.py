@@ -9,10 +9,11 @@ import json
 import re
 import subprocess
 import threading
+import time
 
 import pytest
 
-from lib import PACKAGE, ROOT, Agent, Failure, check_contains, fail_unless
+from lib import PACKAGE, ROOT, Agent, Failure, check_contains, cluster_start, fail_unless
 from lib.azure import Azure
 from lib.azure_specification import specification_check
 from lib.migration import NomadCluster
@@ -394,3 +395,38 @@ def test_unknown_settings():
     server.agent.config.write_text('keyring {\n  active = true\n}')
     output = server.agent.cli('config', 'validate', str(server.agent.etc))
     fail_unless('a keyring block has no provider' in output, f'config validate prints for a block without a label: {output}')
+
+
+@pytest.mark.parametrize('count', [1, 3])
+def test_leader_without_its_key_loses_no_node(count):
+    def read_leaders():
+        return [server for server in servers if server.get('/v1/agent/self')['stats']['nomad']['leader'] == 'true']
+
+    def read_hint():
+        return locked.cli('job', 'status', 'web', NOMAD_CLI_SHOW_HINTS='1')
+
+    vault = Vault().start()
+    vault.call('POST', 'sys/mounts/transit', {'type': 'transit'})
+    vault.call('POST', 'transit/keys/nomad', {})
+    config = (f'keyring "transit" {{\n active = true\n address = "{vault.addr}"\n token = "root"\n key_name = "nomad"\n mount_path = "transit/"\n}}\n'
+              'server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "30s"\n failover_heartbeat_ttl = "35s"\n}')
+    servers, _ = cluster_start(count, 1, server_config=config)
+    leader, = read_leaders()
+    locked = next(server for server in servers if count == 1 or server is not leader)
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['777']}}
+    leader.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{'Name': 'g', 'Update': {'MaxParallel': 0}, 'Tasks': [task]}]}})
+    leader.until(lambda: 'is healthy' in read_hint(), 'a healthy job')
+    pids = subprocess.check_output(['pgrep', '-fx', '/bin/sleep 777'])
+    subprocess.run(['nft', f'table inet cut {{ chain input {{ type filter hook input priority -10; tcp dport {vault.port} reject with tcp reset; }}; }}'], check=True)
+    locked.stop()
+    locked.spawn()
+    if count > 1:
+        leader.until(lambda: leader.cli('operator', 'raft', 'transfer-leadership', '-peer-address', f'127.0.0.1:{locked.rpc}'), 'the transfer')
+    locked.until(lambda: 'cannot decrypt its root key' in read_hint(), 'an unknown health')
+    if count == 1:
+        end = time.monotonic() + 40
+        locked.until(lambda: time.monotonic() > end or locked.get('/v1/nodes')[0]['Status'] != 'ready', 'the end of the TTL')
+        subprocess.run(['nft', 'delete table inet cut'], check=True)
+    locked.until(lambda: 'is healthy' in read_hint(), 'a leader with the key', 120)
+    leader.until(lambda: leader.cli('alloc', 'exec', '-job', 'web', 'echo', 'up'), 'a command in the task')
+    assert subprocess.check_output(['pgrep', '-fx', '/bin/sleep 777']) == pids and len(leader.allocs('web')) == 1
