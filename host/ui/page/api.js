@@ -246,6 +246,7 @@ export function outageReason() {
   if (session.down) return 'The agent does not answer.';
   if (leader.data === '' || leader.error?.status >= 500) return 'The agent reaches no leader of the servers.';
   const shown = [...entries.values()].filter(isShown);
+  if (shown.some((e) => e.error?.status === 503 && e.path.startsWith('/v1/jobs/health'))) return 'The health of the jobs is unknown.';
   if (shown.some(isOverdue)) return 'A request gets no answer.';
   return shown.some(isOutdated) ? 'The agent answers with errors.' : '';
 }

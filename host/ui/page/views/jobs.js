@@ -105,7 +105,9 @@ export function readJobs(route, state) {
   const failedParents = failed.more ? readAttention('failed parents', `${format.FAILED_FILTER} and ParentID == ""`) : {};
   const found = new Map([candidates, failed, failedParents].flatMap((res) => res.data || []).map((job) => [jobKey(job), job]));
   const attention = format.attentionFirst(withStates([...found.values()]).sort(childrenLast), (job) => job.state).filter((job) => format.needsAttention(job.state));
-  return { first, firstJobs: withStates(first.data), candidates, attention };
+  // The lists omit an unknown health without an error, which would look like no fault.
+  const health = read('/v1/jobs/health?namespace=*&per_page=1', ['JobHealth']);
+  return { first, firstJobs: withStates(first.data), candidates, attention, health };
 }
 
 // Reads the first child jobs that run. Their parents count none of their allocations.

@@ -146,7 +146,7 @@ export function overviewView(route, state) {
   return {
     title: 'Overview',
     body: [
-      h('header', { class: 'head' }, h('h1', {}, 'Overview'), verdict([jobs.candidates, nodes, members], problems),
+      h('header', { class: 'head' }, h('h1', {}, 'Overview'), verdict([jobs.candidates, jobs.health, nodes, members], problems),
         h('div', { class: 'tools' }, allowedLink('REGISTER_JOB', '*', '/ui/jobs/run', 'Run a job'))),
       tiles(joinJobs(jobs, readRunningChildren(route)), nodes, members, servers),
       h('div', { class: 'board' },
