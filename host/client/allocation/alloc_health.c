@@ -400,7 +400,7 @@ void alloc_fault_save(const struct alloc_runner *alloc, const char *fault)
     _cleanup_free_ char *name = nm_asprintf("%s.fault", alloc->id);
 
     if (nm_streq(nm_s(fault), NM_SERVICE_FAULT_PENDING) ||
-        nm_has_prefix(nm_s(fault), NM_SERVICE_FAULT_NOT_RUN))
+        nm_service_fault_is_minor(fault))
         fault = NULL;
     if (fault || statedb_has(alloc->client->db, name))
         statedb_put(alloc->client->db, name, fault, strlen(nm_s(fault)));
@@ -461,6 +461,10 @@ static void alloc_health_update_fault(struct alloc_runner *alloc)
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
     if (!fault && obstacle)
         fault = nm_strdup(obstacle);
+    for (size_t i = 0; !fault && i < alloc->tasks_n; i++)
+        if (task_runner_lacks_certificate(alloc->tasks[i]))
+            fault = nm_asprintf(NM_SERVICE_FAULT_EXPIRED "\"%.100s\"; see its events",
+                                alloc->tasks[i]->task->name);
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)) &&
         states_hash == alloc->service_states_hash)
         return;

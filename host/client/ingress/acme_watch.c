@@ -2,9 +2,10 @@
 /* Finds the hosts with tls = "acme" for which a proxy has no valid certificate. Only the
  * proxy talks to the authority, so the client makes a TLS handshake for each host. The
  * registration of the port "https" reports the result, which changes neither the checks
- * nor the health of the proxy. While secrets/ lacks space for certificates, the client
- * also checks the other hosts with TLS. The client saves the reported hosts, so after a
- * restart of the agent each of them stays uncertified until a handshake succeeds.
+ * nor the health of the proxy. While secrets/ lacks space for certificates or has an
+ * expired one, the client also checks the other hosts with TLS. The client saves the
+ * reported hosts, so after a restart of the agent each of them stays uncertified until a
+ * handshake succeeds.
  *
  * One handshake runs at a time, with a pause after it, however many hosts exist. A proxy
  * that does not answer proves nothing about a certificate: its own checks report that. */
@@ -211,7 +212,8 @@ static void acme_start_handshake(struct acme_watch *watch, const char *host,
 static bool host_is_due(const struct acme_watch *watch, const struct acme_host *host)
 {
     return host->next_check_ns <= watch->round_start_ns &&
-           (host->uses_acme || watch->lacks_space || host->failing_ns ||
+           (host->uses_acme || watch->lacks_space ||
+            watch->task->has_expired_certificate || host->failing_ns ||
             host->is_uncertified);
 }
 

@@ -90,7 +90,7 @@ static bool alloc_has_failing_check(const struct nm_alloc *alloc)
 {
     return nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
            !nm_empty(alloc->service_fault) &&
-           !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN);
+           !nm_service_fault_is_minor(alloc->service_fault);
 }
 
 static void alloc_add_to_list(struct endpoint_page *page, const void *row)

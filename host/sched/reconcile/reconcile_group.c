@@ -284,7 +284,7 @@ bool sched_alloc_serves_move(const struct nm_alloc *alloc,
                (!alloc->unready || alloc_tasks_are_steady(alloc));
     if (group->update && nm_streq(group->update->health_check, "task_states") &&
         !nm_empty(alloc->service_fault) &&
-        !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_NOT_RUN))
+        !nm_service_fault_is_minor(alloc->service_fault))
         return false;
     return sched_alloc_is_healthy_now(alloc);
 }

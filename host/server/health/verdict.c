@@ -761,11 +761,6 @@ static bool alloc_has_waiting_task(const struct nm_alloc *alloc)
     return waiting != NO_PHASE && waiting <= paused;
 }
 
-static bool alloc_has_unexecuted_check(const struct nm_alloc *alloc)
-{
-    return nm_has_prefix(nm_s(alloc->service_fault), NM_SERVICE_FAULT_NOT_RUN);
-}
-
 /* Returns true if the process is being stopped, or its driver cleans up after it. */
 static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_state *task)
 {
@@ -1180,7 +1175,8 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     /* If no task explains `unready`, a check has no result yet. */
     return has_main &&
            (lacks_task || tally->is_batch || !alloc_is_known_unready(tally, alloc)) &&
-           (nm_empty(alloc->service_fault) || alloc_has_unexecuted_check(alloc)) &&
+           (nm_empty(alloc->service_fault) ||
+            nm_service_fault_is_minor(alloc->service_fault)) &&
            !alloc_awaits_check(tally, alloc) &&
            !alloc_find_unregistered(tally->store, alloc) &&
            !alloc_find_abandoned_service(tally, alloc) &&
@@ -1312,7 +1308,8 @@ static struct health_verdict alloc_judge_abandoned(struct health_tally *tally,
 
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 {
-    return !nm_empty(alloc->service_fault) && !alloc_has_unexecuted_check(alloc) &&
+    return !nm_empty(alloc->service_fault) &&
+           !nm_service_fault_is_minor(alloc->service_fault) &&
            !nm_streq(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
 }
 
@@ -1427,7 +1424,7 @@ static const char *alloc_describe_driver_fault(const struct health_tally *tally,
                                    "Driver \"%.100s\" is not healthy on node \"%s\"",
                                    driver, nm_s(alloc->node_name));
     }
-    if (alloc_has_unexecuted_check(alloc))
+    if (nm_service_fault_is_minor(alloc->service_fault))
         return nm_arena_printf(tally->arena, "%.*s", REASON_BYTES_MAX,
                                alloc->service_fault);
     return NULL;

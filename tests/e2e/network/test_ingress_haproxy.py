@@ -128,7 +128,7 @@ def test_haproxy_serves_routes():
         agent.stop()
         agent.env |= clock_create(agent.dir, 2 * 86400)
         agent.start()
-        agent.until(lambda: 'its certificate has expired' in read_reason(), 'the fault', WAIT_S)
+        agent.until(lambda: 'A certificate has expired' in read_reason(), 'the fault', WAIT_S)
         subprocess.run(['mount', secrets, '-o', 'remount,rw'], check=True)
         until_equal(lambda: agent.get('/v1/jobs/health?job=ingress')[0]['State'], 'healthy')
 

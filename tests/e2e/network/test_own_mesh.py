@@ -651,8 +651,9 @@ job "api" {
 '''
 
 
-@pytest.mark.parametrize('task', ['connect-proxy-api', 't'])
-def test_expired_certificate_is_a_fault(task):
+@pytest.mark.parametrize('task, health', [('connect-proxy-api', 'down: Proxy "connect-proxy-api" runs, but its certificate has expired'),
+                                          ('t', 'degraded: A certificate has expired in task "t"')], ids=['proxy', 'task'])
+def test_expired_certificate_is_a_fault(task, health):
     """The node cannot write the renewed certificates while the folder of the task is read-only."""
     server, = servers_start(1)
     client = client_start([server], 'own', 0)
@@ -664,10 +665,10 @@ def test_expired_certificate_is_a_fault(task):
     folder = secrets_of(client, server.wait_for_alloc('api'), task)
     health_wait('healthy')
     server.until(lambda: not subprocess.run(['mount', '-o', 'remount,ro', folder]).returncode, 'a read-only folder')
-    health_wait(f'down: Task "{task}" runs, but its certificate has expired')
+    health_wait(health)
     client.stop()
     client.start()
-    health_wait(f'down: Task "{task}" runs, but its certificate has expired')
+    health_wait(health)
     subprocess.run(['mount', '-o', 'remount,rw', folder], check=True)
     health_wait('healthy')
 
