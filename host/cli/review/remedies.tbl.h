@@ -138,6 +138,7 @@ R("Delay cannot be less than 5s", "reschedule.delay", "Write a longer time, such
 R("Auto Promote requires", "update.auto_promote", "Add canary = 1, or remove auto_promote.")
 R("must be less than healthy deadline", "update.min_healthy_time", "Increase healthy_deadline, or reduce min_healthy_time.")
 R("must be less than HealthyDeadline", "migrate.min_healthy_time", "Increase healthy_deadline in the migrate block, or reduce min_healthy_time.")
+R("with both lost_after and stop_after", "disconnect.stop_on_client_after", "Remove lost_after or stop_on_client_after.")
 R("lost_after cannot be a negative", "disconnect.lost_after", "Write a positive duration, such as \"1h\".")
 R("stop_after cannot be a negative", "disconnect.stop_on_client_after", "Write a positive duration, such as \"2m\".")
 R("is greater than max", "wait.min", "Increase max in the wait block, or reduce min.")

@@ -242,6 +242,8 @@ V(WARNING, "check.command", ANY, ".", "type", "^(tcp|http|grpc)$",
   "This type of check runs no command. Write type = \"script\", or remove the command.")
 V(WARNING, "lifecycle.sidecar", ANY, "true", "hook", "^poststop$",
   "A poststop task has no main task to accompany. Remove sidecar, or write hook = \"poststart\".")
+V(WARNING, "task.leader", ANY, "true", "lifecycle/hook", "^poststop$",
+  "A poststop task starts when the others have ended, so it stops none. Remove leader.")
 V(WARNING, "template.data", ANY, ".", "source", ".",
   "The template uses only one of source and data. Remove the other.")
 V(WARNING, "check.args", ANY, ".", "type", "^(tcp|http|grpc)$",
@@ -292,6 +294,8 @@ INHERITED("=reschedule.max_delay", "^constant$", "delay_function")
 NO_DEPLOYMENT("=update.progress_deadline", ANY)
 NO_DEPLOYMENT("=update.min_healthy_time", ANY)
 NO_DEPLOYMENT("update.canary", NOT_ZERO)
+V(WARNING, "update.prefetch", ANY, "true", "@max_parallel", "^0$",
+  "Without a deployment, a failed download still stops the old allocation. Write a max_parallel of at least 1.")
 V(WARNING, "update.auto_revert", ANY, "true", "@max_parallel", "^0$",
   "Without a deployment, nothing is reverted. Write a max_parallel of at least 1.")
 INHERITED("=update.min_healthy_time", "^manual$", "health_check")

@@ -89,7 +89,7 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
                 "replaces nothing.\n"
     };
     nomad_strings paths = { 0 };
-    bool is_setup = true, is_update = false;
+    bool is_setup = true, is_update = false, replaces_values = false;
     struct stat status;
 
     IMPORT_EACH (struct import_file, file, import->files) {
@@ -109,6 +109,7 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             return 1;
         printf("Wrote %s\n", paths.v[i]);
         is_update |= file->is_job && !file->fetch_command;
+        replaces_values |= file->is_secret && !file->fetch_command;
     }
     if (import->node_commands.n || import->volumes.n)
         printf("\nRun once, on the node %s:\n%s", import->host,
@@ -124,10 +125,6 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             puts("\nRun after this import, and stop if a command fails:\n  (set -e");
             is_setup = false;
         }
-        if (file->is_secret && !file->fetch_command)
-            puts(
-                "  # The next command replaces the whole variable. Items that were added "
-                "or\n  # changed only in the cluster are lost.");
         printf("  %s", file->command);
         file_print_argument(import, file, paths.v[i]);
         /* "set -e" ignores a failure before "&&". */
@@ -135,6 +132,10 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
     }
     if (!is_setup)
         puts("  )");
+    /* A comment in the block would end it in an interactive zsh. */
+    if (replaces_values)
+        puts("The command \"var put\" replaces the whole variable. Items that were added "
+             "or\nchanged only in the cluster are lost.");
     files_print_fetch_commands(import, paths);
     return 0;
 }
