@@ -320,6 +320,9 @@ struct nm_eval *endpoint_new_eval(struct endpoint_call *call, const char *ns,
 /* Checks that the caller may use the method. Methods for nodes require the identity of a
  * node. */
 int endpoint_authorize(struct endpoint_call *call, struct nm_error *error);
+/* Authorizes the call again if its token can have ended or lost rights. A call that has
+ * waited, or that has many steps, needs this before it continues. */
+int endpoint_reauthorize(struct endpoint_call *call, struct nm_error *error);
 /* Repeats the checks for the objects of the request, with the resolved caller. */
 int endpoint_authorize_objects(const struct endpoint_call *call, struct nm_error *error);
 /* Finds the identity behind a token; "" is the anonymous token. *ret is valid as long as

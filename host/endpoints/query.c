@@ -443,8 +443,7 @@ static void query_run(void *arg)
     store_watch_done(&call->watch);
     /* Check the token again: it can have expired or lost rights while the query was
      * blocked. */
-    if (!endpoint_caller_is_current(call->server, &call->caller) &&
-        endpoint_authorize(call, &error) < 0) {
+    if (endpoint_reauthorize(call, &error) < 0) {
         endpoint_fail(call, &error);
         return;
     }

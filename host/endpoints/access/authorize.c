@@ -565,6 +565,17 @@ static int node_authorize_call(struct endpoint_call *call, struct nm_error *erro
 }
 
 /* ---- every call -------------------------------------------------------------------- */
+int endpoint_reauthorize(struct endpoint_call *call, struct nm_error *error)
+{
+    struct endpoint_who before = call->caller;
+
+    if (endpoint_caller_is_current(call->server, &before) ||
+        endpoint_authorize(call, error) == 0)
+        return 0;
+    call->caller = before; /* The call can still have to record its finished steps. */
+    return error->code;
+}
+
 int endpoint_authorize(struct endpoint_call *call, struct nm_error *error)
 {
     const struct rpc_method *method = call->rpc->method;

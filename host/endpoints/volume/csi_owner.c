@@ -561,8 +561,8 @@ static void snapshot_search_read_page(struct snapshot_search *search, const char
     request->starting_token = nm_arena_str(search->call->arena, token);
     request->secrets = search->wanted.secrets;
     csi_ask_controller(search->call->server, search->wanted.plugin_id,
-                       RPC_client_csi_controller_list_snapshots, request, NULL, NULL,
-                       snapshot_search_on_page, search);
+                       RPC_client_csi_controller_list_snapshots, request,
+                       endpoint_ns(search->call), NULL, snapshot_search_on_page, search);
 }
 
 void csi_owner_check_snapshot(struct endpoint_call *call, const char *namespace,

@@ -211,8 +211,8 @@ static void csi_external_read_page(struct endpoint_call *call)
     request->max_entries = call->options->per_page;
     request->starting_token = listing->token;
     csi_ask_controller(call->server, listing->plugin,
-                       RPC_client_csi_controller_list_volumes, request, NULL, NULL,
-                       csi_external_on_listed, call);
+                       RPC_client_csi_controller_list_volumes, request, endpoint_ns(call),
+                       NULL, csi_external_on_listed, call);
 }
 
 static void csi_external_list(struct endpoint_call *call)
@@ -264,8 +264,8 @@ static void csi_snapshot_read_page(struct endpoint_call *call)
     request->starting_token = listing->token;
     request->secrets = in->secrets;
     csi_ask_controller(call->server, listing->plugin,
-                       RPC_client_csi_controller_list_snapshots, request, NULL, NULL,
-                       csi_snapshot_on_listed, call);
+                       RPC_client_csi_controller_list_snapshots, request,
+                       endpoint_ns(call), NULL, csi_snapshot_on_listed, call);
 }
 
 static void csi_snapshot_list(struct endpoint_call *call)
@@ -305,6 +305,7 @@ static void snapshot_work_run_step(void *arg)
 {
     struct csi_storage_work *work = arg;
     const struct nm_csi_snapshot *snapshot;
+    struct nm_error error = { 0 };
 
     if (work->next == work->of->n) {
         if (work->wrong.n)
@@ -315,7 +316,9 @@ static void snapshot_work_run_step(void *arg)
         return;
     }
     snapshot = work->of->v[work->next++];
-    if (snapshot)
+    if (endpoint_reauthorize(work->call, &error) < 0)
+        endpoint_fail(work->call, &error);
+    else if (snapshot)
         work->one(work, snapshot);
     else
         endpoint_fail_http(work->call, 0, "snapshot cannot be nil");

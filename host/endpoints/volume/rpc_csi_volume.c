@@ -263,8 +263,8 @@ static void volume_work_validate(struct csi_volume_work *work)
     request->parameters = work->v->parameters;
     request->context = work->v->context;
     csi_ask_controller(work->call->server, plugin->id,
-                       RPC_client_csi_controller_validate_volume, request, NULL, NULL,
-                       volume_work_on_validated, work);
+                       RPC_client_csi_controller_validate_volume, request,
+                       work->v->namespace, NULL, volume_work_on_validated, work);
 }
 
 /* ---- expansion --------------------------------------------------------------------- */
@@ -589,6 +589,11 @@ static void volume_work_run_step(void *arg)
         volume_work_propose(work);
         return;
     }
+    if (work->next && endpoint_reauthorize(work->call, &error) < 0) {
+        work->next = work->volumes.n - 1; /* Created storage is still registered. */
+        volume_work_refuse(work, &error);
+        return;
+    }
     work->v = wanted = work->volumes.v[work->next];
     old = store_csi_volume(endpoint_store(work->call), wanted->namespace, wanted->id);
     work->exists = old != NULL;
@@ -754,7 +759,9 @@ static void removal_delete_next(struct csi_volume_removal *removal)
     id = in->volume_ids.v[removal->next++];
     volume =
         store_csi_volume(endpoint_store(removal->call), endpoint_ns(removal->call), id);
-    if (!volume) {
+    if (endpoint_reauthorize(removal->call, &error) < 0) {
+        endpoint_fail(removal->call, &error);
+    } else if (!volume) {
         endpoint_fail_http(removal->call, 0, "volume not found: %s", id);
     } else if (!store_csi_plugin(endpoint_store(removal->call), volume->plugin_id)) {
         endpoint_fail_http(removal->call, 0, "plugin \"%s\" for volume \"%s\" not found",

@@ -4,6 +4,7 @@
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
+#include "base/node_attributes.h"
 #include "base/text/strings.h"
 
 /* ---- drivers and network modes ----------------------------------------------------- */
@@ -372,6 +373,12 @@ static bool list_has_namespace(const char *list, const char *namespace)
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace)
 {
     return list_has_namespace(nm_map_value(&node->meta, JOBSPEC_NODE_NAMESPACES),
+                              namespace);
+}
+
+bool jobspec_node_lets_displace(const struct nm_node *node, const char *namespace)
+{
+    return list_has_namespace(nm_map_value(&node->attributes, NM_PREEMPTION_NAMESPACES),
                               namespace);
 }
 

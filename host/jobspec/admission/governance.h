@@ -66,6 +66,8 @@ bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
     "namespace is listed in the node's metadata " JOBSPEC_NODE_NAMESPACES
 
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace);
+/* Returns true if the node lets the namespace displace the work of others. */
+bool jobspec_node_lets_displace(const struct nm_node *node, const char *namespace);
 /* Returns true if `job` can stop allocations of `victim` on a node. Each job chooses its
  * own priority, so only the jobs of `namespaces` can preempt those of other namespaces.
  * Pass the node's attribute NM_PREEMPTION_NAMESPACES, or NULL for all namespaces. */

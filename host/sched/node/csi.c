@@ -2,8 +2,8 @@
 /* Checks whether a node can use the CSI volumes that a group requests. The conditions
  * are:
  *
- *  - they exist, and the node runs their plugin, which is healthy and can take one more
- *  volume
+ *  - they exist, and the node runs their plugin, which is healthy and can take these
+ *    volumes
  *  - the topology of the volumes includes the node
  *  - their access mode allows to read or write, and no other job holds the only writer
  *    claim; the same job can hold it, because its new allocation gets the volume later
@@ -12,10 +12,15 @@
  * one volume at the same moment; the second claim then fails. Rules and texts are those
  * of Nomad 2.0.5. */
 #include "base/memory/hash.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 #include "sched/sched.h"
 #include "sched/node/volumes.h"
 
+/* On a hardened node, the last quarter of a plugin's slots is for namespaces that have at
+ * most two volumes there. */
+#define SLOTS_RESERVED_DIVISOR 4
+#define SLOTS_ASSURED 2
 #define MISSING "missing CSI volume(s) "
 #define MISSING_BYTES_MAX 4096 /* Each node can get a copy of this reason. */
 
@@ -50,15 +55,32 @@ csi_volume_get_current(const struct group_request *request, const char *id,
 
 /* ---- volumes in use on the node ---------------------------------------------------- */
 
-/* Counts the volumes of each plugin that the allocations of the node use. */
-static nm_int_map node_count_volumes(struct group_request *request,
-                                     const struct nm_node *node, struct nm_arena *arena)
+/* The numbers of volumes on a node, by plugin. */
+struct volume_counts {
+    struct nm_places seen;
+    nm_int_map total, own; /* own: of the job's namespace */
+    nm_int_map added;      /* those of the group that no allocation there has */
+};
+
+/* Returns true if the volume was not counted yet. */
+static bool volume_counts_add(struct volume_counts *counts, nm_int_map *to,
+                              const struct nm_csi_volume *volume, struct nm_arena *arena)
 {
-    _cleanup_(nm_places_done) struct nm_places seen = { 0 };
+    if (!nm_places_insert(&counts->seen,
+                          nm_arena_printf(arena, "%s/%s", volume->namespace, volume->id)))
+        return false;
+    nm_int_map_put(arena, to, volume->plugin_id,
+                   nm_int_map_get(to, volume->plugin_id) + 1);
+    return true;
+}
+
+/* Counts the volumes that the allocations of the node use. */
+static void node_count_volumes(struct group_request *request, const struct nm_node *node,
+                               struct nm_arena *arena, struct volume_counts *counts)
+{
     uint32_t slot = view_find_slot(request->v, node->id);
     const struct view_node *view_node =
         slot == VIEW_NONE ? NULL : &request->v->node[slot];
-    nm_int_map counts = { 0 };
 
     for (uint32_t i = 0; view_node && i < view_node->n; i++) {
         const struct store_alloc *row = view_node->allocs[i];
@@ -73,13 +95,29 @@ static nm_int_map node_count_volumes(struct group_request *request,
                 id ? store_csi_volume(request->st, row->namespace, id) : NULL;
 
             request->volume_work += WORK_INSPECT;
-            if (volume && nm_places_insert(
-                              &seen, nm_arena_printf(arena, "%p", (const void *)volume)))
-                nm_int_map_put(arena, &counts, volume->plugin_id,
-                               nm_int_map_get(&counts, volume->plugin_id) + 1);
+            if (volume && volume_counts_add(counts, &counts->total, volume, arena) &&
+                nm_streq(row->namespace, request->job->namespace))
+                nm_int_map_put(arena, &counts->own, volume->plugin_id,
+                               nm_int_map_get(&counts->own, volume->plugin_id) + 1);
         }
     }
-    return counts;
+}
+
+/* Returns true if the group would take slots that are reserved for other namespaces. No
+ * quota counts slots, so one job could otherwise take all of them on each node. */
+static bool group_takes_reserved_slots(const struct group_request *request,
+                                       const struct nm_node *node,
+                                       const struct nm_csi_info *info,
+                                       const struct volume_counts *counts)
+{
+    int64_t added = nm_int_map_get(&counts->added, info->plugin_id);
+    int64_t max = info->node_info->max_volumes;
+
+    return added &&
+           nm_int_map_get(&counts->own, info->plugin_id) + added > SLOTS_ASSURED &&
+           nm_int_map_get(&counts->total, info->plugin_id) + added >
+               max - max / SLOTS_RESERVED_DIVISOR &&
+           !jobspec_node_lets_displace(node, request->job->namespace);
 }
 
 /* ---- writer claims ----------------------------------------------------------------- */
@@ -115,7 +153,7 @@ static const char *csi_volume_check_node(struct group_request *request,
                                          const struct nm_node *node,
                                          const struct nm_volume_request *volume_request,
                                          const struct nm_csi_volume *volume,
-                                         const nm_int_map *counts)
+                                         const struct volume_counts *counts)
 {
     const struct nm_csi_info *info =
         nm_dict_get(&node->csi_node_plugins, volume->plugin_id);
@@ -127,11 +165,19 @@ static const char *csi_volume_check_node(struct group_request *request,
         return nm_arena_printf(request->arena, "CSI plugin %s is unhealthy on client %s",
                                volume->plugin_id, node->id);
     if (!info->node_info ||
-        nm_int_map_get(counts, volume->plugin_id) >= info->node_info->max_volumes)
+        nm_int_map_get(&counts->total, volume->plugin_id) +
+                NM_MAX(nm_int_map_get(&counts->added, volume->plugin_id), 1) >
+            info->node_info->max_volumes)
         return nm_arena_printf(
             request->arena,
             "CSI plugin %s has the maximum number of volumes on client %s",
             volume->plugin_id, node->id);
+    if (group_takes_reserved_slots(request, node, info, counts))
+        return nm_arena_printf(request->arena,
+                               "CSI plugin %s keeps its last volumes on client %s for "
+                               "other namespaces; see the client's option "
+                               "preemption.namespaces",
+                               volume->plugin_id, node->id);
     for (uint32_t i = 0; i < volume->topologies.n; i++) {
         const struct nm_csi_topology *topology = volume->topologies.v[i];
 
@@ -159,7 +205,7 @@ const char *csi_check_node(struct group_request *request, const struct nm_node *
         NM_GET_N(arena, request->tg->volumes.n + 1, const struct nm_csi_volume *);
     _cleanup_(nm_buf_done) struct nm_buf missing = { 0 };
     const char *reason = NULL;
-    nm_int_map counts;
+    struct volume_counts counts = { 0 };
 
     assert(request->st && request->tg->volumes.n);
     for (uint32_t i = 0; i < request->tg->volumes.n; i++) {
@@ -173,7 +219,11 @@ const char *csi_check_node(struct group_request *request, const struct nm_node *
     }
     if (missing.n)
         return nm_arena_str(request->arena, nm_buf_cstr(&missing));
-    counts = node_count_volumes(request, node, arena);
+    node_count_volumes(request, node, arena, &counts);
+    for (uint32_t i = 0; i < request->tg->volumes.n; i++)
+        if (v[i])
+            volume_counts_add(&counts, &counts.added, v[i], arena);
+    nm_places_done(&counts.seen);
     for (uint32_t i = 0; i < request->tg->volumes.n && !reason; i++)
         if (v[i])
             reason = csi_volume_check_node(request, node, request->tg->volumes.v[i], v[i],

@@ -24,8 +24,8 @@ typedef void csi_response_cb(void *arg, const struct nm_error *error, const void
  * nm_csi_controller_query, and lives in an arena of its own, to which this function takes
  * a reference. `subject` is the provider's name of the volume or snapshot that the
  * request changes, or NULL if the request only reads. Changes are sent to a plugin one at
- * a time, and a slow one delays the others of its `namespace`. `cb` is called once, after
- * this function has returned. */
+ * a time, and a slow one delays the others of its `namespace`, whose reads are limited.
+ * `cb` is called once, after this function has returned. */
 void csi_ask_controller(struct server *server, const char *plugin, enum rpc_method_id id,
                         void *req, const char *namespace, const char *subject,
                         csi_response_cb *cb, void *arg);

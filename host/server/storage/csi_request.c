@@ -7,7 +7,10 @@
  *
  * A plugin that does not answer delays the next request by ANSWER_WAIT at most. After a
  * failed or slow change, other namespaces come first, and then the other volumes of its
- * namespace. The delays of one volume or one namespace therefore cannot add up. */
+ * namespace. The delays of one volume or one namespace therefore cannot add up.
+ *
+ * Requests that only read do not wait. Each takes a stream of the session with the node,
+ * so their number is limited. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "rpc/rpc.h"
@@ -15,6 +18,8 @@
 
 #define ANSWER_WAIT (5 * NM_MINUTE)
 #define SLOW_CHANGE_NS NM_MINUTE
+#define READS_PER_NAMESPACE_MAX 64
+#define READS_MAX 512
 
 struct csi_request {
     struct nm_list node;
@@ -25,7 +30,7 @@ struct csi_request {
     enum rpc_method_id id;
     void *req;
     const char *subject; /* volume or snapshot that changes; NULL: no queue is needed */
-    const char *namespace; /* of the subject */
+    const char *namespace; /* of the subject or the reader; "" if it does not exist */
     int64_t began_ns;      /* monotonic time at which the change left the queue */
     bool under_way;
     uint32_t next; /* position of the next controller */
@@ -339,6 +344,23 @@ static struct csi_request *csi_request_new(struct server *server, const void *re
     return request;
 }
 
+/* Returns true if the reading request, which is in the list, exceeds a limit. */
+static bool csi_request_exceeds_reads(const struct csi_request *request)
+{
+    unsigned total = 0, own = 0;
+
+    NM_LIST_EACH (item, &request->server->csi->questions) {
+        const struct csi_request *other = NM_CONTAINER(item, struct csi_request, node);
+
+        if (other->plugin && !other->subject) {
+            total++;
+            own += nm_streq(other->namespace, request->namespace);
+        }
+    }
+    /* Other namespaces cannot take the first request of this one. */
+    return own > READS_PER_NAMESPACE_MAX || (total > READS_MAX && own > 1);
+}
+
 void csi_ask_controller(struct server *server, const char *plugin, enum rpc_method_id id,
                         void *req, const char *namespace, const char *subject,
                         csi_response_cb *cb, void *arg)
@@ -346,12 +368,19 @@ void csi_ask_controller(struct server *server, const char *plugin, enum rpc_meth
     struct csi_request *request = csi_request_new(server, req, id, cb, arg);
 
     request->plugin = nm_arena_str(request->arena, plugin);
-    request->namespace = nm_arena_str(request->arena, nm_s(namespace));
+    request->namespace = store_namespace(server_store(server), namespace)
+                             ? nm_arena_str(request->arena, namespace)
+                             : "";
     request->subject = subject ? nm_arena_str(request->arena, subject) : NULL;
-    if (subject)
+    if (subject) {
         csi_plugin_start_next_request(server, plugin);
-    else
+    } else if (csi_request_exceeds_reads(request)) {
+        nm_fail(&request->e, NM_EVALIDATION,
+                "the namespace has too many open requests to storage plugins; try again");
+        env_timer(server_env(server), &request->timer, 0, csi_request_fail, request);
+    } else {
         csi_request_start(request);
+    }
 }
 
 void csi_ask_node(struct server *server, const char *node_id, enum rpc_method_id id,

@@ -2,6 +2,8 @@
 """Jobs with volumes of storage plugins: a plugin of the Container Storage Interface (CSI) runs as a job, and its volumes are used while the
 agent and the plugin are killed. Programs of host_volume_plugin_dir create host volumes."""
 import contextlib
+import itertools
+import json
 import pathlib
 import shutil
 import signal
@@ -321,6 +323,56 @@ def test_claims_of_one_namespace_wait_in_its_share():
         agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'], 'the claim of the other namespace')
     agent.until((agent.dir / 'storage/volumes/vol-db/done').exists, 'the work')
     assert len(agent.allocs('work')) == 1
+
+
+def team_start():
+    """Returns an agent with a plugin, and a token for the namespace "team"."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('namespace', 'apply', 'team')
+    agent.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "team" { policy = "write" }\nplugin { policy = "read" }'})
+    return agent, agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team']})
+
+
+def test_team_leaves_slots_for_others():
+    """The plugin has nine slots."""
+    def plan(namespace, count):
+        blocks = ''.join(f'volume "v{i}" {{\n type = "csi"\n source = "v{i}"\n access_mode = "single-node-writer"\n attachment_mode = "file-system"\n}}\n'
+                         for i in range(1, count))
+        job = JOB % {'name': 'j', 'type': 'service', 'volume': 'v0', 'kind': 'csi', 'script': 'exec sleep 600'}
+        return agent.cli('job', 'plan', f'-namespace={namespace}', agent.job_file(job.replace('restart {', blocks + 'restart {')), code=None)
+
+    agent, _ = team_start()
+    for namespace, i in itertools.product(('team', 'default'), range(10)):
+        volume_create(agent, f'v{i}', f'namespace = "{namespace}"')
+    assert 'All tasks successfully allocated' in plan('team', 7)
+    assert 'preemption.namespaces' in plan('team', 8)
+    assert 'All tasks successfully allocated' in plan('default', 9)
+    assert 'maximum number of volumes' in plan('default', 10)
+
+
+def test_team_has_few_open_lists():
+    def list_volumes():
+        return agent.cli('operator', 'api', '/v1/volumes/external?plugin_id=folders&namespace=team', NOMAD_TOKEN=token['SecretID'], code=None)
+
+    agent, token = team_start()
+    with futures.ThreadPoolExecutor(65) as pool, call_hold(agent, 'list_volumes'):
+        lists = [pool.submit(list_volumes) for _ in range(65)]
+        assert 'too many open requests' in next(futures.as_completed(lists)).result()
+    assert sum('too many open requests' in each.result() for each in lists) == 1
+
+
+def test_deleted_token_creates_no_further_volume():
+    agent, token = team_start()
+    volumes = [{'ID': f'v{i}', 'Name': f'v{i}', 'PluginID': 'folders', 'Secrets': {'password': 'swordfish'},
+                'RequestedCapabilities': [{'AccessMode': 'single-node-writer', 'AttachmentMode': 'file-system'}]} for i in range(3)]
+    with futures.ThreadPoolExecutor() as pool, call_hold(agent, 'create_volume') as wait_for_call:
+        creation = pool.submit(agent.cli, 'operator', 'api', '-X', 'PUT', '/v1/volume/csi/v0/create?namespace=team',
+                               stdin=json.dumps({'Volumes': volumes}), NOMAD_TOKEN=token['SecretID'], code=None)
+        wait_for_call()
+        agent.cli('acl', 'token', 'delete', token['AccessorID'])
+    assert 'Permission denied' in creation.result()
+    assert len(list((agent.dir / 'storage/volumes').iterdir())) == 1
 
 
 def test_claims_of_the_largest_volume():
