@@ -9,6 +9,7 @@
 #include "common/cloud/node_rights.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
+#include "common/task/unknown.h"
 #include "podman.h"
 
 #define DEFAULT_PROFILE "/usr/share/containers/seccomp.json"
@@ -393,19 +394,45 @@ int request_check_confinement(struct nomad_task *task, json_t *request)
     return code < 0 ? code : request_check_mounts(task, request);
 }
 
-/* Each VOLUME takes one of Podman's 2,048 locks. If they do not suffice, the volumes stay
- * without a container, and the engine can create nothing else. */
-static int image_check_volumes(struct nomad_task *task, const json_t *volumes)
+/* Returns true if a mount is at or above the path, or can be there. */
+static bool request_covers_path(const json_t *request, const char *volume)
 {
-    enum { VOLUMES_MAX = 32 };
+    char path[PATH_MAX];
+    const json_t *mount;
+    size_t i;
 
-    if (json_object_size(volumes) <= VOLUMES_MAX || task_is_trusted(task))
+    snprintf(path, sizeof path, "/%s", volume);
+    engine_normalize_path(path);
+    for (char *end = strchr(path, '\0'); end > path; end = strrchr(path, '/')) {
+        *end = '\0';
+        json_array_foreach (json_object_get(request, "mounts"), i, mount)
+            if (mount_has_target(mount, path) ||
+                option_is_unknown(json_text(mount, "destination")))
+                return true;
+    }
+    return false;
+}
+
+/* Keeps the files of each VOLUME in the container's own layer. A volume takes one of
+ * Podman's locks, and a create that fails leaves it without an owner. */
+static int request_ignore_volumes(struct nomad_task *task, json_t *request,
+                                  json_t *volumes)
+{
+    const char *path;
+    json_t *unused;
+
+    json_put_text(request, "image_volume_mode", "ignore");
+    if (!json_is_true(json_object_get(request, "read_only_filesystem")))
         return 0;
-    return nomad_fail(task, -EPERM,
-                      "the image has more than %d VOLUME paths: remove some, or list the "
-                      "namespace in old_runtime_namespaces of the agent's plugin "
-                      "\"podman\"",
-                      VOLUMES_MAX);
+    json_object_foreach (volumes, path, unused)
+        if (!request_covers_path(request, path))
+            return nomad_fail(task, -EPERM,
+                              "with readonly_rootfs, the VOLUME \"%.200s\" of the image "
+                              "needs a mount: add it to volumes or tmpfs, or list the "
+                              "namespace in old_runtime_namespaces of the agent's plugin "
+                              "\"podman\"",
+                              path);
+    return 0;
 }
 
 int request_confine_image(struct nomad_task *task, json_t *request)
@@ -416,8 +443,6 @@ int request_confine_image(struct nomad_task *task, json_t *request)
 
     if (code == 0)
         code = image_check_variables(task, json_object_get(config, "Env"));
-    if (code == 0)
-        code = image_check_volumes(task, json_object_get(config, "Volumes"));
     /* Another pull can give the name to an image that was not checked. */
     json_put_text(request, "image", json_text(image.json, "Id"));
     /* With this member, Podman creates no working directory. */
@@ -430,6 +455,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     request_deny_copies(request);
     if (!task_is_trusted(task))
         request_protect_proc(request);
+    if (code == 0 && !task_is_trusted(task))
+        code = request_ignore_volumes(task, request, json_object_get(config, "Volumes"));
     if (code == 0)
         code = request_check_confinement(task, request);
     if (code == 0 && !engine_is_dry_run(task))

@@ -361,7 +361,7 @@ static int body_validate(struct nomad_task *task, const json_t *request)
                               "extra_hosts: \"%s\" is invalid; write \"name:10.0.0.1\"",
                               json_string_value(item));
     if (code == 0)
-        code = dev_mount_check(task, targets, NULL);
+        code = dev_mount_check(task, targets);
     json_decref(targets);
     return code;
 }

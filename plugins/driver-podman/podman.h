@@ -107,7 +107,7 @@ int image_prefetch(struct nomad_task *task);
 int request_check_process(struct nomad_task *task, const json_t *request,
                           const char *image_name);
 /* probe.c: fails if the start will refuse a mount at /dev (targets_check_dev()). */
-int dev_mount_check(struct nomad_task *task, const json_t *targets, const json_t *image);
+int dev_mount_check(struct nomad_task *task, const json_t *targets);
 /* devices.c: fails if the kernel rejects the value of a ulimit or a sysctl. */
 int request_check_limits(struct nomad_task *task, const json_t *request);
 /* Fails if Podman creates a container without the options of the request, but none with

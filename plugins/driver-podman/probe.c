@@ -143,13 +143,13 @@ static int image_check_mounts(struct nomad_task *task, const json_t *request,
     return code;
 }
 
-int dev_mount_check(struct nomad_task *task, const json_t *targets, const json_t *image)
+int dev_mount_check(struct nomad_task *task, const json_t *targets)
 {
     const struct settings *settings = task->instance->config;
 
     if (task_is_trusted(task))
         return 0;
-    return targets_check_dev(task, targets, image,
+    return targets_check_dev(task, targets, NULL,
                              settings->volumes && settings->volumes->enabled);
 }
 
@@ -162,7 +162,7 @@ int request_check_process(struct nomad_task *task, const json_t *request,
 
     if (request_list_targets(task, request, targets) &&
         image_describe(task, image_name, &image) == 0) {
-        code = dev_mount_check(task, targets, image.json);
+        code = dev_mount_check(task, targets);
         if (code == 0)
             code = image_check_process(task, request, image.json, targets);
         if (code == 0)

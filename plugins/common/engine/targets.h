@@ -11,8 +11,8 @@
 int targets_add(struct nomad_task *task, json_t *targets, const char *type,
                 const char *text, size_t length);
 /* Returns -EINVAL after nomad_fail() if engine_check_dev_mount() will refuse the
- * container. `image` is the engine's description of the image. Pass NULL if a target is
- * unknown, because a tmpfs replaces a VOLUME. */
+ * container. `image` is the engine's description of the image. Pass NULL if the container
+ * gets no VOLUME of it, or if a target is unknown, because a tmpfs replaces a VOLUME. */
 int targets_check_dev(struct nomad_task *task, const json_t *targets, const json_t *image,
                       bool allows_node_paths);
 

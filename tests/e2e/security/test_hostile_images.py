@@ -846,7 +846,7 @@ def test_container_keeps_its_own_device_files(driver):
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     null = {'dev/null': (tarfile.CHRTYPE, 1, 3)}
     plain, volume = registry.add_image('plain', links=null), registry.add_image('volume', {'Volumes': {'/x/../dev/': {}}}, links=null)
-    cases = [(volume, ''), (plain, 'volumes = ["local:/dev"]'), *[(plain, 'userns = "keep-id"')] * (driver == 'podman')]
+    cases = [(plain, 'volumes = ["local:/dev"]'), (plain, 'userns = "keep-id"') if driver == 'podman' else (volume, '')]
     record = shell('busybox stat -L -c %d /proc/self/fd/0 > /local/input')
     for image, config in cases:
         events = node.run(image, f'{config}\n{record}', namespace='team')
@@ -864,8 +864,8 @@ def test_container_keeps_its_own_device_files(driver):
             for event in alloc['TaskStates']['t']['Events'] if event['Type'] == event_type), event_type, timeout=60)
 
     update(plain, '', 'Started')
-    if driver == 'podman':  # A tmpfs replaces the VOLUME. Docker cannot start such a container.
-        update(volume, 'tmpfs = ["/dev"]', 'Started')
+    if driver == 'podman':  # It ignores the VOLUME.
+        update(volume, '', 'Started')
     containers = node.engine.run_client('ps', '-q')
     for image, config in cases:
         check_contains(update(image, config, 'Failed Validation'), 'old_runtime_namespaces')
@@ -896,5 +896,11 @@ def test_image_cannot_take_the_locks_of_podman():
     registry, node = Registry(), Node('podman')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     image = registry.add_image('many', {'Volumes': {f'/v{i}': {} for i in range(33)}})
-    check_contains(node.run(image, shell('true'), namespace='team'), 'more than 32 VOLUME', 'old_runtime_namespaces')
+    job_submit(node.agent, 'web', f'image = "{image}"\n network_mode = "none"\n auth {{\n tls_verify = false\n}}\n{shell("exec sleep 600")}',
+               driver='podman', namespace='team', kind='service')
+    node.agent.until(lambda: node.engine.run_client('ps', '-q').strip(), 'the container')
     check_equal(node.engine.run_client('volume', 'ls', '-q').strip(), '')
+    image, read_only = registry.add_image('data', {'Volumes': {'/data/': {}}}), f'readonly_rootfs = true\n{shell("echo > /data/file")}\n'
+    check_contains(node.run(image, read_only, namespace='team'), 'needs a mount', 'old_runtime_namespaces')
+    for mount in 'volumes = ["local:/data"]', 'tmpfs = ["/data"]':
+        check_contains(node.run(image, read_only + mount, namespace='team'), SUCCESS)
