@@ -9,7 +9,6 @@
 #include "common/cloud/node_rights.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
-#include "common/task/unknown.h"
 #include "podman.h"
 
 #define DEFAULT_PROFILE "/usr/share/containers/seccomp.json"
@@ -394,44 +393,52 @@ int request_check_confinement(struct nomad_task *task, json_t *request)
     return code < 0 ? code : request_check_mounts(task, request);
 }
 
-/* Returns true if a mount is at or above the path, or can be there. */
-static bool request_covers_path(const json_t *request, const char *volume)
+static bool request_has_target(const json_t *request, const char *path)
 {
-    char path[PATH_MAX];
-    const json_t *mount;
+    const json_t *item;
     size_t i;
 
-    snprintf(path, sizeof path, "/%s", volume);
-    engine_normalize_path(path);
-    for (char *end = strchr(path, '\0'); end > path; end = strrchr(path, '/')) {
-        *end = '\0';
-        json_array_foreach (json_object_get(request, "mounts"), i, mount)
-            if (mount_has_target(mount, path) ||
-                option_is_unknown(json_text(mount, "destination")))
-                return true;
-    }
+    json_array_foreach (json_object_get(request, "mounts"), i, item)
+        if (mount_has_target(item, path))
+            return true;
+    json_array_foreach (json_object_get(request, "volumes"), i, item)
+        if (!strcmp(json_text(item, "Dest"), path))
+            return true;
     return false;
 }
 
-/* Keeps the files of each VOLUME in the container's own layer. A volume takes one of
- * Podman's locks, and a create that fails leaves it without an owner. */
-static int request_ignore_volumes(struct nomad_task *task, json_t *request,
-                                  json_t *volumes)
+/* Chooses the names of the anonymous volumes for an image. Each takes one of Podman's
+ * locks, and a failed create leaves them behind. So the driver must be able to find them.
+ */
+static int request_name_volumes(struct nomad_task *task, json_t *request, json_t *paths)
 {
-    const char *path;
-    json_t *unused;
+    enum { VOLUMES_MAX = 32 };
+    json_t *volumes = json_array(), *unused;
+    const char *text;
 
+    json_object_set_new(request, "volumes", volumes);
     json_put_text(request, "image_volume_mode", "ignore");
-    if (!json_is_true(json_object_get(request, "read_only_filesystem")))
-        return 0;
-    json_object_foreach (volumes, path, unused)
-        if (!request_covers_path(request, path))
-            return nomad_fail(task, -EPERM,
-                              "with readonly_rootfs, the VOLUME \"%.200s\" of the image "
-                              "needs a mount: add it to volumes or tmpfs, or list the "
-                              "namespace in old_runtime_namespaces of the agent's plugin "
-                              "\"podman\"",
-                              path);
+    if (json_object_size(paths) > VOLUMES_MAX)
+        return nomad_fail(task, -EPERM,
+                          "the image has more than %d VOLUME paths: remove some, or list "
+                          "the namespace in old_runtime_namespaces of the agent's plugin "
+                          "\"podman\"",
+                          VOLUMES_MAX);
+    json_object_foreach (paths, text, unused) {
+        char path[PATH_MAX];
+
+        snprintf(path, sizeof path, "/%s", text);
+        engine_normalize_path(path);
+        if (!strcmp(path, "/") || !strcmp(path, "/dev") ||
+            request_has_target(request, path))
+            continue;
+        json_array_append_new(volumes,
+                              json_pack("{s:o,s:s,s:[s,s,s,s],s:b}", "Name",
+                                        json_sprintf("%s-%zu", json_text(request, "name"),
+                                                     json_array_size(volumes)),
+                                        "Dest", path, "Options", "rprivate", "rw",
+                                        "nodev", "exec", "IsAnonymous", true));
+    }
     return 0;
 }
 
@@ -456,7 +463,7 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     if (!task_is_trusted(task))
         request_protect_proc(request);
     if (code == 0 && !task_is_trusted(task))
-        code = request_ignore_volumes(task, request, json_object_get(config, "Volumes"));
+        code = request_name_volumes(task, request, json_object_get(config, "Volumes"));
     if (code == 0)
         code = request_check_confinement(task, request);
     if (code == 0 && !engine_is_dry_run(task))
@@ -539,6 +546,7 @@ int request_check_annotations(struct nomad_task *task, json_t *request)
         return 0;
     name = container_name(task, task->id);
     json_put_text(request, "name", name);
+    json_object_del(request, "volumes");
     json_object_set_new(request, "command", json_pack("[s]", "unused"));
     json_object_set_new(request, "netns", json_pack("{s:s}", "nsmode", "none"));
     engine_remove(task, name);

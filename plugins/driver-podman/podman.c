@@ -455,6 +455,21 @@ static void container_close(struct nomad_task *task)
     free(container);
 }
 
+/* Removes the volumes of request_name_volumes() that no container uses. */
+static void request_remove_volumes(struct nomad_task *task, const json_t *body)
+{
+    const json_t *volume;
+    size_t i;
+
+    json_array_foreach (json_object_get(body, "volumes"), i, volume) {
+        struct http_answer answer;
+
+        engine_request(task, task->instance, "DELETE", NULL, &answer, "/volumes/%s",
+                       json_text(volume, "Name"));
+        answer_done(&answer);
+    }
+}
+
 /* Creates the container. If the name is in use, the existing container belongs to an
  * earlier attempt of the same start. */
 static int container_create(struct nomad_task *task, json_t *body, char *id, size_t size)
@@ -464,7 +479,10 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     int r;
 
     engine_remove(task, name);
+    request_remove_volumes(task, body);
     r = container_post(task, body, &answer);
+    if (r < 0 || answer.status >= 300)
+        request_remove_volumes(task, body);
     if (r == 0 && strstr(answer.message, "name is already in use"))
         r = nomad_fail(task, -EIO,
                        "cannot remove the previous container \"%s\". Remove the "

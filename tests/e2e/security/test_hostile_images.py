@@ -893,14 +893,17 @@ def test_update_needs_a_network_that_remapped_docker_can_join():
 
 
 def test_image_cannot_take_the_locks_of_podman():
+    def run(count, script='true', **config):
+        image = registry.add_image(f'volumes{count}', {'Volumes': {f'/v{i}/': {} for i in range(count)}} | config)
+        events = node.run(image, shell(script), namespace='team')
+        node.agent.until(lambda: not node.engine.run_client('volume', 'ls', '-q').strip(), 'no volumes')
+        return events
+
+    subprocess.run(['mount', '-t', 'tmpfs', 'none', '/dev/shm'], check=True)  # for the locks
+    pathlib.Path('/tmp/locks.conf').write_text('[engine]\nnum_locks = 32\n')
+    os.environ['CONTAINERS_CONF_OVERRIDE'] = '/tmp/locks.conf'
     registry, node = Registry(), Node('podman')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
-    image = registry.add_image('many', {'Volumes': {f'/v{i}': {} for i in range(33)}})
-    job_submit(node.agent, 'web', f'image = "{image}"\n network_mode = "none"\n auth {{\n tls_verify = false\n}}\n{shell("exec sleep 600")}',
-               driver='podman', namespace='team', kind='service')
-    node.agent.until(lambda: node.engine.run_client('ps', '-q').strip(), 'the container')
-    check_equal(node.engine.run_client('volume', 'ls', '-q').strip(), '')
-    image, read_only = registry.add_image('data', {'Volumes': {'/data/': {}}}), f'readonly_rootfs = true\n{shell("echo > /data/file")}\n'
-    check_contains(node.run(image, read_only, namespace='team'), 'needs a mount', 'old_runtime_namespaces')
-    for mount in 'volumes = ["local:/data"]', 'tmpfs = ["/data"]':
-        check_contains(node.run(image, read_only + mount, namespace='team'), SUCCESS)
+    check_contains(run(33), 'more than 32 VOLUME', 'old_runtime_namespaces')
+    check_contains(run(32), 'num_locks')
+    check_contains(run(2, 'echo > /v1/file && busybox grep -q " /v0 " /proc/mounts', User='1000'), SUCCESS)
