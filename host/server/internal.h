@@ -231,6 +231,9 @@ bool order_watcher_needs_job(const struct server *server, const struct nm_job *j
 /* Returns true if other steps can wait for the work of this job. */
 bool order_job_delays_steps(const struct server *server, const struct nm_job *job);
 
+/* server.c: see keyring_is_locked(). A server without methods has no keyring. */
+bool server_lacks_root_key(const struct server *server);
+
 /* tombstones.c */
 void tombstones_init(struct server *server);
 void tombstones_free(struct server *server);

@@ -634,9 +634,14 @@ bool server_is_ready(const struct server *server)
     return server->leader && server->ready && !server->stopping && !server->dead;
 }
 
+bool server_lacks_root_key(const struct server *server)
+{
+    return server->keyring && keyring_is_locked(server->keyring);
+}
+
 int server_check_reports(const struct server *server, struct nm_error *reterr)
 {
-    if (server->leader && keyring_is_locked(server->keyring))
+    if (server->leader && server_lacks_root_key(server))
         return nm_fail_http(reterr, 503,
                             "the leader cannot decrypt its root key, so it accepts no "
                             "reports of nodes: check its log and its key service");

@@ -115,7 +115,7 @@ static void heartbeat_check_pulse(void *arg)
     int64_t late = env_mono(heartbeat->server->env) - heartbeat->pulse.at_ns;
     bool was_locked = heartbeat->was_locked;
 
-    heartbeat->was_locked = keyring_is_locked(heartbeat->server->keyring);
+    heartbeat->was_locked = server_lacks_root_key(heartbeat->server);
     if (was_locked && !heartbeat->was_locked)
         heartbeat_start_all_timers(heartbeat); /* [H3] */
     if (late < PULSE_SLACK && heartbeat->pulse.armed)

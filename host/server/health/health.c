@@ -645,8 +645,7 @@ static void health_run(void *arg)
     const struct nm_alloc *alloc;
 
     assert(!watcher->proposal); /* [H1] */
-    if (!health_is_storable(watcher->server) ||
-        keyring_is_locked(watcher->server->keyring)) {
+    if (!health_is_storable(watcher->server) || server_lacks_root_key(watcher->server)) {
         health_wake(watcher, UPGRADE_POLL_NS);
         return;
     }
