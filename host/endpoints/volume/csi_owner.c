@@ -136,6 +136,11 @@ const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *n
                            namespace_get_prefix(call->arena, namespace), name);
 }
 
+bool csi_owner_may_drop_claims(struct endpoint_call *call)
+{
+    return caller_manages_storage(call, endpoint_ns(call));
+}
+
 static bool cluster_can_have_teams(struct endpoint_call *call)
 {
     struct store_iter namespaces = store_namespaces(endpoint_store(call), NULL);
@@ -562,7 +567,7 @@ static void snapshot_search_read_page(struct snapshot_search *search, const char
     request->secrets = search->wanted.secrets;
     csi_ask_controller(search->call->server, search->wanted.plugin_id,
                        RPC_client_csi_controller_list_snapshots, request,
-                       endpoint_ns(search->call), NULL, snapshot_search_on_page, search);
+                       search->namespace, NULL, snapshot_search_on_page, search);
 }
 
 void csi_owner_check_snapshot(struct endpoint_call *call, const char *namespace,

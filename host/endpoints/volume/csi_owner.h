@@ -19,6 +19,9 @@ const char *csi_owner_get_storage_name(struct endpoint_call *call, const char *n
  * volume. The servers cannot know which name a deregistered volume had. */
 void csi_owner_warn_of_name(struct endpoint_call *call,
                             const struct nm_csi_volume *volume);
+/* Returns true if the caller can deregister a volume that has claims. Its storage then
+ * stays attached, and takes a slot of the node that no scheduler counts. */
+bool csi_owner_may_drop_claims(struct endpoint_call *call);
 /* Removes the entries from a list of the plugin that the caller cannot see. Each entry
  * has the external ID of a volume at `id_offset`. The old array stays unchanged. */
 void csi_owner_filter_list(struct endpoint_call *call, const char *plugin,

@@ -207,7 +207,12 @@ static void csi_external_read_page(struct endpoint_call *call)
     const struct csi_listing *listing = call->state;
     struct nm_client_csi_controller_list_volumes_request *request =
         NM_NEW(call->arena, nm_client_csi_controller_list_volumes_request);
+    struct nm_error error = { 0 };
 
+    if (endpoint_reauthorize(call, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     request->max_entries = call->options->per_page;
     request->starting_token = listing->token;
     csi_ask_controller(call->server, listing->plugin,
@@ -259,7 +264,12 @@ static void csi_snapshot_read_page(struct endpoint_call *call)
     const struct csi_listing *listing = call->state;
     struct nm_client_csi_controller_list_snapshots_request *request =
         NM_NEW(call->arena, nm_client_csi_controller_list_snapshots_request);
+    struct nm_error error = { 0 };
 
+    if (endpoint_reauthorize(call, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     request->max_entries = call->options->per_page;
     request->starting_token = listing->token;
     request->secrets = in->secrets;

@@ -715,11 +715,27 @@ static void csi_volume_on_deregistered(struct endpoint_call *call, uint64_t inde
 static void csi_volume_deregister(struct endpoint_call *call)
 {
     const struct nm_csi_volume_deregister_request *in = call->req;
+    struct nm_csi_volume_deregister_request *req =
+        NM_SHALLOW(call->arena, nm_csi_volume_deregister_request, in);
 
-    if (in->volume_ids.n)
-        endpoint_propose(call, FSM_csi_volume_deregister, in, csi_volume_on_deregistered);
-    else
+    if (!in->volume_ids.n) {
         endpoint_fail_http(call, 0, "missing volume IDs");
+        return;
+    }
+    req->force = in->force && csi_owner_may_drop_claims(call);
+    for (uint32_t i = 0; req->force != in->force && i < in->volume_ids.n; i++) {
+        const struct nm_csi_volume *volume = store_csi_volume(
+            endpoint_store(call), endpoint_ns(call), in->volume_ids.v[i]);
+
+        if (volume && jobspec_csi_in_use(volume)) {
+            endpoint_fail_http(call, 403,
+                               "volume in use: %s: wait until it is detached; -force "
+                               "needs the capability csi-register-plugin",
+                               volume->id);
+            return;
+        }
+    }
+    endpoint_propose(call, FSM_csi_volume_deregister, req, csi_volume_on_deregistered);
 }
 
 struct csi_volume_removal {

@@ -17,10 +17,8 @@
 #include "sched/sched.h"
 #include "sched/node/volumes.h"
 
-/* On a hardened node, the last quarter of a plugin's slots is for namespaces that have at
- * most two volumes there. */
+/* On a hardened node, a namespace leaves a quarter of a plugin's slots to the others. */
 #define SLOTS_RESERVED_DIVISOR 4
-#define SLOTS_ASSURED 2
 #define MISSING "missing CSI volume(s) "
 #define MISSING_BYTES_MAX 4096 /* Each node can get a copy of this reason. */
 
@@ -104,7 +102,8 @@ static void node_count_volumes(struct group_request *request, const struct nm_no
 }
 
 /* Returns true if the group would take slots that are reserved for other namespaces. No
- * quota counts slots, so one job could otherwise take all of them on each node. */
+ * quota counts slots, so one job could otherwise take all of them on each node. The rule
+ * ignores the use of other namespaces, so that they cannot prevent a replacement. */
 static bool group_takes_reserved_slots(const struct group_request *request,
                                        const struct nm_node *node,
                                        const struct nm_csi_info *info,
@@ -114,8 +113,7 @@ static bool group_takes_reserved_slots(const struct group_request *request,
     int64_t max = info->node_info->max_volumes;
 
     return added &&
-           nm_int_map_get(&counts->own, info->plugin_id) + added > SLOTS_ASSURED &&
-           nm_int_map_get(&counts->total, info->plugin_id) + added >
+           nm_int_map_get(&counts->own, info->plugin_id) + added >
                max - max / SLOTS_RESERVED_DIVISOR &&
            !jobspec_node_lets_displace(node, request->job->namespace);
 }

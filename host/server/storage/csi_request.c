@@ -30,7 +30,7 @@ struct csi_request {
     enum rpc_method_id id;
     void *req;
     const char *subject; /* volume or snapshot that changes; NULL: no queue is needed */
-    const char *namespace; /* of the subject or the reader; "" if it does not exist */
+    const char *namespace; /* of the subject or the reader; "" for an unknown reader */
     int64_t began_ns;      /* monotonic time at which the change left the queue */
     bool under_way;
     uint32_t next; /* position of the next controller */
@@ -368,7 +368,7 @@ void csi_ask_controller(struct server *server, const char *plugin, enum rpc_meth
     struct csi_request *request = csi_request_new(server, req, id, cb, arg);
 
     request->plugin = nm_arena_str(request->arena, plugin);
-    request->namespace = store_namespace(server_store(server), namespace)
+    request->namespace = subject || store_namespace(server_store(server), namespace)
                              ? nm_arena_str(request->arena, namespace)
                              : "";
     request->subject = subject ? nm_arena_str(request->arena, subject) : NULL;

@@ -351,6 +351,19 @@ def test_team_leaves_slots_for_others():
     assert 'maximum number of volumes' in plan('default', 10)
 
 
+def test_team_cannot_leave_storage_attached():
+    agent, token = team_start()
+    team = {'NOMAD_TOKEN': token['SecretID'], 'NOMAD_NAMESPACE': 'team'}
+    agent.cli('volume', 'create', agent.job_file(VOLUME % {'id': 'v', 'more': ''}), **team)
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'name': 'j', 'type': 'service', 'volume': 'v', 'kind': 'csi', 'script': 'exec sleep 600'}), **team)
+    agent.until(lambda: volume_mounts(agent), 'the mount')
+    with call_hold(agent, 'node_unstage_volume'):
+        agent.cli('job', 'stop', '-detach', 'j', **team)
+        assert 'csi-register-plugin' in agent.cli('volume', 'deregister', '-force', 'v', stdin='y\n', code=1, **team)
+    agent.until(lambda: agent.cli('volume', 'deregister', '-force', 'v', stdin='y\n', **team) is not None, 'the deregistration')
+    assert not list((agent.dir / 'storage/attached').iterdir())
+
+
 def test_team_has_few_open_lists():
     def list_volumes():
         return agent.cli('operator', 'api', '/v1/volumes/external?plugin_id=folders&namespace=team', NOMAD_TOKEN=token['SecretID'], code=None)

@@ -286,7 +286,7 @@ static void calls_for_one_volume_wait_in_the_client(void **state)
     world_put_alloc(world, alloc_new(ALLOC_2, "service", nm_buf_cstr(&group)));
     UNTIL(world, alloc_has_status(world, ALLOC_2, "running"));
     world_set_desired_status(world, ALLOC_2, "stop");
-    UNTIL(world, release_count == REQUEST_COUNT);
+    UNTIL(world, release_count == 1); /* after the last unmount */
     assert_int_equal(fake_mount_calls_max, 1);
 }
 
