@@ -641,9 +641,9 @@ bool server_lacks_root_key(const struct server *server)
 
 int server_check_reports(const struct server *server, struct nm_error *reterr)
 {
-    if (server->leader && server_lacks_root_key(server))
+    if (server_lacks_root_key(server))
         return nm_fail_http(reterr, 503,
-                            "the leader cannot decrypt its root key, so it accepts no "
+                            "the server cannot decrypt its root key, so it accepts no "
                             "reports of nodes: check its log and its key service");
     if (!server_leader_address(server) || !consensus_is_stalled(server->consensus))
         return 0;
