@@ -32,7 +32,7 @@ static const struct {
     { "no certificate", "The ACME authority has issued no certificate, or it has "
                         "expired. 'nomad alloc logs' of the proxy shows the reason. "
                         "Check the DNS record and port 80, then restart the proxy. "
-                        "Without ACME, increase resources.secrets of the proxy." },
+                        "Without ACME, read the events of the proxy." },
     { "certificate missing", "Run 'nomad var put ingress-certificates/NAME chain=@FILE "
                              "key=@FILE' in the namespace of the job." },
     { "certificate invalid",

@@ -97,7 +97,7 @@ static bool alloc_probes_pass(const struct alloc_runner *alloc, bool needs_curre
     for (size_t i = 0; i < alloc->tasks_n; i++)
         if (alloc->tasks[i]->st != TASK_PAUSED &&
             (proxy_get_state(alloc->tasks[i]) >= PROXY_LOADING ||
-             task_runner_lacks_certificate(alloc->tasks[i])))
+             mesh_proxy_lacks_certificate(alloc->tasks[i])))
             return false;
     return !fault && !alloc_find_unconfirmed_sidecar(alloc, needs_current) &&
            !(needs_current && alloc_awaits_storage_probe(alloc));

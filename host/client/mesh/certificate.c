@@ -165,12 +165,15 @@ static void certificate_leave_pool(struct mesh_certificate *certificate)
 }
 
 /* ---- signing ----------------------------------------------------------------------- */
-static void certificate_schedule_renewal(struct mesh_certificate *certificate)
+static void certificate_schedule_renewal(void *arg)
 {
+    struct mesh_certificate *certificate = arg;
     struct nm_env *env = certificate->task->alloc->client->env;
+    int64_t left_ns = NM_MAX(certificate->renew_ns - env_now(env), 0);
 
-    env_timer(env, &certificate->sign.timer,
-              NM_MAX(certificate->renew_ns - env_now(env), 0), certificate_request,
+    env_timer(env, &certificate->sign.timer, NM_MIN(left_ns, CERTIFICATE_CLOCK_CHECK_NS),
+              left_ns > CERTIFICATE_CLOCK_CHECK_NS ? certificate_schedule_renewal
+                                                   : certificate_request,
               certificate);
 }
 

@@ -15,8 +15,6 @@
 #include "client/task/task_run.h"
 
 #define RENEWED "Certificate was renewed"
-/* Timers use the monotonic clock, but certificates expire by the wall clock. */
-#define EXPIRY_CHECK_NS NM_MINUTE
 
 struct provided_certificate {
     struct certificates_hook *all;
@@ -76,8 +74,9 @@ static void task_check_certificate_end(void *arg)
     bool has_expired = end_ns && left_ns <= 0;
 
     if (left_ns > 0)
-        env_timer(env, &task->certificate_timer, NM_MIN(left_ns, EXPIRY_CHECK_NS),
-                  task_check_certificate_end, task);
+        env_timer(env, &task->certificate_timer,
+                  NM_MIN(left_ns, CERTIFICATE_CLOCK_CHECK_NS), task_check_certificate_end,
+                  task);
     if (task->has_expired_certificate == has_expired)
         return;
     task->has_expired_certificate = has_expired;

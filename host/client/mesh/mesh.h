@@ -29,6 +29,10 @@ void mesh_call_retry(struct task_runner *task, struct mesh_call *call, const cha
                      const struct nm_error *error, void (*send)(void *arg), void *arg);
 
 /* ---- one certificate (certificate.c) ----------------------------------------------- */
+/* Timers use the monotonic clock, but certificates expire by the wall clock, which jumps
+ * after a suspension. So no timer for a certificate is longer than this. */
+#define CERTIFICATE_CLOCK_CHECK_NS NM_MINUTE
+
 /* The certificates of one ingress proxy. There can be thousands, but the client's RPC
  * session has few streams. So the certificates share one query for the roots, and only a
  * limited number are signed at a time. */

@@ -1366,8 +1366,7 @@ char *alloc_find_service_fault(struct alloc_runner *alloc)
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         enum proxy_state state = proxy_get_state(alloc->tasks[i]);
 
-        if (task_runner_lacks_certificate(alloc->tasks[i]) &&
-            jobspec_task_find_mesh_service(alloc->tg, alloc->tasks[i]->task))
+        if (mesh_proxy_lacks_certificate(alloc->tasks[i]))
             return nm_asprintf("Proxy \"%.100s\" runs, but its certificate has expired; "
                                "see the events of this task",
                                alloc->tasks[i]->task->name);

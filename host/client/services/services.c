@@ -603,6 +603,12 @@ bool task_runner_lacks_certificate(const struct task_runner *task)
            (task->st == TASK_RUNNING || task->st == TASK_RECOVERING);
 }
 
+bool mesh_proxy_lacks_certificate(const struct task_runner *task)
+{
+    return task_runner_lacks_certificate(task) &&
+           jobspec_task_find_mesh_service(task->alloc->tg, task->task);
+}
+
 enum proxy_state proxy_get_state(const struct task_runner *task)
 {
     bool is_running = task->st == TASK_RUNNING || task->st == TASK_RECOVERING;

@@ -197,6 +197,8 @@ enum proxy_state proxy_get_state(const struct task_runner *task);
 /* Returns true if the task runs with an expired certificate (mesh/hook_certificates.c).
  */
 bool task_runner_lacks_certificate(const struct task_runner *task);
+/* The same for a proxy of the mesh, which is the only task that certainly needs it. */
+bool mesh_proxy_lacks_certificate(const struct task_runner *task);
 /* Removes the service from the servers or its catalog. (services.c) */
 void service_remove(struct services_registration *registration);
 /* Removes the registrations of a group that an earlier run of the agent may have left. */

@@ -666,6 +666,7 @@ def test_expired_certificate_is_a_fault(task, health):
     health_wait('healthy')
     server.until(lambda: not subprocess.run(['mount', '-o', 'remount,ro', folder]).returncode, 'a read-only folder')
     health_wait(health)
+    check_equal(bool(server.get('/v1/allocations?health=true')[0].get('Unready')), task != 't')
     client.stop()
     client.start()
     health_wait(health)
