@@ -14,6 +14,7 @@
 #include "base/text/strings.h"
 #include "endpoints/internal.h"
 #include "endpoints/volume/csi_options.h"
+#include "jobspec/admission/governance.h"
 #include "rpc/rpc.h"
 
 /* Returns true for nodes and for callers with full access. Other callers get no secrets,
@@ -161,13 +162,57 @@ static bool csi_claim_refuse_deleted(struct endpoint_call *call,
     return true;
 }
 
+static bool volume_has_claim_of_node(const struct nm_csi_volume *volume,
+                                     const char *node_id)
+{
+    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+
+    for (size_t k = 0; k < NM_COUNT(all); k++)
+        for (uint32_t i = 0; i < all[k]->n; i++)
+            if (nm_streq(((const struct nm_csi_volume_claim *)all[k]->v[i])->node_id,
+                         node_id))
+                return true;
+    return false;
+}
+
+/* Fails the call if other volumes of the namespace fill its share of the node. Only the
+ * claims show what is attached: the scheduler sees no purged allocation, and no failed
+ * detachment. Clients retry. */
+static bool csi_claim_refuse_excess(struct endpoint_call *call,
+                                    const struct nm_csi_volume *volume,
+                                    const char *node_id)
+{
+    const struct nm_node *node = store_node(endpoint_store(call), node_id);
+    int64_t share =
+        node ? jobspec_node_get_volume_share(node, volume->plugin_id, volume->namespace)
+             : INT64_MAX;
+    struct store_iter others =
+        store_scan(endpoint_store(call), STORE_CSI_VOLUMES_BY_PLUGIN, 2,
+                   volume->plugin_id, volume->namespace, NULL);
+    const struct nm_csi_volume *other;
+    int64_t count = 0;
+
+    if (share >= (int64_t)store_count(endpoint_store(call), STORE_CSI_VOLUMES))
+        return false;
+    while (count < share && (other = store_next(&others)) != NULL)
+        count += other != volume && volume_has_claim_of_node(other, node_id);
+    if (count < share)
+        return false;
+    endpoint_fail_http(call, 409,
+                       JOBSPEC_CSI_SAYS_TAKEN ": the namespace has %lld other volumes on "
+                                              "this node; see the client's option "
+                                              "preemption.namespaces",
+                       (long long)count);
+    return true;
+}
+
 static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,
                                  const struct fsm_result *res)
 {
-    const struct nm_csi_volume_claim_request *in = call->req;
+    const struct nm_csi_volume_claim_request *stored = call->state;
     struct nm_csi_volume_claim_response *response = call->resp;
     const struct nm_csi_volume *volume =
-        store_csi_volume(endpoint_store(call), endpoint_ns(call), in->volume_id);
+        store_csi_volume(endpoint_store(call), endpoint_ns(call), stored->volume_id);
     const struct nm_csi_plugin *plugin =
         volume ? store_csi_plugin(endpoint_store(call), volume->plugin_id) : NULL;
 
@@ -176,7 +221,9 @@ static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,
         csi_claim_reply(call, index);
         return;
     }
-    if (csi_claim_refuse_deleted(call, volume)) /* The deletion began meanwhile. */
+    /* A deletion can have begun meanwhile, and other claims can have been stored. */
+    if (csi_claim_refuse_deleted(call, volume) ||
+        csi_claim_refuse_excess(call, volume, stored->node_id))
         return;
     response->volume = NM_SHALLOW(call->arena, nm_csi_volume, volume);
     jobspec_csi_with_plugin(response->volume, plugin, call->arena);
@@ -289,7 +336,8 @@ static void csi_volume_claim(struct endpoint_call *call)
         return;
     }
     if (csi_claim_refuse_deleted(call, volume) ||
-        csi_claim_refuse_unreported(call, volume))
+        csi_claim_refuse_unreported(call, volume) ||
+        csi_claim_refuse_excess(call, volume, alloc->node_id))
         return;
     req = call->state = NM_SHALLOW(call->arena, nm_csi_volume_claim_request, in);
     claim_use_strongest_mode(call, alloc, req);

@@ -376,10 +376,16 @@ bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *name
                               namespace);
 }
 
-bool jobspec_node_lets_displace(const struct nm_node *node, const char *namespace)
+int64_t jobspec_node_get_volume_share(const struct nm_node *node, const char *plugin,
+                                      const char *namespace)
 {
-    return list_has_namespace(nm_map_value(&node->attributes, NM_PREEMPTION_NAMESPACES),
-                              namespace);
+    const struct nm_csi_info *info = nm_dict_get(&node->csi_node_plugins, plugin);
+
+    if (!info || !info->node_info ||
+        list_has_namespace(nm_map_value(&node->attributes, NM_PREEMPTION_NAMESPACES),
+                           namespace))
+        return INT64_MAX;
+    return info->node_info->max_volumes - info->node_info->max_volumes / 4;
 }
 
 bool jobspec_job_can_preempt(const struct nm_job *job, const struct nm_job *victim,

@@ -66,8 +66,11 @@ bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
     "namespace is listed in the node's metadata " JOBSPEC_NODE_NAMESPACES
 
 bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace);
-/* Returns true if the node lets the namespace displace the work of others. */
-bool jobspec_node_lets_displace(const struct nm_node *node, const char *namespace);
+/* Returns how many volumes of a CSI plugin the namespace can have on the node. No quota
+ * counts them, so a namespace that cannot preempt others leaves them a quarter. The use
+ * of others does not change the result, so that they cannot prevent a replacement. */
+int64_t jobspec_node_get_volume_share(const struct nm_node *node, const char *plugin,
+                                      const char *namespace);
 /* Returns true if `job` can stop allocations of `victim` on a node. Each job chooses its
  * own priority, so only the jobs of `namespaces` can preempt those of other namespaces.
  * Pass the node's attribute NM_PREEMPTION_NAMESPACES, or NULL for all namespaces. */

@@ -17,8 +17,6 @@
 #include "sched/sched.h"
 #include "sched/node/volumes.h"
 
-/* On a hardened node, a namespace leaves a quarter of a plugin's slots to the others. */
-#define SLOTS_RESERVED_DIVISOR 4
 #define MISSING "missing CSI volume(s) "
 #define MISSING_BYTES_MAX 4096 /* Each node can get a copy of this reason. */
 
@@ -53,23 +51,39 @@ csi_volume_get_current(const struct group_request *request, const char *id,
 
 /* ---- volumes in use on the node ---------------------------------------------------- */
 
-/* The numbers of volumes on a node, by plugin. */
+/* The numbers of volumes on a node. */
 struct volume_counts {
     struct nm_places seen;
-    nm_int_map total, own; /* own: of the job's namespace */
-    nm_int_map added;      /* those of the group that no allocation there has */
+    nm_int_map of_namespace; /* by volume_make_share_key() */
+    nm_int_map total;        /* by plugin */
+    nm_int_map added;        /* by plugin: those of the group that no allocation has */
 };
 
-/* Returns true if the volume was not counted yet. */
-static bool volume_counts_add(struct volume_counts *counts, nm_int_map *to,
-                              const struct nm_csi_volume *volume, struct nm_arena *arena)
+static const char *volume_make_share_key(const struct nm_csi_volume *volume,
+                                         struct nm_arena *arena)
+{
+    return nm_arena_printf(arena, "%s/%s", volume->namespace, volume->plugin_id);
+}
+
+static int64_t count_increment(nm_int_map *counts, const char *key,
+                               struct nm_arena *arena)
+{
+    int64_t count = nm_int_map_get(counts, key) + 1;
+
+    nm_int_map_put(arena, counts, key, count);
+    return count;
+}
+
+/* Counts a volume for its namespace. Returns the new number, or 0 for a known volume. */
+static int64_t volume_counts_add(struct volume_counts *counts,
+                                 const struct nm_csi_volume *volume,
+                                 struct nm_arena *arena)
 {
     if (!nm_places_insert(&counts->seen,
                           nm_arena_printf(arena, "%s/%s", volume->namespace, volume->id)))
-        return false;
-    nm_int_map_put(arena, to, volume->plugin_id,
-                   nm_int_map_get(to, volume->plugin_id) + 1);
-    return true;
+        return 0;
+    return count_increment(&counts->of_namespace, volume_make_share_key(volume, arena),
+                           arena);
 }
 
 /* Counts the volumes that the allocations of the node use. */
@@ -91,31 +105,15 @@ static void node_count_volumes(struct group_request *request, const struct nm_no
             const char *id = sched_csi_volume_id(arena, name, tg->volumes.v[k]);
             const struct nm_csi_volume *volume =
                 id ? store_csi_volume(request->st, row->namespace, id) : NULL;
+            int64_t count = volume ? volume_counts_add(counts, volume, arena) : 0;
 
             request->volume_work += WORK_INSPECT;
-            if (volume && volume_counts_add(counts, &counts->total, volume, arena) &&
-                nm_streq(row->namespace, request->job->namespace))
-                nm_int_map_put(arena, &counts->own, volume->plugin_id,
-                               nm_int_map_get(&counts->own, volume->plugin_id) + 1);
+            /* The servers grant no claims beyond the share (rpc_csi_claim.c). */
+            if (count && count <= jobspec_node_get_volume_share(node, volume->plugin_id,
+                                                                volume->namespace))
+                count_increment(&counts->total, volume->plugin_id, arena);
         }
     }
-}
-
-/* Returns true if the group would take slots that are reserved for other namespaces. No
- * quota counts slots, so one job could otherwise take all of them on each node. The rule
- * ignores the use of other namespaces, so that they cannot prevent a replacement. */
-static bool group_takes_reserved_slots(const struct group_request *request,
-                                       const struct nm_node *node,
-                                       const struct nm_csi_info *info,
-                                       const struct volume_counts *counts)
-{
-    int64_t added = nm_int_map_get(&counts->added, info->plugin_id);
-    int64_t max = info->node_info->max_volumes;
-
-    return added &&
-           nm_int_map_get(&counts->own, info->plugin_id) + added >
-               max - max / SLOTS_RESERVED_DIVISOR &&
-           !jobspec_node_lets_displace(node, request->job->namespace);
 }
 
 /* ---- writer claims ----------------------------------------------------------------- */
@@ -151,7 +149,8 @@ static const char *csi_volume_check_node(struct group_request *request,
                                          const struct nm_node *node,
                                          const struct nm_volume_request *volume_request,
                                          const struct nm_csi_volume *volume,
-                                         const struct volume_counts *counts)
+                                         const struct volume_counts *counts,
+                                         struct nm_arena *arena)
 {
     const struct nm_csi_info *info =
         nm_dict_get(&node->csi_node_plugins, volume->plugin_id);
@@ -170,7 +169,9 @@ static const char *csi_volume_check_node(struct group_request *request,
             request->arena,
             "CSI plugin %s has the maximum number of volumes on client %s",
             volume->plugin_id, node->id);
-    if (group_takes_reserved_slots(request, node, info, counts))
+    if (nm_int_map_get(&counts->added, volume->plugin_id) &&
+        nm_int_map_get(&counts->of_namespace, volume_make_share_key(volume, arena)) >
+            jobspec_node_get_volume_share(node, volume->plugin_id, volume->namespace))
         return nm_arena_printf(request->arena,
                                "CSI plugin %s keeps its last volumes on client %s for "
                                "other namespaces; see the client's option "
@@ -219,13 +220,13 @@ const char *csi_check_node(struct group_request *request, const struct nm_node *
         return nm_arena_str(request->arena, nm_buf_cstr(&missing));
     node_count_volumes(request, node, arena, &counts);
     for (uint32_t i = 0; i < request->tg->volumes.n; i++)
-        if (v[i])
-            volume_counts_add(&counts, &counts.added, v[i], arena);
+        if (v[i] && volume_counts_add(&counts, v[i], arena))
+            count_increment(&counts.added, v[i]->plugin_id, arena);
     nm_places_done(&counts.seen);
     for (uint32_t i = 0; i < request->tg->volumes.n && !reason; i++)
         if (v[i])
             reason = csi_volume_check_node(request, node, request->tg->volumes.v[i], v[i],
-                                           &counts);
+                                           &counts, arena);
     return reason;
 }
 

@@ -351,6 +351,31 @@ def test_team_leaves_slots_for_others():
     assert 'maximum number of volumes' in plan('default', 10)
 
 
+def test_purged_job_keeps_its_slots():
+    """The share of the team is seven slots. The scheduler does not see the purged allocation."""
+    def run(name, numbers):
+        first, *others = numbers
+        blocks = ''.join(f'volume "v{i}" {{\n type = "csi"\n source = "v{i}"\n access_mode = "single-node-writer"\n attachment_mode = "file-system"\n}}\n'
+                         for i in others)
+        job = JOB % {'name': name, 'type': 'service', 'volume': f'v{first}', 'kind': 'csi', 'script': 'exec sleep 600'}
+        agent.cli('job', 'run', '-detach', '-namespace=team', agent.job_file(job.replace('restart {', blocks + 'restart {')))
+
+    def list_attached():
+        return {path.name.removeprefix('vol-') for path in (agent.dir / 'storage/attached').iterdir()}
+
+    agent, _ = team_start()
+    for i in range(9):
+        volume_create(agent, f'v{i}', 'namespace = "team"')
+    run('first', range(7))
+    agent.until(lambda: agent.get('/v1/job/first/allocations?namespace=team')[0]['ClientStatus'] == 'running', 'the first job')
+    with call_hold(agent, 'node_unstage_volume'):
+        agent.cli('job', 'stop', '-purge', '-detach', '-namespace=team', 'first')
+        run('second', (7, 8))
+        agent.until(lambda: '7 other volumes' in str(agent.get('/v1/job/second/allocations?namespace=team')), 'the wait of the second job')
+        assert len(list_attached()) == 7
+    agent.until(lambda: list_attached() == {'v7', 'v8'}, 'the volumes of the second job', 120)
+
+
 def test_team_cannot_leave_storage_attached():
     agent, token = team_start()
     team = {'NOMAD_TOKEN': token['SecretID'], 'NOMAD_NAMESPACE': 'team'}
