@@ -407,6 +407,19 @@ static bool request_has_target(const json_t *request, const char *path)
     return false;
 }
 
+/* Returns true if the files of this VOLUME must stay in the container's own layer. The
+ * engine reads the account files as root, and they must come from the checked image. */
+static bool path_cannot_be_volume(const char *path)
+{
+    static const char *const paths[] = { "/", "/dev", "/etc", "/etc/passwd",
+                                         "/etc/group" };
+
+    for (size_t i = 0; i < sizeof paths / sizeof *paths; i++)
+        if (!strcmp(path, paths[i]))
+            return true;
+    return false;
+}
+
 /* Chooses the names of the anonymous volumes for an image. Each takes one of Podman's
  * locks, and a failed create leaves them behind. So the driver must be able to find them.
  */
@@ -418,7 +431,7 @@ static int request_name_volumes(struct nomad_task *task, json_t *request, json_t
 
     json_object_set_new(request, "volumes", volumes);
     json_put_text(request, "image_volume_mode", "ignore");
-    if (json_object_size(paths) > VOLUMES_MAX)
+    if (json_object_size(paths) > VOLUMES_MAX && !task_is_trusted(task))
         return nomad_fail(task, -EPERM,
                           "the image has more than %d VOLUME paths: remove some, or list "
                           "the namespace in old_runtime_namespaces of the agent's plugin "
@@ -429,8 +442,7 @@ static int request_name_volumes(struct nomad_task *task, json_t *request, json_t
 
         snprintf(path, sizeof path, "/%s", text);
         engine_normalize_path(path);
-        if (!strcmp(path, "/") || !strcmp(path, "/dev") ||
-            request_has_target(request, path))
+        if (path_cannot_be_volume(path) || request_has_target(request, path))
             continue;
         json_array_append_new(volumes,
                               json_pack("{s:o,s:s,s:[s,s,s,s],s:b}", "Name",
@@ -462,7 +474,7 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     request_deny_copies(request);
     if (!task_is_trusted(task))
         request_protect_proc(request);
-    if (code == 0 && !task_is_trusted(task))
+    if (code == 0)
         code = request_name_volumes(task, request, json_object_get(config, "Volumes"));
     if (code == 0)
         code = request_check_confinement(task, request);

@@ -239,8 +239,10 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             if (!settings->allow_unconfined)
                 runtime_inspect_confinement(info, runtime_null_is_read_only(), &defects);
         }
-        if (r == 0)
+        if (r == 0) {
             info_save(in, info, &defects);
+            leftovers_remove(in, in, NULL);
+        }
         state->engine_responded = true;
         state->cgroup_manager = cgroup_manager_parse(info);
         out->set(out->ref, "driver.podman", "1");
@@ -463,10 +465,12 @@ static void request_remove_volumes(struct nomad_task *task, const json_t *body)
 
     json_array_foreach (json_object_get(body, "volumes"), i, volume) {
         struct http_answer answer;
+        int code = engine_request(task, task->instance, "DELETE", NULL, &answer,
+                                  "/volumes/%s", json_text(volume, "Name"));
 
-        engine_request(task, task->instance, "DELETE", NULL, &answer, "/volumes/%s",
-                       json_text(volume, "Name"));
         answer_done(&answer);
+        if (code < 0)
+            return;
     }
 }
 
@@ -686,8 +690,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     st->output.err_mark = task->host->driver->output_mark(task, NOMAD_STDERR);
     if (r == 0)
         r = container_run(task, id, joins_task);
-    if (r < 0 && *id && !lost)
-        engine_remove(task, id);
+    if (r < 0 && *id && !lost && !engine_remove(task, id))
+        leftovers_add(task, false);
     json_decref(body);
     free(image);
     return r;
@@ -764,6 +768,7 @@ static int podman_start(struct nomad_task *task, struct nomad_network *ret)
 {
     char id[80];
     int r = podman_validate(task->instance, task->config);
+    bool was_lost = false;
 
     if (r < 0)
         return r;
@@ -772,12 +777,15 @@ static int podman_start(struct nomad_task *task, struct nomad_network *ret)
         lost = false;
         r = container_start_once(task, id, sizeof id);
         if (r < 0 && lost) {
+            was_lost = true;
             r = start_wait_result(task, id, sizeof id);
             if (r == -EAGAIN && *id)
                 r = -EINPROGRESS;
             r = r == -ENOENT ? -EALREADY : r; /* nothing was started: try again */
         }
     } while (r == -EALREADY);
+    if (r < 0 && r != -EINPROGRESS && was_lost)
+        leftovers_add(task, true);
     if (r < 0)
         return r;
     container_get_address(task, id, ret);
@@ -789,6 +797,8 @@ static int recover_start(struct nomad_task *task)
     char id[80] = "";
     int r = start_find_container(task, id, sizeof id);
 
+    if (r == -ENOENT)
+        leftovers_add(task, true);
     if (r < 0)
         return r;
     if (NOMAD_KNOWS(task, recovered_network) && task->recovered_network)
@@ -886,8 +896,12 @@ static void podman_destroy(struct nomad_task *task)
     if (!container)
         return;
     box_close(container);
-    if (!settings->gc || settings->gc->container || !box_wait(container, 0))
-        engine_remove(task, container->id);
+    if (!settings->gc || settings->gc->container || !box_wait(container, 0)) {
+        if (engine_remove(task, container->id))
+            leftovers_remove(task, task->instance, task->alloc_id);
+        else
+            leftovers_add(task, false);
+    }
     box_unwatch(container);
     box_forward_reserve(container); /* A stop does not wait long for the last request. */
     container_close(task);
@@ -902,6 +916,7 @@ static int podman_init(struct nomad_instance *in)
 static void podman_fini(struct nomad_instance *in)
 {
     machine_stop_record(in);
+    leftovers_forget();
 }
 
 static const struct nomad_driver driver = {

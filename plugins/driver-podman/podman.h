@@ -78,6 +78,14 @@ void joiners_remove(struct nomad_task *task, const char *owner);
 /* Returns true if joiners_remove() has stopped the container with this description. */
 bool joiner_is_displaced(const json_t *container);
 
+/* leftovers.c: records that a container of this run of the task must still be removed.
+ * `can_appear` is true if Podman may create it later. */
+void leftovers_add(const struct nomad_task *task, bool can_appear);
+/* Tries to remove some recorded containers of an allocation, or of all for NULL. */
+void leftovers_remove(const void *ref, struct nomad_instance *instance,
+                      const char *alloc_id);
+void leftovers_forget(void);
+
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *task, const char *image);
 /* Sends a result of container_json() to Podman. Works like engine_request(). */

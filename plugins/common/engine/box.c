@@ -388,16 +388,18 @@ int box_stop(struct engine_container *container, int64_t timeout_ns, const char 
                               container->id);
 }
 
-void engine_remove(struct nomad_task *task, const char *id)
+bool engine_remove(struct nomad_task *task, const char *id)
 {
     struct http_answer answer;
-
     /* Anonymous volumes need `v` for Docker, and `volumes` for Podman. */
-    if (engine_request(task, task->instance, "DELETE", NULL, &answer,
-                       "/containers/%s?force=1&v=1&volumes=1", id) < 0 ||
-        (answer.status >= 300 && answer.status != 404 && answer.status != 409))
+    bool is_gone = engine_request(task, task->instance, "DELETE", NULL, &answer,
+                                  "/containers/%s?force=1&v=1&volumes=1", id) == 0 &&
+                   (answer.status < 300 || answer.status == 404);
+
+    if (!is_gone && answer.status != 409)
         nomad_warn(task, "container %s could not be removed: %s", id, answer.message);
     answer_done(&answer);
+    return is_gone;
 }
 
 /* ---- output ------------------------------------------------------------------------ */

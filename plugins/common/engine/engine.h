@@ -334,7 +334,8 @@ void box_note_run(struct engine_container *container, const json_t *description)
  * closing. */
 bool box_stop_second_run(struct engine_container *container);
 
-void engine_remove(struct nomad_task *task, const char *id);
+/* Removes a container with its anonymous volumes. Returns false if it may remain. */
+bool engine_remove(struct nomad_task *task, const char *id);
 
 /* ---- processors -------------------------------------------------------------------- */
 /* Returns true if the process belongs to the container. The engine may run on another

@@ -907,3 +907,28 @@ def test_image_cannot_take_the_locks_of_podman():
     check_contains(run(33), 'more than 32 VOLUME', 'old_runtime_namespaces')
     check_contains(run(32), 'num_locks')
     check_contains(run(2, 'echo > /v1/file && busybox grep -q " /v0 " /proc/mounts', User='1000'), SUCCESS)
+
+
+def test_podman_makes_no_volume_of_the_account_files():
+    registry, node = Registry(), Node('podman')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    image = registry.add_image('etc', {'Volumes': {'etc/': {}, '/data': {}}})
+    script = shell('busybox grep -q " /data " /proc/mounts && ! busybox grep -q " /etc " /proc/mounts')
+    for namespace in 'default', 'team':
+        check_contains(node.run(image, script, namespace=namespace), SUCCESS)
+
+
+def test_podman_removes_a_container_that_ends_before_its_joiner():
+    def task(name, mode, script):
+        return {'Name': name, 'Driver': 'podman', 'Resources': {'CPU': 50, 'MemoryMB': 64},
+                'Config': {'image': image, 'auth': [{'tls_verify': False}], 'network_mode': mode, 'command': '/bin/sh', 'args': ['-c', script]}}
+
+    registry, node = Registry(), Node('podman')
+    image = registry.add_image('data', {'Volumes': {'/data': {}}})
+    owner = task('owner', 'none', 'until test -e /alloc/joined; do sleep 0.1; done')
+    joiner = task('joiner', 'task:owner', 'echo > /alloc/joined; until test -e /alloc/end; do sleep 0.1; done') | {'Lifecycle': {'Hook': 'poststart'}}
+    node.agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'batch', 'TaskGroups': [{'Name': 'g', 'Tasks': [owner, joiner]}]}})
+    node.agent.until(lambda: node.agent.allocs('j')[0]['TaskStates']['owner']['State'] == 'dead', 'the end of the owner')
+    (node.agent.data / 'alloc' / node.agent.allocs('j')[0]['ID'] / 'alloc/end').touch()
+    node.agent.until(lambda: node.agent.allocs('j', 'complete'), 'the end of both tasks')
+    node.agent.until(lambda: not (node.engine.run_client('ps', '-aq') + node.engine.run_client('volume', 'ls', '-q')).strip(), 'an empty engine')
