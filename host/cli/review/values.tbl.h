@@ -121,9 +121,9 @@ V(WARNING, "task.config.args", ANY, "^--?[A-Za-z][\\w.-]* [^ ]+$", ALWAYS,
   "An option and its value arrive as one argument. Write two items, such as \"--port\", \"80\".")
 V(WARNING, "task.config.args", ANY, "^(&&|\\|\\|?|>>?|2>&1)$", ALWAYS,
   "No shell reads these arguments. Write command = \"/bin/sh\" and args = [\"-c\", \"the whole line\"].")
-V(WARNING, "task.config.args", ANY, "^(-[\\w.-]+=)?\\$NOMAD_\\w+$", ALWAYS,
+V(WARNING, "task.config.args", ANY, "^(-[\\w.-]+=)?([\\w./:-]*:)?\\$NOMAD_\\w+$", ALWAYS,
   "A variable without braces is not replaced. Write ${NAME}.")
-V(WARNING, "*task.env", ANY, "^\\$NOMAD_\\w+$", ALWAYS,
+V(WARNING, "*task.env", ANY, "^([\\w.:/-]*[:/])?\\$NOMAD_\\w+(/[\\w./-]*)?$", ALWAYS,
   "A variable without braces is not replaced. Write ${NAME}.")
 V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w/]*sh -\\w*c$", ALWAYS,
   "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
