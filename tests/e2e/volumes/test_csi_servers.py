@@ -338,10 +338,10 @@ def test_repeated_entries_do_not_multiply_a_volume():
     server = server_start()
     node = node_register(server, 'n1')
     controller_place(server, node)
-    server.put('/v1/volume/csi/db', volume_request('db', ExternalID='disk-1', Secrets={'password': 'x' * 200_000}))
-    requests = {'CreateSnapshot': {'Snapshots': [{'SourceVolumeID': 'db'}] * 200},
-                'Register': {'Volumes': volume_request('db', ExternalID='disk-1', Name='')['Volumes'] * 200},
-                'Delete': {'VolumeIDs': ['db'] * 200}}
+    server.put('/v1/volume/csi/db', volume_request('db', ExternalID='disk-1', Secrets={'password': 'x' * 50_000}))
+    requests = {'CreateSnapshot': {'Snapshots': [{'SourceVolumeID': 'db'}] * 800},
+                'Register': {'Volumes': volume_request('db', ExternalID='disk-1', Name='')['Volumes'] * 800},
+                'Delete': {'VolumeIDs': ['db'] * 800}}
     process, grown_mib = pathlib.Path(f'/proc/{server.proc.pid}'), {}
 
     def peak_mib():

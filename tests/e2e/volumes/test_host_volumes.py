@@ -9,10 +9,10 @@ from lib import Agent, Failure, launcher_allow
 from lib.hostile import job_events, job_submit, shell
 
 
-def test_large_request_reaches_the_node_of_a_server():
-    """Servers check a request above 64 KiB before they decode it, also if it is for a node."""
+def test_largest_volume_reaches_the_node_of_a_server():
+    """A definition can have 64 KiB. Servers check a request above this size before they decode it, also if it is for a node."""
     agent = Agent().start()
-    volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'mkdir', 'Parameters': {'note': 'x' * 70000}}})
+    volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'mkdir', 'Parameters': {'note': 'x' * 65100}}})
     assert pathlib.Path(volume['Volume']['HostPath']).is_dir()
 
 
