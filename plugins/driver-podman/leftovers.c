@@ -3,84 +3,42 @@
  * remove a container that another one joins, and can finish a create after the driver has
  * given up. Each such container and its volumes hold locks of the engine.
  *
- * The driver tries again when another task of the allocation ends, and at each
- * fingerprint. The list is only in memory. The functions run in any thread. */
+ * A file in the plugin's folder records each case, so it survives a restart. Its name
+ * begins with the ID of the allocation. The driver does not search for unknown containers
+ * instead, because a task that is not recovered yet still needs its exit code. */
 #include "podman.h"
 
-#include <pthread.h>
+#include <dirent.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
-/* The time in which Podman can still finish a create that has timed out. */
-#define CREATE_WAIT_S 900
-#define TRIES_PER_CALL_MAX 16
+#define FILE_PREFIX "leftover."
+#define CREATE_WAIT_S 900 /* in which Podman can finish a create that has timed out */
 
-struct leftover {
-    struct leftover *next;
-    char *alloc_id, *task_id;
-    time_t keep_until_s; /* monotonic; until then, it stays even without a container */
-};
-
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct leftover *leftovers; /* the last one was tried most recently */
-
-static time_t clock_read_s(void)
+void leftovers_add(struct nomad_task *task, bool can_appear)
 {
-    struct timespec now;
+    char path[PATH_MAX];
+    int fd;
 
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec;
-}
-
-static void leftover_free(struct leftover *leftover)
-{
-    free(leftover->alloc_id);
-    free(leftover->task_id);
-    free(leftover);
-}
-
-static void leftovers_append(struct leftover *first)
-{
-    struct leftover **end = &leftovers;
-
-    pthread_mutex_lock(&lock);
-    while (*end)
-        end = &(*end)->next;
-    *end = first;
-    pthread_mutex_unlock(&lock);
-}
-
-/* Takes the first entry of the allocation from the list. NULL: of any allocation. */
-static struct leftover *leftovers_take(const char *alloc_id)
-{
-    struct leftover **at = &leftovers, *found;
-
-    pthread_mutex_lock(&lock);
-    while (*at && alloc_id && strcmp((*at)->alloc_id, alloc_id) != 0)
-        at = &(*at)->next;
-    if ((found = *at)) {
-        *at = found->next;
-        found->next = NULL;
-    }
-    pthread_mutex_unlock(&lock);
-    return found;
-}
-
-void leftovers_add(const struct nomad_task *task, bool can_appear)
-{
-    struct leftover *leftover = calloc(1, sizeof *leftover);
-
-    if (!leftover || !(leftover->alloc_id = strdup(task->alloc_id)) ||
-        !(leftover->task_id = strdup(task->id)))
-        abort();
-    leftover->keep_until_s = can_appear ? clock_read_s() + CREATE_WAIT_S : 0;
-    leftovers_append(leftover);
+    snprintf(path, sizeof path, "%s/" FILE_PREFIX "%s.XXXXXX", task->instance->data_dir,
+             task->alloc_id);
+    fd = mkostemp(path, O_CLOEXEC);
+    /* Until this Unix time, the record stays even without a container. */
+    if (fd < 0 || dprintf(fd, "%lld %s %s\n",
+                          can_appear ? (long long)time(NULL) + CREATE_WAIT_S : 0,
+                          task->alloc_id, task->id) < 0)
+        nomad_warn(task, "cannot write '%s': %s", path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
 }
 
 /* Returns the number of containers that remain, or a negative code without an answer.
  * Without `force`, Podman removes no container that runs. */
-static int leftover_remove(const void *ref, struct nomad_instance *instance,
-                           const struct leftover *leftover)
+static int task_remove_containers(const void *ref, struct nomad_instance *instance,
+                                  const char *alloc_id, const char *task_id)
 {
     struct http_answer list, removal;
     const json_t *container;
@@ -88,18 +46,17 @@ static int leftover_remove(const void *ref, struct nomad_instance *instance,
     int remaining;
     size_t i;
 
-    snprintf(filter, sizeof filter, "{\"label\":[\"" ALLOC_LABEL "=%s\"]}",
-             leftover->alloc_id);
+    snprintf(filter, sizeof filter, "{\"label\":[\"" ALLOC_LABEL "=%s\"]}", alloc_id);
     remaining =
         engine_request_limited(ref, instance, ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL,
                                &list, "/containers/json?all=true&filters=%s", filter);
     if (remaining == 0 && list.status >= 300)
         remaining = -EIO;
     json_array_foreach (list.json, i, container) {
-        const char *task_id = json_text(json_object_get(container, "Labels"), TASK_LABEL);
+        const json_t *labels = json_object_get(container, "Labels");
         int code;
 
-        if (remaining < 0 || strcmp(task_id, leftover->task_id) != 0)
+        if (remaining < 0 || strcmp(json_text(labels, TASK_LABEL), task_id) != 0)
             continue;
         code = engine_request_limited(
             ref, instance, ENGINE_WITHIN("DELETE", ENGINE_BRIEF_NS), NULL, &removal,
@@ -111,28 +68,40 @@ static int leftover_remove(const void *ref, struct nomad_instance *instance,
     return remaining;
 }
 
+/* Handles one record, and deletes it if it is done. Returns false if Podman does not
+ * answer. Another thread can write or delete the file meanwhile. */
+static bool leftover_remove(const void *ref, struct nomad_instance *instance,
+                            const char *name)
+{
+    char path[PATH_MAX], alloc_id[64], task_id[4096];
+    long long keep_until_s;
+    int remaining = 1;
+    FILE *file;
+
+    snprintf(path, sizeof path, "%s/%s", instance->data_dir, name);
+    if (!(file = fopen(path, "re")))
+        return true;
+    if (fscanf(file, "%lld %63s %4095[^\n]", &keep_until_s, alloc_id, task_id) == 3)
+        remaining = task_remove_containers(ref, instance, alloc_id, task_id);
+    fclose(file);
+    if (remaining == 0 && time(NULL) >= keep_until_s)
+        (void)unlink(path);
+    return remaining >= 0;
+}
+
 void leftovers_remove(const void *ref, struct nomad_instance *instance,
                       const char *alloc_id)
 {
-    struct leftover *kept = NULL, **end = &kept, *leftover;
-    int remaining = 0;
+    DIR *folder = opendir(instance->data_dir);
+    const struct dirent *entry;
+    char prefix[80];
 
-    for (int i = 0; i < TRIES_PER_CALL_MAX && remaining >= 0; i++) {
-        if (!(leftover = leftovers_take(alloc_id)))
+    if (!folder)
+        return;
+    snprintf(prefix, sizeof prefix, FILE_PREFIX "%s", alloc_id);
+    while ((entry = readdir(folder)))
+        if (!strncmp(entry->d_name, prefix, strlen(prefix)) &&
+            !leftover_remove(ref, instance, entry->d_name))
             break;
-        remaining = leftover_remove(ref, instance, leftover);
-        if (!remaining && clock_read_s() >= leftover->keep_until_s) {
-            leftover_free(leftover);
-            continue;
-        }
-        *end = leftover;
-        end = &leftover->next;
-    }
-    leftovers_append(kept);
-}
-
-void leftovers_forget(void)
-{
-    for (struct leftover *leftover; (leftover = leftovers_take(NULL));)
-        leftover_free(leftover);
+    closedir(folder);
 }

@@ -239,10 +239,8 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
             if (!settings->allow_unconfined)
                 runtime_inspect_confinement(info, runtime_null_is_read_only(), &defects);
         }
-        if (r == 0) {
+        if (r == 0)
             info_save(in, info, &defects);
-            leftovers_remove(in, in, NULL);
-        }
         state->engine_responded = true;
         state->cgroup_manager = cgroup_manager_parse(info);
         out->set(out->ref, "driver.podman", "1");
@@ -797,8 +795,10 @@ static int recover_start(struct nomad_task *task)
     char id[80] = "";
     int r = start_find_container(task, id, sizeof id);
 
-    if (r == -ENOENT)
+    if (r == -ENOENT) {
         leftovers_add(task, true);
+        leftovers_remove(task, task->instance, task->alloc_id);
+    }
     if (r < 0)
         return r;
     if (NOMAD_KNOWS(task, recovered_network) && task->recovered_network)
@@ -907,6 +907,11 @@ static void podman_destroy(struct nomad_task *task)
     container_close(task);
 }
 
+static void podman_collect(struct nomad_instance *in)
+{
+    leftovers_remove(in, in, "");
+}
+
 static int podman_init(struct nomad_instance *in)
 {
     machine_stop_forget(in);
@@ -916,7 +921,6 @@ static int podman_init(struct nomad_instance *in)
 static void podman_fini(struct nomad_instance *in)
 {
     machine_stop_record(in);
-    leftovers_forget();
 }
 
 static const struct nomad_driver driver = {
@@ -934,6 +938,7 @@ static const struct nomad_driver driver = {
     .exec = podman_exec,
     .stats = podman_stats,
     .destroy = podman_destroy,
+    .collect = podman_collect,
     .forget = container_forget,
     .cores = engine_cores,
     .prefetch = image_prefetch,

@@ -79,12 +79,12 @@ void joiners_remove(struct nomad_task *task, const char *owner);
 bool joiner_is_displaced(const json_t *container);
 
 /* leftovers.c: records that a container of this run of the task must still be removed.
- * `can_appear` is true if Podman may create it later. */
-void leftovers_add(const struct nomad_task *task, bool can_appear);
-/* Tries to remove some recorded containers of an allocation, or of all for NULL. */
+ * `can_appear` is true if Podman may create it later. Runs in the thread of the task. */
+void leftovers_add(struct nomad_task *task, bool can_appear);
+/* Tries to remove the recorded containers of an allocation, or of all for "". Runs in any
+ * thread. `ref` is the task or the instance of the current call. */
 void leftovers_remove(const void *ref, struct nomad_instance *instance,
                       const char *alloc_id);
-void leftovers_forget(void);
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *task, const char *image);

@@ -929,6 +929,8 @@ def test_podman_removes_a_container_that_ends_before_its_joiner():
     joiner = task('joiner', 'task:owner', 'echo > /alloc/joined; until test -e /alloc/end; do sleep 0.1; done') | {'Lifecycle': {'Hook': 'poststart'}}
     node.agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Type': 'batch', 'TaskGroups': [{'Name': 'g', 'Tasks': [owner, joiner]}]}})
     node.agent.until(lambda: node.agent.allocs('j')[0]['TaskStates']['owner']['State'] == 'dead', 'the end of the owner')
+    node.agent.stop()
+    node.agent.start()
     (node.agent.data / 'alloc' / node.agent.allocs('j')[0]['ID'] / 'alloc/end').touch()
     node.agent.until(lambda: node.agent.allocs('j', 'complete'), 'the end of both tasks')
     node.agent.until(lambda: not (node.engine.run_client('ps', '-aq') + node.engine.run_client('volume', 'ls', '-q')).strip(), 'an empty engine')
