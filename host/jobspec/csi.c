@@ -83,6 +83,15 @@ bool jobspec_csi_in_use(const struct nm_csi_volume *volume)
     return volume->read_claims.n || volume->write_claims.n;
 }
 
+const struct nm_csi_volume_claim *
+jobspec_csi_get_claim(const struct nm_csi_volume *volume, uint32_t position)
+{
+    if (position < volume->read_claims.n)
+        return volume->read_claims.v[position];
+    position -= volume->read_claims.n;
+    return position < volume->write_claims.n ? volume->write_claims.v[position] : NULL;
+}
+
 void jobspec_csi_omit_claims(struct nm_csi_volume *volume)
 {
     volume->read_allocs = volume->write_allocs = (nm_dict){ 0 };
@@ -154,16 +163,12 @@ static bool claim_excludes(const struct nm_csi_volume_claim *claim,
 static bool claim_is_superseded(const struct nm_csi_volume *volume,
                                 const struct nm_csi_volume_claim *claim)
 {
-    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+    const struct nm_csi_volume_claim *other;
 
-    for (size_t k = 0; k < NM_COUNT(all); k++)
-        for (uint32_t i = 0; i < all[k]->n; i++) {
-            const struct nm_csi_volume_claim *other = all[k]->v[i];
-
-            if (other->recovery_index > claim->recovery_index &&
-                (claim_excludes(claim, other) || claim_excludes(other, claim)))
-                return true;
-        }
+    for (uint32_t i = 0; (other = jobspec_csi_get_claim(volume, i)); i++)
+        if (other->recovery_index > claim->recovery_index &&
+            (claim_excludes(claim, other) || claim_excludes(other, claim)))
+            return true;
     return false;
 }
 

@@ -30,6 +30,10 @@ bool jobspec_csi_writable(const struct nm_csi_volume *volume);
 bool jobspec_csi_room_to_read(const struct nm_csi_volume *volume);
 bool jobspec_csi_room_to_write(const struct nm_csi_volume *volume);
 bool jobspec_csi_in_use(const struct nm_csi_volume *volume);
+/* Returns the claim at a position among the read and write claims, or NULL behind the
+ * last one. The claim belongs to the volume. */
+const struct nm_csi_volume_claim *
+jobspec_csi_get_claim(const struct nm_csi_volume *volume, uint32_t position);
 /* Empties the claims and the lists of their allocations. */
 void jobspec_csi_omit_claims(struct nm_csi_volume *volume);
 /* Returns the id that the storage provider uses for the volume. */

@@ -165,13 +165,11 @@ static bool csi_claim_refuse_deleted(struct endpoint_call *call,
 static bool volume_has_claim_of_node(const struct nm_csi_volume *volume,
                                      const char *node_id)
 {
-    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+    const struct nm_csi_volume_claim *claim;
 
-    for (size_t k = 0; k < NM_COUNT(all); k++)
-        for (uint32_t i = 0; i < all[k]->n; i++)
-            if (nm_streq(((const struct nm_csi_volume_claim *)all[k]->v[i])->node_id,
-                         node_id))
-                return true;
+    for (uint32_t i = 0; (claim = jobspec_csi_get_claim(volume, i)); i++)
+        if (nm_streq(claim->node_id, node_id))
+            return true;
     return false;
 }
 

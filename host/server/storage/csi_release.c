@@ -269,22 +269,19 @@ const char *csi_find_unreported_node(const struct store *store,
  * reports the end of an allocation before it has unmounted its volumes [R3]. */
 static bool volume_is_on_node(const struct nm_csi_volume *volume, const void *arg)
 {
-    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
-    const struct nm_csi_volume_claim *of_node = arg;
+    const struct nm_csi_volume_claim *of_node = arg, *claim;
 
-    for (size_t k = 0; k < NM_COUNT(all); k++)
-        for (uint32_t i = 0; i < all[k]->n; i++) {
-            const struct nm_csi_volume_claim *claim = all[k]->v[i];
-            const struct nm_csi_volume_claim *past =
-                nm_dict_get(&volume->past_claims, all[k]->k[i]);
+    for (uint32_t i = 0; (claim = jobspec_csi_get_claim(volume, i)); i++) {
+        const struct nm_csi_volume_claim *past =
+            nm_dict_get(&volume->past_claims, claim->allocation_id);
 
-            if (past && past->state != CSI_LEAVING)
-                continue; /* the node has unmounted it */
-            if (nm_streq(claim->node_id, of_node->node_id) ||
-                (!nm_empty(claim->external_node_id) &&
-                 nm_streq(claim->external_node_id, of_node->external_node_id)))
-                return true;
-        }
+        if (past && past->state != CSI_LEAVING)
+            continue; /* the node has unmounted it */
+        if (nm_streq(claim->node_id, of_node->node_id) ||
+            (!nm_empty(claim->external_node_id) &&
+             nm_streq(claim->external_node_id, of_node->external_node_id)))
+            return true;
+    }
     return false;
 }
 
@@ -594,15 +591,11 @@ static void csi_on_plugin(struct server_csi *csi, const struct nm_csi_plugin *pl
 static bool volume_has_unused_claim(const struct store *store,
                                     const struct nm_csi_volume *volume)
 {
-    const nm_dict *all[] = { &volume->read_claims, &volume->write_claims };
+    const struct nm_csi_volume_claim *claim;
 
-    for (size_t k = 0; k < NM_COUNT(all); k++)
-        for (uint32_t i = 0; i < all[k]->n; i++) {
-            const struct nm_csi_volume_claim *claim = all[k]->v[i];
-
-            if (claim->recovery_index && claim_is_unused(store, claim))
-                return true;
-        }
+    for (uint32_t i = 0; (claim = jobspec_csi_get_claim(volume, i)); i++)
+        if (claim->recovery_index && claim_is_unused(store, claim))
+            return true;
     return volume->past_claims.n > 0;
 }
 
