@@ -9,8 +9,10 @@ import signal
 import ssl
 import subprocess
 
+import pytest
+
 from lib import Agent, Unavailable, check_contains, check_equal
-from lib.clock import clock_create
+from lib.clock import clock_create, clock_set
 from lib.container import package_find
 from lib.traefik import check_ambiguous_paths, request
 
@@ -60,21 +62,47 @@ def plugin_build(folder):
     return folder / 'build/proxy-haproxy.so'
 
 
-def test_haproxy_serves_routes():
+def proxy_start(agent):
+    """Installs the plugin on a running agent, and starts its proxy. Returns the folder of the plugin's source."""
     if not shutil.which('/usr/sbin/haproxy'):
         raise Unavailable('the package haproxy is not installed')
-
-    def until_equal(read, expected):
-        agent.until(lambda: check_equal(read(), expected) is None, str(expected), WAIT_S)
-
     source = pathlib.Path('/tmp/proxy-haproxy')
-    plugin = plugin_build(source)
-    agent = Agent(config=AGENT).start()
-    shutil.copy(plugin, agent.etc / 'plugins')
+    shutil.copy(plugin_build(source), agent.etc / 'plugins')
     agent.proc.send_signal(signal.SIGHUP)
     agent.until(lambda: any('ingress.plugin.haproxy' in agent.get(f'/v1/node/{node["ID"]}')['Attributes'] for node in agent.get('/v1/nodes')),
                 'a node with the plugin', WAIT_S)
     agent.cli('job', 'run', '-detach', str(source / 'ingress.nomad.hcl'))
+    return source
+
+
+@pytest.mark.timeout(600)
+def test_route_shows_an_expired_certificate():
+    """The clock jumps beyond the end of the certificate, and the node cannot write the renewed one."""
+    def read_states():
+        route, = agent.get('/v1/ingress/routes?job=web')
+        return route['Status'], *(agent.get(f'/v1/jobs/health?job={job}')[0]['State'] for job in ('web', 'ingress'))
+
+    agent = Agent(config=AGENT)
+    agent.env |= clock_create(agent.dir)
+    proxy_start(agent.start())
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'name': 'web', 'ingress': 'ingress {\nhosts = ["shop.localhost"]\ntls = "cluster"\n}'}))
+    tls = agent.until(lambda: ssl.create_default_context(cadata=agent.cli('operator', 'authority', 'show', '-pem') or 'none'), 'the authority', WAIT_S)
+    agent.until(lambda: request(8443, 'shop.localhost', tls=tls) == (200, 'web'), 'an answer with TLS', WAIT_S)
+    agent.until(lambda: read_states() == ('ready', 'healthy', 'healthy'), 'healthy jobs', WAIT_S)
+    secrets, = agent.data.glob('alloc/*/haproxy/secrets')
+    agent.until(lambda: subprocess.run(['mount', secrets, '-o', 'remount,ro']).returncode == 0, 'a folder without open files', WAIT_S)
+    clock_set(agent.dir, 25 * 3600)
+    agent.until(lambda: check_equal(read_states(), ('no certificate', 'down', 'degraded')) is None, 'the faults', 2 * WAIT_S)
+    subprocess.run(['mount', secrets, '-o', 'remount,rw'], check=True)
+    agent.until(lambda: check_equal(read_states(), ('ready', 'healthy', 'healthy')) is None, 'the renewal', WAIT_S)
+
+
+def test_haproxy_serves_routes():
+    def until_equal(read, expected):
+        agent.until(lambda: check_equal(read(), expected) is None, str(expected), WAIT_S)
+
+    agent = Agent(config=AGENT).start()
+    source = proxy_start(agent)
     until_equal(lambda: request(8080, 'shop.test')[0], 404)
 
     for name, blocks in ('web', WEB), ('api', API):
@@ -118,22 +146,7 @@ def test_haproxy_serves_routes():
         invalid.unlink()
         until_equal(read_statuses, {'ready'})
 
-    def check_expired_certificate():
-        """Two days pass, and the node cannot write the renewed certificate."""
-        def read_reason():
-            return agent.get('/v1/jobs/health?job=ingress')[0]['Reason']
-
-        secrets, = agent.data.glob('alloc/*/haproxy/secrets')
-        agent.until(lambda: subprocess.run(['mount', secrets, '-o', 'remount,ro']).returncode == 0, 'a folder without open files', WAIT_S)
-        agent.stop()
-        agent.env |= clock_create(agent.dir, 2 * 86400)
-        agent.start()
-        agent.until(lambda: 'A certificate has expired' in read_reason(), 'the fault', WAIT_S)
-        subprocess.run(['mount', secrets, '-o', 'remount,rw'], check=True)
-        until_equal(lambda: agent.get('/v1/jobs/health?job=ingress')[0]['State'], 'healthy')
-
     check_outdated_after_restart()
-    check_expired_certificate()
 
     # The kernel still accepts connections for a proxy that hangs.
     until_equal(lambda: signal_and_read(signal.SIGSTOP), {'no proxy'})

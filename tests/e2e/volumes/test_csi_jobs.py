@@ -413,6 +413,15 @@ def test_deleted_token_creates_no_further_volume():
     assert len(list((agent.dir / 'storage/volumes').iterdir())) == 1
 
 
+def test_large_request_reaches_the_node_of_a_server():
+    """Servers check a request above 64 KiB before they decode it, also if it is for a node."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    volume_create(agent, 'db')
+    agent.cli('volume', 'snapshot', 'create', '-secret', 'password=swordfish', '-parameter', 'note=' + 'x' * 70000, 'db', 'first')
+    assert list((agent.dir / 'storage/snapshots').iterdir())
+
+
 def test_claims_of_the_largest_volume():
     """Each claim holds copies of its volume while it waits for the controller."""
     def server_read_peak_mb():

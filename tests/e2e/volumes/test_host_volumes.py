@@ -10,7 +10,7 @@ from lib.hostile import job_events, job_submit, shell
 
 
 def test_largest_volume_reaches_the_node_of_a_server():
-    """A definition can have 64 KiB. Servers check a request above this size before they decode it, also if it is for a node."""
+    """A definition can have 64 KiB."""
     agent = Agent().start()
     volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'data', 'PluginID': 'mkdir', 'Parameters': {'note': 'x' * 65100}}})
     assert pathlib.Path(volume['Volume']['HostPath']).is_dir()
