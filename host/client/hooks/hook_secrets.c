@@ -53,6 +53,7 @@ struct secrets_hook {
     /* monotonic; after this time, a temporary error fails the start of the task */
     int64_t retry_until_ns;
     struct secret_call *asked;
+    struct share_ticket ticket; /* for a plugin or a program */
     nomad_map found; /* "name.key" -> value                            */
     /* running: a provider program runs, and cannot be canceled */
     bool cancelled, running;
@@ -130,6 +131,7 @@ static void secrets_finish(struct secrets_hook *hook, const char *reason)
     struct task_runner *task = hook->task;
     struct nm_error error = { 0 };
 
+    share_release(&hook->ticket);
     nm_map_normalize(&hook->found, NOMAD_MAP);
     if (hook->is_watch) {
         if (hook->watch && hook->watch->on_prefetch)
@@ -271,6 +273,7 @@ static void secrets_on_plugin_answer(const struct nm_error *error,
     struct nm_value *value = NULL;
 
     hook->asked = NULL;
+    share_release(&hook->ticket);
     if (error && error->code == -EAGAIN && secrets_schedule_retry(hook))
         return;
     if (!error &&
@@ -332,6 +335,7 @@ static void secrets_on_program_exit(const struct launcher_answer *answer, void *
     const char *error = value ? nm_value_get_str(value, "error", "") : "";
 
     hook->running = false;
+    share_release(&hook->ticket);
     if (hook->cancelled) {
         secrets_finish(hook, "the task is being stopped");
     } else if (answer->code < 0) {
@@ -436,11 +440,30 @@ static bool secrets_keep_values(struct secrets_hook *hook)
     return true;
 }
 
+static struct plugin *secrets_find_store(const struct secrets_hook *hook)
+{
+    return plugins_find(hook->task->alloc->client->plugins, NOMAD_SECRETS,
+                        secrets_current(hook)->provider);
+}
+
+static void secrets_on_turn(void *arg)
+{
+    struct secrets_hook *hook = arg;
+    const struct nm_secret *spec = secrets_current(hook);
+    struct plugin *store = secrets_find_store(hook);
+
+    if (store)
+        secrets_call_plugin(hook, store, spec->path);
+    else if (strchr(spec->provider, '/') ||
+             nm_empty(hook->task->alloc->client->o.common_plugin_dir))
+        secrets_finish(hook, "the secret's provider is not installed on this node");
+    else
+        secrets_run_program(hook, spec->path);
+}
+
 static void secrets_fetch_next(struct secrets_hook *hook)
 {
     struct nm_error error = { 0 };
-    struct plugin *store;
-    const char *path;
 
     while (hook->next < hook->specs.n && secrets_keep_values(hook))
         hook->next++;
@@ -458,18 +481,12 @@ static void secrets_fetch_next(struct secrets_hook *hook)
         secrets_finish(hook, NULL);
         return;
     }
-    path = secrets_current(hook)->path;
-    store = plugins_find(hook->task->alloc->client->plugins, NOMAD_SECRETS,
-                         secrets_current(hook)->provider);
-    if (nm_streq(secrets_current(hook)->provider, "nomad"))
-        secrets_read_variable(hook, path);
-    else if (store)
-        secrets_call_plugin(hook, store, path);
-    else if (strchr(secrets_current(hook)->provider, '/') ||
-             nm_empty(hook->task->alloc->client->o.common_plugin_dir))
-        secrets_finish(hook, "the secret's provider is not installed on this node");
-    else
-        secrets_run_program(hook, path);
+    if (nm_streq(secrets_current(hook)->provider, "nomad")) {
+        secrets_read_variable(hook, secrets_current(hook)->path);
+        return;
+    }
+    hook->ticket = (struct share_ticket){ .on_granted = secrets_on_turn, .arg = hook };
+    store_take_turn(hook->task, secrets_find_store(hook), &hook->ticket);
 }
 
 /* Prepares a read without blocks. secrets_finish() completes the operation. */
@@ -518,7 +535,7 @@ void hook_secrets_start(struct task_runner *task)
 static void secrets_cancel(struct secrets_hook *hook)
 {
     hook->cancelled = true;
-    if (!hook->call && !hook->asked && !hook->retry.armed)
+    if (!hook->call && !hook->asked && !hook->retry.armed && !hook->ticket.is_waiting)
         return;
     env_timer_cancel(hook->task->alloc->client->env, &hook->retry);
     if (hook->call)

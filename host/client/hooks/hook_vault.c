@@ -32,6 +32,7 @@ struct store_login {
     bool failure_reported; /* a task event has reported that Vault does not answer */
     unsigned failures;
     struct secret_call *call;
+    struct share_ticket ticket; /* for a login; renewals must not wait */
     struct nm_timer timer;
     hook_prefetch_cb *on_prefetch; /* NULL unless the token serves only for downloads */
     void *arg;
@@ -45,6 +46,7 @@ static void login_free(struct store_login *login)
 {
     if (login->call)
         secret_call_cancel(login->call);
+    share_release(&login->ticket);
     env_timer_cancel(login->task->alloc->client->env, &login->timer);
     if (login->token)
         nm_wipe(login->token, strlen(login->token));
@@ -216,6 +218,7 @@ static void login_on_answer(const struct nm_error *error,
     struct store_login *login = arg;
     char identity[160];
 
+    share_release(&login->ticket);
     login->call = NULL;
     if (error && (error->code == -EAGAIN || error->code == -EPIPE)) {
         login_retry(login, error, login_start);
@@ -242,7 +245,7 @@ static void login_on_answer(const struct nm_error *error,
     login_write_token(login);
 }
 
-static void login_start(void *arg)
+static void login_send(void *arg)
 {
     struct store_login *login = arg;
     struct task_runner *task = login->task;
@@ -266,11 +269,24 @@ static void login_start(void *arg)
         nm_fail(&error, NM_EINVALID, "%s",
                 plugin ? "the servers have not signed this identity"
                        : "no plugin of this node serves the vault block");
+        share_release(&login->ticket);
         login_on_failed(login, &error, identity);
         return;
     }
     login->call =
         plugin_secret_login(plugin, &session, vault->role, jwt, login_on_answer, login);
+}
+
+static void login_start(void *arg)
+{
+    struct store_login *login = arg;
+
+    if (login->ticket.share)
+        return; /* The recovery of the task can have begun a login. */
+    login->ticket = (struct share_ticket){ .on_granted = login_send,
+                                           .arg = login,
+                                           .is_urgent = login->token != NULL };
+    store_take_turn(login->task, login_plugin(login), &login->ticket);
 }
 
 /* ---- saved state ------------------------------------------------------------------- */

@@ -543,34 +543,36 @@ static void store_send_request(void *arg)
     watch->call = plugin_secret_ask(plugin, &session, &question, store_on_answer, watch);
 }
 
-/* Returns the name of the share of a read. A namespace has one for each store, so that a
- * store that does not answer delays no other. */
-static const char *store_format_share(const struct store_watch *watch,
-                                      struct nm_arena *arena)
+void store_take_turn(struct task_runner *task, const struct plugin *plugin,
+                     struct share_ticket *ticket)
 {
-    const char *namespace = watch->task->alloc->alloc->namespace, *path;
-    char *rest;
-    struct plugin *plugin = store_watch_plugin(watch, arena, &path, &rest, NM_UNREAD);
+    const char *namespace = nm_s(task->alloc->alloc->namespace);
+    _cleanup_free_ char *name = NULL;
     struct secret_session session;
 
-    if (!plugin || store_session(watch->task, plugin, &session, NM_UNREAD) < 0)
-        return namespace;
-    return nm_arena_printf(arena, "%s (%s %s)", nm_s(namespace), plugin_name(plugin),
+    /* A login has no session yet, and its store is that of the vault block. */
+    if (plugin && store_session(task, plugin, &session, NM_UNREAD) < 0)
+        session.cluster = task->task->vault ? task->task->vault->cluster : NULL;
+    if (plugin)
+        name = nm_asprintf("%s (%s %s)", namespace, plugin_name(plugin),
                            nm_s(session.cluster));
+    ticket->kind = SHARE_SECRET_READ;
+    if (share_acquire(task->alloc->client, name ? name : namespace, ticket))
+        ticket->on_granted(ticket->arg);
 }
 
 static void store_request_value(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct store_watch *watch = arg;
-    struct alloc_runner *alloc = watch->task->alloc;
+    const char *path;
+    char *rest;
+    struct plugin *plugin = store_watch_plugin(watch, arena, &path, &rest, NM_UNREAD);
 
-    watch->ticket = (struct share_ticket){ .kind = SHARE_SECRET_READ,
-                                           .bytes = strlen(watch->key),
+    watch->ticket = (struct share_ticket){ .bytes = strlen(watch->key),
                                            .on_granted = store_send_request,
                                            .arg = watch };
-    if (share_acquire(alloc->client, store_format_share(watch, arena), &watch->ticket))
-        store_send_request(watch);
+    store_take_turn(watch->task, plugin, &watch->ticket);
 }
 
 /* ---- start and end ----------------------------------------------------------------- */

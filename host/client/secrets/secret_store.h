@@ -6,10 +6,18 @@
 #ifndef CLIENT_SECRET_STORE_H
 #define CLIENT_SECRET_STORE_H
 
+#include "client/state/share.h"
 #include "client/state/state.h"
 
 /* Returns the plugin that serves the block `vault` of tasks, or NULL. */
 struct plugin *store_find_for_block(struct plugins *plugins);
+
+/* Calls ticket->on_granted() when the task can read from the store or log in to it, maybe
+ * before this function returns. A namespace has a share for each store, so that a store
+ * that does not answer delays no other. `plugin` is NULL for provider programs. The
+ * caller ends the turn with share_release(). Runs on the event loop. */
+void store_take_turn(struct task_runner *task, const struct plugin *plugin,
+                     struct share_ticket *ticket);
 
 /* Fails if a task without a vault block has no store for the path. */
 int store_check_path(const struct task_runner *task, const char *path,

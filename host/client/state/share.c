@@ -40,7 +40,7 @@ static const struct {
     /* up to 32 MiB in the agent */
     [SHARE_LARGE_ANSWER] = { "large catalog answers for templates", 8, 1000, 1 },
     /* a thread of a secrets plugin, and its answer there and in the agent */
-    [SHARE_SECRET_READ] = { "secret reads of templates", 64, 500, 1 },
+    [SHARE_SECRET_READ] = { "reads of secrets", 64, 500, 1 },
     /* the event loop, so only the rate applies */
     [SHARE_UPDATE_CHECK] = { "checks of updates", RUNNING_ASSURED, 250, 1 },
     /* a call that counts once for each signature of the servers */

@@ -21,12 +21,14 @@
 void azure_tokens_init(struct azure_tokens *tokens)
 {
     pthread_mutex_init(&tokens->lock, NULL);
+    pthread_cond_init(&tokens->request_ended, NULL);
 }
 
 void azure_tokens_done(struct azure_tokens *tokens)
 {
     for (size_t i = 0; i < AZURE_TOKENS; i++)
         secret_json_free(tokens->v[i].token);
+    pthread_cond_destroy(&tokens->request_ended);
     pthread_mutex_destroy(&tokens->lock);
 }
 
@@ -117,8 +119,7 @@ static int64_t json_get_number(const json_t *answer, const char *key)
                                  : (int64_t)json_integer_value(value);
 }
 
-/* Sends a token request. Returns 0 and the JSON response in *ret, or a negative code:
- * -EBUSY if the login of a task is throttled. */
+/* Sends a token request. Returns 0 and the JSON response in *ret, or a negative code. */
 static int azure_token_request(struct nomad_instance *in,
                                const struct azure_identity *identity, const char *method,
                                const char *url, const struct azure_token_text *body,
@@ -159,8 +160,6 @@ static int azure_token_request(struct nomad_instance *in,
                 (!body && (rs.status == 404 || rs.status == 410))
             ? -EAGAIN
             : -EACCES;
-    if (rs.status == 429 && identity->assertion)
-        r = -EBUSY;
     nomad_fail(in, r, "no access token for Azure: %s returned %d%s%.300s",
                body ? "the log-in" : "the metadata service", (int)rs.status,
                reason ? ": " : "", reason ? reason : "");
@@ -242,26 +241,60 @@ static char *bearer_format(const char *token)
  * threads fail at once instead of repeating the request */
 #define AWAY 5
 
-static size_t azure_token_find_slot(struct azure_tokens *tokens,
-                                    const struct azure_identity *identity,
-                                    const char *resource)
-{
-    size_t oldest = 0;
-    char key[sizeof tokens->v[0].key];
+/* A running request. It lives on the stack of its thread. */
+struct azure_pending_token {
+    struct azure_pending_token *next;
+    char key[AZURE_TOKEN_KEY_SIZE];
+};
 
-    snprintf(key, sizeof key, "%s %s %s", resource,
+static void azure_token_format_key(const struct azure_identity *identity,
+                                   const char *resource, char ret[AZURE_TOKEN_KEY_SIZE])
+{
+    snprintf(ret, AZURE_TOKEN_KEY_SIZE, "%s %s %s", resource,
              identity->assertion ? identity->client_id : "",
              identity->owner ? identity->owner : "");
-    for (size_t i = 0; i < AZURE_TOKENS; i++) {
-        if (!strcmp(tokens->v[i].key, key))
-            return i;
-        if (tokens->v[i].until_s < tokens->v[oldest].until_s)
-            oldest = i;
+}
+
+/* Returns AZURE_TOKENS if no token has the key. */
+static size_t azure_tokens_find(const struct azure_tokens *tokens, const char *key)
+{
+    size_t i = 0;
+
+    while (i < AZURE_TOKENS && strcmp(tokens->v[i].key, key) != 0)
+        i++;
+    return i;
+}
+
+/* A new key replaces the token that expires first. */
+static void azure_tokens_store(struct azure_tokens *tokens, const char *key,
+                               const json_t *answer, int64_t requested_s)
+{
+    int64_t life = json_get_number(answer, "expires_in");
+    size_t slot = azure_tokens_find(tokens, key);
+
+    if (slot == AZURE_TOKENS) {
+        slot = 0;
+        for (size_t i = 1; i < AZURE_TOKENS; i++)
+            if (tokens->v[i].until_s < tokens->v[slot].until_s)
+                slot = i;
     }
-    secret_json_free(tokens->v[oldest].token);
-    memset(&tokens->v[oldest], 0, sizeof tokens->v[oldest]);
-    memcpy(tokens->v[oldest].key, key, sizeof key);
-    return oldest;
+    secret_json_free(tokens->v[slot].token);
+    snprintf(tokens->v[slot].key, sizeof tokens->v[slot].key, "%s", key);
+    tokens->v[slot].token =
+        strdup(json_string_value(json_object_get(answer, "access_token")));
+    tokens->v[slot].until_s = requested_s + life;
+    tokens->v[slot].renew_s = requested_s + (life > 600 ? life - 300 : life / 2);
+}
+
+/* Returns the link to the running request with this key, or the empty one at the end. */
+static struct azure_pending_token **azure_tokens_find_pending(struct azure_tokens *tokens,
+                                                              const char *key)
+{
+    struct azure_pending_token **link = &tokens->pending;
+
+    while (*link && strcmp((*link)->key, key) != 0)
+        link = &(*link)->next;
+    return link;
 }
 
 static int azure_token_fetch(struct nomad_instance *in,
@@ -280,49 +313,68 @@ static int azure_token_fetch(struct nomad_instance *in,
                : azure_token_request_machine(in, identity, resource, ret);
 }
 
+/* Requests a token and stores it. Releases the lock meanwhile. Only the node's own
+ * identity has the pause, because a job can make its logins fail. */
+static int azure_token_renew(struct nomad_instance *in, struct azure_tokens *tokens,
+                             const struct azure_identity *identity, const char *resource,
+                             struct azure_pending_token *request)
+{
+    int64_t requested_s = time(NULL);
+    json_t *answer = NULL;
+    int code;
+
+    if (!identity->assertion && requested_s < tokens->away_until_s)
+        return nomad_fail(in, -EAGAIN,
+                          "no access token for Azure: a recent request failed");
+    *azure_tokens_find_pending(tokens, request->key) = request;
+    pthread_mutex_unlock(&tokens->lock);
+    code = azure_token_fetch(in, identity, resource, &answer);
+    pthread_mutex_lock(&tokens->lock);
+    *azure_tokens_find_pending(tokens, request->key) = request->next;
+    pthread_cond_broadcast(&tokens->request_ended);
+    if (code == 0)
+        azure_tokens_store(tokens, request->key, answer, requested_s);
+    else if (code == -EAGAIN && !identity->assertion)
+        tokens->away_until_s = time(NULL) + AWAY;
+    json_decref(answer);
+    return code;
+}
+
 char *azure_token_get(struct nomad_instance *in, struct azure_tokens *tokens,
                       const struct azure_identity *identity, const char *resource,
                       int *ret_code)
 {
-    int64_t now = time(NULL), life;
-    json_t *a = NULL;
+    struct azure_pending_token request = { 0 };
     char *ret = NULL;
-    size_t i;
-    int r = 0;
+    size_t slot;
 
-    pthread_mutex_lock(&tokens->lock); /* other threads wait here for the same token */
-    i = azure_token_find_slot(tokens, identity, resource);
-    if (!tokens->v[i].token || now >= tokens->v[i].renew_s) {
-        r = time(NULL) < tokens->away_until_s
-                ? nomad_fail(in, -EAGAIN,
-                             "no access token for Azure: a recent request failed")
-                : azure_token_fetch(in, identity, resource, &a);
-        if (r == 0) {
-            secret_json_free(tokens->v[i].token);
-            tokens->v[i].token =
-                strdup(json_string_value(json_object_get(a, "access_token")));
-            life = json_get_number(a, "expires_in");
-            tokens->v[i].until_s = now + life;
-            tokens->v[i].renew_s = now + (life > 600 ? life - 300 : life / 2);
-        } else if (r == -EBUSY) {
-            r = -EAGAIN; /* a job can cause this, so other identities do not pause */
-        } else if (r == -EAGAIN && time(NULL) >= tokens->away_until_s) {
-            tokens->away_until_s = time(NULL) + AWAY;
-        }
-        json_decref(a);
+    *ret_code = 0;
+    azure_token_format_key(identity, resource, request.key);
+    pthread_mutex_lock(&tokens->lock);
+    while (*azure_tokens_find_pending(tokens, request.key))
+        pthread_cond_wait(&tokens->request_ended, &tokens->lock);
+    slot = azure_tokens_find(tokens, request.key);
+    if (slot == AZURE_TOKENS || time(NULL) >= tokens->v[slot].renew_s) {
+        *ret_code = azure_token_renew(in, tokens, identity, resource, &request);
+        slot = azure_tokens_find(tokens, request.key);
     }
     /* if the renewal failed, use the old token until it expires */
-    if (tokens->v[i].token && (r == 0 || now < tokens->v[i].until_s))
-        ret = bearer_format(tokens->v[i].token);
+    if (slot < AZURE_TOKENS && (*ret_code == 0 || time(NULL) < tokens->v[slot].until_s))
+        ret = bearer_format(tokens->v[slot].token);
     pthread_mutex_unlock(&tokens->lock);
-    *ret_code = r;
     return ret;
 }
 
 void azure_token_invalidate(struct azure_tokens *tokens,
                             const struct azure_identity *identity, const char *resource)
 {
+    char key[AZURE_TOKEN_KEY_SIZE];
+    size_t slot;
+
+    azure_token_format_key(identity, resource, key);
     pthread_mutex_lock(&tokens->lock);
-    tokens->v[azure_token_find_slot(tokens, identity, resource)].renew_s = 0;
+    slot = azure_tokens_find(tokens, key);
+    if (slot < AZURE_TOKENS)
+        tokens->v[slot].renew_s = 0;
     pthread_mutex_unlock(&tokens->lock);
 }

@@ -54,13 +54,17 @@ void azure_identity_warn_ignored(struct nomad_instance *in,
                                  const struct azure_identity *identity);
 
 #define AZURE_TOKENS 64
+#define AZURE_TOKEN_KEY_SIZE 400
 struct azure_tokens {
-    pthread_mutex_t lock;
-    /* no token is requested before this Unix time, because the last request failed
-     * temporarily */
+    pthread_mutex_t lock; /* It is not held during a request, which a job can prolong. */
+    pthread_cond_t request_ended;
+    struct azure_pending_token *pending; /* the running requests; one for each key */
+    /* The node requests no token of its own before this Unix time, because its last
+     * request failed temporarily. */
     int64_t away_until_s;
     struct {
-        char key[400]; /* resource and identity that the token belongs to */
+        char key[AZURE_TOKEN_KEY_SIZE]; /* resource and identity that the token belongs to
+                                         */
         char *token;
         int64_t renew_s, until_s; /* Unix time */
     } v[AZURE_TOKENS];
@@ -70,7 +74,8 @@ void azure_tokens_done(struct azure_tokens *tokens);
 
 /* Returns "Bearer TOKEN" for a resource such as "https://vault.azure.net". The caller
  * wipes and frees the result. Returns NULL after nomad_fail, with the code in *ret_code:
- * -EAGAIN if a later call can succeed. */
+ * -EAGAIN if a later call can succeed. Runs in any thread, and waits only for a request
+ * for the same token. */
 char *azure_token_get(struct nomad_instance *in, struct azure_tokens *tokens,
                       const struct azure_identity *identity, const char *resource,
                       int *ret_code);

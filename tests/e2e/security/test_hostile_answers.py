@@ -13,6 +13,7 @@ import time
 import pytest
 
 from lib import Agent, Failure, cluster_start
+from lib.azure import Azure
 from lib.catalog import CONFIG, Catalog
 from lib.hostile import job_events, job_submit, shell
 from lib.vault import Vault
@@ -150,7 +151,7 @@ def test_silent_store_delays_no_other():
     agent.wait_for_alloc('reader')
     vault.proc.send_signal(signal.SIGSTOP)
     agent.cli('var', 'put', 'nomad/jobs', 'a=b')
-    agent.until(lambda: 'secret reads of templates' in agent.log.read_text(), 'the waiting reads')
+    agent.until(lambda: 'reads of secrets' in agent.log.read_text(), 'the waiting reads')
     job_submit(agent, 'other', shell('cat local/a; sleep 3600'),
                task='template {\n destination = "local/a"\n data = "{{ with secret `file:word` }}{{ .Data.value }}{{ end }}"\n}')
     agent.wait_for_log(agent.wait_for_alloc('other')['ID'], 'mark')
@@ -197,3 +198,31 @@ def test_autoscaler_reads_pages():
     idle_job_put(server, 'victim', {'Scaling': {'Min': 1, 'Max': 3, 'Enabled': True, 'Policy': policy}, 'Count': 1,
                                     'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}}]})
     server.until(lambda: server.get('/v1/job/victim')['TaskGroups'][0]['Count'] == 3, 'the scaling of another job', 90)
+
+
+def test_slow_logins_delay_only_their_namespace():
+    """Azure does not answer the logins of a team, while another namespace reads with the node's identity."""
+    def login_hold(handler):
+        if is_holding.is_set():
+            held.append(handler)
+            is_over.wait()
+        return login(handler)
+
+    azure, held, is_holding, is_over = Azure(), [], threading.Event(), threading.Event()
+    azure.put('db-password', 'canary')
+    login, azure._login = azure._login, login_hold
+    agent = Agent(config=f'''plugin "azure_keyvault" {{\n config {{\n vault = "{azure.vault}"\n ca_file = "{azure.ca}"\n namespaces = ["default"]
+        authority_host = "https://localhost:{azure.https}"\n tenant_id = "tenant"\n client_id = "client"\n client_secret = "secret"\n}}\n}}''').start()
+    agent.cli('namespace', 'apply', 'team')
+    read = 'secret "db" {\n provider = "azure_keyvault"\n path = "db-password"\n}\n'
+    job_submit(agent, 'before', shell('true'), task=read)
+    assert 'Exit Code: 0' in job_events(agent, 'before')
+    is_holding.set()
+    task = {'Driver': 'exec', 'Config': {'command': '/bin/true'}, 'Resources': {'CPU': 1, 'MemoryMB': 10}, 'LogConfig': {'MaxFiles': 1, 'MaxFileSizeMB': 1},
+            'Meta': {'azure_keyvault_role': 'none'}, 'Secrets': [{'Name': 'db', 'Provider': 'azure_keyvault', 'Path': 'db-password'}],
+            'Identities': [{'Name': 'azure_keyvault', 'Audience': ['api://AzureADTokenExchange'], 'TTL': 3600 * 10**9}]}
+    agent.put('/v1/jobs', {'Job': {'ID': 'flood', 'Namespace': 'team', 'TaskGroups': [{'Name': 'g', 'Tasks': [task | {'Name': f't{i}'} for i in range(50)]}]}})
+    agent.until(lambda: len(held) > 1 and 'reads of secrets' in agent.log.read_text(), 'logins that run, and others that wait')
+    job_submit(agent, 'during', shell('true'), task=read)
+    assert 'Exit Code: 0' in job_events(agent, 'during')
+    is_over.set()
