@@ -31,6 +31,7 @@ static const struct error_text method_texts[] = {
     { "currently unschedulable", RPC_WHY_NO_PLUGIN },
     { "failed to find clients running controller plugin", RPC_WHY_NO_PLUGIN },
     { "failed to find instances of controller plugin", RPC_WHY_NO_PLUGIN },
+    { "has not fingerprinted on this client", RPC_WHY_NO_PLUGIN },
     { "plugin missing: ", RPC_WHY_NO_PLUGIN },
     { "No cluster leader", RPC_WHY_NO_SERVER }, /* in a step of the method */
     { "No path to node", RPC_WHY_NO_PATH },

@@ -175,11 +175,12 @@ static bool volume_has_claim_of_node(const struct nm_csi_volume *volume,
 
 /* Fails the call if other volumes of the namespace fill its share of the node. Only the
  * claims show what is attached: the scheduler sees no purged allocation, and no failed
- * detachment. Clients retry. */
+ * detachment. Clients retry. An allocation that has started keeps its volumes. */
 static bool csi_claim_refuse_excess(struct endpoint_call *call,
                                     const struct nm_csi_volume *volume,
-                                    const char *node_id)
+                                    const struct nm_alloc *alloc)
 {
+    const char *node_id = alloc->node_id;
     const struct nm_node *node = store_node(endpoint_store(call), node_id);
     int64_t share =
         node ? jobspec_node_get_volume_share(node, volume->plugin_id, volume->namespace)
@@ -190,7 +191,8 @@ static bool csi_claim_refuse_excess(struct endpoint_call *call,
     const struct nm_csi_volume *other;
     int64_t count = 0;
 
-    if (share >= (int64_t)store_count(endpoint_store(call), STORE_CSI_VOLUMES))
+    if (share >= (int64_t)store_count(endpoint_store(call), STORE_CSI_VOLUMES) ||
+        (jobspec_alloc_has_started(alloc) && volume_has_claim_of_node(volume, node_id)))
         return false;
     while (count < share && (other = store_next(&others)) != NULL)
         count += other != volume && volume_has_claim_of_node(other, node_id);
@@ -201,6 +203,26 @@ static bool csi_claim_refuse_excess(struct endpoint_call *call,
                                               "this node; see the client's option "
                                               "preemption.namespaces",
                        (long long)count);
+    return true;
+}
+
+/* Fails the call if the volume must not be attached for the allocation at present. */
+static bool csi_claim_refuse(struct endpoint_call *call,
+                             const struct nm_csi_volume *volume, const char *alloc_id)
+{
+    const struct nm_alloc *alloc = store_alloc(endpoint_store(call), alloc_id);
+
+    if (!alloc)
+        endpoint_fail_http(call, 0, "Unknown allocation");
+    /* The release would remove the claim, and leave the new attachment behind. */
+    else if (nm_dict_get(&volume->past_claims, alloc_id))
+        endpoint_fail_http(call, 409,
+                           JOBSPEC_CSI_SAYS_TAKEN
+                           ": the previous claim of the allocation "
+                           "is being released");
+    else
+        return csi_claim_refuse_deleted(call, volume) ||
+               csi_claim_refuse_excess(call, volume, alloc);
     return true;
 }
 
@@ -219,9 +241,8 @@ static void csi_claim_on_applied(struct endpoint_call *call, uint64_t index,
         csi_claim_reply(call, index);
         return;
     }
-    /* A deletion can have begun meanwhile, and other claims can have been stored. */
-    if (csi_claim_refuse_deleted(call, volume) ||
-        csi_claim_refuse_excess(call, volume, stored->node_id))
+    /* The state can have changed while the entry was replicated. */
+    if (csi_claim_refuse(call, volume, stored->allocation_id))
         return;
     response->volume = NM_SHALLOW(call->arena, nm_csi_volume, volume);
     jobspec_csi_with_plugin(response->volume, plugin, call->arena);
@@ -333,9 +354,8 @@ static void csi_volume_claim(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
-    if (csi_claim_refuse_deleted(call, volume) ||
-        csi_claim_refuse_unreported(call, volume) ||
-        csi_claim_refuse_excess(call, volume, alloc->node_id))
+    if (csi_claim_refuse(call, volume, alloc->id) ||
+        csi_claim_refuse_unreported(call, volume))
         return;
     req = call->state = NM_SHALLOW(call->arena, nm_csi_volume_claim_request, in);
     claim_use_strongest_mode(call, alloc, req);

@@ -154,6 +154,7 @@ static const char *csi_volume_check_node(struct group_request *request,
 {
     const struct nm_csi_info *info =
         nm_dict_get(&node->csi_node_plugins, volume->plugin_id);
+    int64_t added = nm_int_map_get(&counts->added, volume->plugin_id);
 
     if (!info)
         return nm_arena_printf(request->arena, "CSI plugin %s is missing from client %s",
@@ -162,14 +163,13 @@ static const char *csi_volume_check_node(struct group_request *request,
         return nm_arena_printf(request->arena, "CSI plugin %s is unhealthy on client %s",
                                volume->plugin_id, node->id);
     if (!info->node_info ||
-        nm_int_map_get(&counts->total, volume->plugin_id) +
-                NM_MAX(nm_int_map_get(&counts->added, volume->plugin_id), 1) >
-            info->node_info->max_volumes)
+        (added && nm_int_map_get(&counts->total, volume->plugin_id) + added >
+                      info->node_info->max_volumes))
         return nm_arena_printf(
             request->arena,
             "CSI plugin %s has the maximum number of volumes on client %s",
             volume->plugin_id, node->id);
-    if (nm_int_map_get(&counts->added, volume->plugin_id) &&
+    if (added &&
         nm_int_map_get(&counts->of_namespace, volume_make_share_key(volume, arena)) >
             jobspec_node_get_volume_share(node, volume->plugin_id, volume->namespace))
         return nm_arena_printf(request->arena,

@@ -37,13 +37,16 @@ bool csi_storage_is_being_deleted(const struct server *server,
 /* Returns true if the operator trusts the node's report of a controller that no
  * allocation confirms. */
 bool csi_node_is_trusted(struct server *server, const struct nm_node *node);
+/* Returns the report of a controller whose capabilities are known, or NULL. Until a
+ * controller answers for the first time, its node reports it without capabilities. */
+const struct nm_csi_info *csi_plugin_find_description(const struct nm_csi_plugin *plugin);
 /* Returns true if the plugin's controllers have a capability. `flag` is the offset of a
  * flag in nm_csi_controller_info. */
 bool csi_plugin_supports(const struct nm_csi_plugin *plugin, size_t flag);
 #define CSI_PLUGIN_SUPPORTS(p, what)                                                     \
     csi_plugin_supports(p, offsetof(struct nm_csi_controller_info, supports_##what))
 /* Returns true if a controller must attach and detach the volume, or if this is unknown
- * because no controller runs. `plugin` can be NULL. */
+ * because no controller has answered. `plugin` can be NULL. */
 bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
                                  const struct nm_csi_plugin *plugin);
 

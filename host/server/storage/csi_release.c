@@ -179,7 +179,7 @@ const char *csi_get_external_node_id(const struct store *store,
         if (claims_find_external_node_id(all[k], node_id))
             return nm_arena_str(arena, claims_find_external_node_id(all[k], node_id));
     info = node ? nm_dict_get(&node->csi_node_plugins, volume->plugin_id) : NULL;
-    if (info && info->node_info)
+    if (info && info->node_info && (info->healthy || !nm_empty(info->node_info->id)))
         return nm_arena_str(arena, info->node_info->id);
     if (node)
         nm_fail(
@@ -313,10 +313,16 @@ void csi_detach_by_controller(struct server *server, const struct nm_csi_volume 
 bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
                                  const struct nm_csi_plugin *plugin)
 {
+    const struct nm_csi_info *controller =
+        plugin ? csi_plugin_find_description(plugin) : NULL;
+
+    if (controller)
+        return controller->requires_controller_plugin &&
+               CSI_PLUGIN_SUPPORTS(plugin, attach_detach);
     if (!plugin)
         return volume->controller_required;
-    return plugin->controller_required &&
-           (!plugin->controllers.n || CSI_PLUGIN_SUPPORTS(plugin, attach_detach));
+    return plugin->controller_required || plugin->controllers.n ||
+           plugin->controllers_expected;
 }
 
 static void release_detach_by_controller(struct csi_release *release,

@@ -41,10 +41,26 @@ struct csi_request {
     void *arg;
 };
 
+const struct nm_csi_info *csi_plugin_find_description(const struct nm_csi_plugin *plugin)
+{
+    static const struct nm_csi_controller_info unknown;
+    const struct nm_csi_info *found = NULL;
+
+    for (uint32_t i = 0; i < plugin->controllers.n; i++) {
+        const struct nm_csi_info *info = plugin->controllers.v[i];
+
+        if (info->healthy)
+            return info;
+        if (info->controller_info &&
+            !nm_equal(&nm_csi_controller_info_schema, info->controller_info, &unknown))
+            found = info;
+    }
+    return found;
+}
+
 bool csi_plugin_supports(const struct nm_csi_plugin *plugin, size_t flag)
 {
-    const struct nm_csi_info *info =
-        plugin->controllers.n ? plugin->controllers.v[0] : NULL;
+    const struct nm_csi_info *info = csi_plugin_find_description(plugin);
 
     return info && info->controller_info &&
            *(const bool *)((const char *)info->controller_info + flag);

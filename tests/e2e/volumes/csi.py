@@ -5,6 +5,7 @@ them. As real plugins do, it requires that a volume is attached, staged and publ
 listens on $CSI_ENDPOINT. It runs with Debian's interpreter, which has the package python3-grpcio."""
 import contextlib
 import os
+import pathlib
 import shutil
 import subprocess
 import sys
@@ -316,7 +317,12 @@ get_plugin_capabilities = answer_capabilities(1, 2)
 probe = lambda rq: {'ready': {'value': 1}}
 controller_get_capabilities = answer_capabilities(1, 2, 3, 5, 6, 7, 9, 10)
 node_get_capabilities = answer_capabilities(1, 3)
-node_get_info = lambda rq: {'node_id': NODE, 'max_volumes_per_node': 9, 'accessible_topology': {'segments': {'rack': 'r1'}}}
+
+
+def node_get_info(rq):
+    slots = pathlib.Path(STATE, 'slots')
+    return {'node_id': NODE, 'max_volumes_per_node': int(slots.read_text()) if slots.exists() else 9,
+            'accessible_topology': {'segments': {'rack': 'r1'}}}
 
 
 CONTROLLER_CHANGES = 'create_volume', 'delete_volume', 'controller_publish_volume', 'controller_unpublish_volume'

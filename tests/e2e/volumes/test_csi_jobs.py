@@ -14,6 +14,7 @@ import pytest
 
 from lib import ROOT, Agent, Failure, cluster_start, launcher_allow
 from lib.engine import Engine
+from lib.installed import machine_restart
 
 CSI_PROGRAM = ROOT / 'tests/e2e/volumes/csi.py'
 CONTAINERS = '''
@@ -323,6 +324,31 @@ def test_claims_of_one_namespace_wait_in_its_share():
         agent.until(lambda: agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'], 'the claim of the other namespace')
     agent.until((agent.dir / 'storage/volumes/vol-db/done').exists, 'the work')
     assert len(agent.allocs('work')) == 1
+
+
+@pytest.mark.parametrize('slots', [9, 2])
+def test_tasks_keep_their_volumes_after_a_reboot(slots):
+    """The node claims the volumes before its plugin answers. With two slots, the namespace has more than its share."""
+    launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
+    (agent,), (node,) = cluster_start(servers=1, clients=1)
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('namespace', 'apply', 'team')
+    for name in 'abc':
+        volume_create(agent, name, 'namespace = "team"')
+        job = JOB % {'name': name, 'type': 'service', 'volume': name, 'kind': 'csi', 'script': 'echo >> /data/starts; exec sleep 600'}
+        agent.cli('job', 'run', '-detach', '-namespace=team', agent.job_file(job))
+
+    def wait_for_starts(count):
+        agent.until(lambda: [len(path.read_text()) for path in agent.dir.glob('storage/volumes/*/starts')] == [count] * 3, 'the start of each task', 90)
+    wait_for_starts(1)
+    agent.until(lambda: {a['ClientStatus'] for a in agent.get('/v1/allocations?namespace=team')} == {'running'}, 'the reports of the node')
+    (agent.dir / 'storage/slots').write_text(str(slots))
+    with call_hold(agent, 'get_plugin_info'):
+        machine_restart(node)
+        agent.until(lambda: str(agent.get('/v1/allocations?namespace=team')).count("'Waiting for volume'") >= 3, 'the wait of each task')
+        agent.until(lambda: not agent.get('/v1/plugin/csi/folders')['ControllersHealthy'], 'the report of the starting plugin')
+    wait_for_starts(2)
+    assert len(agent.get('/v1/allocations?namespace=team')) == 3
 
 
 def team_start():
