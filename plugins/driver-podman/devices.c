@@ -19,6 +19,13 @@ __asm__(".section .rodata\n.hidden searcher_begin, searcher_end\n"
 extern const uint8_t searcher_begin[] __attribute__((visibility("hidden")));
 extern const uint8_t searcher_end[] __attribute__((visibility("hidden")));
 
+static int searcher_fail(struct nomad_task *task, const json_t *answer)
+{
+    const char *message = json_text(answer, "message");
+
+    return nomad_fail(task, engine_get_error_code(message), SEARCH_ERROR "%s", message);
+}
+
 /* Sends a POST request. Replaces *answer, which the caller frees, with the response. */
 static int searcher_post(struct nomad_task *task, const char *path, const char *name,
                          const void *body, size_t size, json_t **answer)
@@ -37,8 +44,7 @@ static int searcher_post(struct nomad_task *task, const char *path, const char *
     json_decref(*answer);
     *answer = json_loadb(response.body, response.body_n, JSON_DECODE_ANY, NULL);
     if (code == 0 && response.status >= 300)
-        code = nomad_fail(task, engine_get_error_code(json_text(*answer, "message")),
-                          SEARCH_ERROR "%s", json_text(*answer, "message"));
+        code = searcher_fail(task, *answer);
     task->host->http_free(&response);
     return code;
 }
@@ -79,17 +85,17 @@ static int searcher_run(struct nomad_task *task, const char *name, const char *o
         "image", own_image, "command", "/searcher", "/image", "image_volumes", "Source",
         job_image, "Destination", "/image", "cap_drop", "all", "cap_add", "dac_override",
         "selinux_opts", "disable", "netns", "nsmode", "none", "userns", "nsmode", "host");
-    char *text = json_dumps(body, JSON_COMPACT);
-    int code;
+    struct http_answer created;
+    /* Podman would finish a canceled create after the removal of the container. */
+    int code = container_post(task, body, &created);
 
-    if (!text)
-        abort();
-    code = searcher_post(task, "/containers/create", NULL, text, strlen(text), answer);
+    if (code == 0 && created.status >= 300)
+        code = searcher_fail(task, created.json);
+    answer_done(&created);
     if (code == 0)
         code = searcher_post(task, "/containers/%s/start", name, NULL, 0, answer);
     if (code == 0)
         code = searcher_post(task, "/containers/%s/wait", name, NULL, 0, answer);
-    free(text);
     json_decref(body);
     return code;
 }

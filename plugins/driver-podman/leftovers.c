@@ -27,9 +27,9 @@ void leftovers_add(struct nomad_task *task, bool can_appear)
              task->alloc_id);
     fd = mkostemp(path, O_CLOEXEC);
     /* Until this Unix time, the record stays even without a container. */
-    if (fd < 0 || dprintf(fd, "%lld %s %s\n",
-                          can_appear ? (long long)time(NULL) + CREATE_WAIT_S : 0,
-                          task->alloc_id, task->id) < 0)
+    if (fd < 0 ||
+        dprintf(fd, "%lld %s\n", can_appear ? (long long)time(NULL) + CREATE_WAIT_S : 0,
+                task->id) < 0)
         nomad_warn(task, "cannot write '%s': %s", path, strerror(errno));
     if (fd >= 0)
         close(fd);
@@ -38,18 +38,23 @@ void leftovers_add(struct nomad_task *task, bool can_appear)
 /* Returns the number of containers that remain, or a negative code without an answer.
  * Without `force`, Podman removes no container that runs. */
 static int task_remove_containers(const void *ref, struct nomad_instance *instance,
-                                  const char *alloc_id, const char *task_id)
+                                  const char *task_id)
 {
+    json_auto_t *filter = json_pack("{s:[s+]}", "label", TASK_LABEL "=", task_id);
+    char *text = json_dumps(filter, JSON_COMPACT);
     struct http_answer list, removal;
     const json_t *container;
-    char filter[160];
     int remaining;
     size_t i;
 
-    snprintf(filter, sizeof filter, "{\"label\":[\"" ALLOC_LABEL "=%s\"]}", alloc_id);
+    if (!text)
+        return 1;
+    /* A list of the whole allocation can be too large: it has the labels of the images.
+     */
     remaining =
         engine_request_limited(ref, instance, ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL,
-                               &list, "/containers/json?all=true&filters=%s", filter);
+                               &list, "/containers/json?all=true&filters=%s", text);
+    free(text);
     if (remaining == 0 && list.status >= 300)
         remaining = -EIO;
     json_array_foreach (list.json, i, container) {
@@ -73,7 +78,7 @@ static int task_remove_containers(const void *ref, struct nomad_instance *instan
 static bool leftover_remove(const void *ref, struct nomad_instance *instance,
                             const char *name)
 {
-    char path[PATH_MAX], alloc_id[64], task_id[4096];
+    char path[PATH_MAX], task_id[4096];
     long long keep_until_s;
     int remaining = 1;
     FILE *file;
@@ -81,12 +86,12 @@ static bool leftover_remove(const void *ref, struct nomad_instance *instance,
     snprintf(path, sizeof path, "%s/%s", instance->data_dir, name);
     if (!(file = fopen(path, "re")))
         return true;
-    if (fscanf(file, "%lld %63s %4095[^\n]", &keep_until_s, alloc_id, task_id) == 3)
-        remaining = task_remove_containers(ref, instance, alloc_id, task_id);
+    if (fscanf(file, "%lld %4095[^\n]", &keep_until_s, task_id) == 2)
+        remaining = task_remove_containers(ref, instance, task_id);
     fclose(file);
     if (remaining == 0 && time(NULL) >= keep_until_s)
         (void)unlink(path);
-    return remaining >= 0;
+    return remaining >= 0 || remaining == -EFBIG;
 }
 
 void leftovers_remove(const void *ref, struct nomad_instance *instance,
