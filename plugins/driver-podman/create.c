@@ -11,6 +11,7 @@
 #include "podman.h"
 
 #define USER_NAMESPACE_IDS 65536
+#define LOG_SIZE_DEFAULT "100m"
 
 char *container_name(const struct nomad_task *t, const char *task)
 {
@@ -454,8 +455,10 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
     json_put_text(body, "init_path", config->init_path);
 }
 
-/* Sets the log driver. Its options are one map or a list of maps. */
-static void body_set_logging(const struct config *config, json_t *body)
+/* Sets the log driver. Its options are one map or a list of maps. Podman keeps its own
+ * copy of the output, which it empties at the limit. */
+static int body_set_logging(struct nomad_task *task, const struct config *config,
+                            json_t *body)
 {
     bool journal = config->logging && !strcmp(config->logging->driver, "journald");
     json_t *object = json_pack("{s:s}", "driver", journal ? "journald" : "k8s-file"),
@@ -472,6 +475,9 @@ static void body_set_logging(const struct config *config, json_t *body)
     json_decref(value);
     json_object_set_new(object, "options", all);
     json_object_set_new(body, "log_configuration", object);
+    return put_size(task, object, "size", "the log option max-size",
+                    *json_text(all, "max-size") ? json_text(all, "max-size")
+                                                : LOG_SIZE_DEFAULT);
 }
 
 static void body_set_labels(const struct nomad_task *task, const struct config *config,
@@ -499,7 +505,6 @@ json_t *container_json(struct nomad_task *task, const char *image)
     free(name);
     json_put_text(body, "image", image);
     body_set_process(task, config, &rights, body);
-    body_set_logging(config, body);
     body_set_labels(task, config, body);
     json_object_set_new(body, "resource_limits", limits);
     if (pids > 0)
@@ -513,6 +518,7 @@ json_t *container_json(struct nomad_task *task, const char *image)
                                    settings->volumes && settings->volumes->enabled);
     if (r == 0)
         limits_set_cpu(task, config, limits);
+    r = r < 0 ? r : body_set_logging(task, config, body);
     r = r < 0 ? r : body_set_entrypoint(task, config, body);
     r = r < 0 ? r : limits_set_memory(task, config, limits);
     r = r < 0 ? r : put_size(task, body, "shm_size", "shm_size", config->shm_size);

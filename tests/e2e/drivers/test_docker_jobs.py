@@ -170,6 +170,13 @@ NO_RESTARTS = '''job "%(kind)s" {
 }'''
 
 
+def test_log_option_keeps_the_size_limit(agent, engine):
+    job = (JOB % {'count': 1, 'version': 1}).replace('labels {', 'logging {\n config { labels = "tier" }\n}\n labels {')
+    agent.cli('job', 'run', agent.job_file(job))
+    container = engine.run_client('ps', '-q').strip()
+    assert 'max-size:2m' in engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container)
+
+
 def test_agent_killed(agent, engine):
     """Containers continue when the agent is killed. The next agent finds them and their output."""
     agent.cli('job', 'run', agent.job_file(JOB % {'count': 2, 'version': 1}))

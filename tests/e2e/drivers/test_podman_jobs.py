@@ -167,6 +167,24 @@ def test_output_just_before_the_exit(agent):
 
 
 @BOTH_VERSIONS
+def test_copy_of_the_output_is_limited(podman, agent):
+    """Podman keeps the output in a file of its own, and empties it at the limit."""
+    script = 'for i in 1 2 3; do busybox seq -w 2000; until test -e /local/$i; do echo waits $i; sleep 0.2; done; done; echo last'
+    job_submit(agent, 'small', 'network_mode = "none"\n logging {\n options = { max-size = "100k" }\n}\n' + shell_config(script), type='batch')
+    alloc = agent.wait_for_alloc('small')['ID']
+    for step in '123':
+        agent.wait_for_log(alloc, f'waits {step}')
+        (copy,) = podman.dir.rglob('ctr.log')
+        assert copy.stat().st_size <= 100 << 10
+        (agent.data / 'alloc' / alloc / 't/local' / step).touch()
+    wait_for_end(agent, 'small')
+    assert agent.cli('alloc', 'logs', alloc).endswith('last\n')
+    job_submit(agent, 'plain', 'network_mode = "none"\n' + shell_config('exec sleep 600'))
+    agent.wait_for_alloc('plain')
+    assert podman.run_client('inspect', '--latest', '--format={{.HostConfig.LogConfig.Size}}').strip() == '104.9MB'
+
+
+@BOTH_VERSIONS
 def test_exit_without_conmon(podman, agent):
     """Podman reports a container as running for ever if its monitor was killed."""
     for name in 'stays', 'ends':
