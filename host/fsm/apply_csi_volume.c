@@ -145,6 +145,7 @@ static int csi_volume_change_claim(struct fsm_tx *tx,
     claim->access_mode = req->access_mode;
     claim->attachment_mode = req->attachment_mode;
     claim->state = req->state;
+    claim->needs_attachment = req->needs_attachment;
     claim->recovery_index = is_recovered ? tx->index : 0;
     volume = csi_volume_copy(old);
     jobspec_csi_with_plugin(volume, store_csi_plugin(tx->store, volume->plugin_id),

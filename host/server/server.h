@@ -295,6 +295,8 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 #define SERVER_SPEAKS_HEALTH_HISTORY 27
 /* Version 28 also stores the claims of CSI volumes that nodes report after a restore. */
 #define SERVER_SPEAKS_RECOVERED_CLAIMS 28
+/* Version 28 also stores needs_attachment of a claim. */
+#define SERVER_SPEAKS_ATTACHMENTS 28
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not
  * know. A new effect of an existing entry also needs a version, and a member of the entry

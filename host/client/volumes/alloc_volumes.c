@@ -36,7 +36,7 @@
 /* Interval for checking whether the node is registered and the plugin is running.
  * client_volumes_retry() shortens it when the plugin becomes healthy. */
 #define PLUGIN_CHECK_INTERVAL (250 * NM_MILLISECOND)
-#define PLUGIN_TIMEOUT NM_MINUTE
+#define PLUGIN_TIMEOUT (5 * NM_MINUTE) /* the default health_timeout of a plugin */
 #define RELEASE_TRIES 5
 #define HOOK "pre-run hook \"csi_hook\" failed: " /* the prefix that Nomad uses */
 enum claim_mode { CLAIM_READ, CLAIM_WRITE };
@@ -71,6 +71,7 @@ struct alloc_volume {
     struct alloc_volume *next_waiting;
     struct nm_timer timer;
     int64_t since_ns; /* monotonic time when st was entered */
+    int64_t plugin_missed_ns; /* monotonic time since which claims find no plugin, or 0 */
     unsigned failures;
     char *why; /* why the volume cannot be mounted, or NULL */
 };
@@ -111,6 +112,7 @@ static void volume_enter_state(struct alloc_volume *volume, enum volume_st st)
 {
     volume->st = st;
     volume->since_ns = env_mono(volume_client(volume)->env);
+    volume->plugin_missed_ns = 0;
     volume->failures = 0;
 }
 
@@ -177,21 +179,22 @@ static bool volume_call_is_undecided(const struct nm_error *error)
 
 /* Returns true if the claim may succeed later. Some errors disappear when a restarted
  * node or plugin has registered with the servers. */
-static bool volume_claim_may_retry(const struct nm_error *error, int64_t since_ns)
+static bool volume_claim_may_retry(struct alloc_volume *volume,
+                                   const struct nm_error *error)
 {
-    if (volume_call_is_undecided(error)) /* [V2] */
-        return since_ns < CLAIM_TIMEOUT;
-    switch (rpc_error_reason(error)) {
-    case RPC_WHY_VOLUME_TAKEN:
-    case RPC_WHY_ASK_ANOTHER:
-    case RPC_WHY_NO_SERVER:
-        return since_ns < CLAIM_TIMEOUT;
-    case RPC_WHY_NO_PATH:
-    case RPC_WHY_NO_PLUGIN:
-        return since_ns < PLUGIN_TIMEOUT;
-    default:
-        return false;
+    int64_t now_ns = env_mono(volume_client(volume)->env);
+    enum rpc_why why = rpc_error_reason(error);
+
+    if (volume_call_is_undecided(error) /* [V2] */ || why == RPC_WHY_VOLUME_TAKEN ||
+        why == RPC_WHY_ASK_ANOTHER || why == RPC_WHY_NO_SERVER) {
+        volume->plugin_missed_ns = 0;
+        return now_ns - volume->since_ns < CLAIM_TIMEOUT;
     }
+    if (why != RPC_WHY_NO_PATH && why != RPC_WHY_NO_PLUGIN)
+        return false;
+    if (!volume->plugin_missed_ns)
+        volume->plugin_missed_ns = now_ns;
+    return now_ns - volume->plugin_missed_ns < PLUGIN_TIMEOUT;
 }
 
 /* Returns a copy without the claims of other allocations. */
@@ -219,8 +222,7 @@ static void volume_on_claimed(const struct nm_error *error, void *resp, void *ar
 
     volume->call = NULL;
     share_release(&volume->ticket);
-    if (error &&
-        volume_claim_may_retry(error, env_mono(alloc->client->env) - volume->since_ns)) {
+    if (error && volume_claim_may_retry(volume, error)) {
         log_info(CLIENT_LOG, "waiting for a volume", "alloc_id", alloc->id, "volume",
                  volume->id, "reason", error->what, NULL);
         for (size_t i = 0; !volume->failures && i < alloc->tasks_n; i++)

@@ -112,6 +112,11 @@ static int admit_check_namespace(const struct admit_call *admit, struct nm_error
     const struct nm_host_volume *volume = admit->request.host_volume;
     nomad_strings errors = { 0 };
 
+    /* A plugin creates the storage before the state can refuse the volume. */
+    if (!namespace && !admit->request.job)
+        return nm_fail(
+            reterr, NM_EVALIDATION, "volume %s is in nonexistent namespace %.128s",
+            volume ? volume->name : admit->request.csi_volume->id, admit->namespace);
     if (namespace && admit->request.job)
         job_check_governance(admit->arena, namespace, admit->request.job,
                              &endpoint_methods(admit->server)->network_drivers, &errors);

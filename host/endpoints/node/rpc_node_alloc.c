@@ -759,6 +759,8 @@ static void node_add_claim(struct endpoint_call *call,
     claim->node_id = nm_arena_str(call->arena, node->id);
     claim->external_node_id =
         nm_s(csi_get_external_node_id(store, volume, node->id, call->arena, NM_UNREAD));
+    claim->needs_attachment =
+        csi_volume_needs_attachment(volume, store_csi_plugin(store, volume->plugin_id));
     claim->claim = reported->claim == CSI_READ ? CSI_READ : CSI_WRITE;
     claim->access_mode = reported->access_mode;
     claim->attachment_mode = reported->attachment_mode;

@@ -329,6 +329,24 @@ static void claim_use_strongest_mode(struct endpoint_call *call,
     }
 }
 
+/* Adds what the release needs, because the node and the plugin can be purged before. */
+static int claim_describe_attachment(struct endpoint_call *call,
+                                     const struct nm_csi_volume *volume,
+                                     struct nm_csi_volume_claim_request *claim,
+                                     struct nm_error *error)
+{
+    const struct store *store = endpoint_store(call);
+    bool is_needed =
+        csi_volume_needs_attachment(volume, store_csi_plugin(store, volume->plugin_id));
+    const char *id =
+        csi_get_external_node_id(store, volume, claim->node_id, call->arena, error);
+
+    claim->external_node_id = nm_s(id);
+    claim->needs_attachment =
+        is_needed && server_cluster_speaks(call->server, SERVER_SPEAKS_ATTACHMENTS);
+    return is_needed && !id ? error->code : 0;
+}
+
 static void csi_volume_claim(struct endpoint_call *call)
 {
     const struct nm_csi_volume_claim_request *in = call->req;
@@ -366,9 +384,10 @@ static void csi_volume_claim(struct endpoint_call *call)
     req->opt.namespace = endpoint_ns(call);
     req->opt.auth_token = "";
     req->node_id = nm_arena_str(call->arena, alloc->node_id);
-    /* The claim keeps this ID, because the node can be purged before the release. */
-    req->external_node_id = nm_s(csi_get_external_node_id(
-        endpoint_store(call), volume, req->node_id, call->arena, NM_UNREAD));
+    if (claim_describe_attachment(call, volume, req, &error) < 0) {
+        endpoint_fail_http(call, 0, "controller publish: %s", error.what);
+        return;
+    }
     endpoint_propose(call, FSM_csi_volume_claim, req, csi_claim_on_applied);
 }
 

@@ -315,10 +315,15 @@ bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
 {
     const struct nm_csi_info *controller =
         plugin ? csi_plugin_find_description(plugin) : NULL;
+    const struct nm_csi_volume_claim *claim;
 
     if (controller)
         return controller->requires_controller_plugin &&
                CSI_PLUGIN_SUPPORTS(plugin, attach_detach);
+    /* The row of a plugin forgets its controllers when their job is purged. */
+    for (uint32_t i = 0; (claim = jobspec_csi_get_claim(volume, i)); i++)
+        if (claim->needs_attachment)
+            return true;
     if (!plugin)
         return volume->controller_required;
     return plugin->controller_required || plugin->controllers.n ||

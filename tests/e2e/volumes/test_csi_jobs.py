@@ -351,6 +351,25 @@ def test_tasks_keep_their_volumes_after_a_reboot(slots):
     assert len(agent.get('/v1/allocations?namespace=team')) == 3
 
 
+def test_release_waits_for_a_purged_controller():
+    """The servers forget the plugin, and then see only its node."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    volume_create(agent, 'db')
+    job_run(agent, 'app', 'db', 'exec sleep 600', type_='service')
+    job = agent.get('/v1/job/storage')
+    agent.cli('job', 'stop', '-purge', '-detach', 'storage')
+    agent.until(lambda: not agent.get('/v1/plugins?type=csi'), 'the removal of the plugin')
+    job['TaskGroups'][0]['Tasks'][0]['CSIPluginConfig']['Type'] = 'node'
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: agent.get('/v1/plugin/csi/folders')['NodesHealthy'], 'the node plugin')
+    agent.cli('job', 'stop', '-detach', 'app')
+    agent.until(lambda: not volume_mounts(agent) and agent.allocs('app', 'complete'), 'the end of the task', 90)
+    assert 'controller' in agent.cli('volume', 'detach', 'db', agent.allocs('app')[0]['NodeID'], code=1)
+    plugin_run(agent, driver='raw_exec')
+    agent.until(lambda: not list((agent.dir / 'storage/attached').iterdir()), 'the detachment', 120)
+
+
 def team_start():
     """Returns an agent with a plugin, and a token for the namespace "team"."""
     agent = agent_start('raw_exec')
@@ -413,6 +432,16 @@ def test_team_cannot_leave_storage_attached():
         assert 'csi-register-plugin' in agent.cli('volume', 'deregister', '-force', 'v', stdin='y\n', code=1, **team)
     agent.until(lambda: agent.cli('volume', 'deregister', '-force', 'v', stdin='y\n', **team) is not None, 'the deregistration')
     assert not list((agent.dir / 'storage/attached').iterdir())
+
+
+def test_no_storage_is_created_for_a_missing_namespace():
+    agent, token = team_start()
+    volume = {'ID': 'v', 'Name': 'v', 'PluginID': 'folders', 'Secrets': {'password': 'swordfish'},
+              'RequestedCapabilities': [{'AccessMode': 'single-node-writer', 'AttachmentMode': 'file-system'}]}
+    with contextlib.closing(agent.connection()) as connection:
+        connection.request('PUT', '/v1/volume/csi/v/create?namespace=*', json.dumps({'Volumes': [volume]}), {'X-Nomad-Token': token['SecretID']})
+        assert b'nonexistent namespace' in connection.getresponse().read()
+    assert not (agent.dir / 'storage/calls/create_volume').exists()
 
 
 def test_team_has_few_open_lists():
