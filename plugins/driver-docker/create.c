@@ -642,10 +642,11 @@ static void body_set_logging(struct nomad_task *task, const struct config *confi
 
     if (!*type)
         type = "json-file";
-    /* Without max-size, the file of Docker grows without a limit. */
+    /* Nomad has these small files only without options, and otherwise no limit. */
     if (!json_object_get(options, "max-size") && !strcmp(type, "json-file"))
         json_object_update_missing_new(
-            options, json_pack("{s:s,s:s}", "max-file", "2", "max-size", "2m"));
+            options, json_pack("{s:s,s:s}", "max-file", "2", "max-size",
+                               json_object_size(options) ? "500m" : "2m"));
     json_object_set_new(host, "LogConfig",
                         json_pack("{s:s,s:o}", "Type", type, "Config", options));
 }

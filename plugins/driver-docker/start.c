@@ -760,8 +760,7 @@ static int container_watch_again(struct docker_container *box)
 
 int docker_start(struct nomad_task *task, struct nomad_network *ret)
 {
-    bool said = false;
-    int r;
+    int r, losses = 0;
 
     do {
         struct previous_start start = NOTHING_BEFORE;
@@ -769,10 +768,9 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret)
         engine_lost_clear();
         r = container_start_once(task, ret, &start);
         if (r < 0 && engine_was_lost()) {
-            if (!said)
+            if (!losses++)
                 task->host->driver->event(
                     task, "The Docker Engine does not respond; the driver waits for it");
-            said = true;
             r = start_wait_result(task, &start);
             if (r == 0)
                 engine_remove(task, start.id);
@@ -786,8 +784,8 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret)
             }
         }
         previous_start_done(&start);
-    } while (r == -EALREADY);
-    return r;
+    } while (r == -EALREADY && losses < ENGINE_LOSSES_MAX);
+    return r == -EALREADY ? engine_fail_losses(task) : r;
 }
 
 /* ---- after a restart of the agent or of this plugin -------------------------------- */

@@ -454,6 +454,32 @@ static int request_name_volumes(struct nomad_task *task, json_t *request, json_t
     return 0;
 }
 
+/* Podman expands each range of EXPOSE in its own memory, with a copy of the protocol for
+ * each port. */
+static int image_check_ports(struct nomad_task *task, json_t *ports)
+{
+    enum { PORTS_MAX = 20000, TEXT_MAX = sizeof "65535-65535/tcp,udp,sctp" };
+    unsigned long count = 0;
+    const char *text;
+    json_t *unused;
+
+    json_object_foreach (ports, text, unused) {
+        char *end;
+        unsigned long first = strtoul(text, &end, 10);
+        unsigned long last = *end == '-' ? strtoul(end + 1, NULL, 10) : first;
+
+        count += last - first < PORTS_MAX ? last - first + 1 : PORTS_MAX + 1;
+        if (count > PORTS_MAX || strlen(text) >= TEXT_MAX)
+            return nomad_fail(task, -EPERM,
+                              "EXPOSE of the image has an invalid entry or more than %d "
+                              "ports: remove some, or list "
+                              "the namespace in old_runtime_namespaces of the agent's "
+                              "plugin \"podman\"",
+                              PORTS_MAX);
+    }
+    return 0;
+}
+
 int request_confine_image(struct nomad_task *task, json_t *request)
 {
     struct http_answer image;
@@ -462,6 +488,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
 
     if (code == 0)
         code = image_check_variables(task, json_object_get(config, "Env"));
+    if (code == 0 && !task_is_trusted(task))
+        code = image_check_ports(task, json_object_get(config, "ExposedPorts"));
     /* Another pull can give the name to an image that was not checked. */
     json_put_text(request, "image", json_text(image.json, "Id"));
     /* With this member, Podman creates no working directory. */

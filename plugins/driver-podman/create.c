@@ -11,7 +11,7 @@
 #include "podman.h"
 
 #define USER_NAMESPACE_IDS 65536
-#define LOG_SIZE_DEFAULT "100m"
+#define LOG_SIZE_DEFAULT "1g" /* large, because Podman can lose lines at this size */
 
 char *container_name(const struct nomad_task *t, const char *task)
 {

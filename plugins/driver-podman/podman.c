@@ -766,7 +766,7 @@ static int podman_start(struct nomad_task *task, struct nomad_network *ret)
 {
     char id[80];
     int r = podman_validate(task->instance, task->config);
-    bool was_lost = false;
+    int losses = 0;
 
     if (r < 0)
         return r;
@@ -775,14 +775,16 @@ static int podman_start(struct nomad_task *task, struct nomad_network *ret)
         lost = false;
         r = container_start_once(task, id, sizeof id);
         if (r < 0 && lost) {
-            was_lost = true;
+            losses++;
             r = start_wait_result(task, id, sizeof id);
             if (r == -EAGAIN && *id)
                 r = -EINPROGRESS;
             r = r == -ENOENT ? -EALREADY : r; /* nothing was started: try again */
         }
-    } while (r == -EALREADY);
-    if (r < 0 && r != -EINPROGRESS && was_lost)
+    } while (r == -EALREADY && losses < ENGINE_LOSSES_MAX);
+    if (r == -EALREADY)
+        r = engine_fail_losses(task);
+    if (r < 0 && r != -EINPROGRESS && losses)
         leftovers_add(task, true);
     if (r < 0)
         return r;

@@ -185,6 +185,14 @@ int engine_request_limited(const void *ref, struct nomad_instance *in,
     return r;
 }
 
+int engine_fail_losses(struct nomad_task *task)
+{
+    return nomad_fail(task, -EAGAIN,
+                      "the container engine has stopped during %d starts of this task: "
+                      "read the log of the engine",
+                      ENGINE_LOSSES_MAX);
+}
+
 int engine_poll_task(void *ref)
 {
     const struct nomad_task *task = ref;

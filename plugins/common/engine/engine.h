@@ -126,6 +126,11 @@ int64_t engine_get_cpu_limit(const struct nomad_task *task, int64_t period_us,
                              int64_t *ret_quota_us);
 /* Checks that cpu_cfs_period is in the range of the kernel. */
 int engine_check_cpu_period(struct nomad_task *task, int64_t period_us);
+/* A driver repeats a start during which the engine has stopped. The task can be the
+ * cause, so after this many attempts the restart policy decides. */
+#define ENGINE_LOSSES_MAX 3
+/* Fails the start after the last of these attempts. Returns -EAGAIN. */
+int engine_fail_losses(struct nomad_task *task);
 /* Cancels a slow request of a stopped task: use it as `poll`, with the task as `ref`.
  * Otherwise the agent would terminate the driver, which also serves other jobs. */
 int engine_poll_task(void *ref);

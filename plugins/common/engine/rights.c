@@ -95,18 +95,21 @@ bool device_mode_is_valid(const char *mode)
 
 bool option_parse_size(const char *text, int64_t *ret)
 {
-    static const char units[] = "bkmg";
+    static const char units[] = "kmgt";
     char *end;
+    double size = strtod(text, &end);
     const char *unit;
 
-    *ret = strtoll(text, &end, 10);
     if (end == text)
         return false;
-    unit = *end ? strchr(units, *end | 32) : units;
-    if (!unit || (*end && end[1]) || *ret > INT64_MAX >> 10 * (unit - units))
+    end += strspn(end, " ");
+    if (*end && (unit = strchr(units, *end | 32))) {
+        size *= size > 0 ? (double)(1LL << 10 * (unit - units + 1)) : 1;
+        end++;
+    }
+    if (end[strspn(end, "iIbB")] || !(size > -0x1p63 && size < 0x1p63))
         return false;
-    if (*ret > 0)
-        *ret <<= 10 * (unit - units);
+    *ret = (int64_t)size;
     return true;
 }
 
@@ -786,15 +789,11 @@ static bool log_template_is_plain(const char *text)
 }
 
 /* Returns true if a number with an optional unit, such as "4m", is at most `limit`. */
-static bool log_size_is_within(const char *text, double limit)
+static bool log_size_is_within(const char *text, int64_t limit)
 {
-    char *unit;
-    double size = strtod(text, &unit);
+    int64_t size;
 
-    unit += strspn(unit, " ");
-    if (*unit && strchr("kKmM", *unit))
-        size *= strchr("kK", *unit++) ? 1 << 10 : 1 << 20;
-    return !unit[strspn(unit, "iIbB")] && size >= 0 && size <= limit;
+    return option_parse_size(text, &size) && size >= 0 && size <= limit;
 }
 
 /* This reason is a mistake of the job, which no permission repairs. */
@@ -806,7 +805,7 @@ static const char *log_option_get_risk(const char *key, const char *text)
 {
     static const struct {
         const char *key;
-        double limit;
+        int64_t limit;
         const char *risk;
     } sizes[] = {
         { "cache-max-file", 10000, "is not a number of at most 10000" },

@@ -68,8 +68,8 @@ enum option_class {
 bool rights_are_privileged(const struct engine_rights *rights);
 /* Returns the class of an option, such as "tty" or "devices.host_path". */
 enum option_class option_get_class(const char *name);
-/* Parses a size such as "100m" to bytes; -1 means unlimited. Returns false if it is
- * invalid. */
+/* Parses a size such as "100m" or "1.5 GB" to bytes; -1 means unlimited. Returns false if
+ * it is invalid. */
 bool option_parse_size(const char *text, int64_t *ret);
 /* Checks all options that a job has set in `config`, which `schema` describes. */
 int rights_check_config(struct nomad_task *task, const struct engine_rights *rights,

@@ -174,7 +174,7 @@ def test_log_option_keeps_the_size_limit(agent, engine):
     job = (JOB % {'count': 1, 'version': 1}).replace('labels {', 'logging {\n config { labels = "tier" }\n}\n labels {')
     agent.cli('job', 'run', agent.job_file(job))
     container = engine.run_client('ps', '-q').strip()
-    assert 'max-size:2m' in engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container)
+    assert 'max-size:500m' in engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container)
 
 
 def test_agent_killed(agent, engine):

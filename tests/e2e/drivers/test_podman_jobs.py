@@ -170,7 +170,7 @@ def test_output_just_before_the_exit(agent):
 def test_copy_of_the_output_is_limited(podman, agent):
     """Podman keeps the output in a file of its own, and empties it at the limit."""
     script = 'for i in 1 2 3; do busybox seq -w 2000; until test -e /local/$i; do echo waits $i; sleep 0.2; done; done; echo last'
-    job_submit(agent, 'small', 'network_mode = "none"\n logging {\n options = { max-size = "100k" }\n}\n' + shell_config(script), type='batch')
+    job_submit(agent, 'small', 'network_mode = "none"\n logging {\n options = { max-size = "100KB" }\n}\n' + shell_config(script), type='batch')
     alloc = agent.wait_for_alloc('small')['ID']
     for step in '123':
         agent.wait_for_log(alloc, f'waits {step}')
@@ -181,7 +181,7 @@ def test_copy_of_the_output_is_limited(podman, agent):
     assert agent.cli('alloc', 'logs', alloc).endswith('last\n')
     job_submit(agent, 'plain', 'network_mode = "none"\n' + shell_config('exec sleep 600'))
     agent.wait_for_alloc('plain')
-    assert podman.run_client('inspect', '--latest', '--format={{.HostConfig.LogConfig.Size}}').strip() == '104.9MB'
+    assert podman.run_client('inspect', '--latest', '--format={{.HostConfig.LogConfig.Size}}').strip() == '1.074GB'
 
 
 @BOTH_VERSIONS
