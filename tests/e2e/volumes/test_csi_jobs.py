@@ -139,13 +139,19 @@ def agent_start(driver='docker'):
     return Agent(config=CONTAINERS).start()
 
 
-def plugin_run(agent, nodes=1, driver='docker'):
+def plugin_submit(agent, driver, kind='monolith'):
     if driver == 'docker':
         config = IN_CONTAINER % {'dir': agent.dir}
     else:
         config = f'command = "/usr/bin/python3"\n args = ["{CSI_PROGRAM}"]'
     job = PLUGIN % {'dir': agent.dir, 'driver': driver, 'config': config}
+    if kind != 'monolith':
+        job = job.replace('"monolith"', f'"{kind}"').replace('job "storage"', f'job "{kind}"')
     agent.cli('job', 'run', '-detach', agent.job_file(job.replace('"raw_exec"', '"raw_exec"\n user = "root"')))
+
+
+def plugin_run(agent, nodes=1, driver='docker'):
+    plugin_submit(agent, driver)
     agent.until(lambda: plugin_is_healthy(agent, nodes), 'a healthy storage plugin')
 
 
@@ -354,20 +360,21 @@ def test_tasks_keep_their_volumes_after_a_reboot(slots):
 def test_release_waits_for_a_purged_controller():
     """The servers forget the plugin, and then see only its node."""
     agent = agent_start('raw_exec')
-    plugin_run(agent, driver='raw_exec')
+    for kind in 'controller', 'node':
+        plugin_submit(agent, 'raw_exec', kind)
+    agent.until(lambda: plugin_is_healthy(agent), 'a healthy storage plugin')
     volume_create(agent, 'db')
     job_run(agent, 'app', 'db', 'exec sleep 600', type_='service')
-    job = agent.get('/v1/job/storage')
-    agent.cli('job', 'stop', '-purge', '-detach', 'storage')
+    for kind in 'controller', 'node':
+        agent.cli('job', 'stop', '-purge', '-detach', kind)
     agent.until(lambda: not agent.get('/v1/plugins?type=csi'), 'the removal of the plugin')
-    job['TaskGroups'][0]['Tasks'][0]['CSIPluginConfig']['Type'] = 'node'
-    agent.put('/v1/jobs', {'Job': job})
+    plugin_submit(agent, 'raw_exec', 'node')
     agent.until(lambda: agent.get('/v1/plugin/csi/folders')['NodesHealthy'], 'the node plugin')
     agent.cli('job', 'stop', '-detach', 'app')
-    agent.until(lambda: not volume_mounts(agent) and agent.allocs('app', 'complete'), 'the end of the task', 90)
+    agent.until(lambda: not volume_mounts(agent) and agent.allocs('app', 'complete'), 'the end of the task')
     assert 'controller' in agent.cli('volume', 'detach', 'db', agent.allocs('app')[0]['NodeID'], code=1)
-    plugin_run(agent, driver='raw_exec')
-    agent.until(lambda: not list((agent.dir / 'storage/attached').iterdir()), 'the detachment', 120)
+    plugin_submit(agent, 'raw_exec', 'controller')
+    agent.until(lambda: not list((agent.dir / 'storage/attached').iterdir()), 'the detachment')
 
 
 def team_start():
