@@ -25,6 +25,7 @@
 #include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/secrets/secret_plugins.h"
+#include "client/state/share.h"
 #include "client/task/pids.h"
 #include "client/task/log_sinks.h"
 #include "client/serve/serve.h"
@@ -53,6 +54,7 @@ static void client_free(void *arg)
     catalogs_done(client);
     scripts_free(client);
     free(client->cores_shared);
+    shares_done(client);
     nm_arena_free(client->arena);
     free(client);
     if (fn)

@@ -355,6 +355,9 @@ struct secret_call *plugin_secret_revoke(struct plugin *plugin,
                                          const struct secret_session *session,
                                          const char *lease, secret_cb *cb, void *arg);
 void secret_call_cancel(struct secret_call *call); /* `cb` is not called */
+/* Cancels the call. The plugin continues its work, and `on_ended` reports the end. */
+void secret_call_abandon(struct secret_call *call, void (*on_ended)(void *arg),
+                         void *arg);
 /* Returns true if the plugin reports the health of its provider (ev.fingerprint). */
 bool plugin_secret_has_fingerprint(const struct plugin *plugin);
 
@@ -389,6 +392,9 @@ struct catalog_call *plugin_catalog_ask(struct plugin *plugin,
                                         const struct nomad_query *query,
                                         const char *identity, catalog_cb *cb, void *arg);
 void catalog_call_cancel(struct catalog_call *call); /* `cb` is not called */
+/* Cancels the call. The plugin continues its work, and `on_ended` reports the end. */
+void catalog_call_abandon(struct catalog_call *call, void (*on_ended)(void *arg),
+                          void *arg);
 /* Logs a workload in with its JWT; f->items has the credential. plugin_catalog_logout()
  * has no callback: if it fails, the error is only written to the log. */
 struct catalog_call *plugin_catalog_login(struct plugin *plugin,

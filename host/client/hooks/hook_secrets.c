@@ -540,10 +540,8 @@ static void secrets_cancel(struct secrets_hook *hook)
     env_timer_cancel(hook->task->alloc->client->env, &hook->retry);
     if (hook->call)
         server_read_cancel(hook->call);
-    if (hook->asked)
-        secret_call_cancel(hook->asked);
+    store_cancel_turn(nm_take(&hook->asked), &hook->ticket);
     hook->call = NULL;
-    hook->asked = NULL;
     secrets_finish(hook, "the task is being stopped");
 }
 

@@ -44,9 +44,7 @@ static void login_save(struct store_login *login);
 
 static void login_free(struct store_login *login)
 {
-    if (login->call)
-        secret_call_cancel(login->call);
-    share_release(&login->ticket);
+    store_cancel_turn(login->call, &login->ticket);
     env_timer_cancel(login->task->alloc->client->env, &login->timer);
     if (login->token)
         nm_wipe(login->token, strlen(login->token));

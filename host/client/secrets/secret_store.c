@@ -561,6 +561,13 @@ void store_take_turn(struct task_runner *task, const struct plugin *plugin,
         ticket->on_granted(ticket->arg);
 }
 
+void store_cancel_turn(struct secret_call *call, struct share_ticket *ticket)
+{
+    if (call)
+        secret_call_abandon(call, share_end_abandoned, share_abandon(ticket));
+    share_release(ticket);
+}
+
 static void store_request_value(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -622,9 +629,7 @@ struct store_watch *store_watch(struct task_runner *task, const char *key, store
 
 void store_watch_restart(struct store_watch *watch)
 {
-    if (watch->call)
-        secret_call_cancel(nm_take(&watch->call));
-    share_release(&watch->ticket);
+    store_cancel_turn(nm_take(&watch->call), &watch->ticket);
     env_timer(watch->task->alloc->client->env, &watch->timer, 0, store_request_value,
               watch);
 }
@@ -633,9 +638,7 @@ void store_watch_free(struct store_watch *watch, bool revoke)
 {
     env_timer_cancel(watch->task->alloc->client->env, &watch->timer);
     env_timer_cancel(watch->task->alloc->client->env, &watch->old_timer);
-    if (watch->call)
-        secret_call_cancel(watch->call);
-    share_release(&watch->ticket);
+    store_cancel_turn(watch->call, &watch->ticket);
     if (watch->old_call)
         secret_call_cancel(watch->old_call);
     if (revoke) {

@@ -18,6 +18,9 @@ struct plugin *store_find_for_block(struct plugins *plugins);
  * caller ends the turn with share_release(). Runs on the event loop. */
 void store_take_turn(struct task_runner *task, const struct plugin *plugin,
                      struct share_ticket *ticket);
+/* Cancels a turn and its call, which can be NULL. The plugin continues the call, so the
+ * call counts toward the share until the plugin answers. Runs on the event loop. */
+void store_cancel_turn(struct secret_call *call, struct share_ticket *ticket);
 
 /* Fails if a task without a vault block has no store for the path. */
 int store_check_path(const struct task_runner *task, const char *path,

@@ -59,6 +59,7 @@ struct namespace_share {
     int64_t paid_ns;         /* monotonic time at which the rate covers all past starts */
     int64_t next_warning_ns; /* monotonic */
     struct nm_list waiting;  /* struct share_ticket, oldest first */
+    struct nm_list abandoned; /* struct share_ticket, from share_abandon() */
     struct nm_timer timer;   /* armed only while tickets wait */
 };
 
@@ -76,6 +77,7 @@ static struct namespace_share *share_get(struct client *client, const char *name
     share->namespace = nm_arena_str(client->arena, namespace);
     share->kind = kind;
     nm_list_init(&share->waiting);
+    nm_list_init(&share->abandoned);
     return client->shares = share;
 }
 
@@ -187,4 +189,32 @@ void share_release(struct share_ticket *ticket)
     for (struct namespace_share *each = share->client->shares; each; each = each->next)
         if (each->kind == share->kind)
             share_schedule(each);
+}
+
+struct share_ticket *share_abandon(struct share_ticket *ticket)
+{
+    struct share_ticket *abandoned = nm_alloc(sizeof *abandoned);
+
+    assert(!ticket->is_waiting);
+    abandoned->share = nm_take(&ticket->share);
+    if (abandoned->share)
+        nm_list_add(&abandoned->share->abandoned, &abandoned->item);
+    return abandoned;
+}
+
+void share_end_abandoned(void *arg)
+{
+    struct share_ticket *abandoned = arg;
+
+    if (abandoned->share)
+        nm_list_del(&abandoned->item);
+    share_release(abandoned);
+    free(abandoned);
+}
+
+void shares_done(struct client *client)
+{
+    for (struct namespace_share *share = client->shares; share; share = share->next)
+        NM_LIST_EACH (i, &share->abandoned)
+            NM_CONTAINER(i, struct share_ticket, item)->share = NULL;
 }

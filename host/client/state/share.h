@@ -47,5 +47,11 @@ void share_charge_cpu(struct share_ticket *ticket, int64_t used_ns);
 /* Ends the operation or its wait. Ignores a ticket that was not acquired. All tickets
  * must be released before the client is freed. */
 void share_release(struct share_ticket *ticket);
+/* Releases a ticket whose operation cannot be interrupted. The operation keeps its place
+ * in the share until share_end_abandoned() gets the result, which it frees. This can
+ * happen after shares_done(). */
+struct share_ticket *share_abandon(struct share_ticket *ticket);
+void share_end_abandoned(void *abandoned);
+void shares_done(struct client *client);
 
 #endif

@@ -541,7 +541,8 @@ void template_lookup_cancel(struct template_lookup *lookup)
     if (lookup->read)
         server_read_cancel(lookup->read);
     if (lookup->plugin_call)
-        catalog_call_cancel(lookup->plugin_call);
+        catalog_call_abandon(lookup->plugin_call, share_end_abandoned,
+                             share_abandon(&lookup->ticket));
     if (lookup->transfer)
         net_fetch_cancel(lookup->transfer);
     share_release(&lookup->ticket);

@@ -68,6 +68,7 @@ void plugin_catalog_apply(struct plugin *plugin, const struct catalog_change *v,
 struct catalog_call {
     catalog_cb *cb;
     void *arg;
+    void (*on_ended)(void *arg); /* replaces cb of an abandoned call */
     /* Set only for a login, whose credential is revoked if the call is canceled. */
     struct plugin *plugin;
     struct nomad_entry *entry;
@@ -107,6 +108,8 @@ static void catalog_on_found(const struct nm_error *error,
         call->cb(error, error ? NULL : &found, call->arg);
     else if (call->entry && found.items.n)
         plugin_catalog_logout(call->plugin, call->entry, found.items.v[0]);
+    if (call->on_ended)
+        call->on_ended(call->arg);
     nm_arena_free(call->arena);
     free(call);
 }
@@ -155,6 +158,14 @@ struct catalog_call *plugin_catalog_ask(struct plugin *plugin,
 void catalog_call_cancel(struct catalog_call *call)
 {
     call->cb = NULL;
+}
+
+void catalog_call_abandon(struct catalog_call *call, void (*on_ended)(void *arg),
+                          void *arg)
+{
+    catalog_call_cancel(call);
+    call->on_ended = on_ended;
+    call->arg = arg;
 }
 
 struct catalog_call *plugin_find_addresses(struct plugin *plugin,

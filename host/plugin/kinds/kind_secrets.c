@@ -12,6 +12,7 @@
 struct secret_call {
     secret_cb *cb;
     void *arg;
+    void (*on_ended)(void *arg); /* replaces cb of an abandoned call */
 };
 
 static void secret_on_response(const struct nm_error *error,
@@ -36,6 +37,8 @@ static void secret_on_response(const struct nm_error *error,
         };
     if (call->cb)
         call->cb(error, error ? NULL : &answer, call->arg);
+    else if (call->on_ended)
+        call->on_ended(call->arg);
 }
 
 static nm_bytes secret_get_bytes(const char *text)
@@ -62,7 +65,7 @@ static struct secret_call *secret_call_new(secret_cb *done, void *arg)
 {
     struct secret_call *call = nm_alloc(sizeof *call);
 
-    *call = (struct secret_call){ done, arg };
+    *call = (struct secret_call){ .cb = done, .arg = arg };
     return call;
 }
 
@@ -130,6 +133,11 @@ struct secret_call *plugin_secret_revoke(struct plugin *plugin,
 void secret_call_cancel(struct secret_call *call)
 {
     call->cb = NULL;
+}
+
+void secret_call_abandon(struct secret_call *call, void (*on_ended)(void *arg), void *arg)
+{
+    *call = (struct secret_call){ .on_ended = on_ended, .arg = arg };
 }
 
 bool plugin_secret_has_fingerprint(const struct plugin *plugin)

@@ -280,6 +280,7 @@ static int aws_identity_get(struct nomad_instance *in, struct aws_keys *keys,
     const char *id = setting_or_env(who->access_key_id, "AWS_ACCESS_KEY_ID");
     const char *secret = setting_or_env(who->secret_access_key, "AWS_SECRET_ACCESS_KEY");
     const char *token = setting_or_env(who->session_token, "AWS_SESSION_TOKEN");
+    int64_t began_s;
     bool got = *id && *secret;
 
     if (rq->has_job_keys) {
@@ -293,8 +294,13 @@ static int aws_identity_get(struct nomad_instance *in, struct aws_keys *keys,
         ret->token = *token ? strdup(token) : NULL;
         return 0;
     }
+    began_s = time(NULL);
     pthread_mutex_lock(&keys->lock); /* other threads wait here for the same keys */
-    got = keys->until_s - 300 > time(NULL) || aws_keys_get_role(in, keys, rq->region);
+    got = keys->until_s - 300 > time(NULL);
+    /* If each waiter repeated a failed request, their timeouts would add up. */
+    if (!got && keys->failed_s <= began_s &&
+        !(got = aws_keys_get_role(in, keys, rq->region)))
+        keys->failed_s = time(NULL);
     if (got) {
         memcpy(ret->id, keys->id, sizeof ret->id);
         memcpy(ret->secret, keys->secret, sizeof ret->secret);

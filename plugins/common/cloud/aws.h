@@ -39,6 +39,7 @@ struct aws_keys {
     pthread_mutex_t lock;
     char id[256], secret[256], *token; /* credentials of a role */
     int64_t until_s;                   /* when they expire, Unix time */
+    int64_t failed_s; /* when the last request for them failed, Unix time */
 };
 void aws_keys_init(struct aws_keys *keys);
 void aws_keys_done(struct aws_keys *keys);

@@ -241,9 +241,13 @@ static char *bearer_format(const char *token)
  * threads fail at once instead of repeating the request */
 #define AWAY 5
 
-/* A running request. It lives on the stack of its thread. */
+/* A running request, or a call that waits for one. It lives on the stack of its thread.
+ */
 struct azure_pending_token {
     struct azure_pending_token *next;
+    struct azure_pending_token *waiters; /* linked by `next` */
+    bool has_ended;                      /* of a waiter, like `code` */
+    int code;
     char key[AZURE_TOKEN_KEY_SIZE];
 };
 
@@ -331,6 +335,10 @@ static int azure_token_renew(struct nomad_instance *in, struct azure_tokens *tok
     code = azure_token_fetch(in, identity, resource, &answer);
     pthread_mutex_lock(&tokens->lock);
     *azure_tokens_find_pending(tokens, request->key) = request->next;
+    for (struct azure_pending_token *each = request->waiters; each; each = each->next) {
+        each->has_ended = true;
+        each->code = code;
+    }
     pthread_cond_broadcast(&tokens->request_ended);
     if (code == 0)
         azure_tokens_store(tokens, request->key, answer, requested_s);
@@ -340,24 +348,42 @@ static int azure_token_renew(struct nomad_instance *in, struct azure_tokens *tok
     return code;
 }
 
+/* Takes the result of a running request. If each waiter repeated a failed request, their
+ * timeouts would add up, and the host would restart the plugin. */
+static int azure_token_wait(struct nomad_instance *in, struct azure_tokens *tokens,
+                            struct azure_pending_token *running,
+                            struct azure_pending_token *waiter)
+{
+    waiter->next = running->waiters;
+    running->waiters = waiter;
+    while (!waiter->has_ended)
+        pthread_cond_wait(&tokens->request_ended, &tokens->lock);
+    if (waiter->code == 0)
+        return 0;
+    return nomad_fail(in, -EAGAIN, "no access token for Azure: a recent request failed");
+}
+
 char *azure_token_get(struct nomad_instance *in, struct azure_tokens *tokens,
                       const struct azure_identity *identity, const char *resource,
                       int *ret_code)
 {
-    struct azure_pending_token request = { 0 };
+    struct azure_pending_token request = { 0 }, *running;
     char *ret = NULL;
     size_t slot;
 
     *ret_code = 0;
     azure_token_format_key(identity, resource, request.key);
     pthread_mutex_lock(&tokens->lock);
-    while (*azure_tokens_find_pending(tokens, request.key))
-        pthread_cond_wait(&tokens->request_ended, &tokens->lock);
+    running = *azure_tokens_find_pending(tokens, request.key);
     slot = azure_tokens_find(tokens, request.key);
-    if (slot == AZURE_TOKENS || time(NULL) >= tokens->v[slot].renew_s) {
+    if (running)
+        *ret_code = azure_token_wait(in, tokens, running, &request);
+    else if (slot == AZURE_TOKENS || time(NULL) >= tokens->v[slot].renew_s)
         *ret_code = azure_token_renew(in, tokens, identity, resource, &request);
-        slot = azure_tokens_find(tokens, request.key);
-    }
+    slot = azure_tokens_find(tokens, request.key);
+    if (slot == AZURE_TOKENS && *ret_code == 0) /* before this thread has woken up */
+        *ret_code = nomad_fail(
+            in, -EAGAIN, "no access token for Azure: other tokens have replaced it");
     /* if the renewal failed, use the old token until it expires */
     if (slot < AZURE_TOKENS && (*ret_code == 0 || time(NULL) < tokens->v[slot].until_s))
         ret = bearer_format(tokens->v[slot].token);

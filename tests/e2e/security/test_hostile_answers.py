@@ -200,8 +200,12 @@ def test_autoscaler_reads_pages():
     server.until(lambda: server.get('/v1/job/victim')['TaskGroups'][0]['Count'] == 3, 'the scaling of another job', 90)
 
 
-def test_slow_logins_delay_only_their_namespace():
-    """Azure does not answer the logins of a team, while another namespace reads with the node's identity."""
+READ_SECRET = 'secret "db" {\n provider = "azure_keyvault"\n path = "db-password"\n}\n'
+OWN_IDENTITY = 'identity {\n name = "azure_keyvault"\n aud = ["api://AzureADTokenExchange"]\n ttl = "1h"\n}\n meta {\n azure_keyvault_role = "none"\n}\n'
+
+
+def logins_hold():
+    """Starts an agent that has a token for Key Vault. Azure then holds each login in a list until an event is set."""
     def login_hold(handler):
         if is_holding.is_set():
             held.append(handler)
@@ -214,15 +218,47 @@ def test_slow_logins_delay_only_their_namespace():
     agent = Agent(config=f'''plugin "azure_keyvault" {{\n config {{\n vault = "{azure.vault}"\n ca_file = "{azure.ca}"\n namespaces = ["default"]
         authority_host = "https://localhost:{azure.https}"\n tenant_id = "tenant"\n client_id = "client"\n client_secret = "secret"\n}}\n}}''').start()
     agent.cli('namespace', 'apply', 'team')
-    read = 'secret "db" {\n provider = "azure_keyvault"\n path = "db-password"\n}\n'
-    job_submit(agent, 'before', shell('true'), task=read)
+    job_submit(agent, 'before', shell('true'), task=READ_SECRET)
     assert 'Exit Code: 0' in job_events(agent, 'before')
     is_holding.set()
+    return agent, held, is_over
+
+
+def template_submit(agent, text):
+    job_submit(agent, 'reader', shell('sleep 600'), namespace='team', kind='service', memory=64,
+               task=OWN_IDENTITY + f'template {{\n destination = "local/a"\n data = {json.dumps(text)}\n}}')
+
+
+def test_canceled_reads_stay_in_their_share():
+    """The template asks for 32 other secrets in each round, and the list of variables starts the next round."""
+    agent, held, is_over = logins_hold()
+    template_submit(agent, '{{ $r := timestamp "150405.000000" | replaceAll "." "" }}{{ range $i := loop 32 }}'
+                    '{{ with secret (printf "azure_keyvault:s%s-%d" $r $i) }}{{ end }}{{ end }}{{ range nomadVarList (printf "nomad/jobs/reader/%s" $r) }}{{ end }}')
+    agent.until(lambda: held and 'reads of secrets' in agent.log.read_text(), 'reads that run, and others that wait')
+    job_submit(agent, 'during', shell('sleep 3'), task=READ_SECRET)
+    assert 'Exit Code: 0' in job_events(agent, 'during')
+    workers = subprocess.check_output(['ps', '-eo', 'nlwp=,args='], text=True).splitlines()
+    assert max(int(line.split()[0]) for line in workers if 'azure_keyvault' in line) < 64
+    is_over.set()
+
+
+def test_reads_share_a_failed_login():
+    """Each login takes until its timeout. Without a common result, only one read would end in this time."""
+    agent, held, is_over = logins_hold()
+    template_submit(agent, ''.join(f'{{{{ with secret "azure_keyvault:s{i}" }}}}{{{{ end }}}}' for i in range(6)))
+    agent.until(lambda: 'a recent request failed' in agent.log.read_text() + str(agent.get('/v1/job/reader/allocations?namespace=team')), 'the end of a waiting read')
+    assert len(held) <= 2
+    is_over.set()
+
+
+def test_slow_logins_delay_only_their_namespace():
+    """Azure does not answer the logins of a team, while another namespace reads with the node's identity."""
+    agent, held, is_over = logins_hold()
     task = {'Driver': 'exec', 'Config': {'command': '/bin/true'}, 'Resources': {'CPU': 1, 'MemoryMB': 10}, 'LogConfig': {'MaxFiles': 1, 'MaxFileSizeMB': 1},
             'Meta': {'azure_keyvault_role': 'none'}, 'Secrets': [{'Name': 'db', 'Provider': 'azure_keyvault', 'Path': 'db-password'}],
             'Identities': [{'Name': 'azure_keyvault', 'Audience': ['api://AzureADTokenExchange'], 'TTL': 3600 * 10**9}]}
     agent.put('/v1/jobs', {'Job': {'ID': 'flood', 'Namespace': 'team', 'TaskGroups': [{'Name': 'g', 'Tasks': [task | {'Name': f't{i}'} for i in range(50)]}]}})
     agent.until(lambda: len(held) > 1 and 'reads of secrets' in agent.log.read_text(), 'logins that run, and others that wait')
-    job_submit(agent, 'during', shell('true'), task=read)
+    job_submit(agent, 'during', shell('true'), task=READ_SECRET)
     assert 'Exit Code: 0' in job_events(agent, 'during')
     is_over.set()

@@ -242,6 +242,13 @@ void catalog_call_cancel(struct catalog_call *call)
     ((struct fake_call *)call)->listed = NULL;
 }
 
+void catalog_call_abandon(struct catalog_call *call, void (*on_ended)(void *arg),
+                          void *arg)
+{
+    catalog_call_cancel(call);
+    on_ended(arg);
+}
+
 static void fake_catalog_defer(struct fake_call call)
 {
     struct fake_call *later = nm_alloc(sizeof *later);

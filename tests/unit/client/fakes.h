@@ -365,6 +365,12 @@ void secret_call_cancel(struct secret_call *call)
     (void)call;
 }
 
+void secret_call_abandon(struct secret_call *call, void (*on_ended)(void *arg), void *arg)
+{
+    (void)call;
+    on_ended(arg);
+}
+
 const char *plugin_name(const struct plugin *plugin)
 {
     return plugin->name;
