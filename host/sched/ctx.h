@@ -198,6 +198,10 @@ static inline bool ctx_is_canceled(const struct sched_context *context)
     return context->canceled || context->job_changed;
 }
 
+/* Returns true if new allocations of this version of the job get their memory_max. An
+ * earlier version can have another node pool. */
+bool ctx_oversubscribes(const struct sched_context *context, const struct nm_job *job);
+
 /* Counts `n` units of work, and pauses the evaluation when the slice is used up. Call
  * this function after each piece of work that can occur often. */
 static inline void ctx_count_work(struct sched_context *context, uint64_t n)

@@ -41,9 +41,10 @@ static void resources_keep_assigned(struct sched_context *context,
             task_resources->cpu = f->cpu;
         if (f && f->memory && f->memory->memory_mb < task_resources->memory->memory_mb)
             task_resources->memory = f->memory; /* see alloc_get_unreserved_mb() */
-        /* The task gains no memory_max, because only placements are checked. */
-        if (f && f->memory && !f->memory->memory_max_mb &&
-            quota_limits_memory_max(context))
+        /* A running task keeps its memory_max. It gains none, because only placements
+         * are checked. */
+        if (f && f->memory &&
+            (f->memory->memory_max_mb || quota_limits_memory_max(context)))
             task_resources->memory = f->memory;
     }
     if (from->shared) {

@@ -346,7 +346,7 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
 {
     const struct store_alloc *predecessors[PREDECESSORS_MAX];
     size_t count = quota_list_predecessors(context, replaces, predecessors);
-    struct quota_ask one = { job->node_pool, tg, context->oversubscribe, NULL };
+    struct quota_ask one = { job->node_pool, tg, ctx_oversubscribes(context, job), NULL };
     struct sched_quota *quota = context->quota;
     struct quota_use *replaced = NULL;
 
@@ -395,9 +395,9 @@ bool quota_is_needed_for_update(const struct sched_context *context,
         !nm_streq(alloc->job->node_pool, context->job->node_pool))
         return true;
     /* The resources of each task are unchanged, but tasks can leave a phase that shared
-     * them. An allocation without memory_max does not gain it in place. */
+     * them. An allocation neither gains nor loses memory_max in place. */
     old = res_of_group(sched_group(alloc->job, group->name), !row->lacks_memory_max);
-    now = res_of_group(group, context->oversubscribe && !row->lacks_memory_max);
+    now = res_of_group(group, !row->lacks_memory_max);
     return now.cpu > old.cpu || now.cores > old.cores || now.memory > old.memory ||
            now.secrets > old.secrets ||
            (now.memory_max > old.memory_max && quota_limits_memory_max(context));
@@ -416,7 +416,8 @@ bool quota_is_exceeded(struct sched_context *context)
         const struct nm_alloc *alloc = context->placed.v[i];
         const struct nm_job *job = alloc->job ? alloc->job : context->job;
         struct quota_ask one = { job->node_pool, sched_group(job, alloc->task_group),
-                                 context->oversubscribe, &context->quota->all_replaced };
+                                 ctx_oversubscribes(context, job),
+                                 &context->quota->all_replaced };
 
         /* Check only one allocation of each group. The allocations of a group are
          * adjacent in the list. */

@@ -194,6 +194,14 @@ struct sched_pool_rules sched_pool_rules(const struct store *store, const char *
     return rules;
 }
 
+bool ctx_oversubscribes(const struct sched_context *context, const struct nm_job *job)
+{
+    if (job == context->job)
+        return context->oversubscribe;
+    return sched_pool_rules(context->st, job->node_pool, context->in->config)
+        .oversubscribe;
+}
+
 static void ctx_init(struct sched_context *context, struct sched *sched,
                      const struct sched_input *in, struct nm_arena *arena)
 {

@@ -237,7 +237,7 @@ struct node_selector *selector_get(struct sched_context *context,
     selector->context = context;
     group_request_init(&selector->request, job, tg,
                        is_current ? &context->elig : eligibility_new(context, job),
-                       context->oversubscribe, context->arena);
+                       ctx_oversubscribes(context, job), context->arena);
     selector->request.context = context;
     selector->request.st = context->st;
     rank_init(&selector->rank, &selector->request,

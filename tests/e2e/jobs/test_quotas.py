@@ -219,3 +219,29 @@ def test_tokens_see_theirs():
     check_contains(w.cli('quota', 'apply', '-', text=QUOTA % 100, token=member, code=1), 'Permission denied')
     check_contains(w.cli('quota', 'list', token=keeper), 'team-a', 'team-b')
     w.cli('quota', 'delete', 'team-b', token=keeper)
+
+
+def test_memory_max_follows_the_pool_of_its_version():
+    """Only the pool "shop" has memory oversubscription, and the pool "empty" has no node."""
+    def submit(pool, seconds):
+        task = {'Name': 't', 'Driver': 'exec', 'Resources': {'CPU': 20, 'MemoryMB': 16, 'MemoryMaxMB': 200},
+                'Config': {'command': '/bin/sh', 'args': ['-c', f'echo limit=$NOMAD_MEMORY_MAX_LIMIT; exec sleep {seconds}']}}
+        group = {'Name': 'g', 'Tasks': [task], 'Update': {'Canary': 1, 'MinHealthyTime': 1, 'AutoPromote': True}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'NodePool': pool, 'TaskGroups': [group]}})
+
+    def wait_for_version(version):
+        return agent.until(lambda: [a for a in agent.allocs('j', 'running') if a['JobVersion'] == version], f'version {version}')[0]['ID']
+
+    agent = Agent(config='client { node_pool = "shop" }').start()
+    agent.put('/v1/node/pool/shop', {'Name': 'shop', 'SchedulerConfiguration': {'MemoryOversubscriptionEnabled': True}})
+    agent.put('/v1/node/pool/empty', {'Name': 'empty'})
+    submit('shop', 600)
+    agent.until(lambda: agent.get('/v1/job/j')['Stable'], 'a stable version')
+    submit('empty', 601)
+    first = wait_for_version(0)
+    agent.cli('alloc', 'stop', '-detach', first)
+    second = agent.until(lambda: [a for a in agent.allocs('j', 'running') if a['ID'] != first], 'the replacement')[0]['ID']
+    agent.wait_for_log(second, 'limit=200')
+    submit('all', 600)
+    assert wait_for_version(2) == second
+    assert agent.get(f'/v1/allocation/{second}')['AllocatedResources']['Tasks']['t']['Memory']['MemoryMaxMB'] == 200
