@@ -458,7 +458,7 @@ static int request_name_volumes(struct nomad_task *task, json_t *request, json_t
  * each port. */
 static int image_check_ports(struct nomad_task *task, json_t *ports)
 {
-    enum { PORTS_MAX = 20000, TEXT_MAX = sizeof "65535-65535/tcp,udp,sctp" };
+    enum { PORTS_MAX = 20000, DIGITS_MAX = sizeof "65535-65535" - 1 };
     unsigned long count = 0;
     const char *text;
     json_t *unused;
@@ -466,10 +466,13 @@ static int image_check_ports(struct nomad_task *task, json_t *ports)
     json_object_foreach (ports, text, unused) {
         char *end;
         unsigned long first = strtoul(text, &end, 10);
-        unsigned long last = *end == '-' ? strtoul(end + 1, NULL, 10) : first;
+        unsigned long last = *end == '-' ? strtoul(end + 1, &end, 10) : first;
+        bool is_valid = end - text <= DIGITS_MAX &&
+                        (!*end || !strcasecmp(end, "/tcp") || !strcasecmp(end, "/udp") ||
+                         !strcasecmp(end, "/sctp"));
 
         count += last - first < PORTS_MAX ? last - first + 1 : PORTS_MAX + 1;
-        if (count > PORTS_MAX || strlen(text) >= TEXT_MAX)
+        if (count > PORTS_MAX || !is_valid)
             return nomad_fail(task, -EPERM,
                               "EXPOSE of the image has an invalid entry or more than %d "
                               "ports: remove some, or list "

@@ -842,6 +842,10 @@ static int log_config_check(const struct option_value *value)
     if (list_contains(&rights->allow_log_drivers, driver) ||
         (is_address && list_contains(&rights->allow_log_drivers, value->text)))
         return 0;
+    /* The job can run this server itself, and the engine decodes answers of any size. */
+    if (rights->hardened && !strcmp(value->key, "fluentd-request-ack") &&
+        strspn(value->text, "1tT"))
+        risk = "lets the log server exhaust the memory of the engine";
     if (!risk && rights->hardened && is_address && destination_is_denied(value->text))
         return nomad_fail(value->task, -EPERM,
                           "the log option \"%s\" has an invalid address, or one that can "

@@ -922,7 +922,7 @@ def test_podman_expands_few_exposed_ports():
     registry, node = Registry(), Node('podman')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     for name, ports, result in (('long', ['1-9999/' + 'x' * 8000], 'EXPOSE'), ('many', [f'{i}-9999/tcp' for i in range(1, 2000)], 'EXPOSE'),
-                                ('signs', ['+1-+65535/tcp'], 'EXPOSE'), ('usual', ['80', '49152-65535/udp'], SUCCESS)):
+                                ('commas', ['1/,,,,1'], 'EXPOSE'), ('signs', ['+1-+65535/tcp'], 'EXPOSE'), ('usual', ['80', '49152-65535/udp'], SUCCESS)):
         check_contains(node.run(registry.add_image(name, {'ExposedPorts': dict.fromkeys(ports, {})}), namespace='team'), result)
 
 

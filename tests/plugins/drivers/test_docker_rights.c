@@ -506,6 +506,13 @@ static void log_options_cannot_exhaust_the_engine(void **state)
     value = "abc";
     check_rejected(world, value, "write a number");
     assert_null(strstr(job_rejection(world), "allow_log_drivers"));
+    key = "fluentd-request-ack";
+    value = "True";
+    world->settings.hardened = true;
+    check_rejected(world, value, "lets the log server exhaust the memory");
+    value = "false";
+    assert_null(job_rejection(world));
+    world->settings.hardened = false;
     world->config.logging = NULL;
 }
 
