@@ -111,12 +111,14 @@ void *nm_realloc(void *data, size_t n, size_t size)
 /* ---- deferred freeing -------------------------------------------------------------- */
 #define PIECES 250u   /* pieces that are freed in one loop iteration */
 #define MANY 500u     /* arenas with more pieces are queued and freed in parts */
-#define QUEUED_MAX 2u /* further arenas are freed at once, unless they keep many */
+#define QUEUED_MAX 2u /* further arenas are freed at once */
+#define QUEUED_KEEPERS_MAX 8u /* the same limit for arenas that keep many others */
 
 /* Arenas of this thread that are no longer used but not freed yet. `settles` is set when
  * the thread has called nm_heap_settle(): it then frees large arenas in parts. */
 static thread_local struct {
     bool settles;
+    bool is_freeing; /* nm_heap_settle() runs */
     struct nm_arena **v;
     size_t n, cap;
 } gone;
@@ -234,13 +236,14 @@ bool nm_heap_settle(void)
     size_t remaining = PIECES;
     void *volatile p;
 
-    gone.settles = true;
+    gone.settles = gone.is_freeing = true;
     while (gone.n && remaining) {
         struct nm_arena *arena = gone.v[--gone.n]; /* freeing it may queue others */
 
         if (!arena_free_part(arena, &remaining))
             arena_queue_free(arena);
     }
+    gone.is_freeing = false;
     /* This size is too large for malloc's small bins, so this call makes malloc sort all
      * freed blocks into its bins now. */
     p = malloc(1500);
@@ -324,6 +327,15 @@ struct nm_arena *nm_arena_ref(struct nm_arena *arena)
     return arena;
 }
 
+/* One iteration can fill more arenas than the next ones free, so the queue has a limit.
+ * What a queued arena has kept adds no new garbage. */
+static bool arena_can_wait(const struct nm_arena *arena)
+{
+    if (!arena->kept)
+        return gone.n < QUEUED_MAX;
+    return gone.is_freeing || gone.n < QUEUED_KEEPERS_MAX;
+}
+
 void nm_arena_unref(struct nm_arena *arena)
 {
     unsigned was;
@@ -334,8 +346,7 @@ void nm_arena_unref(struct nm_arena *arena)
     assert(was > 0);
     if (was != 1)
         return;
-    /* One iteration can fill more arenas than the next ones free. */
-    if (gone.settles && arena->pieces > MANY && (gone.n < QUEUED_MAX || arena->kept))
+    if (gone.settles && arena->pieces > MANY && arena_can_wait(arena))
         arena_queue_free(arena);
     else
         arena_free_part(arena, &(size_t){ SIZE_MAX });

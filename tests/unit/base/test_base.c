@@ -134,6 +134,31 @@ static void few_large_arenas_wait_to_be_freed(void **state)
     assert_int_equal(alive, 0);
 }
 
+/* The answer of a long list keeps each of its rows. */
+static void few_keeping_arenas_wait_to_be_freed(void **state)
+{
+    int alive = 100;
+
+    (void)state;
+    while (nm_heap_settle()) {
+    }
+    for (int i = 0; i < 100; i++) {
+        struct nm_arena *answer = nm_arena_new();
+
+        nm_arena_atexit(answer, counter_decrement, &alive);
+        for (int k = 0; k < 1000; k++) {
+            _cleanup_(nm_arena_freep) struct nm_arena *row = nm_arena_new();
+
+            nm_arena_keep(answer, row);
+        }
+        nm_arena_free(answer);
+    }
+    assert_int_equal(alive, 8);
+    while (nm_heap_settle()) {
+    }
+    assert_int_equal(alive, 0);
+}
+
 /* An arena that is kept several times uses the memory of one reference. */
 static void arena_holds_each_kept_arena_once(void **state)
 {
@@ -457,6 +482,7 @@ int main(void)
         cmocka_unit_test(cleared_arena_can_be_filled_again),
         cmocka_unit_test(large_arena_is_freed_in_parts),
         cmocka_unit_test(few_large_arenas_wait_to_be_freed),
+        cmocka_unit_test(few_keeping_arenas_wait_to_be_freed),
         cmocka_unit_test(buf_grows),
         cmocka_unit_test(map_keeps_order),
         cmocka_unit_test(map_grows_and_shrinks),
