@@ -174,7 +174,7 @@ void plan_place_alloc(struct sched_context *context, struct nm_alloc *alloc,
     if (new_)
         nm_list_push(context->arena, &context->placed, alloc);
     if (new_ && context->quota)
-        quota_add_replaced(context, alloc->previous_allocation);
+        quota_add_replaced(context, job ? job : context->job, alloc->previous_allocation);
     if (!counted && !sched_alloc_terminal(alloc))
         selector_count_alloc(context, alloc, 1);
 }

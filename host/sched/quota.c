@@ -176,37 +176,44 @@ static size_t quota_list_predecessors(const struct sched_context *context, const
     return row ? 0 : count;
 }
 
-static struct quota_use *quota_get_replaced(struct sched_quota *quota, const char *group)
+/* Returns what the replacements of this group and version of the job can ignore. */
+static struct quota_use *quota_get_replaced(struct sched_context *context,
+                                            const struct nm_job *job, const char *group)
 {
-    struct quota_use *use = nm_map_get(quota->replaced, group);
+    _cleanup_free_ char *key =
+        nm_asprintf("%llu/%s", (unsigned long long)job->version, group);
+    struct quota_use *use = nm_map_get(context->quota->replaced, key);
 
     if (!use) {
         use = nm_alloc(sizeof *use);
-        nm_map_put(quota->replaced, group, use);
+        nm_map_put(context->quota->replaced, key, use);
     }
     return use;
 }
 
-/* Lets the further replacements of the group ignore this allocation. */
-static void quota_ignore_alloc(struct sched_context *context,
+/* Lets the further replacements of the group in this version ignore the allocation. */
+static void quota_ignore_alloc(struct sched_context *context, const struct nm_job *job,
                                const struct store_alloc *row)
 {
     struct sched_quota *quota = context->quota;
+    struct quota_use *use;
 
-    if (nm_map_put(quota->replaced_ids, row->id, quota))
+    if (nm_map_get(quota->replaced_ids, row->id))
         return;
-    store_usage_count(quota_get_replaced(quota, row->task_group), row, 1,
-                      &context->v->groups);
+    use = quota_get_replaced(context, job, row->task_group);
+    nm_map_put(quota->replaced_ids, row->id, use);
+    store_usage_count(use, row, 1, &context->v->groups);
     store_usage_count(&quota->all_replaced, row, 1, &context->v->groups);
 }
 
-void quota_add_replaced(struct sched_context *context, const char *id)
+void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
+                        const char *id)
 {
     const struct store_alloc *rows[PREDECESSORS_MAX];
     size_t count = quota_list_predecessors(context, id, rows);
 
     for (size_t i = 0; i < count; i++)
-        quota_ignore_alloc(context, rows[i]);
+        quota_ignore_alloc(context, job, rows[i]);
 }
 
 static bool alloc_fits_into(const struct store_alloc *row,
@@ -227,9 +234,9 @@ static void quota_ignore_smaller(struct sched_context *context,
 
     for (size_t i = 0; i < count; i++) {
         if (alloc_fits_into(rows[i], largest)) {
-            quota_ignore_alloc(context, rows[i]);
+            quota_ignore_alloc(context, context->job, rows[i]);
         } else if (alloc_fits_into(largest, rows[i])) {
-            quota_ignore_alloc(context, largest);
+            quota_ignore_alloc(context, context->job, largest);
             largest = rows[i];
         }
     }
@@ -256,7 +263,7 @@ static void quota_load_replaced(struct sched_context *context)
         next = view_find_alloc(context->v, next_id);
         if (next && !next->is_terminal && next->job &&
             next->job->version == context->job->version)
-            quota_add_replaced(context, row->id);
+            quota_add_replaced(context, context->job, row->id);
         else if (next && !next->is_terminal)
             quota_ignore_smaller(context, next);
         ctx_count_work(context, WORK_DECODE);
@@ -336,7 +343,7 @@ static void quota_count_predecessors(struct sched_context *context, struct quota
                                      int sign)
 {
     for (size_t i = 0; i < count; i++)
-        if (!nm_map_get(context->quota->replaced_ids, rows[i]->id))
+        if (nm_map_get(context->quota->replaced_ids, rows[i]->id) != use)
             store_usage_count(use, rows[i], sign, &context->v->groups);
 }
 
@@ -358,7 +365,7 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
     }
     assert(quota->limit && quota->n);
     if (count)
-        one.replaced = replaced = quota_get_replaced(quota, tg->name);
+        one.replaced = replaced = quota_get_replaced(context, job, tg->name);
     quota_count_predecessors(context, replaced, predecessors, count, 1);
     quota_find_exceeded(quota->limit, quota->use, quota->n, &one, context->arena,
                         &metric->quota_exhausted);

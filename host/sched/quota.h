@@ -22,8 +22,9 @@ struct sched_quota {
     const struct nm_quota_limit *limit; /* limit for this region */
     const struct quota_use **use; /* usage of each namespace that shares the quota */
     size_t n;
-    struct nm_map *replaced; /* group -> quota_use of the predecessors [Q2] */
-    struct nm_map *replaced_ids;
+    struct nm_map *replaced; /* version and group -> quota_use of predecessors [Q2] */
+    struct nm_map
+        *replaced_ids; /* allocation -> the value in `replaced` that counts it */
     struct quota_use all_replaced; /* sum of `replaced` */
     bool hit;                      /* an allocation was not placed because of the quota */
     bool blocked; /* an evaluation already waits for the quota (system jobs) */
@@ -38,8 +39,10 @@ void quota_end(struct sched_context *context);
 bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
                         const struct nm_task_group *tg, const char *replaces,
                         struct nm_alloc_metric *metric);
-/* Records that the allocation with this ID (NULL: none) has a replacement. */
-void quota_add_replaced(struct sched_context *context, const char *id);
+/* Records that the allocation with this ID (NULL: none) has a replacement with this
+ * version of the job. */
+void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
+                        const char *id);
 /* Returns true if the quota limits memory_max, in the region or in any node pool. */
 bool quota_limits_memory_max(const struct sched_context *context);
 /* Returns true if an update of the allocation to `group` would use more of the quota, or

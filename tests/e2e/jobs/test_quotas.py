@@ -245,3 +245,28 @@ def test_memory_max_follows_the_pool_of_its_version():
     submit('all', 600)
     assert wait_for_version(2) == second
     assert agent.get(f'/v1/allocation/{second}')['AllocatedResources']['Tasks']['t']['Memory']['MemoryMaxMB'] == 200
+
+
+def test_earlier_version_gets_no_quota_of_the_update():
+    """An update waits for its download, so its predecessors keep running. A replacement of a larger version must count them."""
+    def submit(memory, count, **more):
+        task = {'Name': 't', 'Driver': 'exec', 'Resources': {'CPU': 20, 'MemoryMB': memory}, 'Config': {'command': '/bin/sleep', 'args': ['600']}} | more
+        group = {'Name': 'g', 'Count': count, 'Tasks': [task], 'Update': {'MaxParallel': 100, 'MinHealthyTime': 10**8}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+
+    def list_waiting():
+        return [a['ID'] for a in agent.allocs('j', 'pending') if 'Prefetch Failed' in str(a['TaskStates'])]
+
+    agent = Agent().start()
+    agent.put('/v1/quota/q', {'Name': 'q', 'Limits': [{'Region': 'global', 'RegionLimit': {'MemoryMB': 270}}]})
+    agent.put('/v1/namespace/default', {'Name': 'default', 'Quota': 'q'})
+    for memory, count in (200, 1), (10, 6):
+        submit(memory, count)
+        agent.until(lambda: agent.get('/v1/job/j')['Stable'], 'a stable version')
+    submit(10, 6, Artifacts=[{'GetterSource': 'http://127.0.0.1:9/x', 'RelativeDest': 'local'}])
+    agent.put('/v1/job/j/stable', {'JobID': 'j', 'JobVersion': 1, 'Stable': False})
+    agent.until(lambda: len(list_waiting()) == 6, 'the failed downloads')
+    agent.cli('deployment', 'pause', agent.get('/v1/job/j/deployment')['ID'])
+    agent.cli('alloc', 'stop', '-detach', list_waiting()[0])
+    agent.until(lambda: any(e.get('QuotaLimitReached') for e in agent.get('/v1/job/j/evaluations')), 'the wait for the quota')
+    assert len([a for a in agent.allocs('j') if a['JobVersion'] == 0]) == 1
