@@ -816,6 +816,53 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
         json_object_set_new(body, "Healthcheck", json_pack("{s:[s]}", "Test", "NONE"));
 }
 
+static bool log_value_is_listed(const struct engine_rights *rights, const char *value)
+{
+    for (uint32_t i = 0; i < rights->allow_log_drivers.n; i++)
+        if (!strcmp(rights->allow_log_drivers.v[i], value))
+            return true;
+    return false;
+}
+
+/* The engine buffers, retries and waits for a log server outside of the task's limits,
+ * and even after its end. So an untrusted job chooses neither the server nor this
+ * behavior. */
+static int log_server_check(struct nomad_task *task, const struct config *config,
+                            const struct engine_rights *rights)
+{
+    static const char *const tuning[] = { "*-async*", "*-buffer-limit", "*-reconnect*",
+                                          "*-retr*", "*-timeout" };
+    const char *driver = rights->log_driver;
+    bool has_server = !strcmp(driver, "fluentd") || !strcmp(driver, "gelf") ||
+                      !strcmp(driver, "splunk");
+    const char *address = "";
+
+    if (!config->logging || task_is_trusted(task, rights) ||
+        log_value_is_listed(rights, driver))
+        return 0;
+    for (uint32_t i = 0; i < config->logging->config.n; i++) {
+        const char *key = config->logging->config.k[i];
+
+        if (!strncmp(key, driver, strlen(driver)) &&
+            (strstr(key, "-address") || strstr(key, "-url")))
+            address = config->logging->config.v[i];
+        for (size_t k = 0; k < sizeof tuning / sizeof *tuning; k++)
+            if (fnmatch(tuning[k], key, 0) == 0)
+                return nomad_fail(
+                    task, -EPERM,
+                    "the log option \"%s\" can exhaust the engine: remove it, or list "
+                    "the namespace in "
+                    "old_runtime_namespaces of the agent's plugin \"docker\"",
+                    key);
+    }
+    if (*address ? log_value_is_listed(rights, address) : !has_server)
+        return 0;
+    return nomad_fail(task, -EPERM,
+                      "the log server is not allowed: write its address in the logging "
+                      "block, and add this "
+                      "address to allow_log_drivers of the agent's plugin \"docker\"");
+}
+
 /* Checks the log drivers that use the identity of the node in its cloud. */
 static int log_driver_check_identity(struct nomad_task *task, const char *log_driver)
 {
@@ -844,6 +891,8 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
     body_set_devices(task, config, host);
     if (r == 0)
         r = log_driver_check_identity(task, rights.log_driver);
+    if (r == 0)
+        r = log_server_check(task, config, &rights);
     if (r == 0 && !engine_has_recursive_read_only(task->instance))
         r = rights_check_read_only(task, &rights, job_can_mount_host(task));
     if (r == 0)

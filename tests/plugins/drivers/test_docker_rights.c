@@ -299,6 +299,31 @@ static void identity_of_the_node_needs_a_listed_namespace(void **state)
     assert_null(job_rejection(world));
 }
 
+static void untrusted_job_uses_only_listed_log_servers(void **state)
+{
+    struct world *world = *state;
+    const char *keys[] = { "fluentd-address", "fluentd-async" },
+               *values[] = { "10.0.0.1:24224", "true" };
+    struct logging logging = { .type = "fluentd",
+                               .driver = "",
+                               .config = { 0, keys, values } };
+
+    world->settings.hardened = true;
+    world->config.logging = &logging;
+    assert_null(job_rejection(world));
+    world->task->ns = "team";
+    check_rejected(world, "the default address", "the log server is not allowed");
+    logging.config.n = 1;
+    check_rejected(world, "an unlisted address", "the log server is not allowed");
+    world->settings.allow_log_drivers = (nomad_strings){ 1, values };
+    assert_null(job_rejection(world));
+    logging.config.n = 2;
+    check_rejected(world, "a buffer", "can exhaust the engine");
+    logging = (struct logging){ .type = "syslog", .driver = "" }; /* the node's socket */
+    assert_null(job_rejection(world));
+    world->config.logging = NULL;
+}
+
 /* Without net_raw, a container cannot answer for the addresses of other containers. */
 static void privileges_are_restricted(void **state)
 {
@@ -543,6 +568,7 @@ int main(void)
         WORLD_TEST(namespaces_of_the_node_are_rejected),
         cmocka_unit_test_setup_teardown(identity_of_the_node_needs_a_listed_namespace,
                                         privileged_set_up, rights_tear_down),
+        WORLD_TEST(untrusted_job_uses_only_listed_log_servers),
         WORLD_TEST(privileges_are_restricted),
         WORLD_TEST(devices_and_security_options_need_permission),
         WORLD_TEST(named_networks_belong_to_namespaces),
