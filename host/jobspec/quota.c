@@ -173,6 +173,26 @@ void quota_use_add(struct quota_use *use, const char *pool,
     }
 }
 
+static int64_t pool_count_device(const struct quota_pool *pool, const char *name)
+{
+    for (uint32_t i = 0; i < pool->n_devices; i++)
+        if (nm_streq(pool->device[i].name, name))
+            return pool->device[i].n;
+    return 0;
+}
+
+bool quota_pool_fits_into(const struct quota_pool *pool, const struct quota_pool *other)
+{
+    bool fits = nm_streq(pool->name, other->name);
+
+    for (size_t i = 0; i < NM_COUNT(dims); i++)
+        fits &=
+            *amount_at(&pool->sum, dims[i].need) <= *amount_at(&other->sum, dims[i].need);
+    for (uint32_t i = 0; i < pool->n_devices; i++)
+        fits &= pool->device[i].n <= pool_count_device(other, pool->device[i].name);
+    return fits;
+}
+
 void quota_use_done(struct quota_use *use)
 {
     for (uint32_t i = 0; i < use->n; i++) {

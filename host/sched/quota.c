@@ -216,11 +216,18 @@ void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
         quota_ignore_alloc(context, job, rows[i]);
 }
 
-static bool alloc_fits_into(const struct store_alloc *row,
+static bool alloc_fits_into(struct sched_context *context, const struct store_alloc *row,
                             const struct store_alloc *other)
 {
-    return row->cpu <= other->cpu && row->memory <= other->memory &&
-           row->devices <= other->devices;
+    struct quota_use use = { 0 }, other_use = { 0 };
+    bool fits;
+
+    store_usage_count(&use, row, 1, &context->v->groups);
+    store_usage_count(&other_use, other, 1, &context->v->groups);
+    fits = quota_pool_fits_into(use.pool, other_use.pool);
+    quota_use_done(&use);
+    quota_use_done(&other_use);
+    return fits;
 }
 
 /* Counts only the largest of a waiting allocation and those that it keeps, because they
@@ -233,9 +240,9 @@ static void quota_ignore_smaller(struct sched_context *context,
     size_t count = kept ? quota_list_predecessors(context, kept->id, rows) : 0;
 
     for (size_t i = 0; i < count; i++) {
-        if (alloc_fits_into(rows[i], largest)) {
+        if (alloc_fits_into(context, rows[i], largest)) {
             quota_ignore_alloc(context, context->job, rows[i]);
-        } else if (alloc_fits_into(largest, rows[i])) {
+        } else if (alloc_fits_into(context, largest, rows[i])) {
             quota_ignore_alloc(context, context->job, largest);
             largest = rows[i];
         }
@@ -364,6 +371,10 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
         return true;
     }
     assert(quota->limit && quota->n);
+    /* A replacement in the version of its predecessor does not grow, so a waiting update
+     * must not block it. */
+    if (count && predecessors[0]->job && predecessors[0]->job->version == job->version)
+        job = context->job;
     if (count)
         one.replaced = replaced = quota_get_replaced(context, job, tg->name);
     quota_count_predecessors(context, replaced, predecessors, count, 1);

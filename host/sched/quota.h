@@ -11,7 +11,8 @@
  *      ignores its predecessor, and the other predecessors of the same group and job
  *      version. Every other placement counts them all. The real usage therefore stays
  *      below twice the limit, however often a job is updated. A predecessor that
- *      has not started includes the allocation that it keeps running. */
+ *      has not started includes the allocation that it keeps running. A replacement
+ *      that keeps an earlier version counts like one of the current version. */
 #ifndef SCHED_QUOTA_H
 #define SCHED_QUOTA_H
 

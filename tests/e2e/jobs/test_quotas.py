@@ -270,3 +270,23 @@ def test_earlier_version_gets_no_quota_of_the_update():
     agent.cli('alloc', 'stop', '-detach', list_waiting()[0])
     agent.until(lambda: any(e.get('QuotaLimitReached') for e in agent.get('/v1/job/j/evaluations')), 'the wait for the quota')
     assert len([a for a in agent.allocs('j') if a['JobVersion'] == 0]) == 1
+
+
+def test_waiting_update_blocks_no_equal_replacement():
+    """The job fills its quota, and the first allocation of its update waits for a download."""
+    def submit(**more):
+        task = {'Name': 't', 'Driver': 'exec', 'Resources': {'CPU': 20, 'MemoryMB': 20}, 'Config': {'command': '/bin/sleep', 'args': ['600']}} | more
+        group = {'Name': 'g', 'Count': 3, 'Tasks': [task], 'Update': {'MaxParallel': 1, 'MinHealthyTime': 10**8}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+
+    agent = Agent().start()
+    agent.put('/v1/quota/q', {'Name': 'q', 'Limits': [{'Region': 'global', 'RegionLimit': {'MemoryMB': 60}}]})
+    agent.put('/v1/namespace/default', {'Name': 'default', 'Quota': 'q'})
+    submit()
+    agent.until(lambda: agent.get('/v1/job/j')['Stable'], 'a stable version')
+    submit(Artifacts=[{'GetterSource': 'http://127.0.0.1:9/x', 'RelativeDest': 'local'}])
+    agent.until(lambda: 'Prefetch Failed' in str(agent.allocs('j', 'pending')), 'the failed download')
+    agent.cli('deployment', 'pause', agent.get('/v1/job/j/deployment')['ID'])
+    old = next(a for a in agent.allocs('j', 'running') if a['DesiredStatus'] == 'run')
+    agent.cli('alloc', 'stop', '-detach', old['ID'])
+    agent.until(lambda: any(a['Name'] == old['Name'] and a['ID'] != old['ID'] for a in agent.allocs('j', 'running')), 'the replacement')

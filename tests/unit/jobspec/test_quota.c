@@ -216,6 +216,26 @@ static void device_limits_match_by_name(void **state)
     }
 }
 
+static void each_dimension_decides_whether_a_use_fits(void **state)
+{
+    struct quota_device gpu = { "gpu", 1 }, fpga = { "fpga", 1 };
+    const struct quota_pool small = { .name = "a",
+                                      .sum = { .memory = 10, .memory_max = 10 },
+                                      .device = &gpu,
+                                      .n_devices = 1 };
+    struct quota_pool other = small;
+
+    (void)state;
+    other.sum.memory_max = 1000;
+    assert_true(quota_pool_fits_into(&small, &other));
+    assert_false(quota_pool_fits_into(&other, &small));
+    other.device = &fpga;
+    assert_false(quota_pool_fits_into(&small, &other));
+    other = small;
+    other.name = "b";
+    assert_false(quota_pool_fits_into(&small, &other));
+}
+
 static void storage_limits_are_read(void **state)
 {
     struct nm_node_pool_limit *limit;
@@ -289,6 +309,7 @@ int main(void)
         cmocka_unit_test(cores_do_not_avoid_a_cpu_limit),
         cmocka_unit_test(pool_all_does_not_avoid_a_pool_limit),
         cmocka_unit_test(device_limits_match_by_name),
+        cmocka_unit_test(each_dimension_decides_whether_a_use_fits),
         cmocka_unit_test(storage_limits_are_read),
         cmocka_unit_test(invalid_quota_is_rejected),
     };
