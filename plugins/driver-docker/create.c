@@ -824,43 +824,61 @@ static bool log_value_is_listed(const struct engine_rights *rights, const char *
     return false;
 }
 
-/* The engine buffers, retries and waits for a log server outside of the task's limits,
- * and even after its end. So an untrusted job chooses neither the server nor this
- * behavior. */
-static int log_server_check(struct nomad_task *task, const struct config *config,
-                            const struct engine_rights *rights)
+/* Returns true if the option makes the engine buffer, retry, wait or rotate without a
+ * useful limit. The limit of the non-blocking mode does not count empty lines. */
+static bool log_option_burdens_engine(const char *key, const char *value)
 {
-    static const char *const tuning[] = { "*-async*", "*-buffer-limit", "*-reconnect*",
-                                          "*-retr*", "*-timeout" };
-    const char *driver = rights->log_driver;
-    bool has_server = !strcmp(driver, "fluentd") || !strcmp(driver, "gelf") ||
-                      !strcmp(driver, "splunk");
-    const char *address = "";
+    enum { FILE_BYTES_MIN = 100000, FILES_MAX = 100 };
+    static const char *const patterns[] = { "*-async*", "*-buffer-limit", "*-reconnect*",
+                                            "*-retr*", "*-timeout" };
+    int64_t number;
+
+    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
+        if (fnmatch(patterns[i], key, 0) == 0)
+            return true;
+    if (fnmatch("*max-size", key, 0) == 0)
+        return !option_parse_size(value, &number) || number < FILE_BYTES_MIN;
+    if (fnmatch("*max-file", key, 0) == 0)
+        return !option_parse_size(value, &number) || number > FILES_MAX;
+    return !strcmp(key, "mode") && strcmp(value, "blocking") != 0;
+}
+
+/* The engine handles logs outside of the task's limits, and even after its end. So an
+ * untrusted job chooses neither a log server nor the amount of this work. */
+static int logging_check_untrusted(struct nomad_task *task, const struct config *config,
+                                   const struct engine_rights *rights)
+{
+    const char *driver = *rights->log_driver ? rights->log_driver : "json-file",
+               *address = "";
+    bool is_splunk = !strcmp(driver, "splunk");
+    bool has_server = is_splunk || !strcmp(driver, "fluentd") || !strcmp(driver, "gelf");
+    char address_key[32];
 
     if (!config->logging || task_is_trusted(task, rights) ||
         log_value_is_listed(rights, driver))
         return 0;
+    snprintf(address_key, sizeof address_key, "%.16s-%s", driver,
+             is_splunk ? "url" : "address");
     for (uint32_t i = 0; i < config->logging->config.n; i++) {
-        const char *key = config->logging->config.k[i];
+        const char *key = config->logging->config.k[i],
+                   *value = config->logging->config.v[i];
 
-        if (!strncmp(key, driver, strlen(driver)) &&
-            (strstr(key, "-address") || strstr(key, "-url")))
-            address = config->logging->config.v[i];
-        for (size_t k = 0; k < sizeof tuning / sizeof *tuning; k++)
-            if (fnmatch(tuning[k], key, 0) == 0)
-                return nomad_fail(
-                    task, -EPERM,
-                    "the log option \"%s\" can exhaust the engine: remove it, or list "
-                    "the namespace in "
-                    "old_runtime_namespaces of the agent's plugin \"docker\"",
-                    key);
+        if (!strcmp(key, address_key))
+            address = value;
+        if (log_option_burdens_engine(key, value))
+            return nomad_fail(task, -EPERM,
+                              "the log option \"%s\" with this value can exhaust the "
+                              "engine: remove it, set it in the "
+                              "logging block of the agent's plugin \"docker\", or add "
+                              "\"%s\" to its allow_log_drivers",
+                              key, driver);
     }
     if (*address ? log_value_is_listed(rights, address) : !has_server)
         return 0;
-    return nomad_fail(task, -EPERM,
-                      "the log server is not allowed: write its address in the logging "
-                      "block, and add this "
-                      "address to allow_log_drivers of the agent's plugin \"docker\"");
+    return nomad_fail(
+        task, -EPERM,
+        "the log server is not allowed: write its address in the logging block, and add "
+        "this address to allow_log_drivers of the agent's plugin \"docker\"");
 }
 
 /* Checks the log drivers that use the identity of the node in its cloud. */
@@ -892,7 +910,7 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
     if (r == 0)
         r = log_driver_check_identity(task, rights.log_driver);
     if (r == 0)
-        r = log_server_check(task, config, &rights);
+        r = logging_check_untrusted(task, config, &rights);
     if (r == 0 && !engine_has_recursive_read_only(task->instance))
         r = rights_check_read_only(task, &rights, job_can_mount_host(task));
     if (r == 0)

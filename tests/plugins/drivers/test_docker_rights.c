@@ -301,6 +301,10 @@ static void identity_of_the_node_needs_a_listed_namespace(void **state)
 
 static void untrusted_job_uses_only_listed_log_servers(void **state)
 {
+    /* a key, a refused value and an accepted one */
+    static const char *const options[][3] = { { "mode", "non-blocking", "blocking" },
+                                              { "cache-max-size", "1", "200k" },
+                                              { "max-file", "10000", "100" } };
     struct world *world = *state;
     const char *keys[] = { "fluentd-address", "fluentd-async" },
                *values[] = { "10.0.0.1:24224", "true" };
@@ -319,6 +323,13 @@ static void untrusted_job_uses_only_listed_log_servers(void **state)
     assert_null(job_rejection(world));
     logging.config.n = 2;
     check_rejected(world, "a buffer", "can exhaust the engine");
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        keys[1] = options[i][0];
+        values[1] = options[i][1];
+        check_rejected(world, keys[1], "can exhaust the engine");
+        values[1] = options[i][2];
+        assert_null(job_rejection(world));
+    }
     logging = (struct logging){ .type = "syslog", .driver = "" }; /* the node's socket */
     assert_null(job_rejection(world));
     world->config.logging = NULL;
