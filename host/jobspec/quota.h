@@ -35,7 +35,8 @@ struct quota_use {
 void quota_use_add(struct quota_use *use, const char *pool,
                    const struct resource_amounts *need, const struct nm_task_group *tg,
                    int sign);
-/* Returns true if no limit counts more for `pool` than for `other`. */
+/* Returns true if both have the same node pool, and `pool` uses no more of any resource
+ * or device than `other`. */
 bool quota_pool_fits_into(const struct quota_pool *pool, const struct quota_pool *other);
 void quota_use_done(struct quota_use *use);
 

@@ -816,71 +816,6 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
         json_object_set_new(body, "Healthcheck", json_pack("{s:[s]}", "Test", "NONE"));
 }
 
-static bool log_value_is_listed(const struct engine_rights *rights, const char *value)
-{
-    for (uint32_t i = 0; i < rights->allow_log_drivers.n; i++)
-        if (!strcmp(rights->allow_log_drivers.v[i], value))
-            return true;
-    return false;
-}
-
-/* Returns true if the option makes the engine buffer, retry, wait or rotate without a
- * useful limit. The limit of the non-blocking mode does not count empty lines. */
-static bool log_option_burdens_engine(const char *key, const char *value)
-{
-    enum { FILE_BYTES_MIN = 100000, FILES_MAX = 100 };
-    static const char *const patterns[] = { "*-async*", "*-buffer-limit", "*-reconnect*",
-                                            "*-retr*", "*-timeout" };
-    int64_t number;
-
-    for (size_t i = 0; i < sizeof patterns / sizeof *patterns; i++)
-        if (fnmatch(patterns[i], key, 0) == 0)
-            return true;
-    if (fnmatch("*max-size", key, 0) == 0)
-        return !option_parse_size(value, &number) || number < FILE_BYTES_MIN;
-    if (fnmatch("*max-file", key, 0) == 0)
-        return !option_parse_size(value, &number) || number > FILES_MAX;
-    return !strcmp(key, "mode") && strcmp(value, "blocking") != 0;
-}
-
-/* The engine handles logs outside of the task's limits, and even after its end. So an
- * untrusted job chooses neither a log server nor the amount of this work. */
-static int logging_check_untrusted(struct nomad_task *task, const struct config *config,
-                                   const struct engine_rights *rights)
-{
-    const char *driver = *rights->log_driver ? rights->log_driver : "json-file",
-               *address = "";
-    bool is_splunk = !strcmp(driver, "splunk");
-    bool has_server = is_splunk || !strcmp(driver, "fluentd") || !strcmp(driver, "gelf");
-    char address_key[32];
-
-    if (!config->logging || task_is_trusted(task, rights) ||
-        log_value_is_listed(rights, driver))
-        return 0;
-    snprintf(address_key, sizeof address_key, "%.16s-%s", driver,
-             is_splunk ? "url" : "address");
-    for (uint32_t i = 0; i < config->logging->config.n; i++) {
-        const char *key = config->logging->config.k[i],
-                   *value = config->logging->config.v[i];
-
-        if (!strcmp(key, address_key))
-            address = value;
-        if (log_option_burdens_engine(key, value))
-            return nomad_fail(task, -EPERM,
-                              "the log option \"%s\" with this value can exhaust the "
-                              "engine: remove it, set it in the "
-                              "logging block of the agent's plugin \"docker\", or add "
-                              "\"%s\" to its allow_log_drivers",
-                              key, driver);
-    }
-    if (*address ? log_value_is_listed(rights, address) : !has_server)
-        return 0;
-    return nomad_fail(
-        task, -EPERM,
-        "the log server is not allowed: write its address in the logging block, and add "
-        "this address to allow_log_drivers of the agent's plugin \"docker\"");
-}
-
 /* Checks the log drivers that use the identity of the node in its cloud. */
 static int log_driver_check_identity(struct nomad_task *task, const char *log_driver)
 {
@@ -909,8 +844,6 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
     body_set_devices(task, config, host);
     if (r == 0)
         r = log_driver_check_identity(task, rights.log_driver);
-    if (r == 0)
-        r = logging_check_untrusted(task, config, &rights);
     if (r == 0 && !engine_has_recursive_read_only(task->instance))
         r = rights_check_read_only(task, &rights, job_can_mount_host(task));
     if (r == 0)

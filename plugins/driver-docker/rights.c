@@ -37,6 +37,12 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
 
     if (logging)
         rights.log_driver = *logging->type ? logging->type : logging->driver;
+    rights.is_untrusted = !task_is_trusted(task, &rights);
+    /* A job can listen at the default address of Fluentd. Other drivers have none. */
+    rights.has_default_log_server = !strcmp(rights.log_driver, "fluentd");
+    for (uint32_t i = 0; logging && i < logging->config.n; i++)
+        if (!strcmp(logging->config.k[i], "fluentd-address"))
+            rights.has_default_log_server = false;
     return rights;
 }
 

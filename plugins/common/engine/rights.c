@@ -718,6 +718,15 @@ static int sysctl_check(const struct option_value *value)
     return 0;
 }
 
+static int log_server_refuse(struct nomad_task *task)
+{
+    return nomad_fail(task, -EPERM,
+                      "the log server is not allowed: write its address in the logging "
+                      "block, and add this address to allow_log_drivers of the agent's "
+                      "plugin \"%s\"",
+                      nomad_plugin.name);
+}
+
 static int log_driver_check(const struct option_value *value)
 {
     /* These drivers use neither the node's cloud identity nor a plugin of the engine. */
@@ -726,8 +735,11 @@ static int log_driver_check(const struct option_value *value)
                                          "none",     "splunk",    "syslog" };
     const char *driver = value->rights->log_driver;
 
-    if (names_contain(plain, sizeof plain / sizeof *plain, driver) ||
-        list_contains(&value->rights->allow_log_drivers, driver))
+    if (list_contains(&value->rights->allow_log_drivers, driver))
+        return 0;
+    if (value->rights->is_untrusted && value->rights->has_default_log_server)
+        return log_server_refuse(value->task);
+    if (names_contain(plain, sizeof plain / sizeof *plain, driver))
         return 0;
     if (driver[strspn(driver, LETTERS DIGITS "_-./:@")])
         return nomad_fail(value->task, -EINVAL,
@@ -796,6 +808,50 @@ static bool log_size_is_within(const char *text, int64_t limit)
     return option_parse_size(text, &size) && size >= 0 && size <= limit;
 }
 
+enum log_values {
+    LOG_NO_VALUE,
+    LOG_ANY_VALUE,
+    LOG_BLOCKING, /* The limit of the other mode does not count empty lines. */
+    LOG_FEW_FILES,
+    LOG_LARGE_FILE,
+    LOG_LISTED_ADDRESS, /* an entry of allow_log_drivers */
+};
+
+static const struct log_option {
+    const char *key;
+    enum log_values untrusted;
+} log_options[] = {
+#include "common/engine/log_options.tbl.h"
+};
+
+static const struct log_option *log_option_find(const char *key)
+{
+    for (size_t i = 0; i < sizeof log_options / sizeof *log_options; i++)
+        if (!strcmp(log_options[i].key, key))
+            return &log_options[i];
+    return NULL;
+}
+
+/* Returns true if an untrusted job can set this value without allow_log_drivers. */
+static bool log_value_is_bounded(const struct log_option *option, const char *text)
+{
+    enum { FILE_BYTES_MIN = 100 << 10, FILES_MAX = 100 };
+    int64_t bytes;
+
+    switch (option->untrusted) {
+    case LOG_ANY_VALUE:
+        return true;
+    case LOG_BLOCKING:
+        return !strcmp(text, "blocking");
+    case LOG_FEW_FILES:
+        return log_size_is_within(text, FILES_MAX);
+    case LOG_LARGE_FILE:
+        return option_parse_size(text, &bytes) && bytes >= FILE_BYTES_MIN;
+    default:
+        return false;
+    }
+}
+
 /* This reason is a mistake of the job, which no permission repairs. */
 static const char log_number_missing[] = "is invalid: write a number, such as \"4\"";
 
@@ -813,12 +869,9 @@ static const char *log_option_get_risk(const char *key, const char *text)
         { "max-buffer-size", 128 << 20, "is not a size of at most 128m" },
         { "max-file", 10000, "is not a number of at most 10000" },
     };
-    static const char *const known[] = {
-#include "common/engine/log_options.tbl.h"
-    };
     bool is_template = !strcmp(key, "tag") && strstr(text, "{{");
 
-    if (!names_contain(known, sizeof known / sizeof *known, key))
+    if (!log_option_find(key))
         return "is unknown, or names a file of the node";
     if (strstr(key, "-address") && !log_address_is_network(text))
         return "is not a network address";
@@ -837,7 +890,8 @@ static int log_config_check(const struct option_value *value)
     const struct engine_rights *rights = value->rights;
     const char *driver = *rights->log_driver ? rights->log_driver : "json-file";
     const char *risk = log_option_get_risk(value->key, value->text);
-    bool is_address = strstr(value->key, "-address") || strstr(value->key, "-url");
+    const struct log_option *option = log_option_find(value->key);
+    bool is_address = option && option->untrusted == LOG_LISTED_ADDRESS;
 
     if (list_contains(&rights->allow_log_drivers, driver) ||
         (is_address && list_contains(&rights->allow_log_drivers, value->text)))
@@ -853,6 +907,10 @@ static int log_config_check(const struct option_value *value)
                           "syslog, GELF or Fluentd, or add the address to "
                           "allow_log_drivers of the agent's plugin \"%s\"",
                           value->key, nomad_plugin.name);
+    if (!risk && rights->is_untrusted && is_address)
+        return log_server_refuse(value->task);
+    if (!risk && rights->is_untrusted && !log_value_is_bounded(option, value->text))
+        risk = "can exhaust the engine with this value";
     if (!risk)
         return 0;
     if (risk == log_number_missing)

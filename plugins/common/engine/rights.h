@@ -47,6 +47,8 @@
 struct engine_rights {
     const char *engine; /* name for messages: "Docker" */
     bool hardened, allow_all_caps, has_named_networks;
+    bool is_untrusted; /* The rules for untrusted jobs in log_options.tbl.h apply. */
+    bool has_default_log_server;  /* The log driver connects to an address of its own. */
     enum privilege_gap privilege; /* for the namespace of the task */
     /* patterns for fnmatch(3) */
     nomad_strings allow_devices, allow_security_opts, allow_networks, allow_sysctls;

@@ -918,6 +918,17 @@ def test_podman_makes_no_volume_of_the_account_files():
         check_contains(node.run(image, script, namespace=namespace), SUCCESS)
 
 
+def test_untrusted_job_cannot_burden_the_logging_of_docker():
+    node, image = Node('docker'), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    for kind, options, result in (('json-file', 'mode = "non-blocking"', 'can exhaust the engine'), ('local', 'max-size = "1"', 'can exhaust the engine'),
+                                  ('fluentd', 'tag = "a"', 'the log server is not allowed'),
+                                  ('gelf', 'gelf-address = "udp://127.0.0.1:12201"', 'the log server is not allowed'),
+                                  ('json-file', 'max-size = "100k"\n max-file = "100"', SUCCESS)):
+        config = f'logging {{\n type = "{kind}"\n config {{\n {options}\n}}\n}}\n' + shell('true')
+        check_contains(node.run(image, config, namespace='team'), result)
+
+
 def test_podman_expands_few_exposed_ports():
     registry, node = Registry(), Node('podman')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
