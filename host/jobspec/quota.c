@@ -181,13 +181,18 @@ static int64_t pool_count_device(const struct quota_pool *pool, const char *name
     return 0;
 }
 
-bool quota_pool_fits_into(const struct quota_pool *pool, const struct quota_pool *other)
+bool quota_pool_fits_into(const struct nm_quota_limit *limit,
+                          const struct quota_pool *pool, const struct quota_pool *other)
 {
-    bool fits = nm_streq(pool->name, other->name);
+    const struct quota_bound region = bound_of_region(limit);
+    bool has_pools = region.limit && limit->region_limit->node_pools.n;
+    bool fits = !has_pools || nm_streq(pool->name, other->name);
 
-    for (size_t i = 0; i < NM_COUNT(dims); i++)
-        fits &=
-            *amount_at(&pool->sum, dims[i].need) <= *amount_at(&other->sum, dims[i].need);
+    for (size_t i = 0; region.limit && i < NM_COUNT(dims); i++)
+        if (has_pools || *bound_limit(&region, &dims[i]))
+            fits &= *amount_at(&pool->sum, dims[i].need) <=
+                    *amount_at(&other->sum, dims[i].need);
+    fits &= pool->sum.cores <= other->sum.cores; /* Cores also affect a limit for cpu. */
     for (uint32_t i = 0; i < pool->n_devices; i++)
         fits &= pool->device[i].n <= pool_count_device(other, pool->device[i].name);
     return fits;

@@ -35,9 +35,9 @@ struct quota_use {
 void quota_use_add(struct quota_use *use, const char *pool,
                    const struct resource_amounts *need, const struct nm_task_group *tg,
                    int sign);
-/* Returns true if both have the same node pool, and `pool` uses no more of any resource
- * or device than `other`. */
-bool quota_pool_fits_into(const struct quota_pool *pool, const struct quota_pool *other);
+/* Returns true if `pool` uses no more of the limit than `other`, in each resource. */
+bool quota_pool_fits_into(const struct nm_quota_limit *limit,
+                          const struct quota_pool *pool, const struct quota_pool *other);
 void quota_use_done(struct quota_use *use);
 
 /* Returns the limit for a region, or NULL. */

@@ -176,6 +176,16 @@ static size_t quota_list_predecessors(const struct sched_context *context, const
     return row ? 0 : count;
 }
 
+/* Returns the version with which a replacement counts. A replacement in the version of
+ * its predecessor does not grow, so a waiting update must not block it. */
+static const struct nm_job *quota_select_version(const struct sched_context *context,
+                                                 const struct nm_job *job,
+                                                 const struct store_alloc *predecessor)
+{
+    return predecessor->job && predecessor->job->version == job->version ? context->job
+                                                                         : job;
+}
+
 /* Returns what the replacements of this group and version of the job can ignore. */
 static struct quota_use *quota_get_replaced(struct sched_context *context,
                                             const struct nm_job *job, const char *group)
@@ -213,7 +223,7 @@ void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
     size_t count = quota_list_predecessors(context, id, rows);
 
     for (size_t i = 0; i < count; i++)
-        quota_ignore_alloc(context, job, rows[i]);
+        quota_ignore_alloc(context, quota_select_version(context, job, rows[0]), rows[i]);
 }
 
 static bool alloc_fits_into(struct sched_context *context, const struct store_alloc *row,
@@ -224,7 +234,7 @@ static bool alloc_fits_into(struct sched_context *context, const struct store_al
 
     store_usage_count(&use, row, 1, &context->v->groups);
     store_usage_count(&other_use, other, 1, &context->v->groups);
-    fits = quota_pool_fits_into(use.pool, other_use.pool);
+    fits = quota_pool_fits_into(context->quota->limit, use.pool, other_use.pool);
     quota_use_done(&use);
     quota_use_done(&other_use);
     return fits;
@@ -371,12 +381,9 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
         return true;
     }
     assert(quota->limit && quota->n);
-    /* A replacement in the version of its predecessor does not grow, so a waiting update
-     * must not block it. */
-    if (count && predecessors[0]->job && predecessors[0]->job->version == job->version)
-        job = context->job;
     if (count)
-        one.replaced = replaced = quota_get_replaced(context, job, tg->name);
+        one.replaced = replaced = quota_get_replaced(
+            context, quota_select_version(context, job, predecessors[0]), tg->name);
     quota_count_predecessors(context, replaced, predecessors, count, 1);
     quota_find_exceeded(quota->limit, quota->use, quota->n, &one, context->arena,
                         &metric->quota_exhausted);

@@ -223,17 +223,25 @@ static void each_dimension_decides_whether_a_use_fits(void **state)
                                       .sum = { .memory = 10, .memory_max = 10 },
                                       .device = &gpu,
                                       .n_devices = 1 };
+    struct nm_node_pool_limit pool_limit = { .node_pool = "a" };
     struct quota_pool other = small;
+    struct world world;
 
     (void)state;
+    world_init(&world);
     other.sum.memory_max = 1000;
-    assert_true(quota_pool_fits_into(&small, &other));
-    assert_false(quota_pool_fits_into(&other, &small));
+    assert_true(quota_pool_fits_into(world.limit, &other, &small));
+    world.limit->region_limit->memory_max_mb = 2000;
+    assert_true(quota_pool_fits_into(world.limit, &small, &other));
+    assert_false(quota_pool_fits_into(world.limit, &other, &small));
     other.device = &fpga;
-    assert_false(quota_pool_fits_into(&small, &other));
+    assert_false(quota_pool_fits_into(world.limit, &small, &other));
     other = small;
     other.name = "b";
-    assert_false(quota_pool_fits_into(&small, &other));
+    assert_true(quota_pool_fits_into(world.limit, &small, &other));
+    nm_list_push(world.arena, &world.limit->region_limit->node_pools, &pool_limit);
+    assert_false(quota_pool_fits_into(world.limit, &small, &other));
+    world_done(&world);
 }
 
 static void storage_limits_are_read(void **state)
