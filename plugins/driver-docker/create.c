@@ -647,6 +647,9 @@ static void body_set_logging(struct nomad_task *task, const struct config *confi
         json_object_update_missing_new(
             options, json_pack("{s:s,s:s}", "max-file", "2", "max-size",
                                json_object_size(options) ? "500m" : "2m"));
+    /* Without a mode, the local cache of a log driver has the non-blocking buffer. */
+    if (task_get_rights(task, config).is_untrusted && !json_object_get(options, "mode"))
+        json_object_set_new(options, "mode", json_string("blocking"));
     json_object_set_new(host, "LogConfig",
                         json_pack("{s:s,s:o}", "Type", type, "Config", options));
 }

@@ -3,21 +3,22 @@
  * the node. rights.c checks the values of addresses, templates, patterns and sizes.
  *
  * The second column has the values that an untrusted job can set. The engine handles logs
- * outside of the task's limits, and even after the task has terminated. */
+ * outside of the task's limits, and even after the task has terminated. It copies the
+ * tag, and the selected variables and labels, into each line. */
 { "cache-compress", LOG_ANY_VALUE },
 { "cache-disabled", LOG_ANY_VALUE },
 { "cache-max-file", LOG_FEW_FILES },
 { "cache-max-size", LOG_LARGE_FILE },
 { "compress", LOG_ANY_VALUE },
-{ "env", LOG_ANY_VALUE },
-{ "env-regex", LOG_ANY_VALUE },
-{ "labels", LOG_ANY_VALUE },
-{ "labels-regex", LOG_ANY_VALUE },
+{ "env", LOG_NO_VALUE },
+{ "env-regex", LOG_NO_VALUE },
+{ "labels", LOG_NO_VALUE },
+{ "labels-regex", LOG_NO_VALUE },
 { "max-buffer-size", LOG_ANY_VALUE },
 { "max-file", LOG_FEW_FILES },
 { "max-size", LOG_LARGE_FILE },
 { "mode", LOG_BLOCKING },
-{ "tag", LOG_ANY_VALUE },
+{ "tag", LOG_SHORT_TEXT },
 { "fluentd-address", LOG_LISTED_ADDRESS },
 { "fluentd-async", LOG_NO_VALUE },
 { "fluentd-async-connect", LOG_NO_VALUE },
@@ -38,11 +39,11 @@
 { "splunk-format", LOG_ANY_VALUE },
 { "splunk-gzip", LOG_ANY_VALUE },
 { "splunk-gzip-level", LOG_ANY_VALUE },
-{ "splunk-index", LOG_ANY_VALUE },
+{ "splunk-index", LOG_SHORT_TEXT },
 { "splunk-index-acknowledgment", LOG_ANY_VALUE },
 { "splunk-insecureskipverify", LOG_ANY_VALUE },
-{ "splunk-source", LOG_ANY_VALUE },
-{ "splunk-sourcetype", LOG_ANY_VALUE },
+{ "splunk-source", LOG_SHORT_TEXT },
+{ "splunk-sourcetype", LOG_SHORT_TEXT },
 { "splunk-token", LOG_ANY_VALUE },
 { "splunk-url", LOG_LISTED_ADDRESS },
 { "splunk-verify-connection", LOG_ANY_VALUE },

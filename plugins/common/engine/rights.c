@@ -814,6 +814,7 @@ enum log_values {
     LOG_BLOCKING, /* The limit of the other mode does not count empty lines. */
     LOG_FEW_FILES,
     LOG_LARGE_FILE,
+    LOG_SHORT_TEXT,
     LOG_LISTED_ADDRESS, /* an entry of allow_log_drivers */
 };
 
@@ -832,6 +833,23 @@ static const struct log_option *log_option_find(const char *key)
     return NULL;
 }
 
+/* Returns true if the text stays short when the engine expands it as a template. */
+static bool log_text_is_short(const char *text)
+{
+    static const char *const fields[] = { "DaemonName", "FullID",    "ID",  "ImageFullID",
+                                          "ImageID",    "ImageName", "Name" };
+    bool is_short = strlen(text) <= 256;
+
+    for (; is_short && (text = strstr(text, "{{")); text++) {
+        char field[16];
+        int length = 0;
+
+        is_short = sscanf(text, "{{ .%15[A-Za-z] }}%n", field, &length) == 1 && length &&
+                   names_contain(fields, sizeof fields / sizeof *fields, field);
+    }
+    return is_short;
+}
+
 /* Returns true if an untrusted job can set this value without allow_log_drivers. */
 static bool log_value_is_bounded(const struct log_option *option, const char *text)
 {
@@ -843,6 +861,8 @@ static bool log_value_is_bounded(const struct log_option *option, const char *te
         return true;
     case LOG_BLOCKING:
         return !strcmp(text, "blocking");
+    case LOG_SHORT_TEXT:
+        return log_text_is_short(text);
     case LOG_FEW_FILES:
         return log_size_is_within(text, FILES_MAX);
     case LOG_LARGE_FILE:

@@ -922,11 +922,16 @@ def test_untrusted_job_cannot_burden_the_logging_of_docker():
     node, image = Node('docker'), Registry().add_image('plain')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     for kind, options, result in (('json-file', 'mode = "non-blocking"', 'can exhaust the engine'), ('local', 'max-size = "1"', 'can exhaust the engine'),
+                                  ('json-file', f'tag = "{"x" * 257}"', 'can exhaust the engine'), ('json-file', 'env = "A"', 'can exhaust the engine'),
+                                  ('json-file', 'tag = "{{.ContainerEnv}}"', 'can exhaust the engine'), ('json-file', 'tag = "{{.ImageName}}/{{ .ID }}"', SUCCESS),
                                   ('fluentd', 'tag = "a"', 'the log server is not allowed'),
                                   ('gelf', 'gelf-address = "udp://127.0.0.1:12201"', 'the log server is not allowed'),
                                   ('json-file', 'max-size = "100k"\n max-file = "100"', SUCCESS)):
         config = f'logging {{\n type = "{kind}"\n config {{\n {options}\n}}\n}}\n' + shell('true')
         check_contains(node.run(image, config, namespace='team'), result)
+    job_submit(node.agent, 'plain', f'image = "{image}"\n network_mode = "none"\n' + shell('exec sleep 600'), driver='docker', namespace='team')
+    container = node.agent.until(lambda: node.engine.run_client('ps', '-q').strip(), 'the container')
+    check_contains(node.engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container), 'mode:blocking')
 
 
 def test_podman_expands_few_exposed_ports():
