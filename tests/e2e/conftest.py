@@ -93,6 +93,7 @@ def test_get_time_limit(item):
     return item.get_closest_marker('timeout').args[0]
 
 
+@pytest.hookimpl(tryfirst=True)  # before the option -m reads the markers
 def pytest_collection_modifyitems(config, items):
     """Starts the tests with the longest time limits first, so that none of them runs alone at the end."""
     from lib import PACKAGE
@@ -100,6 +101,8 @@ def pytest_collection_modifyitems(config, items):
         marker = item.get_closest_marker('timeout')
         # With func_only, the alarm is raised in the sandbox, and shows where the test waits.
         item.add_marker(pytest.mark.timeout(marker.args[0] if marker else float(config.getini('timeout')), func_only=True), append=False)
+        if (cases := item.get_closest_marker('full_cases')) and item.callspec.id in cases.args:
+            item.add_marker(pytest.mark.full)
         if not PACKAGE and not item.get_closest_marker('quick'):
             item.add_marker(pytest.mark.skip(reason='needs root and the Debian package: run contrib/check --system'))
     items.sort(key=lambda item: (bool(item.get_closest_marker('alone')), -test_get_time_limit(item)))
@@ -149,9 +152,13 @@ def test_run_in_sandbox(item):
 
 def pytest_runtest_protocol(item):
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    before = os.times()
     with resources_reserve(item):
         reports = test_run_in_sandbox(item)
+    after = os.times()
+    processor_s = after.children_user + after.children_system - before.children_user - before.children_system
     for report in reports:
+        report.user_properties.append(('processor_seconds', f'{processor_s:.1f}'))
         if report.skipped and os.environ.get('CI') == 'true':
             report.outcome, report.longrepr = 'failed', f'continuous integration must not skip a test: {report.longrepr[-1]}'
         item.ihook.pytest_runtest_logreport(report=report)

@@ -212,6 +212,7 @@ def test_full_disk():
     agent.stop()
 
 
+@pytest.mark.full
 def test_many_connections():
     """Blocking queries cannot use all file descriptors: further ones are rejected, and other requests are answered."""
     files = 1024  # the least that the launcher accepts

@@ -250,6 +250,7 @@ def test_kill_rounds(victims, kills, user):
 
 
 @pytest.mark.parametrize('user', ['nomad', 'root'])
+@pytest.mark.full_cases('nomad')
 def test_dies_at_start(user):
     """If dockerd is killed when the program of a container starts, the program still runs once, and its exit code is known."""
     world = World(user=user)

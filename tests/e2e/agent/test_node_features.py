@@ -415,6 +415,7 @@ job "box" {
 '''
 
 
+@pytest.mark.full
 def test_image_is_pulled_before_the_stop():
     """The old container runs until the node has the new image."""
     with contextlib.closing(Engine()) as engine, web_server(Registry) as registry:

@@ -128,6 +128,7 @@ def test_recovered_task_keeps_the_attributes():
     assert (file.read_text(), agent.get('/v1/service/j')[0]['Tags']) == ('fra1 2', ['fra1'])
 
 
+@pytest.mark.full
 def test_metadata_service_answers_late():
     """Azure's service can refuse requests for 70 seconds. Without the name of its machine, a node ignores all Scheduled Events."""
     agent, documents = Agent(), {}
@@ -153,6 +154,7 @@ SLOW_END = '''job "slow" {
 }'''
 
 
+@pytest.mark.full
 def test_azure_deletion_is_approved_after_the_last_task():
     agent, events, approvals, path = Agent(), [], [], '/scheduledevents?api-version=2020-07-01'
     documents = {'/instance/?api-version=2019-06-04&format=json': {'compute': {'vmId': 'id7', 'name': 'vm'}}, path: {'Events': events}}

@@ -7,6 +7,8 @@ import re
 import shutil
 import subprocess
 
+import pytest
+
 from lib import BUILD, ROOT, Agent, PlainAgent, check_contains, check_equal, process_find_children
 
 FILES = pathlib.Path('/srv/examples')
@@ -107,6 +109,7 @@ def test_new_plugins_are_usable_after_a_reload():
     check_contains(agent.cli('plugin', 'status', '-type=agent'), 'the plugin file was removed')
 
 
+@pytest.mark.full
 def test_plugin_adds_a_template_function():
     """A task waits for the plugin, and restarts when the result changes. The argument cannot select another namespace."""
     def submit(name, text):

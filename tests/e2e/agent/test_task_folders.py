@@ -279,6 +279,7 @@ def agent_expect_refusal(agent, as_root, reason):
     agent.start()
 
 
+@pytest.mark.full
 def test_user_of_the_agent_changes_only_without_allocations():
     """Follows "Change the agent's user" in docs/guide/security/hardening.md in both directions."""
     agent = Agent().start()

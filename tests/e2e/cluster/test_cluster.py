@@ -136,6 +136,7 @@ def test_servers_join_and_leave():
     c.wait_until_settled(2)
 
 
+@pytest.mark.full
 def test_dead_servers_are_removed():
     """Autopilot removes a killed leader. Its machine returns with an empty disk, as a new server."""
     c = Cluster().start()
@@ -218,6 +219,7 @@ def test_newer_servers_replace_older():
     c.wait_until_settled(3)
 
 
+@pytest.mark.full
 def test_zones_are_upgraded_one_by_one():
     """The servers of three zones are replaced one by one by a newer version, while a caller writes. The new servers vote only when all
     zones have one. Afterward, a spare server replaces the killed voter of its zone. No acknowledged write is lost."""
@@ -498,6 +500,7 @@ def test_restarted_server_accepts_tokens():
         late.until(reports_no_leader, f'{path} reports that there is no leader')
 
 
+@pytest.mark.full
 def test_gossip_keys_wait_for_absent_server():
     """Changes of the gossip key are rejected while a server is down that they would lock out. 'server force-leave'
     removes a failed server at once."""

@@ -13,5 +13,6 @@ def scenario_mark(scenario):
 
 
 @pytest.mark.parametrize('scenario', [scenario_mark(scenario) for scenario in SCENARIOS])
+@pytest.mark.full_cases('reconcile_strategies', 'leader_of_five_cut_off')
 def test_fault(scenario, chance):
     print(scenario(chance))

@@ -158,6 +158,7 @@ service_prefix "" { policy = "write" }
     return consul, consul.call('PUT', 'acl/token', {'Policies': [{'Name': 'agents'}]})['SecretID']
 
 
+@pytest.mark.full
 def test_found_in_consul():
     """Three servers and a client find each other through Consul, which also has their health and is informed when they stop."""
     consul, token = consul_start()

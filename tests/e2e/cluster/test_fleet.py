@@ -47,6 +47,7 @@ def test_rows_of_small_changes():
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_day_writes_its_page(tmp_path):
     page = tmp_path / 'page.md'
     page.write_text('<!-- begin of the results -->\nobsolete\n<!-- end of the results -->\n![chart](chart.svg)\n')

@@ -5,6 +5,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from lib import check_equal
 from lib.installed import cluster_start
 
@@ -43,6 +45,7 @@ def servers_in_use(client, servers):
     return [server for server in servers if any(peer.endswith(f':{server.rpc}') for peer in peers)]
 
 
+@pytest.mark.full
 def test_late_success_does_not_hide_a_failed_check():
     SHARED.mkdir(parents=True)
     SHARED.chmod(0o777)

@@ -259,6 +259,7 @@ def disks_failures_and_balance(c):
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize('steps', [order_and_queues, secret_is_rolled_out_and_reverted, artifacts_are_prefetched, artifacts_are_watched,
                                    disks_failures_and_balance])
+@pytest.mark.full_cases('artifacts_are_watched', 'disks_failures_and_balance')
 def test_features_outlast_leaders(steps):
     with web_server(Source) as address:
         cluster = Cluster(address)

@@ -101,6 +101,7 @@ def move_job(east):
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.full
 def test_another_region_runs_the_allocations():
     west, east, north = agents_start()
     east.cli('job', 'run', east.job_file(JOB % {'seconds': 1000}))
@@ -331,6 +332,7 @@ def test_failover_while_canaries_wait():
 
 
 @pytest.mark.parametrize('action', ['pause', 'fail'])
+@pytest.mark.full_cases('fail')
 def test_standby_region_runs_the_released_version(action):
     west, east, north = agents_start()
     job = JOB.replace('count = 1', 'count = 0').replace('count = 3', 'count = 2').replace('update {', 'update {\ncanary = 1')

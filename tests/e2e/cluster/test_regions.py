@@ -256,6 +256,7 @@ def test_region_becomes_authoritative():
 
 
 @each_size
+@pytest.mark.full
 def test_what_all_share_is_written_in_one(server_count):
     """Policies, roles, global tokens, login methods, quotas, namespaces and node pools are written in the authoritative region,
     and replicated to the others."""

@@ -590,6 +590,7 @@ def test_reason_of_failed_deployment(agent):
 
 
 @pytest.mark.parametrize('other_group', ['', UNPLACED_GROUP], ids=['alone', 'beside_a_worse_fault'])
+@pytest.mark.full_cases('beside_a_worse_fault')
 def test_reason_of_unhealthy_deployment(agent, other_group):
     """The tasks run, but a check of their service fails: 'job run' and 'job status' print the result of the check."""
     service = '''network {
@@ -1208,6 +1209,7 @@ def test_system_job_without_nodes(agent):
         raise Failure(f'the output shows the deployment of the earlier version: {output}')
 
 
+@pytest.mark.full
 def test_job_with_failed_deployment(agent):
     """After a failed deployment, allocations are not rescheduled: hints contain the command that starts the job again."""
     go, way = agent.dir / 'go', 'nomad job eval -force-reschedule back\n'
@@ -1226,6 +1228,7 @@ def test_job_with_failed_deployment(agent):
     check_lacks(cli_with_hints(agent, 'job', 'status', 'back'), way)
 
 
+@pytest.mark.full
 def test_planned_attempt_after_failed_deployment(agent):
     """An attempt is planned in an hour, but rejects the config place because the deployment has failed: hints contain the command that starts
     the job again, and the output of the task."""

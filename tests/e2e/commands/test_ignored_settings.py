@@ -4,6 +4,8 @@ import functools
 import json
 import re
 
+import pytest
+
 from lib import ROOT, Agent, check_contains
 
 
@@ -182,6 +184,7 @@ CONDITIONS = [
 ]
 
 
+@pytest.mark.full
 def test_settings_of_the_agent_with_a_condition():
     agent, printed = Agent(), ''
     path = agent.dir / 'conditions.hcl'

@@ -274,6 +274,7 @@ def check_configurations(w):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_job_files_run():
     """The agent protects the port of Loki, and has the guide's option that opens it."""
     page = (ROOT / 'docs/guide/jobs/examples.md').read_text()
@@ -364,6 +365,7 @@ class Repository:
         self.world.agent.until(lambda: self.releases() == sorted(expected), f'instances with the releases {expected}')
 
 
+@pytest.mark.full
 def test_pipelines_deploy_canaries():
     """Each pipeline checks, starts a canary, promotes it after the approval, and stops a canary that is rejected."""
     platform = Platform()

@@ -153,6 +153,7 @@ def plain_agent_create(**options):
 
 @pytest.mark.timeout(480)
 @pytest.mark.parametrize('page', [page for page in PAGES if page not in ('from-nomad', 'hardening')])
+@pytest.mark.full_cases('web-application', 'from-compose', 'services', 'updates', 'examples')
 def test_page(page):
     agent = installed_agent_create()
     reader = Reader(page, agent).agent_start()
@@ -163,6 +164,7 @@ def test_page(page):
 @pytest.mark.timeout(480)
 @pytest.mark.parametrize('page', ['install', 'shop', *(pytest.param(page, marks=pytest.mark.full)
                                                        for page in ('web-application', 'from-compose', 'from-kubernetes'))])
+@pytest.mark.full_cases('shop')
 def test_page_with_dev_agent(page):
     """These pages also show how to start an agent with -dev."""
     option = re.search(r'^nomad agent (-dev\S*)$', PAGES[page].read_text(), re.M)[1]

@@ -294,6 +294,7 @@ def client_restart_with_empty_servers(client, text='the servers have no jobs and
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_page_about_migration():
     cluster = NomadCluster(1, ['dc1', 'spare']).start_servers().start_clients()
     work = Work(cluster)

@@ -43,6 +43,7 @@ def site_build(site):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_strict_build(tmp_path):
     pages = site_build(tmp_path)
     assert len(pages) > len(list((ROOT / 'docs').rglob('*.md')))

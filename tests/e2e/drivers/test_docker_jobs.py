@@ -226,6 +226,7 @@ ONE = '''job "one" {
 }'''
 
 
+@pytest.mark.full
 def test_task_follows_the_network_that_it_joins(agent, engine):
     def task_new(name, mode):
         script = 'trap exit INT TERM; sleep 600 & wait'
@@ -505,6 +506,7 @@ def test_batch_task_completes_without_agent(is_busy):
 
 
 @pytest.mark.parametrize('bridge', [False, True])
+@pytest.mark.full_cases('True')
 def test_engine_restarts_without_agent(bridge):
     engine = Engine(bridge=bridge).start(live_restore=False)
     engine.create_image('web:1')
@@ -545,6 +547,7 @@ def test_unknown_result_waits_for_operator():
 
 
 @pytest.mark.parametrize('machine_restarts', [False, True])
+@pytest.mark.full_cases('False')
 def test_containers_are_pruned_without_agent(agent, engine, machine_restarts):
     for kind in 'service', 'batch':
         agent.cli('job', 'run', '-detach', agent.job_file(NO_RESTARTS % {'kind': kind}))
@@ -647,6 +650,7 @@ def test_agent_that_cannot_mount(engine):
 
 
 @pytest.mark.parametrize((), [pytest.param(marks=pytest.mark.engines(kind), id=kind) for kind in ('machine', 'current')])
+@pytest.mark.full
 def test_errors_of_the_engine():
     """Errors of the real engine begin with cause and remedy, and do not contain its layers."""
     engine = Engine(bridge=True).start()

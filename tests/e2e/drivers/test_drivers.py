@@ -524,12 +524,14 @@ def checks_run(driver, *checks):
 
 
 @pytest.mark.parametrize('driver', DRIVERS)
+@pytest.mark.full_cases('script')
 def test_task_life(driver):
     checks_run(driver, task_output_and_exit_code, task_usage_is_measured, memory_limit_applies, cpu_share_applies, worker_dies, agent_dies,
                peer_dies, task_is_killed_after_timeout)
 
 
 @pytest.mark.parametrize('driver', table_get_drivers('commands_in_task'))
+@pytest.mark.full_cases('script')
 def test_task_control(driver):
     checks_run(driver, commands_in_task, signal_reaches_task, memory_kill_is_reported)
 
@@ -541,6 +543,7 @@ def test_reserved_core(driver):
 
 
 @pytest.mark.parametrize('name', table_get_drivers('plugin_passes_conformance'))
+@pytest.mark.full_cases('script', 'kubernetes')
 def test_plugin_passes_conformance(name):
     """The plugin passes the conformance test of the SDK, which needs no running agent."""
     driver = DRIVERS[name]()

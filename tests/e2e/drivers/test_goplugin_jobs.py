@@ -99,6 +99,7 @@ def driver_pid_read(agent):
 LOOP = 'trap "echo signalled" USR1; echo $$; while :; do sleep 0.1; done'
 
 
+@pytest.mark.full
 def test_command_with_unread_input_is_canceled():
     agent = agent_configure().start()
     job_submit(agent, 'j', 'exec sleep 600')
@@ -241,6 +242,7 @@ def test_plugins_pass_conformance():
           'script (string, required), level (number), fail (string), set { name (string, required), value (string, required) }')
 
 
+@pytest.mark.full
 def test_task_gets_device():
     """A task gets a healthy device that matches its constraint, and the agent has its statistics.
     Reports of the plugins expire while their streams fail, and return afterward."""

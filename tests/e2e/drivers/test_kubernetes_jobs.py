@@ -365,6 +365,7 @@ def test_killed_in_start(world):
 
 
 @clusters()
+@pytest.mark.full
 def test_server_away(world):
     """Pods and tasks continue while the API server is stopped, refuses requests, and ends watches."""
     world.job_submit('long', shell_config(COUNT))
@@ -704,6 +705,7 @@ def test_objects_live_as_long_as_the_job(world):
 
 
 @clusters()
+@pytest.mark.full
 def test_pods_of_a_lost_client(world):
     """Another client deletes the pod and the secrets of a lost client. The service of the job and the pods of other jobs stay."""
     agent, kube = world.agent, world.kube
@@ -778,6 +780,7 @@ EOT
 
 
 @clusters()
+@pytest.mark.full
 def test_changed_files(world):
     """Changed templates reach the running pod. A signal or a script waits until the pod has the changed file."""
     signal = 'change_mode = "signal"\n change_signal = "SIGHUP"'

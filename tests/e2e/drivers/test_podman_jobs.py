@@ -185,6 +185,7 @@ def test_copy_of_the_output_is_limited(podman, agent):
 
 
 @BOTH_VERSIONS
+@pytest.mark.full_cases('machine')
 def test_exit_without_conmon(podman, agent):
     """Podman reports a container as running for ever if its monitor was killed."""
     for name in 'stays', 'ends':

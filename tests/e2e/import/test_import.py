@@ -132,6 +132,7 @@ def agent_start(name):
 @pytest.mark.timeout(480)
 @pytest.mark.parametrize('name', [name if application.get('quick') else pytest.param(name, marks=pytest.mark.full)
                                   for name, application in APPLICATIONS.items()])
+@pytest.mark.full_cases('migration', 'hidden-files')
 def test_application(name):
     ethernet_create()
     engine = engine_start(APPLICATIONS[name].get('firewall', False))
@@ -148,6 +149,7 @@ def test_application(name):
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_values_belong_to_a_job_version():
     ethernet_create()
     engine = engine_start()
@@ -224,6 +226,7 @@ def test_service_that_has_ended_counts_as_started():
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_update_waits_behind_an_unchanged_step():
     ethernet_create()
     engine = engine_start()
@@ -245,6 +248,7 @@ def test_update_waits_behind_an_unchanged_step():
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_indirect_dependencies_do_not_block_a_start():
     """`setup` has ended when `db` becomes healthy. `warm` fails, but `web` requires only its start."""
     ethernet_create()
@@ -278,6 +282,7 @@ def test_indirect_dependencies_do_not_block_a_start():
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_conditions_mean_the_same_as_in_compose():
     """A service that has failed has started. Batch work is healthy only when its check passes."""
     ethernet_create()

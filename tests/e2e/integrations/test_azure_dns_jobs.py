@@ -160,6 +160,7 @@ def test_names_belong_to_namespaces():
     agent.close()
 
 
+@pytest.mark.full
 def test_lost_node():
     """The leader writes for clients that have no identity in Azure, and removes the records of a client that is lost."""
     azure = Azure()
@@ -187,6 +188,7 @@ def test_lost_node():
 
 
 @pytest.mark.parametrize('end', ['stop', 'purge'])
+@pytest.mark.full_cases('purge')
 def test_disconnected_node(end):
     """The zone keeps an instance that can still work, until its job stops or its node is purged."""
     azure = Azure()
@@ -211,6 +213,7 @@ def test_disconnected_node(end):
     server.until(lambda: not zone.names(), 'an empty zone')
 
 
+@pytest.mark.full
 def test_disconnected_node_is_replaced():
     """The zone omits a disconnected instance when its replacement works, and has it again when the node returns."""
     azure = Azure()
@@ -283,6 +286,7 @@ def test_service_changes_provider():
     agent.close()
 
 
+@pytest.mark.full
 def test_restart_during_an_outage():
     """Only the service without records has a fault, although the last run of the agent had not noticed the outage."""
     def health(namespace):

@@ -19,6 +19,7 @@ def client_run(*command):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_go_client():
     with installation_folder('client-go') as folder:
         subprocess.run(['go', 'build', '-o', folder / 'walk', '.'], cwd=HERE / 'client_go', check=True)

@@ -224,6 +224,7 @@ def test_health_follows_the_end_of_a_named_task():
     health_wait(agent, 'served', "'healthy'")
 
 
+@pytest.mark.full
 def test_health_follows_maintenance():
     """The service has no check whose result could show the outage."""
     consul = Consul().start()
@@ -357,6 +358,7 @@ def test_refused_service_is_no_primary():
     agent.close()
 
 
+@pytest.mark.full
 def test_primary_on_a_client_of_nomad_has_a_variable_name():
     consul = Consul().start()
     agent = agent_start(consul)
@@ -516,6 +518,7 @@ def test_restart_of_consul_restarts_no_task(kind):
         consul.stop()
 
 
+@pytest.mark.full
 def test_no_result_is_overdue_while_consul_is_stopped():
     """The page becomes a pipe, so that the check has no result until its timeout. Each start of Consul loses its state."""
     consul = Consul().start()
@@ -813,6 +816,7 @@ def test_service_in_another_namespace(identity):
 
 
 @pytest.mark.parametrize('namespace', ['default', 'team'])
+@pytest.mark.full_cases('default')
 def test_equal_ids_in_another_namespace_have_no_effect(namespace):
     """IDs are unique only in a namespace. A task can register any of them in its own one."""
     consuls = {name: Consul().start() for name in ('other', *{'default', namespace})}
@@ -984,6 +988,7 @@ def test_consul_starts_after_the_agent():
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.full
 def test_consul_servers_are_late():
     """The Consul client of the node knows a healthy service before the Consul servers do: the service stays registered at
     its old provider until the servers return it."""
@@ -1007,6 +1012,7 @@ def test_consul_servers_are_late():
     agent.close()
 
 
+@pytest.mark.full
 def test_two_clusters_with_tls():
     """Services and templates use the one of two Consul clusters that their job selects, over TLS. `ssl` overrides http://."""
     consuls = Consul().start(), Consul().start()

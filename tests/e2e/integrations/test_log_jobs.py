@@ -162,6 +162,7 @@ def test_lines_wait_for_a_correction(sink):
         w.wait_for_lines(['line'])
 
 
+@pytest.mark.full
 def test_elasticsearch_receives_logs():
     """Elasticsearch stores a repeated line once. A line that it refuses does not delay the others. A line for which it is
     too busy is sent again."""

@@ -248,6 +248,7 @@ def test_token_is_renewed():
     agent.close()
 
 
+@pytest.mark.full
 def test_another_token():
     """A revoked token is replaced once. The task restarts, gets a signal, or neither, as its job says."""
     vault, agent = start_vault_and_agent()
@@ -416,6 +417,7 @@ def plugin_find_worker(agent, name):
     raise Failure(f'no process runs the plugin {name}')
 
 
+@pytest.mark.full
 def test_passwords_during_failures():
     """Passwords change while the agent, the plugin or Vault fails and returns. Each one reaches the task once, in order."""
     vault, agent = start_vault_and_agent(refresh='1s')

@@ -297,6 +297,7 @@ def test_new_start_while_the_proxy_confirms_no_removal():
     assert 'not confirmed' not in json.dumps(agent.get(f'/v1/allocation/{old}')['TaskStates'])
 
 
+@pytest.mark.full
 def test_routes_need_a_proxy_that_runs_and_has_loaded_them():
     """The proxy has no check, and its group has a second main task. It reports loaded routes as soon as a file exists."""
     program = ('import http.server, os\n'
@@ -353,6 +354,7 @@ def test_crash_loop_on_a_node_whose_clock_is_behind():
     health_wait(server, 'web', 'degraded', 'Task "t" fails', timeout=30)
 
 
+@pytest.mark.full
 def test_silent_node_degrades_while_it_is_ready():
     """A stopped process closes no connection, like a machine without power. The last two nodes are also servers."""
     servers, (client,) = cluster_start(3, 1, jobs=True, server_config='server {\n heartbeat_grace = "1h"\n}')
@@ -400,6 +402,7 @@ def node_find_server(node, servers):
 
 
 @pytest.mark.parametrize('role', ['follower', pytest.param('leader', marks=pytest.mark.full)])
+@pytest.mark.full
 def test_node_fails_together_with_its_server(role):
     cluster = Cluster(clients=2, server_config='server {\n heartbeat_grace = "1h"\n failover_heartbeat_ttl = "1h"\n}').start()
     survivor, doomed = cluster.clients
@@ -551,6 +554,7 @@ def test_drain_keeps_the_last_instance_while_another_node_is_absent():
     server.until(lambda: list_nodes('web') == {spare.name, absent.name}, 'the move', 60)
 
 
+@pytest.mark.full
 def test_crash_loop_through_new_allocations_is_down():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='sleep 5; exit 3')
@@ -615,6 +619,7 @@ def test_job_is_down_while_a_check_stops_its_hung_task():
     agent.kill()
 
 
+@pytest.mark.full
 def test_service_without_an_address_is_a_fault():
     """Updates in place add and remove the service. No deployment notices that it is missing."""
     agent = Agent().start()
@@ -766,6 +771,7 @@ def test_other_tasks_neither_hide_nor_cause_an_outage():
     health_wait(agent, 'sidecar', 'down')
 
 
+@pytest.mark.full
 def test_one_instance_must_pass_an_ignored_check():
     agent = Agent().start()
     os.makedirs('/srv/site/0')
@@ -960,6 +966,7 @@ def test_job_is_down_while_the_siblings_of_its_leader_end(lifecycle):
 
 
 @pytest.mark.parametrize('count', [1, 3])
+@pytest.mark.full
 def test_health_is_unknown_while_the_log_is_full(count):
     """The leader of three servers has space, but its followers have none."""
     def read_views(server):
@@ -1136,6 +1143,7 @@ def test_page_removes_the_deployment_of_a_purged_job():
 
 
 @pytest.mark.parametrize('fault', ['crash loop', 'absent node'])
+@pytest.mark.full_cases('crash loop')
 def test_broken_work_is_not_promoted_and_meets_no_dependency(fault):
     (server,), (client, other) = cluster_start(1, 2, server_config='server {\n heartbeat_grace = "1h"\n}')
     broken = pathlib.Path('/srv/broken')
@@ -1179,6 +1187,7 @@ def test_broken_work_is_not_promoted_and_meets_no_dependency(fault):
     server.until(lambda: server.cli('job', 'promote', '-detach', 'web') or True, 'the promotion')
 
 
+@pytest.mark.full
 def test_promotion_continues_after_a_brief_loss():
     """The paused scheduler lets the node return before it has marked the canary as lost."""
     (server,), (client, other) = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "2s"\n}')

@@ -73,6 +73,7 @@ def test_update_in_place_keeps_a_working_instance(change):
 
 
 @pytest.mark.parametrize('is_restart', [True, False], ids=['restart', 'stall'])
+@pytest.mark.full_cases('restart')
 def test_unwatched_time_does_not_end_a_deployment(is_restart):
     agent = Agent(config='server {\n min_heartbeat_ttl = "60s"\n}').start()
     answer_set(0, '200')
@@ -242,6 +243,7 @@ def test_failure_lasts_until_the_changed_check_has_a_result(change):
 
 
 @pytest.mark.parametrize('case', ['interval', 'interval-restart', 'path', 'name', 'restart'])
+@pytest.mark.full_cases('interval-restart', 'restart')
 def test_status_that_consul_has_not_checked_passes_no_update(case):
     change, name = {} if 'interval' in case else {'Path': '/new', 'InitialStatus': 'passing'}, 'renamed' if case == 'name' else 'web'
     agent = consul_agent_start()
@@ -335,6 +337,7 @@ def test_added_check_keeps_its_state_when_the_agent_restarts():
     assert not deployment_has_passed(agent)
 
 
+@pytest.mark.full
 def test_outage_of_consul_does_not_end_the_doubt():
     agent = consul_agent_start()
     task = task_with_status('int(self.headers.get("Status", 200))')

@@ -251,6 +251,7 @@ def test_node_checks_the_length_of_variables_before_the_stop():
 
 
 @pytest.mark.parametrize('driver', ['exec', 'docker', 'podman'])
+@pytest.mark.full_cases('podman', 'docker')
 def test_node_checks_the_size_of_the_process_before_the_stop(driver):
     resource.setrlimit(resource.RLIMIT_STACK, (8 << 20, resource.RLIM_INFINITY))
     config = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}
@@ -460,6 +461,7 @@ DRIVER_UPDATES = {
 
 
 @pytest.mark.parametrize('driver', DRIVER_UPDATES)
+@pytest.mark.full_cases('docker')
 def test_driver_checks_its_rules_before_the_stop(driver):
     config, valid = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}, {}
     late, missing = {'command': '${shell}', 'pid_mode': '${mode}'}, ({}, {'User': 'missing'})
@@ -772,6 +774,7 @@ def test_engine_checks_options_and_devices_before_the_stop():
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('podman')
 def test_engine_checks_targets_and_numbers_before_the_stop(driver):
     (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
     agent = Agent(config=f'plugin "{driver}" {{\n config {{\n allow_privileged = true\n volumes {{ enabled = true }}\n}}\n}}').start()
@@ -1024,6 +1027,7 @@ def test_program_that_cannot_be_executed_keeps_the_old_task(driver):
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full
 def test_program_among_the_secrets_keeps_the_old_container(driver):
     (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
     agent = Agent().start()
@@ -1172,6 +1176,7 @@ def test_podman_checks_users_and_programs_before_the_stop():
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full
 def test_engine_searches_path_and_working_directory_before_the_stop(driver):
     engine = (Engine() if driver == 'docker' else Podman()).start()
     root = engine.dir / 'tree'
@@ -1489,6 +1494,7 @@ def test_kept_instance_returns_to_its_version():
     check_old_version_returns('paused')
 
 
+@pytest.mark.full
 def test_kept_instance_survives_a_disconnection():
     (server,), clients = cluster_start(1, 2, server_config='server {\n min_heartbeat_ttl = "2s"\n heartbeat_grace = "3s"\n}')
     silent = clients[0]

@@ -11,6 +11,8 @@ import time
 import urllib.request
 from contextlib import closing, contextmanager
 
+import pytest
+
 from lib import Agent, Failure, check_contains, cluster_start, fail_unless, free_ports, process_is_alive
 from lib.azure import Azure
 from lib.azure_specification import specification_check
@@ -474,6 +476,7 @@ def test_interrupted_removal_returns_the_node():
     assert not removal.set['deleted'] and process_is_alive(removal.pid)
 
 
+@pytest.mark.full
 def test_failed_removal_respects_the_operator():
     """The policy undoes its own drain, but not the operator's later decision about the same node."""
     removal = Removal('1s')

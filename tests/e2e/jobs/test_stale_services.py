@@ -5,6 +5,8 @@ import pathlib
 import shutil
 import signal
 
+import pytest
+
 from lib import Agent
 from lib.hostile import job_submit, shell
 from lib.installed import cluster_start
@@ -52,6 +54,7 @@ def test_services_change_while_the_agent_is_stopped():
     health_wait(server, 'web', 'healthy: ')
 
 
+@pytest.mark.full
 def test_frozen_supervisor_neither_hides_nor_prevents_the_end_of_its_task():
     def pids_find(job):
         for path in pathlib.Path('/proc').glob('[0-9]*'):

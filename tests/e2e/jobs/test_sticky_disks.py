@@ -4,6 +4,8 @@ import signal
 import socket
 import time
 
+import pytest
+
 from lib import check_contains, check_equal, cluster_start, wait_until
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
@@ -202,6 +204,7 @@ def test_collection_follows_successors_that_never_started():
         check_data_arrives(server, name, alloc)
 
 
+@pytest.mark.full
 def test_retention_of_a_failed_service_begins_with_its_stop():
     (server,), _ = cluster_start(1, 1)
     group = STICKY.replace('sticky = true', 'sticky = true\nretain = "15s"') + NO_RESTART + NO_RESCHEDULE

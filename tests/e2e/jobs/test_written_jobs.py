@@ -13,6 +13,8 @@ import subprocess
 import threading
 import urllib.request
 
+import pytest
+
 from lib import Agent, Failure, fail_unless, free_ports
 from lib.consul import Consul
 from lib.engine import Engine
@@ -145,6 +147,7 @@ class World:
         self.close()
 
 
+@pytest.mark.full
 def test_jobs_with_containers():
     """Ports without a network block, port_map, a network block in a task, volumes, secrets."""
     with World() as w:

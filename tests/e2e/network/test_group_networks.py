@@ -134,6 +134,7 @@ def static_port(port):
     return {'Mode': 'bridge', 'ReservedPorts': [{'Label': 'http', 'To': 80, 'Value': port}]}
 
 
+@pytest.mark.full_cases('iptables')
 def test_stopping_job_gets_no_connections_of_next_job(each_firewall):
     """A job needs the port of a stopped job, while that job delays its end."""
     a = agent_start()
@@ -185,6 +186,7 @@ def iptables_flush_during_repair():
     path.chmod(0o755)
 
 
+@pytest.mark.full_cases('nft')
 def test_deleted_rules_are_restored(each_firewall):
     """After a reload of the firewall, the client writes each rule again, exactly once, and reports this."""
     def list_parts():
@@ -214,6 +216,7 @@ def test_hairpin_mode_reaches_the_kernel():
     check_equal(pathlib.Path('/sys/class/net', wire, 'brport/hairpin_mode').read_text(), '1\n')
 
 
+@pytest.mark.full
 def test_gateway_keeps_hardware_address():
     """The hardware address of the bridge does not change when allocations start and stop: tasks have it in their neighbor tables."""
     a = agent_start()
@@ -275,6 +278,7 @@ def test_datagrams_reach_new_version(each_firewall):
 
 
 @pytest.mark.parametrize('user', ['nomad', 'root'])
+@pytest.mark.full_cases('iptables-root', 'nft-root')
 def test_networks_after_restart(each_firewall, user):
     """After the agent was killed, allocations keep their networks, and a network without an allocation is removed. After a restart of
     the machine, networks are created again."""
@@ -459,6 +463,7 @@ def source_port_observe(netns, address, kind, port, datagrams=1):
         return source[1]
 
 
+@pytest.mark.full_cases('iptables')
 def test_groups_cannot_send_from_ports_of_services(each_firewall):
     """A group that sends from a port of the node receives the requests for that port. A hardened node prevents this, also on an
     existing bridge."""
@@ -633,6 +638,7 @@ def cni_list_rules():
 
 
 @pytest.mark.parametrize('user', ['nomad', 'root'])
+@pytest.mark.full_cases('nomad')
 def test_cni_network(user):
     """A group uses a CNI network of the operator's configuration."""
     path = '/usr/lib/cni'
@@ -715,6 +721,7 @@ def alloc_traces(a, ids):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_many_allocations():
     """After 200 allocations were started and stopped, none of their namespaces, firewall rules, mounts, control groups, addresses,
     processes or folders is left."""
@@ -747,6 +754,7 @@ def test_many_allocations():
     a.close()
 
 
+@pytest.mark.full_cases('nft')
 def test_operator_rules_apply(each_firewall):
     """The rules that networks.md shows block an address for tasks, and remain when the client removes its own rules
     and creates them again."""

@@ -592,6 +592,7 @@ def stopped_update_releases_the_ports(w):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize('firewall', ['iptables', pytest.param('nft', marks=pytest.mark.full)])
+@pytest.mark.full
 def test_public_addresses(firewall):
     if firewall == 'nft':
         iptables_remove()

@@ -76,6 +76,7 @@ def proxy_start(agent):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_route_shows_an_expired_certificate():
     """The clock jumps beyond the end of the certificate, and the node cannot write the renewed one."""
     def read_states():

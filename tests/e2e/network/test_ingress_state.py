@@ -5,6 +5,8 @@ import pathlib
 import ssl
 import subprocess
 
+import pytest
+
 from lib import Agent, check_equal, conda_install, traefik
 from lib.hostile import job_submit
 from lib.sandbox import MS_BIND, mount
@@ -39,6 +41,7 @@ def health_wait(agent, job, state, reason=''):
                 f'{job} is {state}: {reason}', timeout=60)
 
 
+@pytest.mark.full
 def test_proxy_without_routes_is_no_proxy():
     """Each process of the proxy reads the right folder only if a file exists."""
     agent, proxy = proxy_start('--providers.file.directory=$(test -e /alloc/data/loads && echo /secrets/ingress || echo /local)')

@@ -155,6 +155,7 @@ def certificate_of(address, roots, name='site.service.nomad'):
         return tls.getpeercert()
 
 
+@pytest.mark.full
 def test_certificates():
     """A task serves TLS with its certificate. Renewals continue after a restart of the agent, a new leader and rotations."""
     servers = servers_start(3)
@@ -653,6 +654,7 @@ job "api" {
 
 @pytest.mark.parametrize('task, health', [('connect-proxy-api', 'down: Proxy "connect-proxy-api" runs, but its certificate has expired'),
                                           ('t', 'degraded: A certificate has expired in task "t"')], ids=['proxy', 'task'])
+@pytest.mark.full_cases('task')
 def test_expired_certificate_is_a_fault(task, health):
     """The node cannot write the renewed certificates while the folder of the task is read-only."""
     server, = servers_start(1)

@@ -49,6 +49,7 @@ def value_choose(number, default):
     return f'{number}s' if default[:1].isdigit() else f'name{number}'
 
 
+@pytest.mark.full
 def test_each_variable_is_used():
     values = {name: value_choose(number, default) for number, (name, default) in enumerate(TABLES['nomad_integration_defaults'].items(), 301)}
     values |= CHOICES | {'metrics_interval': '7s'}
@@ -103,6 +104,7 @@ def test_fluentd_needs_a_key():
     assert 'could forge log lines' in role_run({'fluentd_image': 'fluentd'}, code=2)
 
 
+@pytest.mark.full
 def test_fluentd_runs_on_a_hardened_client():
     """The task listens on the plugin's port, and serves the key that it has received."""
     engine, agent = Engine().start(), Agent()

@@ -89,6 +89,7 @@ plugin "raw_exec" {
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.full
 def test_agent_container_restarts():
     """Tasks in containers continue when the container of the agent restarts. Tasks in this container restart."""
     engine = Engine().start()

@@ -60,6 +60,7 @@ def package_like_hashicorps(to):
 
 @pytest.mark.exclusive('systemd')
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_over_nomads_package():
     """The package replaces that of HashiCorp, and uses its configuration. An upgrade does not restart the agent if the new one
     cannot start."""

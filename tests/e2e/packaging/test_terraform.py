@@ -106,6 +106,7 @@ def test_modules_are_valid():
 
 
 @pytest.mark.parametrize('environment', sorted(path.stem for path in SOURCE.glob('environments/*.tfvars')))
+@pytest.mark.full
 def test_environment_is_planned(environment):
     resources = Terraform().plan(f'-var-file=environments/{environment}.tfvars')
     assert {group['name'].split('-')[-1] for group in resources.all('resource_group')} == {'network', 'compute', 'storage', 'security', 'monitoring'}
@@ -177,6 +178,7 @@ def test_firewall_in_region_without_zones():
     assert len(resources.all('subnet_route_table_association')) == 4 and not resources.all('public_ip')
 
 
+@pytest.mark.full
 def test_wrong_values_are_refused():
     wrong = {'name': 'a--b', 'address_space': '10.0.0.0/24', 'servers': 4, 'clients': {'initial': 1, 'min': 3, 'max': 10},
              'operator_addresses': ['203.0.113.7/32'], 'server_disk': {'type': 'UltraSSD_LRS'}, 'public_ports': [80], 'spot_clients': True,

@@ -115,6 +115,7 @@ def test_running_tasks_can_grow_beside_a_neighbor():
     resize_output(agent, 16, 'x' * 10000)
 
 
+@pytest.mark.full
 def test_growth_of_another_job_ends_no_task():
     agent = start_resizable(8, 1)
     agent.cli('var', 'put', 'nomad/jobs/victim', 'size=6', 'suffix=')
@@ -146,6 +147,7 @@ vault {
 }'''
 
 
+@pytest.mark.full
 def test_postponed_change_keeps_leases():
     vault = Vault().start()
     agent = start_resizable(8, 1, VAULT_CONFIG % vault.addr, variables='XYZ')

@@ -297,6 +297,7 @@ def test_team_cannot_fill_the_log():
     check_equal(sum(e.get('omitted_requests', 0) for e in events_read(path)), sum(refused.values()))
 
 
+@pytest.mark.full
 def test_logins_do_not_multiply_a_budget():
     agent, key = Agent(config=DEFAULT_AUDIT).start(node=False), Key('first')
     path, connection = agent.data / 'audit/audit.log', agent.connection()
@@ -328,6 +329,7 @@ def test_logins_do_not_multiply_a_budget():
     check_equal(login('b')[0], 200)
 
 
+@pytest.mark.full
 def test_team_does_not_use_up_the_budget_of_the_autoscaler():
     agent = Agent(config=DEFAULT_AUDIT + 'plugin "autoscaler" {}').start(node=False)
 

@@ -398,6 +398,7 @@ def test_unknown_settings():
 
 
 @pytest.mark.parametrize('count', [1, 3])
+@pytest.mark.full_cases('1')
 def test_leader_without_its_key_loses_no_node(count):
     def read_leaders():
         return [server for server in servers if server.get('/v1/agent/self')['stats']['nomad']['leader'] == 'true']

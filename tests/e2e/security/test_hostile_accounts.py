@@ -177,6 +177,7 @@ def lock_compile():
 
 
 @pytest.mark.parametrize('mounts', ['', 'volumes = ["../alloc/pipe:/alloc/etc/passwd"]'], ids=['running', 'starting'])
+@pytest.mark.full_cases('starting-docker', 'running-podman', 'starting-podman')
 def test_sidecar_keeps_no_task_alive(driver, mounts):
     node = TeamNode(driver)
     image = node.registry.add_image('lock', links=lock_compile() | {'etc/passwd': None})
@@ -191,6 +192,7 @@ def test_sidecar_keeps_no_task_alive(driver, mounts):
     assert not processes_find('/lock')
 
 
+@pytest.mark.full_cases('podman')
 def test_locked_pipes_block_no_driver(driver):
     node = TeamNode(driver)
     alloc = node.start_task(files=lock_compile())
@@ -219,6 +221,7 @@ def test_launcher_enters_only_containers_of_tasks(driver):
 
 
 @pytest.mark.parametrize('ending', ['stop', 'restart', 'timeout'])
+@pytest.mark.full_cases('timeout-podman', 'timeout-docker')
 def test_start_that_hangs_ends(driver, ending):
     node = TeamNode(driver, 'client_http_timeout = "20s"' if driver == 'podman' and ending == 'timeout' else '')
     image = node.registry.add_image('plain', links={'etc/passwd': None})
@@ -238,6 +241,7 @@ def test_start_that_hangs_ends(driver, ending):
     check_equal(node.engine.run_client('ps', '--all', '--quiet', '--filter', 'status=created'), '')
 
 
+@pytest.mark.full_cases('podman')
 def test_account_files_of_images(driver):
     node, large = TeamNode(driver), b'\n' * (2 << 20)
     refused = [{'links': {'etc/passwd': PIPE}},

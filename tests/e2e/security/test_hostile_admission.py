@@ -574,6 +574,7 @@ def test_registration_does_not_shrink_a_volume():
         assert (stored['PluginID'], stored['CapacityBytes']) == ('mkdir', 90 << 20)
 
 
+@pytest.mark.full
 def test_volumes_do_not_block_the_registration_of_a_node():
     agent = Agent().start()
     Team(agent)

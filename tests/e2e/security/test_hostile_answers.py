@@ -171,6 +171,7 @@ def idle_job_put(server, name, *groups, **members):
     server.put('/v1/jobs', {'Job': {'ID': name, 'Name': 'n', 'TaskGroups': groups} | members})
 
 
+@pytest.mark.full
 def test_long_list_is_refused_within_the_memory():
     """JSON needs six bytes for each of these characters. A short list is encoded on the loop, and a long one by a thread."""
     (server,), (client,) = server_start_small()
@@ -186,6 +187,7 @@ def test_long_list_is_refused_within_the_memory():
     assert len(server.get('/v1/jobs')) == 300
 
 
+@pytest.mark.full
 def test_autoscaler_reads_pages():
     (server,), _ = server_start_small('plugin "autoscaler" {}')
     for number in range(24):

@@ -39,6 +39,7 @@ def test_job_that_fills_the_disk_can_be_stopped():
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['package', 'root'])
+@pytest.mark.full_cases('root')
 def test_enforced_disk_keeps_writes_on_a_full_node(as_root):
     """The node has space for one such disk. An update needs the space of its predecessor."""
     agent = agent_create(as_root, DISK_SIZE)

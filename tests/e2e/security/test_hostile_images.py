@@ -186,6 +186,7 @@ def test_containers_have_only_standard_device_files(driver, is_newer):
 
 
 @pytest.mark.parametrize('driver', ENGINES)
+@pytest.mark.full_cases('podman')
 def test_update_to_refused_image_keeps_the_container(driver):
     def submit(image):
         login = 'auth { tls_verify = false }' if driver == 'podman' else ''
@@ -367,6 +368,7 @@ def test_private_image_is_withheld_after_a_crash(driver):
 
 
 @pytest.mark.parametrize('driver', ENGINES)
+@pytest.mark.full_cases('podman')
 def test_huge_labels_block_no_stop_and_no_image(driver):
     """The engine writes six bytes for each of these characters, so its answers exceed the limit of the driver."""
     registry, node, image = Registry(is_private=True), Node(driver), 'localhost/web:1'
@@ -416,6 +418,7 @@ def test_podman_needs_listed_registries_in_a_cloud():
 
 
 @pytest.mark.parametrize('file', ['containers/auth.json', '.docker/config.json'])
+@pytest.mark.full_cases('.docker/config.json')
 def test_login_of_podman_needs_a_listed_namespace(file, tmp_path, monkeypatch):
     for variable in 'HOME', 'XDG_RUNTIME_DIR':
         monkeypatch.setenv(variable, str(tmp_path))
@@ -609,6 +612,7 @@ def test_copier_has_the_checks_of_a_task():
 
 
 @pytest.mark.parametrize('target', ['/etc/hosts', '/etc/./resolv.conf', '/etc/other'])
+@pytest.mark.full_cases('/etc/./resolv.conf')
 def test_joined_network_makes_no_volume_writable(target):
     volume = pathlib.Path('/srv/volume')
     volume.write_text('original')
@@ -934,6 +938,7 @@ def test_untrusted_job_cannot_burden_the_logging_of_docker():
     check_contains(node.engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container), 'mode:blocking')
 
 
+@pytest.mark.full
 def test_podman_expands_few_exposed_ports():
     registry, node = Registry(), Node('podman')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})

@@ -101,6 +101,7 @@ def test_links_lead_no_container_outside(as_root, driver):
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('docker-root', 'podman-root')
 def test_container_gets_the_folder_that_was_checked(as_root, driver):
     """The sources of mounts are replaced at the worst time: after the driver has created the container, before the runtime mounts them."""
     agent = agent_create(as_root)
@@ -416,6 +417,7 @@ def test_task_cannot_redirect_paths_behind_bind_mounts(as_root):
     check_contains(volume_register(agent, 'late', '/srv/disk/f/inner', code=1), '"outer_volumes.namespaces"')
 
 
+@pytest.mark.full_cases('root')
 def test_hung_mount_does_not_block_the_agent(as_root):
     """A mount of FUSE whose program never answers hangs like NFS without a server."""
     os.makedirs('/srv/remote/share/data')
@@ -443,6 +445,7 @@ def test_hung_mount_does_not_block_the_agent(as_root):
         check_contains(failure_read(agent, 'other'), 'Exit Code: 7')
 
 
+@pytest.mark.full_cases('root')
 def test_hung_volume_does_not_block_other_tasks(as_root):
     """The launcher of the package looks up the path of each mount, for a start and for the check of an update."""
     os.makedirs('/srv/remote/data')

@@ -110,6 +110,7 @@ def test_watches_leave_streams_of_the_session():
     assert 'session shutdown' not in client.log.read_text()
 
 
+@pytest.mark.full
 def test_forwarded_queries_leave_streams_of_the_session():
     (server,), (client,) = cluster_start(1, 1, client_config='limits {\n http_max_conns_per_client = 0\n}')
     job_submit(server, 'old', SLEEP, kind='service')
@@ -182,6 +183,7 @@ def requests_open(stack, agent, path, count):
 
 
 @pytest.mark.parametrize('load', ['answers', 'logs', 'events'])
+@pytest.mark.full_cases('logs')
 def test_excess_of_one_user_ends_no_other_stream(load):
     limits = 'limits {\n http_max_conns_per_client = 0\n}'
     (server,), (client,) = cluster_start(1, 1, server_config=limits, client_config=limits)

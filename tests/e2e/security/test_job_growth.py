@@ -284,6 +284,7 @@ def test_failed_evaluation_is_a_fault():
     agent.until(lambda: 'The evaluation failed' not in read_health(), f'the end of the fault on {len(nodes)} nodes')
 
 
+@pytest.mark.full
 def test_waiting_jobs_delay_no_start_order_of_others():
     """Each check of a waiting job of the namespace `team` comes after the plans of that namespace."""
     agent, nodes = wide_cluster_start()

@@ -106,6 +106,7 @@ def test_old_engine_runs_only_trusted_namespaces(driver):
 
 
 @pytest.mark.engines('current')
+@pytest.mark.full
 def test_driver_follows_an_upgrade_and_a_downgrade(driver):
     runc_report_old_version()
     node = Node(driver)

@@ -46,6 +46,7 @@ class Silent(Newer):
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('podman')
 def test_stop_needs_no_engine(driver):
     engine = (Engine() if driver == 'docker' else Podman()).start()
     engine.create_image(NAME)
@@ -136,6 +137,7 @@ def test_stop_during_a_start_without_result(driver):
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('docker')
 def test_health_without_engine(driver):
     """The last known state of a task does not prove that it runs. The periodic fingerprint would take 30 seconds."""
     def health_wait(state, reason='', timeout=20):
@@ -270,6 +272,7 @@ def test_unwatched_restart_ends_a_task_with_another_address():
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('docker')
 def test_health_with_unreported_exit(driver):
     """The engine answers all other requests, so the driver stays usable."""
     def driver_read():

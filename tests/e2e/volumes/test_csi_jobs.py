@@ -548,6 +548,7 @@ def test_another_plugin_serves_storage_tasks():
 
 
 @pytest.mark.parametrize('driver', ['docker', 'raw_exec'])
+@pytest.mark.full_cases('docker')
 def test_volumes_and_snapshots(driver):
     """Jobs write and read a volume and a copy of its snapshot, while the agent and the plugin are killed."""
     agent = agent_start(driver)
@@ -742,6 +743,7 @@ def test_only_team_registers_storage():
     assert 'csi-register-plugin' in register('second')
 
 
+@pytest.mark.full
 def test_agent_killed_during_mounts():
     """The agent is killed while it mounts or releases a volume: afterwards the job runs or has stopped, and no mount is left."""
     agent = agent_start()

@@ -114,6 +114,7 @@ def test_task_gets_no_volume_whose_deletion_has_begun():
     assert 'is being deleted' in events
 
 
+@pytest.mark.full
 def test_folder_is_not_deleted_while_a_task_uses_its_second_name():
     agent = Agent().start()
     volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': 'db', 'PluginID': 'mkdir', 'Parameters': {'mode': '0777'}}})['Volume']
@@ -222,6 +223,7 @@ def test_forced_deletion_frees_no_quota():
     agent.cli(*deletion)
 
 
+@pytest.mark.full
 def test_large_volumes_survive_a_restart():
     """Together, their requests are larger than a record of the client's state can be."""
     agent = plugin_agent_start()

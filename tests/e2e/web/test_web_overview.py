@@ -47,6 +47,7 @@ def periodic_run(agent, exit_code):
     agent.until(lambda: all(job['Status'] == 'dead' for job in agent.get('/v1/jobs?prefix=backup/')), 'the end of the run')
 
 
+@pytest.mark.full
 def test_page_shows_the_past():
     """The page of a server shows the history, events, addresses and plugins of another machine, and then its loss."""
     (server,), (client,) = cluster_start(servers=1, clients=1)

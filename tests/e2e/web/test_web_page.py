@@ -9,6 +9,8 @@ import subprocess
 import time
 import urllib.request
 
+import pytest
+
 from lib import ROOT, Agent, Failure
 from lib.browser import ENTER, ESCAPE
 from lib.large import Large
@@ -338,6 +340,7 @@ SICK = """network {
     task "tick" {"""
 
 
+@pytest.mark.full
 def test_problems_are_marked():
     """Running jobs with a problem are marked in the list and on their page. On a phone, no table of a node is cut off."""
     agent = Agent().start()
@@ -622,6 +625,7 @@ WATCH = '''new MutationObserver(() => { if (!window.painted && document.querySel
     window.painted = -1, requestAnimationFrame(() => setTimeout(() => window.painted = performance.now())); }).observe(document, { subtree: true, childList: true })'''
 
 
+@pytest.mark.full
 def test_five_thousand():
     """Pages with 5000 allocations on 200 nodes need less than 200 ms of CPU time and 200 KB. The CPU time of the list of nodes is only
     printed, because it grows while the list polls its nodes."""

@@ -642,6 +642,7 @@ def pages_check(browser, ids, user, sizes, all_sizes):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize('all_sizes', [False, pytest.param(True, marks=pytest.mark.full)])
+@pytest.mark.full
 def test_every_page(all_sizes):
     """Each page works on a desktop and a phone, in both color schemes, for an operator and for a reader. Without a token, it offers a login."""
     agent = Agent().start()
