@@ -424,8 +424,8 @@ def test_indentation_does_not_multiply_a_job():
     for _ in range(20):
         value = [value]
     long_job_put(agent, {'command': 'c', 'args': value})
-    plain, pretty = (agent.open(f'/v1/job/long{query}').read() for query in ('', '?pretty'))
-    check_equal(pretty.strip(), plain.strip())
+    # The evaluation of the job can change its status between two reads.
+    agent.until(lambda: len({agent.open(f'/v1/job/long{query}').read().strip() for query in ('', '?pretty')}) == 1, 'equal answers')
     check_contains(agent.open('/v1/jobs?pretty').read().decode(), '\n        "ID": "long"')
 
 
