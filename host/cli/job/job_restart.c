@@ -55,16 +55,22 @@ static void restart_fail(struct job_restart *restart, const char *id, const char
 }
 
 /* ---- in place ---------------------------------------------------------------------- */
+/* Records the error of the last request. */
+static void restart_fail_task(struct job_restart *restart, const char *id,
+                              const char *task)
+{
+    restart_fail(restart, id, task, restart->cli->err.what);
+    if (strstr(restart->cli->err.what, "did not start again"))
+        restart->broken_count++;
+}
+
 static void restart_tasks(struct job_restart *restart, const char *id, const char *task)
 {
     bool all = cli_flag(restart->cli, "all-tasks");
     json_t *body = json_pack("{s:s, s:b}", "TaskName", nm_s(task), "AllTasks", all);
 
-    if (cli_put(restart->cli, body, NULL, "/v1/client/allocation/%s/restart", id) < 0) {
-        restart_fail(restart, id, task, restart->cli->err.what);
-        if (strstr(restart->cli->err.what, "did not start again"))
-            restart->broken_count++;
-    }
+    if (cli_put(restart->cli, body, NULL, "/v1/client/allocation/%s/restart", id) < 0)
+        restart_fail_task(restart, id, task);
     json_decref(body);
 }
 
@@ -115,19 +121,20 @@ static bool alloc_has_main_task(const json_t *job, const json_t *alloc,
     return false;
 }
 
-/* Restarts each pending task by its name, because a request without a name skips such
- * tasks. The state can be outdated, so only the node can decide. */
-static void alloc_restart_pending(struct job_restart *restart, const json_t *alloc)
+/* Restarts each task with this state by its name. The state can be outdated, so only the
+ * node can decide. Returns false if the node has refused all because they do not run. */
+static bool alloc_restart_by_name(struct job_restart *restart, const json_t *alloc,
+                                  enum nm_state state)
 {
     const char *id = json_text(alloc, "ID"), *name;
     struct cli *cli = restart->cli;
-    bool is_skipped = true;
+    bool is_accepted = false;
     json_t *task;
 
     json_object_foreach (json_member(alloc, "TaskStates"), name, task) {
         json_auto_t *body = json_pack("{s:s}", "TaskName", name);
 
-        if (!nm_state_is(json_text(task, "State"), NM_TASK_PENDING))
+        if (!nm_state_is(json_text(task, "State"), state))
             continue;
         if (cli_put(cli, body, NULL, "/v1/client/allocation/%s/restart", id) == 0)
             cli_print_event(cli, "    ", "Restarted task \"%s\" in allocation \"%s\"",
@@ -135,14 +142,26 @@ static void alloc_restart_pending(struct job_restart *restart, const json_t *all
         else if (strstr(cli->err.what, "Task not running"))
             continue;
         else
-            restart_fail(restart, id, name, cli->err.what);
-        is_skipped = false;
+            restart_fail_task(restart, id, name);
+        is_accepted = true;
     }
-    if (is_skipped)
-        cli_print_event(cli, "    ",
-                        "Skipping allocation \"%s\": its main tasks wait for their start",
-                        cli_id(cli, id));
-    restart->unstarted_count += is_skipped;
+    return is_accepted;
+}
+
+/* Restarts an allocation whose main tasks are pending. A request without a name would
+ * skip these tasks, or restart one that has just started without reporting it. */
+static void alloc_restart_pending(struct job_restart *restart, const json_t *alloc)
+{
+    struct cli *cli = restart->cli;
+
+    restart->has_restarted_helpers |=
+        alloc_restart_by_name(restart, alloc, NM_TASK_RUNNING);
+    if (alloc_restart_by_name(restart, alloc, NM_TASK_PENDING))
+        return;
+    cli_print_event(cli, "    ",
+                    "Skipping allocation \"%s\": its main tasks wait for their start",
+                    cli_id(cli, json_text(alloc, "ID")));
+    restart->unstarted_count++;
 }
 
 static void alloc_restart_in_place(struct job_restart *restart, const json_t *a)
@@ -150,7 +169,9 @@ static void alloc_restart_in_place(struct job_restart *restart, const json_t *a)
     const char *id = json_text(a, "ID");
 
     if (!restart->tasks_n && !cli_flag(restart->cli, "all-tasks") &&
-        alloc_has_only_pending_tasks(a)) {
+        (alloc_has_only_pending_tasks(a) ||
+         (alloc_has_main_task(restart->job, a, NM_TASK_PENDING) &&
+          !alloc_has_main_task(restart->job, a, NM_TASK_RUNNING)))) {
         alloc_restart_pending(restart, a);
     } else if (!restart->tasks_n) {
         cli_print_event(restart->cli, "    ",
@@ -158,12 +179,6 @@ static void alloc_restart_in_place(struct job_restart *restart, const json_t *a)
                         cli_flag(restart->cli, "all-tasks") ? "all" : "running",
                         cli_id(restart->cli, id), json_text(a, "TaskGroup"));
         restart_tasks(restart, id, NULL);
-        if (!cli_flag(restart->cli, "all-tasks") &&
-            alloc_has_main_task(restart->job, a, NM_TASK_PENDING) &&
-            !alloc_has_main_task(restart->job, a, NM_TASK_RUNNING)) {
-            restart->has_restarted_helpers = true;
-            alloc_restart_pending(restart, a);
-        }
     }
     for (size_t i = 0; i < restart->tasks_n; i++) {
         if (!json_member(json_member(a, "TaskStates"), restart->tasks[i]))
