@@ -181,21 +181,63 @@ static int64_t pool_count_device(const struct quota_pool *pool, const char *name
     return 0;
 }
 
-bool quota_pool_fits_into(const struct nm_quota_limit *limit,
-                          const struct quota_pool *pool, const struct quota_pool *other)
+void quota_use_merge(struct quota_use *use, const struct quota_use *other, int sign)
 {
-    const struct quota_bound region = bound_of_region(limit);
-    bool has_pools = region.limit && limit->region_limit->node_pools.n;
-    bool fits = !has_pools || nm_streq(pool->name, other->name);
+    for (uint32_t i = 0; i < other->n; i++) {
+        const struct quota_pool *from = &other->pool[i];
+        struct quota_pool *to = quota_use_get_pool(use, from->name);
 
-    for (size_t i = 0; region.limit && i < NM_COUNT(dims); i++)
-        if (has_pools || *bound_limit(&region, &dims[i]))
-            fits &= *amount_at(&pool->sum, dims[i].need) <=
-                    *amount_at(&other->sum, dims[i].need);
-    fits &= pool->sum.cores <= other->sum.cores; /* Cores also affect a limit for cpu. */
-    for (uint32_t i = 0; i < pool->n_devices; i++)
-        fits &= pool->device[i].n <= pool_count_device(other, pool->device[i].name);
-    return fits;
+        for (size_t k = 0; k < NM_COUNT(dims); k++)
+            *amount_at(&to->sum, dims[k].need) +=
+                sign * *amount_at(&from->sum, dims[k].need);
+        to->allocs += sign * from->allocs;
+        for (uint32_t k = 0; k < from->n_devices; k++)
+            pool_add_device(to, from->device[k].name, sign * from->device[k].n);
+    }
+}
+
+/* Returns the amount of a resource. Its number is an index of `dims`, followed by the
+ * devices of `owner`. */
+static int64_t pool_get_amount(const struct quota_pool *pool,
+                               const struct quota_pool *owner, size_t resource)
+{
+    return resource < NM_COUNT(dims)
+               ? *amount_at(&pool->sum, dims[resource].need)
+               : pool_count_device(pool, owner->device[resource - NM_COUNT(dims)].name);
+}
+
+static void pool_add_amount(struct quota_pool *pool, const struct quota_pool *owner,
+                            size_t resource, int64_t amount)
+{
+    if (resource < NM_COUNT(dims))
+        *amount_at(&pool->sum, dims[resource].need) += amount;
+    else
+        pool_add_device(pool, owner->device[resource - NM_COUNT(dims)].name, amount);
+}
+
+void quota_use_add_overlap(struct quota_use *use, const struct quota_use *allocs,
+                           size_t count)
+{
+    for (size_t i = 1; i < count; i++) {
+        const struct quota_pool *own = allocs[i].pool;
+
+        for (size_t resource = 0; resource < NM_COUNT(dims) + own->n_devices;
+             resource++) {
+            int64_t in_pool = 0, in_region = 0;
+
+            for (size_t k = 0; k < i; k++) {
+                int64_t shared = NM_MIN(pool_get_amount(own, own, resource),
+                                        pool_get_amount(allocs[k].pool, own, resource));
+
+                in_region = NM_MAX(in_region, shared);
+                if (nm_streq(own->name, allocs[k].pool->name))
+                    in_pool = NM_MAX(in_pool, shared);
+            }
+            pool_add_amount(quota_use_get_pool(use, own->name), own, resource, in_pool);
+            pool_add_amount(quota_use_get_pool(use, ""), own, resource,
+                            in_region - in_pool);
+        }
+    }
 }
 
 void quota_use_done(struct quota_use *use)

@@ -35,9 +35,14 @@ struct quota_use {
 void quota_use_add(struct quota_use *use, const char *pool,
                    const struct resource_amounts *need, const struct nm_task_group *tg,
                    int sign);
-/* Returns true if `pool` uses no more of the limit than `other`, in each resource. */
-bool quota_pool_fits_into(const struct nm_quota_limit *limit,
-                          const struct quota_pool *pool, const struct quota_pool *other);
+/* Adds (sign 1) or subtracts (-1) all of `other`. */
+void quota_use_merge(struct quota_use *use, const struct quota_use *other, int sign);
+/* Adds the part of `count` allocations that exceeds their maximum in each resource: they
+ * need only that maximum if they never run together. Each element of `allocs` is one
+ * allocation. What allocations of different pools share is added to a pool without a
+ * name, which counts only for the region. */
+void quota_use_add_overlap(struct quota_use *use, const struct quota_use *allocs,
+                           size_t count);
 void quota_use_done(struct quota_use *use);
 
 /* Returns the limit for a region, or NULL. */

@@ -201,19 +201,14 @@ static struct quota_use *quota_get_replaced(struct sched_context *context,
     return use;
 }
 
-/* Lets the further replacements of the group in this version ignore the allocation. */
-static void quota_ignore_alloc(struct sched_context *context, const struct nm_job *job,
-                               const struct store_alloc *row)
+/* Adds (sign 1) or subtracts (-1) the overlap that `use` contains for this allocation. */
+static void quota_count_overlap(struct sched_context *context, struct quota_use *use,
+                                const struct store_alloc *row, int sign)
 {
-    struct sched_quota *quota = context->quota;
-    struct quota_use *use;
+    const struct quota_use *overlap = nm_map_get(context->quota->overlaps, row->id);
 
-    if (nm_map_get(quota->replaced_ids, row->id))
-        return;
-    use = quota_get_replaced(context, job, row->task_group);
-    nm_map_put(quota->replaced_ids, row->id, use);
-    store_usage_count(use, row, 1, &context->v->groups);
-    store_usage_count(&quota->all_replaced, row, 1, &context->v->groups);
+    if (overlap && use == quota_get_replaced(context, context->job, row->task_group))
+        quota_use_merge(use, overlap, sign);
 }
 
 void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
@@ -221,42 +216,51 @@ void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
 {
     const struct store_alloc *rows[PREDECESSORS_MAX];
     size_t count = quota_list_predecessors(context, id, rows);
+    struct sched_quota *quota = context->quota;
 
-    for (size_t i = 0; i < count; i++)
-        quota_ignore_alloc(context, quota_select_version(context, job, rows[0]), rows[i]);
+    for (size_t i = 0; i < count; i++) {
+        struct quota_use *overlap, *use;
+
+        if (nm_map_get(quota->replaced_ids, rows[i]->id))
+            continue;
+        use = quota_get_replaced(context, quota_select_version(context, job, rows[0]),
+                                 rows[i]->task_group);
+        nm_map_put(quota->replaced_ids, rows[i]->id, use);
+        store_usage_count(use, rows[i], 1, &context->v->groups);
+        store_usage_count(&quota->all_replaced, rows[i], 1, &context->v->groups);
+        quota_count_overlap(context, use, rows[i], -1);
+        if ((overlap = nm_map_del(quota->overlaps, rows[i]->id)) != NULL) {
+            quota_use_merge(&quota->all_replaced, overlap, -1);
+            quota_use_done(overlap);
+            free(overlap);
+        }
+    }
 }
 
-static bool alloc_fits_into(struct sched_context *context, const struct store_alloc *row,
-                            const struct store_alloc *other)
-{
-    struct quota_use use = { 0 }, other_use = { 0 };
-    bool fits;
-
-    store_usage_count(&use, row, 1, &context->v->groups);
-    store_usage_count(&other_use, other, 1, &context->v->groups);
-    fits = quota_pool_fits_into(context->quota->limit, use.pool, other_use.pool);
-    quota_use_done(&use);
-    quota_use_done(&other_use);
-    return fits;
-}
-
-/* Counts only the largest of a waiting allocation and those that it keeps, because they
+/* Counts only the maximum of a waiting allocation and those that it keeps, because they
  * never run together. */
-static void quota_ignore_smaller(struct sched_context *context,
+static void quota_ignore_overlap(struct sched_context *context,
                                  const struct store_alloc *waiting)
 {
     const struct store_alloc *kept = quota_find_kept(context, waiting);
-    const struct store_alloc *rows[PREDECESSORS_MAX], *largest = waiting;
+    const struct store_alloc *rows[PREDECESSORS_MAX + 1];
     size_t count = kept ? quota_list_predecessors(context, kept->id, rows) : 0;
+    struct quota_use allocs[NM_COUNT(rows)] = { 0 }, *overlap;
+    struct sched_quota *quota = context->quota;
 
-    for (size_t i = 0; i < count; i++) {
-        if (alloc_fits_into(context, rows[i], largest)) {
-            quota_ignore_alloc(context, context->job, rows[i]);
-        } else if (alloc_fits_into(context, largest, rows[i])) {
-            quota_ignore_alloc(context, context->job, largest);
-            largest = rows[i];
-        }
-    }
+    if (!count || nm_map_get(quota->overlaps, kept->id))
+        return;
+    rows[count++] = waiting;
+    for (size_t i = 0; i < count; i++)
+        store_usage_count(&allocs[i], rows[i], 1, &context->v->groups);
+    overlap = nm_alloc(sizeof *overlap);
+    quota_use_add_overlap(overlap, allocs, count);
+    for (size_t i = 0; i < count; i++)
+        quota_use_done(&allocs[i]);
+    nm_map_put(quota->overlaps, kept->id, overlap);
+    quota_use_merge(quota_get_replaced(context, context->job, kept->task_group), overlap,
+                    1);
+    quota_use_merge(&quota->all_replaced, overlap, 1);
 }
 
 /* Finds the predecessors of the live allocations of the job's current version, and the
@@ -282,7 +286,7 @@ static void quota_load_replaced(struct sched_context *context)
             next->job->version == context->job->version)
             quota_add_replaced(context, context->job, row->id);
         else if (next && !next->is_terminal)
-            quota_ignore_smaller(context, next);
+            quota_ignore_overlap(context, next);
         ctx_count_work(context, WORK_DECODE);
     }
 }
@@ -316,6 +320,7 @@ static void quota_load(struct sched_context *context)
     context->quota = NM_GET(context->arena, struct sched_quota);
     quota.replaced = nm_map_new();
     quota.replaced_ids = nm_map_new();
+    quota.overlaps = nm_map_new();
     *context->quota = quota;
     quota_load_replaced(context);
 }
@@ -333,10 +338,20 @@ void quota_begin(struct sched_context *context)
         context->quota->limit = NM_NEW(context->arena, nm_quota_limit);
         context->quota->replaced = nm_map_new();
         context->quota->replaced_ids = nm_map_new();
+        context->quota->overlaps = nm_map_new();
     }
     spec = NM_NEW(context->arena, nm_quota_spec);
     spec->name = context->in->size_quota;
     context->quota->spec = spec;
+}
+
+static void quota_uses_free(struct nm_map *uses)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(uses, &iter);) {
+        quota_use_done(iter.val);
+        free(iter.val);
+    }
+    nm_map_free(uses);
 }
 
 void quota_end(struct sched_context *context)
@@ -345,11 +360,8 @@ void quota_end(struct sched_context *context)
 
     if (!quota)
         return;
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(quota->replaced, &iter);) {
-        quota_use_done(iter.val);
-        free(iter.val);
-    }
-    nm_map_free(quota->replaced);
+    quota_uses_free(quota->replaced);
+    quota_uses_free(quota->overlaps);
     nm_map_free(quota->replaced_ids);
     quota_use_done(&quota->all_replaced);
 }
@@ -359,9 +371,11 @@ static void quota_count_predecessors(struct sched_context *context, struct quota
                                      const struct store_alloc **rows, size_t count,
                                      int sign)
 {
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         if (nm_map_get(context->quota->replaced_ids, rows[i]->id) != use)
             store_usage_count(use, rows[i], sign, &context->v->groups);
+        quota_count_overlap(context, use, rows[i], -sign);
+    }
 }
 
 bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,

@@ -26,6 +26,9 @@ struct sched_quota {
     struct nm_map *replaced; /* version and group -> quota_use of predecessors [Q2] */
     struct nm_map
         *replaced_ids; /* allocation -> the value in `replaced` that counts it */
+    /* kept allocation -> quota_use that it shares with its waiting successor. `replaced`
+     * contains it until that successor is replaced. */
+    struct nm_map *overlaps;
     struct quota_use all_replaced; /* sum of `replaced` */
     bool hit;                      /* an allocation was not placed because of the quota */
     bool blocked; /* an evaluation already waits for the quota (system jobs) */

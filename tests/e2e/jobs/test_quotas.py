@@ -290,3 +290,24 @@ def test_waiting_update_blocks_no_equal_replacement():
     old = next(a for a in agent.allocs('j', 'running') if a['DesiredStatus'] == 'run')
     agent.cli('alloc', 'stop', '-detach', old['ID'])
     agent.until(lambda: any(a['Name'] == old['Name'] and a['ID'] != old['ID'] for a in agent.allocs('j', 'running')), 'the replacement')
+
+
+def test_corrected_update_needs_only_the_maximum_of_each_resource():
+    """The job fills its quota. An update with more cpu and less memory waits for its downloads, and the next one corrects it."""
+    def submit(cpu, memory, **more):
+        task = {'Name': 't', 'Driver': 'exec', 'Resources': {'CPU': cpu, 'MemoryMB': memory}, 'Config': {'command': '/bin/sleep', 'args': ['600']}} | more
+        group = {'Name': 'g', 'Count': 3, 'Tasks': [task], 'Update': {'MaxParallel': 3, 'MinHealthyTime': 10**8}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+
+    agent = Agent().start()
+    agent.put('/v1/quota/q', {'Name': 'q', 'Limits': [{'Region': 'global', 'RegionLimit': {'CPU': 90, 'MemoryMB': 90}}]})
+    agent.put('/v1/namespace/default', {'Name': 'default', 'Quota': 'q'})
+    submit(20, 30)
+    agent.until(lambda: agent.get('/v1/job/j')['Stable'], 'a stable version')
+    submit(30, 20, Artifacts=[{'GetterSource': 'http://127.0.0.1:9/x', 'RelativeDest': 'local'}])
+    agent.until(lambda: sum('Prefetch Failed' in str(a['TaskStates']) for a in agent.allocs('j', 'pending')) == 3, 'the failed downloads')
+    submit(31, 30)
+    agent.until(lambda: any(e.get('QuotaLimitReached') for e in agent.get('/v1/job/j/evaluations')), 'the wait for the quota')
+    assert not [a for a in agent.allocs('j') if a['JobVersion'] == 2]
+    submit(30, 30)
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('j', 'running')] == [3] * 3, 'the corrected version')

@@ -216,31 +216,39 @@ static void device_limits_match_by_name(void **state)
     }
 }
 
-static void each_dimension_decides_whether_a_use_fits(void **state)
+static void overlap_leaves_the_maximum_of_each_resource(void **state)
 {
-    struct quota_device gpu = { "gpu", 1 }, fpga = { "fpga", 1 };
-    const struct quota_pool small = { .name = "a",
-                                      .sum = { .memory = 10, .memory_max = 10 },
-                                      .device = &gpu,
-                                      .n_devices = 1 };
+    struct quota_device one = { "gpu", 1 }, two = { "gpu", 2 };
+    struct quota_pool pools[] = {
+        { "a", { .cpu = 10, .memory = 30 }, 1, &two, 1 },
+        { "a", { .cpu = 30, .memory = 20 }, 1, NULL, 0 },
+        { "b", { .cpu = 20, .memory = 40 }, 1, &one, 1 },
+    };
+    const struct quota_use allocs[] = { { &pools[0], 1 },
+                                        { &pools[1], 1 },
+                                        { &pools[2], 1 } };
     struct nm_node_pool_limit pool_limit = { .node_pool = "a" };
-    struct quota_pool other = small;
+    struct nm_requested_device gpu = { .name = "gpu" };
+    struct quota_use overlap = { 0 };
+    const struct nm_quota_resources *region;
+    const struct nm_node_pool_limit *pool;
     struct world world;
 
     (void)state;
     world_init(&world);
-    other.sum.memory_max = 1000;
-    assert_true(quota_pool_fits_into(world.limit, &other, &small));
-    world.limit->region_limit->memory_max_mb = 2000;
-    assert_true(quota_pool_fits_into(world.limit, &small, &other));
-    assert_false(quota_pool_fits_into(world.limit, &other, &small));
-    other.device = &fpga;
-    assert_false(quota_pool_fits_into(world.limit, &small, &other));
-    other = small;
-    other.name = "b";
-    assert_true(quota_pool_fits_into(world.limit, &small, &other));
     nm_list_push(world.arena, &world.limit->region_limit->node_pools, &pool_limit);
-    assert_false(quota_pool_fits_into(world.limit, &small, &other));
+    nm_list_push(world.arena, &world.limit->region_limit->devices, &gpu);
+    quota_use_add_overlap(&overlap, allocs, NM_COUNT(allocs));
+    region = quota_report_use(world.limit, &(const struct quota_use *){ &overlap }, 1,
+                              world.arena)
+                 ->region_limit;
+    pool = region->node_pools.v[0];
+    assert_int_equal(region->cpu, 60 - 30);
+    assert_int_equal(region->memory_mb, 90 - 40);
+    assert_int_equal(NM_AT(nm_requested_device, region->devices, 0)->count, 3 - 2);
+    assert_int_equal(pool->cpu, 40 - 30);
+    assert_int_equal(pool->memory_mb, 50 - 30);
+    quota_use_done(&overlap);
     world_done(&world);
 }
 
@@ -317,7 +325,7 @@ int main(void)
         cmocka_unit_test(cores_do_not_avoid_a_cpu_limit),
         cmocka_unit_test(pool_all_does_not_avoid_a_pool_limit),
         cmocka_unit_test(device_limits_match_by_name),
-        cmocka_unit_test(each_dimension_decides_whether_a_use_fits),
+        cmocka_unit_test(overlap_leaves_the_maximum_of_each_resource),
         cmocka_unit_test(storage_limits_are_read),
         cmocka_unit_test(invalid_quota_is_rejected),
     };
