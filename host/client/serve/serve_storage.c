@@ -400,6 +400,8 @@ void serve_csi_node_detach(struct rpc_call *call, void *arg)
     const struct nm_client_csi_node_detach_volume_request *rq = call->req;
     struct nomad_volume volume = { .id = rq->external_id, .readonly = rq->read_only };
     struct volume_place at = { .user = rq->alloc_id };
+    const struct client_storage *storage = storage_find(arg, rq->plugin_id, NOMAD_NODE);
+    struct nm_error error = { 0 };
     const struct alloc_runner *user = client_alloc(arg, rq->alloc_id);
     const struct volume_usage usage = { .namespace = rq->volume_namespace,
                                         .volume_id = rq->volume_id,
@@ -419,6 +421,10 @@ void serve_csi_node_detach(struct rpc_call *call, void *arg)
     if (user && user->phase < ALLOC_DEAD) {
         call_refuse(call, 500, "CSI.NodeDetachVolume: allocation %s has not ended yet",
                     user->id);
+        return;
+    }
+    if (storage && alloc_volumes_check_root(user, rq->volume_id, storage, &error) < 0) {
+        call_refuse(call, 500, "CSI.NodeDetachVolume: %s", error.what);
         return;
     }
     at.tail = alloc_volume_find_subpath(user, &usage, call->arena);

@@ -475,6 +475,33 @@ static void volume_call_plugin(struct alloc_volume *volume,
                   volume_on_plugin_answer, volume);
 }
 
+static bool path_is_mounted(const char *path)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_mounts mounts = nm_node_mounts_list(arena);
+
+    for (uint32_t i = 0; i < mounts.n; i++)
+        if (nm_streq(mounts.v[i].point, path))
+            return true;
+    return false;
+}
+
+/* Each type of plugin has its own folder for mounts. A plugin of another type would find
+ * no mount there, and report success. */
+static int volume_check_root(const struct alloc_volume *volume,
+                             const struct client_storage *storage,
+                             struct nm_error *reterr)
+{
+    if (!volume->path || nm_has_prefix(volume->path, storage->o.root) ||
+        !path_is_mounted(volume->path))
+        return 0;
+    return nm_fail(
+        reterr, -EXDEV,
+        "the storage plugin '%s' had another type when it mounted '%s': run it "
+        "with the earlier type until this allocation has released the volume",
+        volume->plugin, volume->path);
+}
+
 /* Returns the storage plugin of the volume, or NULL and the reason if it is not ready. */
 static struct plugin *volume_find_plugin(struct alloc_volume *volume,
                                          struct client_storage **ret,
@@ -484,7 +511,9 @@ static struct plugin *volume_find_plugin(struct alloc_volume *volume,
         storage_find(volume_client(volume), volume->plugin, NOMAD_NODE);
 
     if (storage && storage->healthy)
-        return storage_plugin(storage, reterr);
+        return volume->st == VOL_UNMOUNT && volume_check_root(volume, storage, reterr) < 0
+                   ? NULL
+                   : storage_plugin(storage, reterr);
     nm_fail(reterr, -ENODEV, "the storage plugin '%s' is not ready on this node%s%s",
             volume->plugin, storage ? ": " : "", storage ? storage->health : "");
     return NULL;
@@ -853,6 +882,20 @@ const char *alloc_volume_path(const struct alloc_runner *alloc, const char *name
     return NULL;
 }
 
+int alloc_volumes_check_root(const struct alloc_runner *alloc, const char *volume_id,
+                             const struct client_storage *storage,
+                             struct nm_error *reterr)
+{
+    for (size_t i = 0; alloc && alloc->volumes && i < alloc->volumes->n; i++) {
+        const struct alloc_volume *volume = &alloc->volumes->v[i];
+
+        if (nm_streq(volume->id, volume_id) && volume->st < VOL_RELEASE &&
+            volume_check_root(volume, storage, reterr) < 0)
+            return reterr->code;
+    }
+    return 0;
+}
+
 const char *alloc_volume_find_subpath(const struct alloc_runner *alloc,
                                       const struct volume_usage *usage,
                                       struct nm_arena *arena)
@@ -907,17 +950,6 @@ void alloc_volumes_save(const struct alloc_runner *alloc, struct nm_saved_alloc 
         mount->path = volume->path;
         nm_dict_put(nm_arena_of(saved), &saved->volumes, volume->name, mount);
     }
-}
-
-static bool path_is_mounted(const char *path)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct nm_mounts mounts = nm_node_mounts_list(arena);
-
-    for (uint32_t i = 0; i < mounts.n; i++)
-        if (nm_streq(mounts.v[i].point, path))
-            return true;
-    return false;
 }
 
 /* Loads volumes that may be mounted. A volume without a record was never mounted [V1]. */

@@ -76,6 +76,11 @@ const char *volume_mount_subpath(struct nm_arena *arena,
 const char *alloc_volume_find_subpath(const struct alloc_runner *alloc,
                                       const struct volume_usage *usage,
                                       struct nm_arena *arena);
+/* Fails if the allocation (NULL: none) has a mount of the volume that this plugin cannot
+ * see. */
+int alloc_volumes_check_root(const struct alloc_runner *alloc, const char *volume_id,
+                             const struct client_storage *storage,
+                             struct nm_error *reterr);
 /* Merges the mount options of the volume with the options of the request that uses it.
  * Those of the volume have precedence. Both may be NULL. */
 struct nomad_volume_use *volume_new_use(struct nm_arena *arena, const char *attachment,

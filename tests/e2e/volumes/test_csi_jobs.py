@@ -1086,3 +1086,21 @@ def test_update_waits_for_the_probe_of_the_plugin():
 
     assert deploy(0, f'args = ["{CSI_PROGRAM}"]', '2m') == 'successful'
     assert deploy(1, 'args = ["-c", "import signal; signal.pause()"]', '3s') == 'failed'
+
+
+def test_plugin_of_another_type_releases_no_mounted_volume():
+    """The types "monolith" and "node" have different folders for mounts."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    volume_create(agent, 'v')
+    job_run(agent, 'user', 'v', 'exec sleep 600', type_='service')
+    for kind in 'controller', 'node':
+        plugin_submit(agent, 'raw_exec', kind)
+        agent.wait_for_alloc(kind)
+    agent.cli('job', 'stop', '-detach', 'storage')
+    agent.wait_for_alloc('storage', 'complete')
+    agent.cli('job', 'stop', '-detach', 'user')
+    agent.until(lambda: 'had another type' in agent.log.read_text(), 'the reason in the log')
+    assert volume_mounts(agent) and agent.get('/v1/volumes?type=csi')[0]['CurrentWriters'] == 1
+    plugin_submit(agent, 'raw_exec')
+    wait_until_unused(agent, 'v')
