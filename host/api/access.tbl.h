@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Rights that routes with a handler of their own require: A(handler, need), with the
  * names of acl/needs.tbl.h. A handler that is not listed requires a management token. For
- * other routes, the row of the RPC method in rpc/methods.tbl.h defines the right. */
+ * other routes, the row of the RPC method in rpc/methods.tbl.h defines the right.
+ *
+ * Any server can grant a right of an A row, also without a leader. The handler of an L row
+ * reveals or creates a key that outlives the token, so only the leader can grant it. */
 A(jobs_parse, PARSE_JOB)
 A(exec_route, NONE)                /* the token can be in the first message; the node checks it */
 A(fs_cat, NONE) /* the node checks the rights, as for the other file routes */
@@ -32,9 +35,9 @@ A(delegate_schedulers_set, AGENT_WRITE)
 A(delegate_reload, AGENT_WRITE)
 A(delegate_join, NONE)
 A(delegate_force_leave, AGENT_WRITE)
-A(delegate_admit_client, JOIN_CLIENT)
-A(delegate_admit_server, JOIN_SERVER)
-A(delegate_keyring, AGENT_WRITE)
+L(delegate_admit_client, JOIN_CLIENT)
+L(delegate_admit_server, JOIN_SERVER)
+L(delegate_keyring, AGENT_WRITE)
 A(agent_host, AGENT_READ)
 A(agent_cmdline, AGENT_WRITE)
 A(debug_cmdline, NONE)             /* enable_debug allows it for all callers */

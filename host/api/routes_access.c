@@ -109,23 +109,33 @@ bool finish_own_policies(struct route_call *call, void *resp)
 }
 
 /* ---- rights that routes require ---------------------------------------------------- */
-static const struct {
+static const struct route_right {
     route_handler *fn;
     const char *need;
-} needs[] = {
-#define A(handler, need) { handler, #need },
+    bool needs_leader;
+} rights[] = {
+#define A(handler, need) { handler, #need, false },
+#define L(handler, need) { handler, #need, true },
 #include "api/access.tbl.h"
 #undef A
+#undef L
 };
+
+static const struct route_right *route_get_right(const struct route_row *row)
+{
+    static const struct route_right unlisted = { .need = "MANAGEMENT" };
+
+    for (size_t i = 0; row && i < NM_COUNT(rights); i++)
+        if (rights[i].fn == row->handler)
+            return &rights[i];
+    return &unlisted;
+}
 
 const char *route_need(const struct api *api, const struct route_row *row)
 {
     if (row->handler == delegate_metrics && !api->config->telemetry->require_token)
         return "NONE";
-    for (size_t i = 0; i < NM_COUNT(needs); i++)
-        if (needs[i].fn == row->handler)
-            return needs[i].need;
-    return "MANAGEMENT"; /* a route that is missing in access.tbl.h */
+    return route_get_right(row)->need;
 }
 
 /* Returns true if this agent itself performs a request that requires a right. Only the
@@ -195,7 +205,7 @@ void route_ask(struct api *api, struct http_request *request, const char *need,
     if (request_is_local(api, request)) /* a token of another region has no rights here */
         req->opt.region = api->region;
     req->opt.min_query_index = 0;
-    req->opt.allow_stale = true;
+    req->opt.allow_stale = !route_get_right(http_route_data(request))->needs_leader;
     access_request = NM_GET(http_arena(request), struct access_request);
     *access_request = (struct access_request){ .api = api, .request = request, .go = go };
     http_on_close(request, right_on_disconnect, access_request);

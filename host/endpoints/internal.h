@@ -183,6 +183,10 @@ struct endpoint_call {
  * its leadership since the call arrived. */
 bool endpoint_leadership_is_unconfirmed(const struct endpoint_call *call);
 
+/* If this server has denied a stale read, lets the leader (if there is one) authorize the
+ * read, because this server may lack the newest tokens and policies. Returns false if the
+ * denial is final. */
+bool endpoint_retry_at_leader(struct endpoint_call *call);
 /* Calls retry(c) when the leader, the state or the keys of this server have changed
  * (server_on_readiness), and at the monotonic time `until` at the latest. `retry` checks
  * again whether the call can continue. */

@@ -231,15 +231,13 @@ static bool call_waits_for_state(const struct endpoint_call *call)
            mode == RPC_WRITE && call->rpc->method->id != RPC_node_update_status;
 }
 
-/* If this server has denied a stale read, lets the leader (if there is one) authorize the
- * read, because this server may lack the newest tokens and policies. Returns false if the
- * denial is final. */
-static bool call_retry_at_leader(struct endpoint_call *call)
+bool endpoint_retry_at_leader(struct endpoint_call *call)
 {
-    enum rpc_mode mode = call->rpc->method->mode;
+    const struct rpc_method *method = call->rpc->method;
 
-    if ((mode != RPC_READ && mode != RPC_BLOCKING) || call_needs_leader(call) ||
-        call->was_forwarded || server_is_ready(call->server) ||
+    if ((method->mode != RPC_READ && method->mode != RPC_BLOCKING &&
+         method->id != RPC_acl_who_am_i) ||
+        call_needs_leader(call) || call->was_forwarded || server_is_ready(call->server) ||
         endpoint_methods(call->server)->stopping)
         return false;
     if (forward_to_leader(call, call_begin))
@@ -355,7 +353,7 @@ static void call_begin(void *arg)
         return;
     }
     if (endpoint_authorize(call, &error) < 0) {
-        if (!call_retry_at_leader(call))
+        if (!endpoint_retry_at_leader(call))
             endpoint_fail(call, &error);
         return;
     }

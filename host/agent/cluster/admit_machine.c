@@ -33,6 +33,7 @@ struct machine_admission {
     bool server;
     const char *name, *address, *public_key;
     const char *node_pool; /* NULL for a server */
+    const struct nm_acl_token *token; /* NULL if the caller has no ACL token */
 };
 
 /* ---- addresses --------------------------------------------------------------------- */
@@ -181,8 +182,7 @@ static size_t names_add(struct nm_arena *arena, const char *names, const char *c
 static struct cert_join admission_make_join(const struct machine_admission *admission)
 {
     const struct store *store = server_store(admission->ag->server);
-    const struct nm_acl_token *token =
-        store_acl_token_by_secret(store, route_token(admission->request));
+    const struct nm_acl_token *token = admission->token;
     struct store_iter bans =
         store_scan(store, STORE_BY_MACHINE_BANS, 0, NULL, NULL, NULL);
     struct cert_join join = { .time = nm_now_ns() / NM_SECOND };
@@ -349,6 +349,15 @@ static void machine_join(struct agent *ag, struct http_request *request, bool se
 
     if (refusal) {
         http_reply_text(request, 501, refusal);
+        return;
+    }
+    /* A certificate must name its secret, or it would survive the secret's revocation. */
+    admission.token =
+        store_acl_token_by_secret(server_store(ag->server), route_token(request));
+    if (!admission.token && nm_is_uuid(route_token(request))) {
+        http_reply_text(request, 503,
+                        "this server lacks the join secret, which was just created or "
+                        "revoked: try again");
         return;
     }
     body = http_body(request, &n);

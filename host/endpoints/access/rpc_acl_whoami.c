@@ -156,6 +156,11 @@ static void acl_who_am_i(struct endpoint_call *call)
 {
     struct nm_acl_who_am_i_response *response = call->resp;
 
+    /* The leader can accept a token that this server lacks, and the audit log of this
+     * server needs its user. */
+    if (call->caller.anonymous && !nm_empty(call->options->auth_token) &&
+        server_get_options(call->server)->acl_enabled && endpoint_retry_at_leader(call))
+        return;
     endpoint_read(call, &response->meta, NULL, acl_who_am_i_run);
 }
 

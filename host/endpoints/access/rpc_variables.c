@@ -200,6 +200,8 @@ static int variable_run_list(struct endpoint_call *call, struct nm_error *error)
 
     response->data = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
     endpoint_set_index_from_one(call, STORE_VARIABLES);
+    if (!call->caller.claims && !acl_has_variables(call->caller.acl, "*"))
+        return 0; /* A stranger must not cause a walk of all rows. */
     return endpoint_page_run(&page, error);
 }
 

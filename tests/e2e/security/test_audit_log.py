@@ -504,3 +504,19 @@ def test_refused_event_fails_only_its_request():
         agent.until(send_round, 'a batch with both kinds of events')
         assert answers == {('poison', False), ('plain', True)}
         index.shutdown()
+
+
+def test_follower_names_the_user_of_a_new_token():
+    """The leader accepts a token before the follower has it."""
+    servers, _ = cluster_start(servers=3, clients=0, server_config='audit { enabled = true }')
+    leader = next(server for server in servers if f'{server.ip}:{server.rpc}' == servers[0].get('/v1/status/leader'))
+    follower = next(server for server in servers if server is not leader)
+    connection = follower.connection()
+    for number in range(20):
+        token = leader.put('/v1/acl/token', {'Name': 'new', 'Type': 'management'})['SecretID']
+        connection.request('PUT', f'/v1/var/v{number}', b'{"Items": {"a": "b"}}', {'X-Nomad-Token': token})
+        with connection.getresponse() as answer:
+            check_equal(answer.status, 200)
+            answer.read()
+    events = events_read(follower.data / 'audit/audit.log')
+    check_equal({event['auth']['name'] for event in events if '/v1/var/' in event['request']['endpoint']}, {'new'})

@@ -916,3 +916,46 @@ def test_shell_ends_if_no_server_confirms_its_token():
             server.proc.send_signal(signal.SIGCONT)
             session.kill()
         check_contains(session.stdout.read(), 'have not confirmed the token')
+
+
+def test_isolated_server_gives_out_no_keys():
+    """The server still has the token that the leader has deleted."""
+    servers, _ = cluster_start(servers=3, clients=0)
+    leader = next(server for server in servers if f'{server.ip}:{server.rpc}' == servers[0].get('/v1/status/leader'))
+    follower = next(server for server in servers if server is not leader)
+    token = leader.put('/v1/acl/token', {'Type': 'management'})
+    follower.until(lambda: follower.get(f'/v1/acl/token/{token["AccessorID"]}?stale'), 'the token on the follower')
+    assert isinstance(machine_join(follower, token['SecretID']), Certificate)
+    subprocess.run(['nft', f'add table inet t; add chain inet t i {{ type filter hook input priority 0; }}; '
+                    f'add rule inet t i tcp dport {follower.rpc} drop; add rule inet t i tcp sport {follower.rpc} drop'], check=True)
+    leader.cli('acl', 'token', 'delete', token['AccessorID'])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answers = [pool.submit(machine_join, follower, token['SecretID'], route) for route in ('client', 'server')]
+        answers.append(pool.submit(status_with, follower, token['SecretID'], '/v1/agent/keyring/list'))
+    assert all(answer.result() in (403, 500) for answer in answers), [answer.result() for answer in answers]
+
+
+def test_certificates_name_their_secret_until_its_revocation():
+    agent = Agent(jobs=False).start(node=False)
+    _, public = key_create(agent.dir)
+
+    def join_until_refused(secret, certificates):
+        connection = http.client.HTTPSConnection(agent.ip, agent.http, context=tls_context(), source_address=('127.0.0.9', 0))
+        while True:
+            connection.request('PUT', '/v1/cluster/join/client', json.dumps({'Name': 'new', 'Address': '127.0.0.9', 'PublicKey': public}).encode(),
+                               {'X-Nomad-Token': secret})
+            answer = connection.getresponse()
+            if answer.status != 200:
+                return certificates[-1:]
+            certificates.append(json.load(answer)['Cert'])
+
+    for _ in range(4):
+        token, lists = agent.put('/v1/acl/token', {'Type': 'management'}), [[] for _ in range(8)]
+        with concurrent.futures.ThreadPoolExecutor(len(lists)) as pool:
+            lasts = pool.map(lambda own: join_until_refused(token['SecretID'], own), lists)
+            try:
+                agent.until(lambda: all(lists), 'a certificate for each connection')
+            finally:
+                agent.call('DELETE', f'/v1/acl/token/{token["AccessorID"]}')
+        subjects = {openssl('x509', '-noout', '-subject', stdin=text.encode()) for (text,) in lasts}
+        assert all(token['AccessorID'].encode() in subject for subject in subjects), subjects

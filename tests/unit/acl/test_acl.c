@@ -293,7 +293,9 @@ static void all_used_capabilities_exist(void **state)
 #include "rpc/methods.tbl.h"
 #undef M
 #define A(handler, need) #need,
+#define L A
 #include "api/access.tbl.h"
+#undef L
 #undef A
     };
 
