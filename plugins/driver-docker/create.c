@@ -830,6 +830,20 @@ static int log_driver_check_identity(struct nomad_task *task, const char *log_dr
     return 0;
 }
 
+/* Root owns the kernel's files, so they need more than the covers on some of them. The
+ * engine edits /etc/hosts, outside of the task's limits, when a container leaves a
+ * network. */
+static void host_protect_paths(const struct nomad_task *task, json_t *host)
+{
+    const char *mode = json_text(host, "NetworkMode");
+    bool has_no_endpoint =
+        keeper_is_needed(task) || !strcmp(mode, "none") || !strcmp(mode, "host");
+
+    json_object_set_new(
+        host, "ReadonlyPaths",
+        json_pack("[s,s*]", "/proc", has_no_endpoint ? NULL : "/etc/hosts"));
+}
+
 json_t *container_json(struct nomad_task *task, const struct config *config,
                        const char *image_id)
 {
@@ -870,9 +884,8 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = body_set_security(task, config, host);
     if (r == 0 && !engine_is_dry_run(task))
         r = body_set_runtime(task, config, &rights, host);
-    /* Root owns the kernel's files, so they need more than the covers on some of them. */
     if (!task_is_trusted(task, &rights))
-        json_object_set_new(host, "ReadonlyPaths", json_pack("[s]", "/proc"));
+        host_protect_paths(task, host);
     json_put_strings(host, "GroupAdd", &config->group_add);
     json_put_text(host, "VolumeDriver", config->volume_driver);
     json_put_text(host, "Isolation", config->isolation);

@@ -7,6 +7,7 @@
  *   image.c    pulls and use of images       watch.c    waits for the exit
  *   network.c  the group's network           stats.c    resource usage
  *   api.c      address and API version       shim.c     containerd's supervisors
+ *   log_attributes.c: labels and variables in log lines
  *   common/engine/engine.h: requests, output, commands inside containers
  *
  * Threads: each running container has two threads. One waits for its exit and survives
@@ -319,5 +320,10 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
  * code if the engine does not describe itself. Call it before any container is created.
  */
 int task_check_engine(struct nomad_task *task);
+
+/* ---- log_attributes.c -------------------------------------------------------------- */
+/* Fails if the labels and variables of an untrusted container make its log lines long. */
+int container_check_log_attributes(struct nomad_task *task,
+                                   const struct engine_rights *rights, const char *id);
 
 #endif

@@ -690,6 +690,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
         r = engine_check_description(task, start->id);
     if (r == 0)
         r = container_check_dev_mount(task, start->id);
+    if (r == 0)
+        r = container_check_log_attributes(task, &rights, start->id);
     if (r == 0 && config_requires_mounts(config))
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);

@@ -833,27 +833,57 @@ static const struct log_option *log_option_find(const char *key)
     return NULL;
 }
 
-/* Returns true if the text stays short when the engine expands it as a template. */
-static bool log_text_is_short(const char *text)
+size_t log_text_measure(const char *text)
 {
-    static const char *const fields[] = { "DaemonName", "FullID",    "ID",  "ImageFullID",
-                                          "ImageID",    "ImageName", "Name" };
-    bool is_short = strlen(text) <= 256;
+    size_t size = 0;
 
-    for (; is_short && (text = strstr(text, "{{")); text++) {
+    for (const unsigned char *byte = (const unsigned char *)text; *byte; byte++)
+        size += *byte < ' ' || strchr("\"\\<>&", *byte) ? strlen("\\u0000")
+                : *byte >= 0x80                         ? 2
+                                                        : 1;
+    return size;
+}
+
+/* Returns the most bytes that a field of a template produces, or SIZE_MAX. */
+static size_t log_field_measure(const struct nomad_task *task, const char *field)
+{
+    static const struct {
+        const char *name;
+        size_t size;
+    } fields[] = { { "DaemonName", 6 },   { "FullID", 64 },  { "ID", 12 },
+                   { "ImageFullID", 71 }, { "ImageID", 12 }, { "ImageName", 71 } };
+
+    if (!strcmp(field, "Name")) /* the name of the task, and the ID of its allocation */
+        return strlen(task->name ? task->name : "") + 1 + 36;
+    for (size_t i = 0; i < sizeof fields / sizeof *fields; i++)
+        if (!strcmp(fields[i].name, field))
+            return fields[i].size;
+    return SIZE_MAX;
+}
+
+/* Returns true if the text stays short when the engine expands it as a template. */
+static bool log_text_is_short(const struct nomad_task *task, const char *text)
+{
+    enum { BYTES_MAX = 256 };
+    size_t size = log_text_measure(text);
+
+    for (; (text = strstr(text, "{{")); text++) {
         char field[16];
         int length = 0;
 
-        is_short = sscanf(text, "{{ .%15[A-Za-z] }}%n", field, &length) == 1 && length &&
-                   names_contain(fields, sizeof fields / sizeof *fields, field);
+        if (sscanf(text, "{{ .%15[A-Za-z] }}%n", field, &length) != 1 || !length ||
+            log_field_measure(task, field) > BYTES_MAX)
+            return false;
+        size = size - (size_t)length + log_field_measure(task, field);
     }
-    return is_short;
+    return size <= BYTES_MAX;
 }
 
 /* Returns true if an untrusted job can set this value without allow_log_drivers. */
-static bool log_value_is_bounded(const struct log_option *option, const char *text)
+static bool log_value_is_bounded(const struct nomad_task *task,
+                                 const struct log_option *option, const char *text)
 {
-    enum { FILE_BYTES_MIN = 100 << 10, FILES_MAX = 100 };
+    enum { FILE_BYTES_MIN = 1 << 20, FILES_MAX = 100 };
     int64_t bytes;
 
     switch (option->untrusted) {
@@ -862,7 +892,7 @@ static bool log_value_is_bounded(const struct log_option *option, const char *te
     case LOG_BLOCKING:
         return !strcmp(text, "blocking");
     case LOG_SHORT_TEXT:
-        return log_text_is_short(text);
+        return log_text_is_short(task, text);
     case LOG_FEW_FILES:
         return log_size_is_within(text, FILES_MAX);
     case LOG_LARGE_FILE:
@@ -905,6 +935,12 @@ static const char *log_option_get_risk(const char *key, const char *text)
     return NULL;
 }
 
+bool rights_list_log_driver(const struct engine_rights *rights)
+{
+    return list_contains(&rights->allow_log_drivers,
+                         *rights->log_driver ? rights->log_driver : "json-file");
+}
+
 static int log_config_check(const struct option_value *value)
 {
     const struct engine_rights *rights = value->rights;
@@ -913,7 +949,7 @@ static int log_config_check(const struct option_value *value)
     const struct log_option *option = log_option_find(value->key);
     bool is_address = option && option->untrusted == LOG_LISTED_ADDRESS;
 
-    if (list_contains(&rights->allow_log_drivers, driver) ||
+    if (rights_list_log_driver(rights) ||
         (is_address && list_contains(&rights->allow_log_drivers, value->text)))
         return 0;
     /* The job can run this server itself, and the engine decodes answers of any size. */
@@ -929,7 +965,8 @@ static int log_config_check(const struct option_value *value)
                           value->key, nomad_plugin.name);
     if (!risk && rights->is_untrusted && is_address)
         return log_server_refuse(value->task);
-    if (!risk && rights->is_untrusted && !log_value_is_bounded(option, value->text))
+    if (!risk && rights->is_untrusted &&
+        !log_value_is_bounded(value->task, option, value->text))
         risk = "can exhaust the engine with this value";
     if (!risk)
         return 0;

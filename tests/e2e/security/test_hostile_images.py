@@ -35,11 +35,13 @@ class Node:
     """An installed agent with a container engine, whose process has a secret variable."""
 
     def __init__(self, driver, settings='', registries=('127.0.0.1:*', 'docker.io'), config='', env=(), is_newer=False,
-                 mirror=None):
+                 mirror=None, daemon=None):
         self.driver, self.engine, self.job_count = driver, ENGINES[driver](), 0
         self.engine.env['ENGINE_SECRET'] = 'mark'
         if mirror:  # It replaces Docker Hub.
-            (self.engine.dir / 'daemon.json').write_text(json.dumps({'registry-mirrors': [f'http://{mirror.address}']}))
+            daemon = {'registry-mirrors': [f'http://{mirror.address}']}
+        if daemon:
+            (self.engine.dir / 'daemon.json').write_text(json.dumps(daemon))
         self.engine.start()
         if is_newer:
             self.newer = Newer(self.engine)
@@ -930,12 +932,32 @@ def test_untrusted_job_cannot_burden_the_logging_of_docker():
                                   ('json-file', 'tag = "{{.ContainerEnv}}"', 'can exhaust the engine'), ('json-file', 'tag = "{{.ImageName}}/{{ .ID }}"', SUCCESS),
                                   ('fluentd', 'tag = "a"', 'the log server is not allowed'),
                                   ('gelf', 'gelf-address = "udp://127.0.0.1:12201"', 'the log server is not allowed'),
-                                  ('json-file', 'max-size = "100k"\n max-file = "100"', SUCCESS)):
+                                  ('json-file', f'tag = "{"<" * 50}"', 'can exhaust the engine'), ('json-file', f'tag = "{"{{.Name}}" * 7}"', 'can exhaust the engine'),
+                                  ('json-file', 'max-size = "1m"\n max-file = "100"', SUCCESS)):
         config = f'logging {{\n type = "{kind}"\n config {{\n {options}\n}}\n}}\n' + shell('true')
         check_contains(node.run(image, config, namespace='team'), result)
     job_submit(node.agent, 'plain', f'image = "{image}"\n network_mode = "none"\n' + shell('exec sleep 600'), driver='docker', namespace='team')
     container = node.agent.until(lambda: node.engine.run_client('ps', '-q').strip(), 'the container')
     check_contains(node.engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container), 'mode:blocking')
+
+
+def test_log_defaults_of_docker_copy_no_long_values():
+    node, image = Node('docker', daemon={'log-opts': {'labels': 'stage,owner', 'env-regex': '^LOG_'}}), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    for label, variable, result in ('owner', 'OTHER', 'into each line'), ('other', 'LOG_A', 'into each line'), ('other', 'OTHER', SUCCESS):
+        config = f'labels {{\n stage = "test"\n {label} = "{"x" * 600}"\n}}\n' + shell('true')
+        check_contains(node.run(image, config, namespace='team', task=f'env {{\n {variable} = "{"x" * 600}"\n}}'), result)
+
+
+def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
+    Engine(bridge=True).start()
+    agent = Agent(config='plugin "docker" {\n config {\n allow_unconfined = true\n allow_registries = ["127.0.0.1:*"]\n}\n}').start()
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    image = Registry().add_image('plain')
+    for namespace, script in ('team', '! (echo >> /etc/hosts)'), ('default', 'echo >> /etc/hosts'):
+        config = f'image = "{image}"\n extra_hosts = ["db:10.0.0.1"]\n' + shell(f'busybox grep -q db /etc/hosts && {script}')
+        job_submit(agent, 'writer', config, driver='docker', namespace=namespace)
+        check_contains(job_events(agent, 'writer', namespace), SUCCESS)
 
 
 @pytest.mark.full
