@@ -138,6 +138,14 @@ static bool forward_is_cut_off(struct forward_request *request)
            env_mono(server_env(call->server)) >= call->deadline;
 }
 
+/* Returns true if this server can answer the call, although with an older state. */
+static bool forward_is_optional(const struct endpoint_call *call)
+{
+    return call->rpc->method->mode == RPC_LOCAL ||
+           (call->rpc->method->mode != RPC_WRITE && call->options &&
+            call->options->allow_stale);
+}
+
 /* Checks whether the leader that got the call was replaced. The old leader may still
  * answer, or may be unreachable. */
 static void forward_check_leader(void *arg)
@@ -153,8 +161,9 @@ static void forward_check_leader(void *arg)
         return;
     }
     request->deposed += leader && !nm_streq(leader, request->leader);
-    if (!request->deposed ||
-        (rpc_call_sent(request->to) && request->deposed < DEPOSED_CHECKS_MAX)) {
+    if ((leader || !forward_is_optional(call)) &&
+        (!request->deposed ||
+         (rpc_call_sent(request->to) && request->deposed < DEPOSED_CHECKS_MAX))) {
         env_timer(server_env(call->server), &request->timer, LEADER_CHECK_INTERVAL,
                   forward_check_leader, request);
         return;

@@ -242,7 +242,8 @@ bool endpoint_retry_at_leader(struct endpoint_call *call)
         return false;
     if (forward_to_leader(call, call_begin))
         return true;
-    if (server_leader_address(call->server) ||
+    /* Each audited request asks who its user is, also a health check during an outage. */
+    if (server_leader_address(call->server) || method->id == RPC_acl_who_am_i ||
         env_mono(server_env(call->server)) >= call->deadline)
         return false;
     endpoint_wait_until_ready(call, call->deadline, call_begin);

@@ -520,3 +520,14 @@ def test_follower_names_the_user_of_a_new_token():
             answer.read()
     events = events_read(follower.data / 'audit/audit.log')
     check_equal({event['auth']['name'] for event in events if '/v1/var/' in event['request']['endpoint']}, {'new'})
+
+
+def test_unknown_token_gets_answers_without_a_leader():
+    """The follower asks its leader about the token, and this leader is frozen."""
+    servers, _ = cluster_start(servers=3, clients=0, server_config='audit { enabled = true }')
+    follower = next(server for server in servers if f'{server.ip}:{server.rpc}' != servers[0].get('/v1/status/leader'))
+    for server in set(servers) - {follower}:
+        server.proc.send_signal(signal.SIGSTOP)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        answers = pool.map(request_send, [follower] * 2, ['/v1/acl/token/self', '/v1/jobs?stale'], ['12345678-1234-4234-8234-123456789012', ''])
+        check_equal(list(answers), [(500, 'No cluster leader'), (403, 'Permission denied')])
