@@ -322,8 +322,12 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
 int task_check_engine(struct nomad_task *task);
 
 /* ---- log_attributes.c -------------------------------------------------------------- */
-/* Fails if the labels and variables of an untrusted container make its log lines long. */
+/* Fails if the labels and variables of an untrusted container make its log lines long.
+ * The engine has created the container `id` with the log options of the task. If this
+ * container is a probe, `configs` lists the objects "Config" of the task's image and of
+ * its request, and otherwise it is NULL. */
 int container_check_log_attributes(struct nomad_task *task,
-                                   const struct engine_rights *rights, const char *id);
+                                   const struct engine_rights *rights, const char *id,
+                                   const json_t *configs);
 
 #endif

@@ -863,6 +863,34 @@ static int logging_check(struct nomad_task *task, const json_t *host)
     return code;
 }
 
+/* Predicts the check of the labels and variables in log lines. Returns -EINVAL if it
+ * fails. */
+static int log_attributes_check(struct nomad_task *task,
+                                const struct engine_rights *rights, const char *image_id,
+                                json_t *request)
+{
+    json_t *logging =
+        json_object_get(json_object_get(request, "HostConfig"), "LogConfig");
+    char keeper[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
+    struct http_answer answer = { 0 };
+    json_auto_t *configs = NULL;
+    int code;
+
+    if (!rights->is_untrusted || keeper_get_image(task, keeper) < 0)
+        return 0;
+    helper_try_create(task, probe_json(keeper, json_pack("{s:O}", "LogConfig", logging)),
+                      &answer, id);
+    answer_done(&answer);
+    if (!*id)
+        return 0;
+    image_describe(task, image_id, &answer);
+    configs = json_pack("[O?,O]", json_object_get(answer.json, "Config"), request);
+    answer_done(&answer);
+    code = container_check_log_attributes(task, rights, id, configs);
+    engine_remove(task, id);
+    return code == -EPERM ? -EINVAL : 0;
+}
+
 /* Fails if a seccomp profile of the node is invalid. A template or an artifact can still
  * write a profile in the folder of the allocation. */
 static int profiles_check(struct nomad_task *task, const nomad_strings *options)
@@ -984,6 +1012,8 @@ static int task_prefetch(struct nomad_task *task)
             code = image_check_devices(task, &rights, id);
         if (code == -EPERM)
             code = -EINVAL;
+        if (code == 0)
+            code = log_attributes_check(task, &rights, id, request);
         if (code == 0 &&
             task_mounts_are_known(task)) /* Then only inert options are unknown. */
             code = image_check_process(task, id, request, targets);

@@ -691,7 +691,7 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
     if (r == 0)
         r = container_check_dev_mount(task, start->id);
     if (r == 0)
-        r = container_check_log_attributes(task, &rights, start->id);
+        r = container_check_log_attributes(task, &rights, start->id, NULL);
     if (r == 0 && config_requires_mounts(config))
         r = container_check_mounts(task, json_object_get(body, "HostConfig"), start->id);
     json_decref(body);

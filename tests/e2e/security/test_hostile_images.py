@@ -942,11 +942,28 @@ def test_untrusted_job_cannot_burden_the_logging_of_docker():
 
 
 def test_log_defaults_of_docker_copy_no_long_values():
-    node, image = Node('docker', daemon={'log-opts': {'labels': 'stage,owner', 'env-regex': '^LOG_'}}), Registry().add_image('plain')
+    node, image = Node('docker', daemon={'log-opts': {'labels': 'stage,owner', 'env-regex': r'(?i)^(?:log)_[\w\-]+$'}}), Registry().add_image('plain')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
     for label, variable, result in ('owner', 'OTHER', 'into each line'), ('other', 'LOG_A', 'into each line'), ('other', 'OTHER', SUCCESS):
         config = f'labels {{\n stage = "test"\n {label} = "{"x" * 600}"\n}}\n' + shell('true')
         check_contains(node.run(image, config, namespace='team', task=f'env {{\n {variable} = "{"x" * 600}"\n}}'), result)
+
+
+def test_update_with_long_log_labels_keeps_the_container():
+    def submit(owner):
+        task = {'Name': 't', 'Driver': 'docker', 'Resources': {'CPU': 20, 'MemoryMB': 32},
+                'Config': {'image': image, 'network_mode': 'none', 'command': '/bin/sh', 'args': ['-c', 'exec sleep 600'], 'labels': [{'owner': owner}]}}
+        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}}
+        node.agent.put('/v1/jobs?namespace=team', {'Job': {'ID': 'j', 'Namespace': 'team', 'TaskGroups': [group]}})
+
+    node, image = Node('docker', daemon={'log-opts': {'labels': 'owner'}}), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    submit('x')
+    node.agent.until(lambda: node.agent.get('/v1/job/j?namespace=team')['Stable'], 'a stable version')
+    container = node.engine.run_client('ps', '-q').strip()
+    submit('x' * 600)
+    node.agent.until(lambda: 'into each line' in str(node.agent.get('/v1/job/j/allocations?namespace=team')), 'the refusal')
+    check_contains(node.engine.run_client('ps', '-q'), container)
 
 
 def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
