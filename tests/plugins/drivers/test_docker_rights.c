@@ -303,7 +303,7 @@ static void untrusted_job_uses_only_listed_log_servers(void **state)
 {
     /* a key, a refused value and an accepted one */
     static const char *const options[][3] = { { "mode", "non-blocking", "blocking" },
-                                              { "cache-max-size", "1", "200k" },
+                                              { "cache-max-size", "200k", "1m" },
                                               { "max-file", "10000", "100" } };
     struct world *world = *state;
     const char *keys[] = { "fluentd-address", "fluentd-async" },
