@@ -11,11 +11,15 @@
 #include "base/logging/log.h"
 
 #define SWEEP_LOG "client"
+/* With a short gc_interval, these requests could arrive faster than the launcher serves
+ * them, and no task would start. */
+#define WEIGHTS_INTERVAL_MIN_NS NM_SECOND
 
 struct client_sweep {
     struct nm_timer timer;
     nomad_strings unclaimed; /* supervisors without a task in the last sweep */
     struct nm_arena *arena;  /* owns unclaimed */
+    int64_t weights_due_ns;  /* monotonic */
 };
 
 /* Returns true if a task that is not dead uses the supervisor of this name. */
@@ -100,8 +104,10 @@ static void sweep_run(void *arg)
                            nm_strdup(now.v[i]));
     client->sweep->unclaimed = now;
     nm_arena_free(before);
-    if (!first)
+    if (!first && env_mono(client->env) >= client->sweep->weights_due_ns) {
+        client->sweep->weights_due_ns = env_mono(client->env) + WEIGHTS_INTERVAL_MIN_NS;
         node_ports_restore_weights(client);
+    }
     env_timer(client->env, &client->sweep->timer, client->o.gc_interval_ns, sweep_run,
               client);
 }
