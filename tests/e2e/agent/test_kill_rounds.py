@@ -217,6 +217,7 @@ def long_run(*values):
     pytest.param(('dockerd',), 2, 'nomad', marks=[pytest.mark.alone, pytest.mark.timeout(600)]),
     long_run((*HELPERS, *sorted(ENGINE)), 50, 'nomad'),
     long_run((*HELPERS, *sorted(ENGINE)), 50, 'root')], ids=['helpers', 'dockerd', 'all-nomad', 'all-root'])
+@pytest.mark.full
 def test_kill_rounds(victims, kills, user):
     """Each accepted job runs, although its helpers are killed in random order."""
     world = World(user=user)
@@ -250,7 +251,7 @@ def test_kill_rounds(victims, kills, user):
 
 
 @pytest.mark.parametrize('user', ['nomad', 'root'])
-@pytest.mark.full_cases('nomad')
+@pytest.mark.full
 def test_dies_at_start(user):
     """If dockerd is killed when the program of a container starts, the program still runs once, and its exit code is known."""
     world = World(user=user)

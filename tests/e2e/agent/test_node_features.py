@@ -30,6 +30,7 @@ def agent_kill_and_start(agent):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_failed_work_runs_again():
     """'job restart' and 'alloc restart' replace failed allocations of every job type. A system job needs no command."""
     agent = Agent().start()
@@ -216,6 +217,7 @@ WEB_TASK = '''
 '''
 
 
+@pytest.mark.full
 def test_changed_variable_is_rolled_out():
     """A changed variable replaces one instance after the other. A bad value stops at the first one, and no request fails."""
     agent = Agent().start()
@@ -276,6 +278,7 @@ def machine_reboot(agent):
     agent.change_boot_id()
 
 
+@pytest.mark.full
 def test_revert_outlasts_late_reports_and_reboots():
     """A node that reports a change after its revert causes no further rollout. Tasks get the previous value also after all
     machines have restarted, and the server has loaded its state from a snapshot."""
@@ -478,6 +481,7 @@ job "web" {
 '''
 
 
+@pytest.mark.full
 def test_image_update_fails_no_request():
     """A job that does not mention prefetch answers from both old containers while its image is pulled, and from at least
     one container during the whole update."""

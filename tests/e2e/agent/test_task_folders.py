@@ -197,6 +197,7 @@ def test_artifact_in_secrets_survives_reboot():
     agent.wait_for_log(alloc, 'two:one')
 
 
+@pytest.mark.full
 def test_failed_migration_keeps_the_source():
     """The old node has sent all data, and the new node cannot unpack it. The old node removes other folders, but not this one."""
     (server,), clients = cluster_start(client_config='client {\ngc_max_allocs = 1\ngc_interval = "100ms"\n}')

@@ -40,6 +40,7 @@ def service_deploy(server, word, version):
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.full
 def test_life_of_a_service():
     """The service is run, updated, reverted, scaled, moved by a drain and stopped. Between these steps, all agents restart."""
     (server,), clients = cluster_start(servers=1, clients=2)

@@ -348,6 +348,7 @@ def test_tls_between_agents():
     c.wait_until_settled(3)
 
 
+@pytest.mark.full
 def test_nodes_learn_of_restored_state():
     """A snapshot is restored, and all servers are killed before the nodes learn of it: afterwards the nodes run what the
     snapshot contains."""
@@ -416,6 +417,7 @@ def test_frozen_leader_returns_no_old_values():
     print(f'reported as failed after {time.monotonic() - began:.1f} s')
 
 
+@pytest.mark.full
 def test_agents_report_about_each_other():
     """Each agent returns host data and logs of every other agent, and 'operator debug' collects those of all."""
     c = Cluster(clients=2, config='enable_debug = true')

@@ -79,6 +79,7 @@ def wait_for_cluster(servers, nodes):
                      [n.name for n in nodes], 'a ready node for each client')
 
 
+@pytest.mark.full
 def test_found_in_azure():
     """Servers are found by the tags of their network interfaces, also one that is created later. A client finds the servers that replace
     lost ones."""

@@ -24,6 +24,7 @@ def run_benchmark(program, *arguments):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_rows_of_one_server():
     """An election on a busy machine ends a benchmark, so the rows with three servers are not run."""
     output = run_benchmark('scale', '--divide', '200', BUILD, 'jobs_5000', 'steps', 'memory_100', 'fifty_thousand', 'running', 'nodes',
@@ -34,12 +35,14 @@ def test_rows_of_one_server():
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_rows_of_placements():
     output = run_benchmark('placements', '--divide', '200', BUILD, 'log', 'spread_100', 'running', 'small_jobs')
     check_contains(output, 'bytes in the log', 'with spread', 'until it runs', 'small jobs with TLS')
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_rows_of_small_changes():
     """The size is large enough for incremental evaluations, whose placements the checker verifies."""
     output = run_benchmark('changes', '--divide', '50', '--sizes', '80', BUILD)

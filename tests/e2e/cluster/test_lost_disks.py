@@ -200,6 +200,7 @@ def write_until_full(c, server):
     raise Failure('the server does not report that its disk is full')
 
 
+@pytest.mark.full
 def test_full_follower():
     """A follower that cannot write is not healthy. The cluster does not tolerate another failure meanwhile."""
     c = Cluster(small_disks=True)
@@ -217,6 +218,7 @@ def test_full_follower():
     c.wait_until_healthy()
 
 
+@pytest.mark.full
 def test_full_leader():
     """A leader that cannot write transfers the leadership. No write fails."""
     c = Cluster(small_disks=True)

@@ -105,6 +105,7 @@ def test_azure_disk_names_its_node(machines, uses_name):
     assert f'--get-nodeid-from-imds={uses_name}' in job
 
 
+@pytest.mark.full
 def test_only_storage_drivers_are_privileged():
     """The settings in the example suffice for the drivers, and give others no rights."""
     text = (EXAMPLES / 'azure-disk-node.nomad.hcl').read_text()

@@ -177,6 +177,7 @@ def test_log_option_keeps_the_size_limit(agent, engine):
     assert 'max-size:500m' in engine.run_client('inspect', '--format={{.HostConfig.LogConfig.Config}}', container)
 
 
+@pytest.mark.full
 def test_agent_killed(agent, engine):
     """Containers continue when the agent is killed. The next agent finds them and their output."""
     agent.cli('job', 'run', agent.job_file(JOB % {'count': 2, 'version': 1}))
@@ -465,6 +466,7 @@ def test_power_cut(agent, engine):
 
 
 @pytest.mark.parametrize('machine_restarts', [False, True])
+@pytest.mark.full_cases('True')
 def test_batch_task_stopped_by_engine(machine_restarts):
     """An Engine without live-restore stops its containers, and no init system reports why. The exit code 0 does not complete the work."""
     engine = Engine().start(live_restore=False)
@@ -486,6 +488,7 @@ def test_batch_task_stopped_by_engine(machine_restarts):
 
 
 @pytest.mark.parametrize('is_busy', [False, True])
+@pytest.mark.full_cases('True')
 def test_batch_task_completes_without_agent(is_busy):
     """A restart of only the agent does not make the exit code 0 ambiguous, also if the Engine has no live-restore."""
     engine = Engine(bridge=is_busy).start(live_restore=False)
@@ -521,6 +524,7 @@ def test_engine_restarts_without_agent(bridge):
     assert alloc['ClientStatus'] == 'failed' and 'the result is unknown' in str(alloc['TaskStates']), alloc['TaskStates']
 
 
+@pytest.mark.full
 def test_unknown_result_waits_for_operator():
     """The work has finished before the restart of the Engine, and the default policies would repeat it."""
     engine = Engine().start(live_restore=False)
@@ -562,6 +566,7 @@ def test_containers_are_pruned_without_agent(agent, engine, machine_restarts):
     agent.until(lambda: len(engine.run_client('ps', '-q').split()) == 1, 'a new container of the service')
 
 
+@pytest.mark.full
 def test_tasks_run_after_shutdown(agent, engine):
     """After a shutdown, tasks run again, also if they ended with exit code 0 when they were asked to."""
     def machine_shut_down():

@@ -538,6 +538,7 @@ def test_task_control(driver):
 
 @pytest.mark.exclusive('cores')
 @pytest.mark.parametrize('driver', table_get_drivers('reserved_core_is_exclusive'))
+@pytest.mark.full_cases('docker', 'podman', 'qemu', 'java')
 def test_reserved_core(driver):
     checks_run(driver, reserved_core_is_exclusive)
 

@@ -161,6 +161,7 @@ def test_task_features():
     agent.close()
 
 
+@pytest.mark.full
 def test_job_does_not_control_carrier():
     """The process that carries the output has no isolation, so it uses neither the programs nor the variables of the job."""
     agent = agent_configure().start()

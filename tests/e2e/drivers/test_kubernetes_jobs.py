@@ -334,6 +334,7 @@ def check_all_lines(output):
 
 
 @clusters()
+@pytest.mark.full
 def test_agent_killed(world):
     """A pod continues after the agent was killed. Its output is complete, and its exit code is known."""
     world.job_submit('count', shell_config(f'{COUNT}; exit 5'))
@@ -351,6 +352,7 @@ def test_agent_killed(world):
 
 
 @clusters()
+@pytest.mark.full
 def test_killed_in_start(world):
     """The agent is killed while a pod is created. The next agent uses this pod, and creates no second one."""
     for i in range(3):
@@ -676,6 +678,7 @@ def manifest_config(*config_maps):
 
 
 @clusters()
+@pytest.mark.full
 def test_objects_live_as_long_as_the_job(world):
     """A service stays the same object after a restart, an update, and a time without pods. Objects that leave the manifest are deleted."""
     agent, kube = world.agent, world.kube

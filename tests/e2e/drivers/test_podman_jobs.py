@@ -153,6 +153,7 @@ def test_exit_while_output_stays_open(podman, agent):
 
 
 @BOTH_VERSIONS
+@pytest.mark.full
 def test_output_just_before_the_exit(agent):
     """Podman omits lines from a followed log that it has not sent soon after the exit."""
     job_submit(agent, 'burst', 'network_mode = "none"\n' + shell_config(
@@ -167,6 +168,7 @@ def test_output_just_before_the_exit(agent):
 
 
 @BOTH_VERSIONS
+@pytest.mark.full_cases('current')
 def test_copy_of_the_output_is_limited(podman, agent):
     """Podman keeps the output in a file of its own, and empties it at the limit."""
     script = 'for i in 1 2 3; do busybox seq -w 2000; until test -e /local/$i; do echo waits $i; sleep 0.2; done; done; echo last'
@@ -222,6 +224,7 @@ def test_port_without_network_block(agent):
     agent.until(lambda: "cannot request the node's port" in read_check('unused')['Output'], 'the refusal of the other port')
 
 
+@pytest.mark.full
 def test_it_outlives_agent_and_socket(agent, podman):
     """A container with a network continues while the agent and Podman are stopped. Each line of its output is kept once."""
     job_submit(agent, 'web', shell_config('mkdir /www; echo served > /www/index.html; httpd -p 8080 -h /www\n'
@@ -253,6 +256,7 @@ def test_it_outlives_agent_and_socket(agent, podman):
     agent.until(lambda: not podman.run_client('ps', '-aq'), 'the removal of the container')
 
 
+@pytest.mark.full
 def test_killed_over_a_start(agent, podman):
     """If Podman is killed when a program starts, the program runs once. Its exit code is reported, or an event says that it is lost."""
     for i in range(5):
@@ -293,11 +297,13 @@ def end_with_machine(agent, podman, end):
         check_equal([x['ID'] for x in agent.allocs(kind)], [before[kind]])
 
 
+@pytest.mark.full
 def test_power_cut(agent, podman):
     """After a power failure, tasks run again in their allocation."""
     end_with_machine(agent, podman, agent.kill)
 
 
+@pytest.mark.full
 def test_tasks_run_after_shutdown(agent, podman):
     """After a shutdown, tasks run again, also if they ended with exit code 0 when they were asked to."""
     def machine_shut_down():

@@ -120,6 +120,7 @@ def kill_agent_processes(agent):
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_a_guest():
     """A guest boots, and continues while the agent is killed and restarted."""
     agent = agent_start()
@@ -143,6 +144,7 @@ def test_a_guest():
 
 
 @pytest.mark.timeout(480)
+@pytest.mark.full
 def test_behind_a_bridge():
     """With the network mode "bridge", the port of the node leads to the guest."""
     agent = agent_start()

@@ -577,6 +577,7 @@ def test_volume_of_image_needs_a_mount():
     agent.close()
 
 
+@pytest.mark.full
 def test_volume_of_image_does_not_hide_a_claim():
     ethernet_create()
     engine = engine_start()
@@ -600,6 +601,7 @@ def test_volume_of_image_does_not_hide_a_claim():
     agent.close()
 
 
+@pytest.mark.full
 def test_mistyped_image_stops_no_container_of_a_pod():
     """The init container provides the program of the others."""
     def deploy(image, release):

@@ -30,6 +30,7 @@ def test_python_client():
     client_run(pip_install('python-nomad'), HERE / 'client_python.py')
 
 
+@pytest.mark.full
 def test_python_example_of_guide():
     example = (ROOT / 'docs/guide/client-libraries.md').read_text().split('```python\n')[1].split('```')[0]
     client_run(pip_install('python-nomad'), '-c', example)

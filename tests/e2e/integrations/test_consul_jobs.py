@@ -379,6 +379,7 @@ def test_primary_on_a_client_of_nomad_has_a_variable_name():
     agent.close()
 
 
+@pytest.mark.full
 def test_other_jobs_hide_no_outage_behind_an_ignored_check():
     consul = Consul().start()
     agent = agent_start(consul)
@@ -500,6 +501,7 @@ def test_saved_success_ends_with_a_restart_of_consul():
 
 
 @pytest.mark.parametrize('kind', ['http', 'tcp'])
+@pytest.mark.full_cases('http')
 def test_restart_of_consul_restarts_no_task(kind):
     """A restarted Consul lists a critical check with the output that it had at its last registration."""
     with tempfile.TemporaryDirectory() as folder:
@@ -643,6 +645,7 @@ template {
 
 
 @pytest.mark.parametrize('blocks, tags', [('', '"blue", "green"'), (SAVED_VALUES, '"${KIND}", "${secret.a.tag}"')], ids=['plain', 'variables'])
+@pytest.mark.full_cases('variables')
 def test_checks_of_an_unrecovered_task_do_not_expire(blocks, tags):
     """The test sets the status that Consul gives to a check after its time to live."""
     consul = Consul().start()
@@ -800,6 +803,7 @@ def test_unchanged_service_is_not_registered_again(tmp_path):
 
 
 @pytest.mark.parametrize('identity', ['', 'identity {\naud = ["consul.io"]\nttl = "1h"\n}\n'], ids=['agent', 'login'])
+@pytest.mark.full_cases('agent')
 def test_service_in_another_namespace(identity):
     team = Consul().start()
     agent = agent_start(namespaces_start(default=Consul().start(), team=team))
@@ -841,6 +845,7 @@ def test_equal_ids_in_another_namespace_have_no_effect(namespace):
 
 
 @pytest.mark.parametrize('restarts_agent', [False, True])
+@pytest.mark.full_cases('True')
 def test_copy_in_another_namespace_hides_no_lost_service(restarts_agent):
     """The token chooses the namespace, so only Consul knows it."""
     default, team = Consul().start(), Consul().start()

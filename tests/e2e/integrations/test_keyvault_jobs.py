@@ -262,6 +262,7 @@ EOT
     specification_check(azure)
 
 
+@pytest.mark.full
 def test_expensive_certificates_are_refused():
     """The author of a secret must not choose how long the plugin of all jobs computes."""
     azure = Azure()

@@ -285,6 +285,7 @@ def faults_endure(faults):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.full
 def test_short_faults():
     faults_endure(SHORT)
 

@@ -179,6 +179,7 @@ def test_update_does_not_pass_with_the_old_result_of_consul():
 
 @pytest.mark.parametrize('service', [{}, {'Provider': 'consul'}, {'Address': '127.0.0.1'}, {'Address': 'localhost'}],
                          ids=['own', 'consul', 'address', 'name'])
+@pytest.mark.full_cases('own')
 def test_proxy_of_the_engine_does_not_pass_a_tcp_check(service):
     Engine(bridge=True, firewall=True).start().create_image('web:1')
     agent = consul_agent_start()

@@ -42,6 +42,7 @@ UNCHECKED = [('key', {}, {'Name': 'h'}), ('at-once', {}, {'Name': 'h'}), ('syste
              ('system', {}, ELSEWHERE), ('system', {'Datacenters': ['other']}, {})]
 
 
+@pytest.mark.full
 def test_old_processes_survive():
     (server,), _ = cluster_start(1, 2)
 
@@ -96,6 +97,7 @@ def test_old_processes_survive():
 
 
 @pytest.mark.parametrize('kind, count', [('sysbatch', 1), ('batch', 2)])
+@pytest.mark.full_cases('batch-2')
 def test_batch_work_survives_on_a_node_that_rejects(kind, count):
     (server,), _ = cluster_start(1, 2)
     good, bad = (node['ID'] for node in server.get('/v1/nodes'))
@@ -461,7 +463,7 @@ DRIVER_UPDATES = {
 
 
 @pytest.mark.parametrize('driver', DRIVER_UPDATES)
-@pytest.mark.full_cases('docker')
+@pytest.mark.full_cases('docker', 'podman')
 def test_driver_checks_its_rules_before_the_stop(driver):
     config, valid = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}, {}
     late, missing = {'command': '${shell}', 'pid_mode': '${mode}'}, ({}, {'User': 'missing'})
@@ -520,6 +522,7 @@ def test_driver_checks_its_rules_before_the_stop(driver):
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
+@pytest.mark.full_cases('docker')
 def test_container_gets_each_accepted_form_of_a_ulimit(driver):
     (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
     agent = Agent().start()
@@ -939,6 +942,7 @@ def test_engine_checks_users_and_bind_sources_before_the_stop():
     agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
 
 
+@pytest.mark.full
 def test_node_checks_programs_before_the_stop():
     engine = Engine().start()
     engine.create_image('web:1')
@@ -967,6 +971,7 @@ def test_node_checks_programs_before_the_stop():
     agent.until(lambda: not engine.run_client('ps', '-aq'), 'the removal of the probes')
 
 
+@pytest.mark.full
 def test_node_searches_programs_of_processes_before_the_stop():
     script = '#!/bin/sh\necho up; exec /bin/sleep 600'
     os.makedirs('/srv/data', exist_ok=True)
@@ -1151,6 +1156,7 @@ def test_node_checks_artifacts_before_the_stop():
     agent.until(lambda: agent.get(f'/v1/allocation/{longest}')['ClientStatus'] == 'running', 'the longest name')
 
 
+@pytest.mark.full
 def test_podman_checks_users_and_programs_before_the_stop():
     engine = Podman().start()
     (engine.dir / 'image').mkdir()
@@ -1676,6 +1682,7 @@ def test_node_searches_the_interpreter_of_a_script_before_the_stop(driver):
 
 
 @pytest.mark.parametrize('driver', ['exec', 'raw_exec'])
+@pytest.mark.full_cases('exec')
 def test_program_that_an_archive_lacks_keeps_the_old_allocation(driver):
     os.makedirs('/srv/files/app-2/bin')
     os.makedirs('/srv/files/app-2/lib/many')

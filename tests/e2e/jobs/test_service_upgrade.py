@@ -9,6 +9,8 @@ import http.client
 import sys
 import threading
 
+import pytest
+
 from lib import Agent, Failure, check_equal, fail_unless
 
 COUNT = 3
@@ -128,6 +130,7 @@ class Balancer:
                 self.lock.notify_all()
 
 
+@pytest.mark.full
 def test_upgrade_under_load():
     agent = Agent(config='client {\n  max_kill_timeout = "5m"\n}')
     (agent.dir / 'server.py').write_text(SERVER)

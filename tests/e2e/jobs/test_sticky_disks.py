@@ -108,6 +108,7 @@ def check_starts(server, alloc, expected):
     check_equal(server.wait_for_log(alloc['ID'], 'starts').split()[1:], expected.split())
 
 
+@pytest.mark.full
 def test_data_comes_from_the_origin_if_the_middle_node_has_none():
     (server,), (origin, middle, target) = cluster_start(1, 3)
     first = {name: submit_counter(server, name, 0, origin) for name in ('small', 'back', 'lost')}
@@ -127,6 +128,7 @@ def test_data_comes_from_the_origin_if_the_middle_node_has_none():
     check_contains(wait_for_event(server, last['ID'], 'Disk Skipped'), skipped['ID'][:8])
 
 
+@pytest.mark.full
 def test_data_comes_from_a_copy_if_the_origin_is_gone():
     (server,), (origin, middle, target) = cluster_start(1, 3)
     waiting = 'template {\ndestination = "secrets/x"\ndata = "{{ with nomadVar \\"nomad/jobs\\" }}{{ .x }}{{ end }}"\n}\n'
@@ -141,6 +143,7 @@ def test_data_comes_from_a_copy_if_the_origin_is_gone():
         check_starts(server, submit_counter(server, name, 2, client), '0 2')
 
 
+@pytest.mark.full
 def test_start_that_is_reported_after_the_next_placement_keeps_its_changes():
     (server,), (origin, middle, target) = cluster_start(1, 3)
     first = submit_counter(server, 'db', 0, origin)

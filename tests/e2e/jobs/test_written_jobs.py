@@ -181,6 +181,7 @@ def test_jobs_with_containers():
         w.agent.cli('job', 'plan', f'-var=port={port}', str(HERE / 'written' / 'containers.nomad.hcl'))  # exit code 0: no change
 
 
+@pytest.mark.full
 def test_jobs_with_programs():
     """Services of a group whose port no network block defines, with exec and java."""
     with World() as w:
@@ -204,6 +205,7 @@ def test_jobs_with_programs():
         server.shutdown()
 
 
+@pytest.mark.full
 def test_node_and_batch():
     """A container in the network of the node, and a job that is dispatched and periodic."""
     with World() as w:

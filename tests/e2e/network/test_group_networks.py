@@ -278,7 +278,7 @@ def test_datagrams_reach_new_version(each_firewall):
 
 
 @pytest.mark.parametrize('user', ['nomad', 'root'])
-@pytest.mark.full_cases('iptables-root', 'nft-root')
+@pytest.mark.full_cases('iptables-root', 'nft-root', 'nft-nomad')
 def test_networks_after_restart(each_firewall, user):
     """After the agent was killed, allocations keep their networks, and a network without an allocation is removed. After a restart of
     the machine, networks are created again."""
@@ -325,6 +325,7 @@ def test_mode_none_and_dns():
     agent_end(a)
 
 
+@pytest.mark.full
 def test_containers_share_network():
     """Tasks of docker and exec share a network, also after the agent was killed."""
     engine = Engine().start()
@@ -687,6 +688,7 @@ def test_cni_network(user):
     check_equal([r for r in rules.splitlines() if alloc['ID'] in r], [])
 
 
+@pytest.mark.full_cases('nft')
 def test_launcher_killed(each_firewall):
     """The launcher is killed while it creates networks: the next one completes them."""
     a = agent_start()

@@ -125,6 +125,7 @@ def stale_route_keeps_its_port(agent, edge):
     task_socket('thief', address=(NODE_IP, PORT)).close()
 
 
+@pytest.mark.full
 def test_next_holder_of_a_port_gets_only_its_requests():
     agent, edge = cluster_start()
     kept_connection_gets_no_request(agent)

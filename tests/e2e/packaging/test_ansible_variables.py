@@ -90,6 +90,7 @@ def test_inventory_of_azure_has_no_templates():
 
 
 @pytest.mark.parametrize('variables', [{}, {'opa_enabled': 'false'}], ids=['none', 'text'])
+@pytest.mark.full_cases('text')
 def test_disabled_features_change_no_setting(variables):
     agent = Agent()
     role_run(variables)

@@ -67,7 +67,7 @@ def plugin_check(*args, code=0):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize('language', ['rust', 'go'])
-@pytest.mark.full_cases('go')
+@pytest.mark.full
 def test_examples_run_in_an_agent(language):
     subprocess.run(['dpkg', '--install', '--no-triggers', '--force-unsafe-io', *PACKAGE.glob('nomad-sdk_*.deb')], check=True)
     policy, store = example_build(language, 'policy', 'freeze'), example_build(language, 'secrets', 'folder')

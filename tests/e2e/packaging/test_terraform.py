@@ -121,6 +121,7 @@ def test_environment_is_planned(environment):
         assert resources.one('storage_account')['account_replication_type'].endswith('ZRS')
 
 
+@pytest.mark.full
 def test_production_resources():
     """The provider also validates the values that a plan does not know yet."""
     terraform = Terraform(application_gateway={}, privileged_namespaces=['storage'], old_runtime_namespaces=['storage', 'prod'])

@@ -44,6 +44,7 @@ def test_sum_is_limited(members):
     wait_for_refusals(agent, 1)
 
 
+@pytest.mark.full
 def test_full_share_spares_other_work():
     agent = Agent(config=SMALL_NODE).start()
     agent.cli('namespace', 'apply', 'other')

@@ -146,6 +146,7 @@ def test_expired_certificates_of_only_server_and_client(pace):
 
 
 @both_paces
+@pytest.mark.full
 def test_authority_of_created_cluster_is_replaced(pace):
     book = Runbook(servers=3, pace=pace)
     second = book.servers[1]

@@ -8,6 +8,8 @@ import pathlib
 import shutil
 import subprocess
 
+import pytest
+
 from lib import Agent, check_contains, check_equal, fail_unless, installation_folder
 from lib.consul import package_unpack
 
@@ -67,6 +69,7 @@ def provider_install():
     return {'NOMAD_FIPS': '1', 'OPENSSL_CONF': '/etc/nomad-openssl.cnf'}
 
 
+@pytest.mark.full
 def test_real_peers(monkeypatch):
     """With the real provider, a cluster is created, encrypts variables, signs identities and runs a task. It refuses a cipher and a checksum
     that are not approved. The provider is loaded in the processes of plugins, too."""

@@ -142,6 +142,7 @@ def test_error_of_a_rego_policy_excuses_no_count():
     assert dev.get('/v1/job/grows')['TaskGroups'][0]['Count'] == 1
 
 
+@pytest.mark.full
 def test_large_update_does_not_protect_a_refused_version():
     agent = Agent().start(node=False)
     dev = Team(agent)

@@ -53,6 +53,7 @@ def test_many_keys():
     assert peak_megabytes(server) - before < GROWTH_MAX_MB
 
 
+@pytest.mark.full
 def test_many_tags():
     server, client, catalog, before = large_service_start()
     file = reader_start(client, '{{ range loop 250 }}{{ len (service (print "t" . ".web")) }}{{ end }}')

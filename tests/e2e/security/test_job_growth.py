@@ -263,6 +263,7 @@ def test_expensive_jobs_delay_no_other_namespace():
     fail_unless(0 < sum(summary['Starting'] for summary in summaries) < 20000, f'the expensive jobs have {summaries} on {len(nodes)} nodes')
 
 
+@pytest.mark.full
 def test_failed_evaluation_is_a_fault():
     """The plan cannot be divided, and its allocations are too large."""
     agent, nodes = wide_cluster_start()

@@ -271,6 +271,7 @@ def test_volume_returns_to_its_node_after_a_restore():
 
 
 @pytest.mark.parametrize('nodes', [1, 2])
+@pytest.mark.full_cases('2')
 def test_restored_job_waits_for_the_writer_of_its_volume(nodes):
     launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
     (agent,), _ = cluster_start(servers=1, clients=nodes)
@@ -333,6 +334,7 @@ def test_claims_of_one_namespace_wait_in_its_share():
 
 
 @pytest.mark.parametrize('slots', [9, 2])
+@pytest.mark.full_cases('2')
 def test_tasks_keep_their_volumes_after_a_reboot(slots):
     """The node claims the volumes before its plugin answers. With two slots, the namespace has more than its share."""
     launcher_allow(users='root', programs='/usr/bin/python3', root_programs='/usr/bin/python3')
@@ -484,6 +486,7 @@ def test_large_request_reaches_the_node_of_a_server():
     assert list((agent.dir / 'storage/snapshots').iterdir())
 
 
+@pytest.mark.full
 def test_claims_of_the_largest_volume():
     """Each claim holds copies of its volume while it waits for the controller."""
     def server_read_peak_mb():

@@ -175,6 +175,7 @@ def test_editor_changes_only_opened_version():
     expect_equal(agent.get('/v1/jobs'), [], 'the jobs of the other namespace')
 
 
+@pytest.mark.full
 def test_editor_changes_each_job():
     """The editor shows an error at its place, and changes a job whose file reads other files."""
     agent = Agent(jobs=False).start(node=False)

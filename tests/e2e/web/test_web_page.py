@@ -106,10 +106,12 @@ def run_job_with_browser(width):
     agent.close()
 
 
+@pytest.mark.full
 def test_job_on_desktop():
     run_job_with_browser(1600)
 
 
+@pytest.mark.full
 def test_job_on_phone():
     run_job_with_browser(400)
 

@@ -18,6 +18,7 @@ def region_select(browser, name):
     browser.js(f'{REGION}.value = arguments[0]; {REGION}.dispatchEvent(new Event("change"))', name)
 
 
+@pytest.mark.full
 def test_address_has_region():
     """Two regions have a job with the same ID."""
     ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=1)

@@ -204,6 +204,7 @@ CSI_PLUGIN = '''job "storage" {
 '''
 
 
+@pytest.mark.full
 def test_volumes_are_edited():
     """A user creates and deletes a host volume and a CSI volume. A dialog keeps its values after an error."""
     agent = Agent().start()
@@ -248,6 +249,7 @@ def test_volumes_are_edited():
     agent.close()
 
 
+@pytest.mark.full
 def test_access_is_administered():
     """An operator creates, edits and deletes a policy, a role and a token. The page overwrites no policy of another client."""
     agent = Agent(jobs=False).start(node=False)
@@ -339,6 +341,7 @@ def test_access_is_administered():
     agent.stop()
 
 
+@pytest.mark.full
 def test_token_of_one_namespace():
     """A token that can write to one namespace runs and edits jobs there, and forms offer no other namespace. After a token has
     expired or was deleted, the page reports that and sends no more requests."""
@@ -396,6 +399,7 @@ def test_token_of_one_namespace():
 
 # ---- long lists ---------------------------------------------------------------------------------------------------------------
 
+@pytest.mark.full
 def test_jobs_are_paged():
     """Jobs that need attention come first, and then the newest ones. Pages contain each job once, in a small and in a large cluster."""
     agent = Agent(jobs=False).start(node=False)
