@@ -48,8 +48,8 @@ target_link_options(sim_work PRIVATE ${replaced})
 target_link_libraries(sim_work PRIVATE sim_env module_endpoints module_client)
 foreach(part RANGE 3)
   set(seeds SIM_PARTS=4 SIM_PART=${part})
-  if(NOT NM_SANITIZE) # The build with sanitizers has run the first 80 seeds.
-    list(APPEND seeds SIM_FROM=81)
+  if(NOT NM_SANITIZE) # The build with sanitizers has run the first 300 seeds.
+    list(APPEND seeds SIM_FROM=301)
   endif()
   add_test(NAME sim.work.${part} COMMAND sim_work)
   set_tests_properties(sim.work.${part} PROPERTIES LABELS "fast;sim" COST 20 ENVIRONMENT "${seeds}")

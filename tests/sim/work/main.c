@@ -206,8 +206,12 @@ static void seed_on_abort(int signal_number)
     printf("The seed was %llu.\n", (unsigned long long)world.seed);
 }
 
-/* With sanitizers, sim_seeds() runs a fifth of this number. */
-#define USUAL_SEEDS 400
+/* With sanitizers, sim_seeds() runs a fifth of this number: 300 seeds. */
+#ifdef NM_SANITIZED
+#define USUAL_SEEDS 1500
+#else
+#define USUAL_SEEDS 200
+#endif
 
 int main(int argc, char **argv)
 {
