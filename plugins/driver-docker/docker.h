@@ -325,7 +325,8 @@ int task_check_engine(struct nomad_task *task);
 /* Fails if the labels and variables of an untrusted container make its log lines long.
  * The engine has created the container `id` with the log options of the task. If this
  * container is a probe, `configs` lists the objects "Config" of the task's image and of
- * its request, and otherwise it is NULL. */
+ * its request, and otherwise it is NULL. Returns -EPERM for a refusal, and another
+ * -errno if the engine does not describe the container. Blocks the calling thread. */
 int container_check_log_attributes(struct nomad_task *task,
                                    const struct engine_rights *rights, const char *id,
                                    const json_t *configs);

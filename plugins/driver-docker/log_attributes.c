@@ -152,7 +152,7 @@ int container_check_log_attributes(struct nomad_task *task,
             nomad_fail(task, -EIO, "Failed to inspect the container: %s", answer.message);
     own = json_pack("[O?]", json_object_get(answer.json, "Config"));
     logging = json_object_get(json_object_get(answer.json, "HostConfig"), "LogConfig");
-    if (code == 0 && !rights_list_log_driver(rights, json_text(logging, "Type")))
+    if (code == 0 && !rights_allow_log_driver(rights, json_text(logging, "Type")))
         code = configs_check(task, configs ? configs : own,
                              json_object_get(logging, "Config"));
     answer_done(&answer);

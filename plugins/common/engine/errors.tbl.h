@@ -86,8 +86,8 @@ E("the node does not have this device; correct host_path in devices",
   "while adding custom device")
 E("the engine does not know this log driver or option; correct the logging block",
   "looking up logging plugin", "unknown log opt")
-E("this option needs the mode non-blocking, which untrusted jobs do not get; remove it "
-  "from the logging block, or ask the operator to remove it from daemon.json",
+E("this option needs mode = \"non-blocking\", which only trusted jobs can set; set this mode, "
+  "or remove the option from the logging block or from the node's daemon.json",
   "max-buffer-size option is only supported")
 E("a log option has no valid size; write max-size = \"10m\" in the logging block",
   "logging driver: invalid size")

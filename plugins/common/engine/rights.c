@@ -935,7 +935,7 @@ static const char *log_option_get_risk(const char *key, const char *text)
     return NULL;
 }
 
-bool rights_list_log_driver(const struct engine_rights *rights, const char *driver)
+bool rights_allow_log_driver(const struct engine_rights *rights, const char *driver)
 {
     return list_contains(&rights->allow_log_drivers, driver);
 }
@@ -948,7 +948,7 @@ static int log_config_check(const struct option_value *value)
     const struct log_option *option = log_option_find(value->key);
     bool is_address = option && option->untrusted == LOG_LISTED_ADDRESS;
 
-    if (rights_list_log_driver(rights, driver) ||
+    if (rights_allow_log_driver(rights, driver) ||
         (is_address && list_contains(&rights->allow_log_drivers, value->text)))
         return 0;
     /* The job can run this server itself, and the engine decodes answers of any size. */

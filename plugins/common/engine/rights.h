@@ -132,9 +132,9 @@ int rights_check_read_only(struct nomad_task *task, const struct engine_rights *
 /* Returns a new object with the sysctls that a probe can try: each has no effect outside
  * of a container, and the same valid values in all containers. `sysctls` can be NULL. */
 json_t *rights_select_probed_sysctls(json_t *sysctls);
-/* Returns true if allow_log_drivers has the log driver, which lifts all limits of
- * its options. */
-bool rights_list_log_driver(const struct engine_rights *rights, const char *driver);
+/* Returns true if allow_log_drivers lists the log driver, whose options then have no
+ * limits. */
+bool rights_allow_log_driver(const struct engine_rights *rights, const char *driver);
 /* Returns the most bytes that the text needs in the JSON of a log line. */
 size_t log_text_measure(const char *text);
 
