@@ -294,14 +294,11 @@ void fs_logs(struct api *api, struct http_request *request)
 }
 
 /* ---- the disk of an allocation ----------------------------------------------------- */
-/* A task decides how many entries its disk has, and some entries produce no output. */
-#define DISK_PIECES_PER_BATCH 256
-#define DISK_BATCH_PAUSE_NS NM_MILLISECOND
 #define DISK_RECHECK_NS (10 * NM_SECOND) /* of the receiver's permission */
 
 struct stream_file {
     struct nm_env *env;
-    struct nm_timer timer, recheck_timer;
+    struct nm_timer recheck_timer;
     struct http_request *request;
     struct api *api;                /* Its client can stop while the question is open. */
     struct rpc_pending *permission; /* the open question to the servers */
@@ -310,7 +307,6 @@ struct stream_file {
 
 static void disk_end(struct stream_file *file)
 {
-    env_timer_cancel(file->env, &file->timer);
     env_timer_cancel(file->env, &file->recheck_timer);
     if (file->permission)
         rpc_call_cancel(file->permission);
@@ -329,23 +325,24 @@ static void disk_on_disconnect(void *arg)
     disk_end(arg);
 }
 
+static void disk_send(void *arg);
+
+static void disk_on_piece(const void *data, size_t size, bool is_last, void *arg)
+{
+    struct stream_file *file = arg;
+    bool is_full = size && http_write(file->request, data, size) >= NET_HIGH;
+
+    if (is_last)
+        disk_end(file);
+    else if (!is_full)
+        disk_send(file);
+}
+
 static void disk_send(void *arg)
 {
     struct stream_file *file = arg;
 
-    env_timer_cancel(file->env, &file->timer);
-    for (int i = 0; i < DISK_PIECES_PER_BATCH; i++) {
-        size_t size;
-        const void *piece = client_snapshot_next(file->data, &size);
-
-        if (!piece) {
-            disk_end(file);
-            return;
-        }
-        if (http_write(file->request, piece, size) >= NET_HIGH)
-            return;
-    }
-    env_timer(file->env, &file->timer, DISK_BATCH_PAUSE_NS, disk_send, file);
+    client_snapshot_read(file->data, disk_on_piece, file);
 }
 
 /* Returns false after an error response. */
@@ -368,7 +365,7 @@ static bool disk_open(struct stream_file *file)
     http_begin(request, 200, "application/octet-stream");
     http_on_close(request, disk_on_disconnect, file);
     http_on_drain(request, disk_send, file);
-    env_timer(file->env, &file->timer, 0, disk_send, file);
+    disk_send(file);
     return true;
 }
 

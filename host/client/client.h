@@ -190,8 +190,8 @@ bool client_task_sees_node(const struct client *client, const char *alloc_id,
 void client_metrics(struct client *client, const struct client_metrics_wish *wish);
 
 /* Reads the data of an allocation (alloc/data and the local folder of each task) as a
- * tar, in pieces of at most a few 100 KiB. A piece is valid until the next call, and can
- * be empty; NULL is the end. client_snapshot_new returns NULL if the allocation is not on
+ * tar, in pieces of at most a few 100 KiB. A piece is valid during the callback, and can
+ * be empty. client_snapshot_new returns NULL if the allocation is not on
  * this node. client_snapshot_allowed returns true if the token permits reading the data;
  * callers check this when access control is on. */
 struct client_snapshot;
@@ -204,7 +204,10 @@ struct rpc_pending *client_snapshot_ask_servers(struct client *client,
                                                 const char *alloc_id, const char *proof,
                                                 rpc_local_cb *done, void *arg);
 struct client_snapshot *client_snapshot_new(struct client *client, const char *alloc_id);
-const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n);
+typedef void client_snapshot_cb(const void *data, size_t size, bool is_last, void *arg);
+/* Requests the next piece, unless one is requested. Freeing cancels the request. */
+void client_snapshot_read(struct client_snapshot *snapshot, client_snapshot_cb *done,
+                          void *arg);
 void client_snapshot_free(struct client_snapshot *snapshot);
 
 /* Adds the saved state of a stopped client to `out`, as JSON. `env` is the state folder,

@@ -155,7 +155,6 @@ int op_unbind(struct launcher_state *launcher, const struct op_request *request,
     _cleanup_close_ int parent = -1;
     int code;
 
-    mounts_remove_strays_if_due(launcher); /* A restart must not hide a move. */
     parent = beneath_parent(launcher->alloc_dir, path, false, &name);
     code = parent < 0 ? parent : tree_remove(parent, name, true);
     if (code < 0 && code != -ENOENT)

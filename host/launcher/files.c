@@ -372,17 +372,13 @@ int op_listen(struct launcher_state *launcher, const struct op_request *request,
               struct nm_error *error)
 {
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
-    struct frame_reply reply = { .seq = request->f.seq };
     const char *name;
     _cleanup_close_ int dir =
         beneath_parent(launcher->alloc_dir, request->v[0], false, &name);
-    _cleanup_close_ int fd =
-        socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    mode_t mask;
-    int n, r, code;
+    int fd = launcher->listener, n;
 
-    if (dir < 0 || fd < 0)
-        return files_fail(error, dir < 0 ? dir : -errno, "listen at", request->v[0]);
+    if (dir < 0)
+        return files_fail(error, dir, "listen at", request->v[0]);
     nm_descriptors_refuse(fd);
     n = snprintf(sa.sun_path, sizeof sa.sun_path, "/proc/self/fd/%d/%s", dir, name);
     if ((size_t)n >= sizeof sa.sun_path)
@@ -390,20 +386,13 @@ int op_listen(struct launcher_state *launcher, const struct op_request *request,
     if (unlinkat(dir, name, 0) < 0 && errno != ENOENT)
         return files_fail(error, -errno, "listen at", request->v[0]);
     /* use the umask, not a later chmod(): by then the name could refer to another file */
-    mask = umask((mode_t)(~request->f.v[0] & 0777));
-    r = bind(fd, (struct sockaddr *)&sa, sizeof sa);
-    (void)umask(mask);
+    (void)umask((mode_t)(~request->f.v[0] & 0777));
     /* Clients see the user who calls listen() (SO_PEERCRED): it must be the agent's, not
      * root. */
-    if (r == 0 && launcher->policy)
-        r = setegid(launcher->agent_group) | seteuid(launcher->agent);
-    if (r == 0)
-        r = listen(fd, 128);
-    code = r < 0 ? -errno : 0;
-    if (launcher->policy && (seteuid(0) < 0 || setegid(0) < 0))
-        abort();
-    if (code < 0)
-        return files_fail(error, code, "listen at", request->v[0]);
-    serve_reply_full(launcher, &reply, "", NULL, 0, fd);
+    if (bind(fd, (struct sockaddr *)&sa, sizeof sa) < 0 ||
+        (launcher->policy &&
+         (setegid(launcher->agent_group) < 0 || seteuid(launcher->agent) < 0)) ||
+        listen(fd, 128) < 0)
+        return files_fail(error, -errno, "listen at", request->v[0]);
     return 0;
 }

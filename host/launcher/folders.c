@@ -6,6 +6,8 @@
 #include <linux/magic.h>
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>
+#include <poll.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/xattr.h>
@@ -17,6 +19,8 @@
 #define PARENTS_MAX 8
 #define ACCESS_LIST "system.posix_acl_access"
 #define ACCESS_ENTRIES_MAX 500
+#define ACCESS_LOCK_TRIES 2000
+#define ACCESS_LOCK_PAUSE_MS 5
 
 struct folder_state {
     const char *path, *user;
@@ -129,14 +133,12 @@ static int folder_make(int parent, const char *name, const struct folder_state *
 int op_folders(struct launcher_state *launcher, const struct op_request *request,
                struct nm_error *error)
 {
-    struct frame_reply reply = { .seq = request->f.seq };
     struct nm_error on_disk = { 0 };
     struct folders_parents parents = { 0 };
     const char *known = NULL;
     struct serve_user user;
     int code = 0;
 
-    mounts_remove_strays_if_due(launcher);
     for (uint32_t i = 0; i + STRINGS_PER_FOLDER <= request->f.strings_n && code >= 0;
          i += STRINGS_PER_FOLDER) {
         _cleanup_close_ int parent = -1;
@@ -162,15 +164,12 @@ int op_folders(struct launcher_state *launcher, const struct op_request *request
     parents_done(&parents);
     if (code < 0)
         return code;
-    if (on_disk.code && geteuid() != 0) {
-        on_disk = (struct nm_error){ 0 };
-        if (!launcher->secrets_on_disk_reported)
-            nm_fail(&on_disk, -EPERM,
-                    "only root can mount a tmpfs, so this applies to all allocations; "
-                    "run the launcher as root, or put client.alloc_dir on a tmpfs");
-        launcher->secrets_on_disk_reported = true;
-    }
-    serve_reply_full(launcher, &reply, "", on_disk.what, strlen(on_disk.what), -1);
+    job_send_answer(launcher, 0,
+                    on_disk.code && geteuid() != 0
+                        ? "only root can mount a tmpfs, so this applies to all "
+                          "allocations; run the launcher as root, or put "
+                          "client.alloc_dir on a tmpfs"
+                        : on_disk.what);
     return 0;
 }
 
@@ -209,6 +208,18 @@ static int access_list_add(int folder, mode_t mode, uid_t user)
     return 0;
 }
 
+/* Excludes the starts of the allocation's other tasks, which change the same list. A task
+ * can take this lock, too, so the wait has a limit. */
+static int access_list_lock(int folder)
+{
+    for (int i = 0; i < ACCESS_LOCK_TRIES; i++) {
+        if (flock(folder, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK)
+            return 0;
+        (void)poll(NULL, 0, ACCESS_LOCK_PAUSE_MS);
+    }
+    return -EBUSY;
+}
+
 int folder_open_allocation(const struct launcher_state *launcher, const char *path)
 {
     _cleanup_free_ char *name = nm_asprintf("%.*s", (int)strcspn(path, "/"), path);
@@ -226,6 +237,11 @@ int folder_admit_user(const struct launcher_state *launcher, const char *path, u
     if (user == 0 || user == launcher->owner || folder < 0 ||
         fstat(folder, &status) < 0 || status.st_mode & S_IXOTH)
         return 0;
+    if (access_list_lock(folder) < 0)
+        return nm_fail(reterr, -EBUSY,
+                       "cannot admit user %u to the folder of the allocation: stop the "
+                       "process that has locked this folder",
+                       user);
     code = access_list_add(folder, status.st_mode, user);
     if (code < 0)
         return nm_fail(reterr, code,

@@ -8,6 +8,17 @@
 
 #include "base/descriptors.h"
 
+enum op_files frame_get_op_files(unsigned op)
+{
+    static const enum op_files uses[OPS] = {
+#define O(op, again, files) [OP_##op] = OP_FILES_##files,
+#include "launcher/ops.tbl.h"
+#undef O
+    };
+
+    return op < OPS ? uses[op] : OP_FILES_NONE;
+}
+
 struct outgoing_frame *outframe_new(const void *data, size_t size, const int *fds,
                                     size_t fds_n)
 {

@@ -15,9 +15,15 @@
  *      answered. Requests are sent only to a launcher that is ready.
  * [L3] If the launcher terminates, its unanswered requests are sent to the next one, if
  *      repeating them is harmless (ops.tbl.h) and fewer than TRIES_MAX launchers have
- *      terminated while they handled them. */
+ *      terminated while they handled them.
+ * [L4] While an ordered request (enum op_files) is unanswered, `held` has a list with
+ *      the later requests for its folder. So a task that holds the lock of a folder
+ *      delays only the requests of its allocation.
+ * [L5] If the launcher lacks the process for an ordered request, the request waits in
+ *      `postponed`, and is sent again. Its failure could kill a running task. */
 #include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <spawn.h>
 #include <sys/epoll.h>
@@ -36,6 +42,7 @@
 #define SEND_BUFFER (4 << 20)
 #define PAUSE_MIN (10 * NM_MILLISECOND)
 #define PAUSE_MAX (10 * NM_SECOND)
+#define POSTPONE_NS (200 * NM_MILLISECOND)
 #define TRIES_MAX 5
 
 static const char gone[] = "the launcher has exited";
@@ -181,22 +188,92 @@ static void launcher_disconnect(struct launcher *launcher, bool kill_it)
     launcher->pid = 0;
 }
 
-/* ---- end of a launcher ------------------------------------------------------------- */
-static void request_fail(struct launcher_request *request, int code, const char *error)
+/* ---- order of requests [L4] -------------------------------------------------------- */
+/* Returns true if the request must wait for an earlier one. */
+static bool request_hold(struct launcher *launcher, struct launcher_request *request)
 {
-    struct launcher_answer answer = { .code = code, .error = error, .fd = -1 };
+    struct nm_list *later =
+        request->folder ? nm_map_get(launcher->held, request->folder) : NULL;
 
+    if (later) {
+        nm_list_add(later, &request->link);
+        return true;
+    }
+    if (request->is_ordered) {
+        later = nm_alloc(sizeof *later);
+        nm_list_init(later);
+        nm_map_put(launcher->held, request->folder, later);
+    }
+    return false;
+}
+
+/* Queues the requests that have waited for `request`, up to the next ordered one. */
+static void request_release_later(struct launcher *launcher,
+                                  const struct launcher_request *request)
+{
+    struct nm_list *later = nm_map_get(launcher->held, request->folder);
+
+    NM_LIST_EACH_SAFE (it, later) {
+        nm_list_del(it);
+        nm_list_add(&launcher->waiting, it);
+        if (NM_CONTAINER(it, struct launcher_request, link)->is_ordered)
+            return;
+    }
+    nm_map_del(launcher->held, request->folder);
+    free(later);
+}
+
+/* The caller must then flush the queue. */
+static void request_finish(struct launcher *launcher, struct launcher_request *request,
+                           struct launcher_answer *answer)
+{
     nm_list_del(&request->link);
+    if (request->is_ordered)
+        request_release_later(launcher, request);
     if (request->cb)
-        request->cb(&answer, request->arg);
+        request->cb(answer, request->arg);
+    else
+        nm_closep(&answer->fd);
     launcher_request_free(request);
 }
 
-static void request_fail_all(struct nm_list *list, int code, const char *error)
+/* ---- end of a launcher ------------------------------------------------------------- */
+static void request_fail(struct launcher *launcher, struct launcher_request *request,
+                         int code, const char *error)
+{
+    request_finish(launcher, request,
+                   &(struct launcher_answer){ .code = code, .error = error, .fd = -1 });
+}
+
+static void request_fail_all(struct launcher *launcher, struct nm_list *list, int code,
+                             const char *error)
 {
     while (!nm_list_empty(list))
-        request_fail(NM_CONTAINER(list->next, struct launcher_request, link), code,
-                     error);
+        request_fail(launcher, NM_CONTAINER(list->next, struct launcher_request, link),
+                     code, error);
+}
+
+/* Returns true if the request is sent again later ([L5]). */
+static bool request_postpone(struct launcher *launcher, struct launcher_request *request,
+                             enum frame_fault fault)
+{
+    if (!request->is_ordered || fault == FRAME_FAULT_NONE ||
+        (fault == FRAME_FAULT_EXITED && ++request->tries >= TRIES_MAX) ||
+        !launcher_request_prepare_retry(request))
+        return false;
+    if (nm_list_empty(&launcher->postponed))
+        launcher_set_timer(launcher, POSTPONE_NS);
+    nm_list_del(&request->link);
+    nm_list_add(&launcher->postponed, &request->link);
+    return true;
+}
+
+static void launcher_resume_postponed(struct launcher *launcher)
+{
+    NM_LIST_EACH_SAFE (it, &launcher->postponed) {
+        nm_list_del(it);
+        nm_list_add(&launcher->waiting, it);
+    }
 }
 
 /* Moves unanswered requests back to the queue; fails those that must not be repeated
@@ -205,6 +282,7 @@ static void launcher_requeue_requests(struct launcher *launcher)
 {
     struct nm_list lost, waiting;
 
+    launcher_resume_postponed(launcher);
     nm_list_init(&lost);
     nm_list_init(&waiting);
     NM_LIST_EACH_SAFE (it, &launcher->sent) {
@@ -227,7 +305,7 @@ static void launcher_requeue_requests(struct launcher *launcher)
         nm_list_del(it);
         nm_list_add(&launcher->waiting, it);
     }
-    request_fail_all(&lost, -EPIPE, gone);
+    request_fail_all(launcher, &lost, -EPIPE, gone);
 }
 
 static void launcher_notify(const struct launcher *launcher, bool ok, const char *what)
@@ -250,6 +328,7 @@ static void launcher_on_timer(struct launcher *launcher)
 {
     struct nm_error error = { 0 };
 
+    launcher_resume_postponed(launcher);
     if (launcher->life == LAUNCHER_UP)
         launcher_on_lost(launcher, "the launcher did not start in time");
     else if (launcher->life == LAUNCHER_WAITS)
@@ -262,7 +341,7 @@ static void launcher_on_timer(struct launcher *launcher)
 
 static void launcher_set_opener(struct launcher *launcher, int opener_take)
 {
-    /* The event loop waits for each answer, so an opener that hangs is replaced. */
+    /* The opener accepts a request at once, so one that hangs is replaced. */
     static const struct timeval limit = { .tv_sec = 30 };
 
     nm_closep(&launcher->opener);
@@ -332,6 +411,8 @@ int launcher_new(const struct launcher_options *options, struct launcher **ret,
     launcher->fd = launcher->opener = -1;
     nm_list_init(&launcher->waiting);
     nm_list_init(&launcher->sent);
+    nm_list_init(&launcher->postponed);
+    launcher->held = nm_map_new();
     launcher->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     launcher->timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
     code = launcher->epoll_fd < 0 || launcher->timer < 0 ||
@@ -373,8 +454,11 @@ void launcher_free(struct launcher *launcher)
     for (size_t i = 0; i < launcher->dead_n; i++)
         while (waitpid(launcher->dead[i], NULL, 0) < 0 && errno == EINTR)
             ;
-    request_fail_all(&launcher->sent, -ECANCELED, "the agent is shutting down");
-    request_fail_all(&launcher->waiting, -ECANCELED, "the agent is shutting down");
+    launcher_resume_postponed(launcher);
+    request_fail_all(launcher, &launcher->sent, -ECANCELED, "the agent is shutting down");
+    request_fail_all(launcher, &launcher->waiting, -ECANCELED,
+                     "the agent is shutting down");
+    nm_map_free(launcher->held);
     nm_buf_done(&launcher->in);
     nm_closep(&launcher->epoll_fd);
     nm_closep(&launcher->timer);
@@ -397,18 +481,18 @@ static void launcher_flush(struct launcher *launcher)
         int code;
 
         if (request->is_too_large) {
-            request_fail(request, -E2BIG,
+            request_fail(launcher, request, -E2BIG,
                          "the request is too large for the launcher: use fewer or "
                          "shorter ports, exclusions, arguments, variables or files");
             continue;
         }
         code = outframe_send(request->frame, launcher->fd);
         if (code == -EMFILE) {
-            request_fail(request, code, nm_code_text(code));
+            request_fail(launcher, request, code, nm_code_text(code));
             continue;
         }
         if (code == -ETOOMANYREFS) { /* Waiting would block all later requests. */
-            request_fail(request, code,
+            request_fail(launcher, request, code,
                          "the agent's user has too many descriptors in transit: stop "
                          "the containers that use its user ID");
             continue;
@@ -433,6 +517,8 @@ void launcher_send(struct launcher *launcher, struct launcher_request *request)
     bool alone = nm_list_empty(&launcher->waiting) && !request->frame->fds_n &&
                  !request->is_too_large;
 
+    if (request_hold(launcher, request))
+        return;
     nm_list_add(&launcher->waiting, &request->link);
     if (alone && launcher->life == LAUNCHER_READY)
         launcher_flush(launcher);
@@ -511,12 +597,8 @@ static void launcher_deliver_answer(struct launcher *launcher,
 
         if (request->seq != reply->seq)
             continue;
-        nm_list_del(&request->link);
-        if (request->cb)
-            request->cb(&answer, request->arg);
-        else
-            nm_closep(&answer.fd);
-        launcher_request_free(request);
+        if (!request_postpone(launcher, request, reply->fault))
+            request_finish(launcher, request, &answer);
         return;
     }
     nm_closep(&answer.fd);
@@ -564,24 +646,28 @@ void launcher_pump(struct launcher *launcher)
 }
 
 /* ---- the opener -------------------------------------------------------------------- */
-int launcher_open(struct launcher *launcher, const char *folder, const char *path,
-                  int flags, struct nm_error *reterr)
+int launcher_get_opener(struct launcher *launcher)
 {
-    struct open_request request = { .flags = (uint32_t)flags };
-    struct open_reply reply;
-    int fd;
+    struct pollfd end = { .fd = launcher->opener };
+    int copy;
 
     if (launcher->opener < 0)
         return -EACCES;
-    if (strlen(folder) >= sizeof request.folder || strlen(path) >= sizeof request.path)
-        return -ENAMETOOLONG;
-    memcpy(request.folder, folder, strlen(folder));
-    memcpy(request.path, path, strlen(path));
-    if (send(launcher->opener, &request, sizeof request, MSG_NOSIGNAL) < 0 ||
-        frame_receive(launcher->opener, &reply, sizeof reply, &fd) < 0) {
-        /* Make launcher_pump() start the next launcher, which has a new opener. */
-        launcher_set_opener(launcher, -1);
+    /* Make launcher_pump() start the next launcher, which has a new opener. */
+    if (launcher->life == LAUNCHER_READY && poll(&end, 1, 0) > 0)
         (void)shutdown(launcher->fd, SHUT_RDWR);
+    copy = fcntl(launcher->opener, F_DUPFD_CLOEXEC, 3);
+    return copy < 0 ? -errno : copy;
+}
+
+/* Returns the descriptor of a reply, or -errno. */
+static int opener_receive(int connection, struct nm_error *reterr)
+{
+    struct open_reply reply;
+    int fd;
+
+    if (frame_receive(connection, &reply, sizeof reply, &fd) < 0) {
+        (void)shutdown(connection, SHUT_RDWR); /* A late reply would fit no request. */
         return nm_fail(reterr, -EPIPE, "the process nomad-opener does not answer");
     }
     if (*reply.refusal)
@@ -589,4 +675,25 @@ int launcher_open(struct launcher *launcher, const char *folder, const char *pat
     if (reply.code < 0)
         return reply.code;
     return fd < 0 ? -EMFILE : fd; /* the kernel drops descriptors above the limit */
+}
+
+int launcher_open(int opener, const char *folder, const char *path, int flags,
+                  struct nm_error *reterr)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* pairs request and reply */
+    struct open_request request = { .flags = (uint32_t)flags };
+    _cleanup_close_ int channel = -1;
+
+    if (opener < 0)
+        return opener;
+    if (strlen(folder) >= sizeof request.folder || strlen(path) >= sizeof request.path)
+        return -ENAMETOOLONG;
+    memcpy(request.folder, folder, strlen(folder));
+    memcpy(request.path, path, strlen(path));
+    pthread_mutex_lock(&lock);
+    while (send(opener, &request, sizeof request, MSG_NOSIGNAL) < 0 && errno == EINTR)
+        ;
+    channel = opener_receive(opener, reterr);
+    pthread_mutex_unlock(&lock);
+    return channel < 0 ? channel : opener_receive(channel, reterr);
 }

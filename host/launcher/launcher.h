@@ -12,8 +12,9 @@
  * helpers, and exits. Supervisors and their tasks continue.
  *
  * This header is the agent's side. Use it on the loop thread. Answers arrive from
- * launcher_pump(), never inside the function that sent the request. Only launcher_new(),
- * launcher_free() and launcher_open() block. Strings are used during the call only.
+ * launcher_pump(), never inside the function that sent the request. Only launcher_new()
+ * and launcher_free() block. Strings are used during the call only. The requests for the
+ * files of one allocation begin in their order (enum op_files of protocol.h).
  *
  * If the launcher terminates, it is restarted, with increasing pauses. Requests wait for
  * the next launcher. Tasks continue meanwhile; plugin workers terminate with the
@@ -143,14 +144,17 @@ void launcher_chown(struct launcher *launcher, const char *path, const char *use
  * each of them: "<uid> <gid> <octal mode> <path>" and a terminator. */
 void launcher_set_owners(struct launcher *launcher, const char *folder, const char *list,
                          launcher_cb *cb, void *arg);
+/* Returns a descriptor for launcher_open(), which the caller closes, or -errno. */
+int launcher_get_opener(struct launcher *launcher);
 /* Opens a file or folder for reading, after the agent's own attempt has failed with
  * EACCES. `path` is relative to `folder`, and cannot leave it (-EXDEV). `flags` can have
  * O_PATH, O_DIRECTORY, and O_NOFOLLOW, which applies to all components. Blocks as a
  * system call does. Returns a descriptor or -errno: -ENOTSUP for reading a file that is
  * not regular, -EACCES if the launcher has no more privileges than the agent. Sets
- * *reterr only if the reason is not the file. */
-int launcher_open(struct launcher *launcher, const char *folder, const char *path,
-                  int flags, struct nm_error *reterr);
+ * *reterr only if the reason is not the file. `opener` is any result of
+ * launcher_get_opener(). Call this function on a worker thread. */
+int launcher_open(int opener, const char *folder, const char *path, int flags,
+                  struct nm_error *reterr);
 /* Creates folders as launcher_mkdir() does, in this order, with one request. The request
  * stops at the first error; the folders that were created before it remain. If a folder
  * should be in memory, but the launcher may not mount, the folder is on disk. The

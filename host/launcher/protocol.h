@@ -17,11 +17,21 @@
 #define LAUNCHER_OUTPUT_MAX (1u << 20) /* output limit of launcher_run(), in bytes */
 
 enum launcher_op {
-#define O(op, again) OP_##op,
+#define O(op, again, files) OP_##op,
 #include "launcher/ops.tbl.h"
 #undef O
     OPS
 };
+
+/* How an operation uses the folder of the allocation that its first string names. A task
+ * can hold the kernel's lock of each of its files, so a child process does this work. The
+ * operation begins after the allocation's earlier ORDERED operations have ended. */
+enum op_files {
+    OP_FILES_NONE,
+    OP_FILES_ORDERED,
+    OP_FILES_LONG, /* later operations do not wait for it */
+};
+enum op_files frame_get_op_files(unsigned op);
 
 /* flags in v[1] of a run */
 enum { RUN_NETWORK = 1, RUN_OPEN = 2 };
@@ -40,6 +50,9 @@ struct frame_request {
     uint32_t fds_n;
 };
 
+/* A failure of the launcher's child process, and not of the operation. */
+enum frame_fault { FRAME_FAULT_NONE, FRAME_FAULT_NO_PROCESS, FRAME_FAULT_EXITED };
+
 /* An answer. The launcher also sends frames with seq 0 by itself: the first when it has
  * opened its folders (status 0: it waits for tasks that an earlier launcher is starting),
  * and another when it is ready for requests (status 1). If the launcher has a policy, its
@@ -50,11 +63,13 @@ struct frame_reply {
     int64_t pid, status;
     int32_t code;
     uint32_t error_n; /* bytes of the error message, with its terminator */
-    uint32_t bytes_n, reserved;
+    uint32_t bytes_n;
+    uint32_t fault; /* enum frame_fault */
 };
 
-/* The messages on the socket of the opener (opener.c). Each request has one reply, which
- * carries the descriptor if `code` is 0. */
+/* The messages on the socket of the opener (opener.c). The opener answers each request
+ * at once. If `code` is 0, this reply carries a new socket, on which a second reply
+ * follows. That one carries the file if its `code` is 0. */
 struct open_request {
     uint32_t flags; /* O_PATH, O_DIRECTORY and O_NOFOLLOW; others are ignored */
     char folder[NAME_MAX + 1], path[PATH_MAX];

@@ -25,7 +25,8 @@ struct launcher {
     struct nm_backoff backoff;
     unsigned ready_count; /* number of times that a launcher has become ready */
     uint64_t seq;
-    struct nm_list waiting, sent;
+    struct nm_list waiting, sent, postponed;
+    struct nm_map *held; /* folder -> struct nm_list of requests ([L4] of launcher.c) */
     struct nm_buf in;
     /* received descriptors that belong to incomplete answers */
     int fds[LAUNCHER_FDS_MAX];
@@ -38,6 +39,8 @@ struct launcher_request {
     struct outgoing_frame *frame;
     unsigned tries; /* number of launchers that terminated while handling this request */
     bool is_too_large; /* the launcher would reject the frame, so it is never sent */
+    char *folder;      /* the allocation whose files it uses, or NULL */
+    bool is_ordered;   /* OP_FILES_ORDERED */
     launcher_cb *cb;
     void *arg;
 };

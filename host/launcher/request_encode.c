@@ -4,7 +4,7 @@
 #include "launcher/request.h"
 
 static const bool again[OPS] = {
-#define O(op, again_) [OP_##op] = again_,
+#define O(op, again_, files) [OP_##op] = again_,
 #include "launcher/ops.tbl.h"
 #undef O
 };
@@ -24,6 +24,7 @@ void launcher_request_free(struct launcher_request *request)
 {
     nm_list_del(&request->link);
     outframe_free(request->frame);
+    free(request->folder);
     free(request);
 }
 
@@ -67,6 +68,13 @@ static void request_send(struct launcher *launcher, struct request_builder *buil
     request->frame = outframe_new(
         builder->b.p, request->is_too_large ? sizeof builder->f : builder->b.n, fds,
         fds_n);
+    if (frame_get_op_files(builder->f.op) != OP_FILES_NONE && builder->f.strings_n) {
+        const char *path = (const char *)builder->b.p + sizeof builder->f;
+
+        /* "<id>.mounts" belongs to the allocation, too. */
+        request->folder = nm_asprintf("%.*s", (int)strcspn(path, "./"), path);
+        request->is_ordered = frame_get_op_files(builder->f.op) == OP_FILES_ORDERED;
+    }
     request->cb = cb;
     request->arg = arg;
     nm_buf_done(&builder->b);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The launcher's own state and internal functions. It has one thread and one
- * loop. Operations that can take long, like deleting folders, run in a forked child
- * process, so that no request waits for another. */
+ * loop. Operations that can take long, and all that use files of tasks, run in a forked
+ * child process, so that no request waits for another. */
 #ifndef NM_LAUNCHER_SERVE_H
 #define NM_LAUNCHER_SERVE_H
 
@@ -24,6 +24,7 @@ struct child_process {
     int64_t pid;
     uint64_t seq; /* request that waits for this process; 0: none */
     int pipe;     /* its output; -1: closed */
+    int listener; /* the socket for the answer to OP_LISTEN, or -1 */
     struct nm_buf output;
     bool reaped;
     int status;
@@ -54,6 +55,7 @@ struct launcher_state {
     struct nm_list out;       /* list of struct outframe */
     struct rlimit file_limit; /* the agent's limit of open files, for child processes */
     int answer;               /* in a CHILD_JOB process: descriptor for its answer */
+    int listener;             /* in the process of OP_LISTEN: the socket to bind */
     int fds[LAUNCHER_FDS_MAX];
     size_t fds_n;
     struct cgroup reserved_cores; /* processors that are reserved for containers */
@@ -61,7 +63,6 @@ struct launcher_state {
     size_t filter_n;
     int64_t stray_search_ns; /* monotonic time at which the next search is due */
     bool has_mounted_alloc_dir;
-    bool secrets_on_disk_reported; /* reported only once if the launcher is not root */
 };
 
 /* A decoded request. */
@@ -330,7 +331,8 @@ void download_group_enter(const struct launcher_state *launcher);
 bool folder_is_in_memory(int fd);
 /* Opens the first component of a path below alloc_dir. Returns a descriptor or -errno. */
 int folder_open_allocation(const struct launcher_state *launcher, const char *path);
-/* Lets a user enter that folder if it is closed to other users. */
+/* Lets a user enter that folder if it is closed to other users. Call it in a child
+ * process. */
 int folder_admit_user(const struct launcher_state *launcher, const char *path, uid_t user,
                       struct nm_error *reterr);
 /* Applies the checks of op_exec(), and starts nothing. */

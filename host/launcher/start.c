@@ -307,7 +307,7 @@ static int executor_start(struct launcher_state *launcher, const char *id,
     _cleanup_free_ char *folder = nm_asprintf("%s/executor/%s", launcher->data_path, id);
     char *const argv[] = { "nomad-executor", folder, NULL };
     char *const env[] = { NULL };
-    int ends[2];
+    int ends[2], code = 0;
     pid_t pid;
 
     if (pipe2(ends, O_CLOEXEC) < 0)
@@ -316,8 +316,11 @@ static int executor_start(struct launcher_state *launcher, const char *id,
     pid = fork();
     if (pid == 0) {
         child_reset_process(launcher);
+        close(launcher->fd); /* The next step can wait for the lock of a folder. */
+        if (spec->ids_set && nm_empty(spec->root) && !nm_empty(spec->own_dir))
+            code = folder_admit_user(launcher, spec->own_dir, (uid_t)spec->uid, error);
         child_place_fds((int[]){ ends[1], launcher->lock, own[0], own[1] }, 4);
-        if (host_path_check_access(launcher, spec, FDS_FROM, error) < 0 ||
+        if (code < 0 || host_path_check_access(launcher, spec, FDS_FROM, error) < 0 ||
             executor_write_spec(FDS_FROM + 3, spec, error) < 0) {
             dprintf(FDS_FROM, "%d %s", -error->code, error->what);
             _exit(127);
@@ -376,14 +379,9 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
         return nm_fail(error, -EINVAL, "'%s' is not a valid name for a supervisor", id);
     if (request->f.repeated && executor_was_started(launcher, request))
         return 0;
-    mounts_remove_strays_if_due(launcher); /* The executor reads the mount table. */
     code = spec_read(request, &exec_spec, error);
     if (code == 0)
         code = spec_complete(launcher, &exec_spec, request->arena, error);
-    if (code == 0 && exec_spec.ids_set && nm_empty(exec_spec.root) &&
-        !nm_empty(exec_spec.own_dir))
-        code =
-            folder_admit_user(launcher, exec_spec.own_dir, (uid_t)exec_spec.uid, error);
     if (code == 0 && (told = memfd_create("spec", MFD_CLOEXEC)) < 0)
         code = nm_fail(error, -errno,
                        "cannot store the task specification for nomad-executor: %s",

@@ -67,19 +67,20 @@ char *tmpfs_source_new(int folder)
     return nm_asprintf(SOURCE_PREFIX "%s", hex);
 }
 
-/* Unmounts a tmpfs below the folder of a task if the tmpfs has ever left its place. */
-static void tmpfs_remove_if_moved(int alloc_dir, const char *task_path, const char *hex,
+/* Unmounts a tmpfs of the allocation `id` if the tmpfs has ever left its place. Looks up
+ * no name in the allocation's folder, whose lock a task can hold. */
+static void tmpfs_remove_if_moved(int alloc_dir, const char *id, const char *hex,
                                   bool is_long)
 {
-    _cleanup_close_ int task = beneath_open(alloc_dir, task_path, O_RDONLY | O_DIRECTORY);
+    _cleanup_close_ int top = beneath_open(alloc_dir, id, O_RDONLY | O_DIRECTORY);
     _cleanup_close_ int folder = -1;
     struct covered_folder covered = { 0 };
     int64_t changed_ns;
     char link[40];
 
-    if (task < 0 || nm_unhex(hex, (uint8_t *)&covered, sizeof covered) < 0)
+    if (top < 0 || nm_unhex(hex, (uint8_t *)&covered, sizeof covered) < 0)
         return;
-    folder = open_by_handle_at(task, (void *)covered.handle, O_PATH | O_CLOEXEC);
+    folder = open_by_handle_at(top, (void *)covered.handle, O_PATH | O_CLOEXEC);
     changed_ns = folder < 0 ? -1 : folder_get_change_time(folder);
     if (changed_ns < 0 || (changed_ns == covered.changed_ns && !is_long))
         return;
@@ -107,9 +108,7 @@ static void mount_remove_if_stray(int alloc_dir, const char *alloc_path,
             (void)mknodat(alloc_dir, top, S_IFREG, 0);
     } else if (path && nm_streq(mount->type, "tmpfs") &&
                nm_has_prefix(mount->source, SOURCE_PREFIX)) {
-        _cleanup_free_ char *task_path = nm_asprintf("%s/%s", top, strsep(&path, "/"));
-
-        tmpfs_remove_if_moved(alloc_dir, task_path, mount->source + strlen(SOURCE_PREFIX),
+        tmpfs_remove_if_moved(alloc_dir, top, mount->source + strlen(SOURCE_PREFIX),
                               is_long);
     }
 }

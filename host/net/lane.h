@@ -15,6 +15,9 @@ enum net_lane {
     NET_LANE_SCRIPT,
     NET_LANE_LOG,      /* work of net_env_log(); two threads: one may write a snapshot */
     NET_LANE_TEMPLATE, /* renders the templates of tasks; one thread */
+    /* uses files that tasks can lock; no work waits for a thread, so callers must limit
+     * their number */
+    NET_LANE_TASK_FILES,
     NET_LANES
 };
 

@@ -30,10 +30,11 @@ struct work_lane {
     struct nm_list waiting;
     size_t waiting_n, threads_max, threads_n, idle;
     struct work_worker {
+        struct work_worker *next;
         struct work_lane *lane;
         uv_thread_t thread;
         uint64_t tenant; /* tenant of the running work; 0: unknown or idle */
-    } threads[THREADS_MAX];
+    } *threads;
 };
 
 struct net_workers {
@@ -49,8 +50,9 @@ struct net_workers {
 /* Returns true if a thread of the lane works for this tenant ([W1]). */
 static bool lane_runs_tenant(const struct work_lane *lane, uint64_t tenant)
 {
-    for (size_t i = 0; tenant && i < lane->threads_n; i++)
-        if (lane->threads[i].tenant == tenant)
+    for (const struct work_worker *each = lane->threads; tenant && each;
+         each = each->next)
+        if (each->tenant == tenant)
             return true;
     return false;
 }
@@ -154,7 +156,8 @@ static struct net_workers *workers_new(struct net_loop *loop)
     static const size_t threads[NET_LANES] = { [NET_LANE_REQUEST] = THREADS_MAX,
                                                [NET_LANE_SCRIPT] = 1,
                                                [NET_LANE_LOG] = THREADS_MAX,
-                                               [NET_LANE_TEMPLATE] = 1 };
+                                               [NET_LANE_TEMPLATE] = 1,
+                                               [NET_LANE_TASK_FILES] = SIZE_MAX };
     struct net_workers *workers = nm_alloc(sizeof *workers);
 
     if (uv_mutex_init(&workers->lock) < 0 || uv_cond_init(&workers->call_returned) < 0 ||
@@ -176,12 +179,16 @@ static struct net_workers *workers_new(struct net_loop *loop)
 
 static void lane_grow(struct work_lane *lane)
 {
-    struct work_worker *worker = &lane->threads[lane->threads_n++];
+    struct work_worker *worker = nm_alloc(sizeof *worker);
 
-    worker->lane = lane;
-    if (uv_thread_create(&worker->thread, worker_run, worker) == 0)
+    *worker = (struct work_worker){ .next = lane->threads, .lane = lane };
+    if (uv_thread_create(&worker->thread, worker_run, worker) == 0) {
+        lane->threads = worker;
+        lane->threads_n++;
         return;
-    if (!--lane->threads_n)
+    }
+    free(worker);
+    if (!lane->threads_n)
         /* Without a thread the work would wait forever. The supervisor restarts the
          * process. */
         abort();
@@ -248,8 +255,11 @@ void workers_free(struct net_workers *workers)
         uv_cond_broadcast(&workers->lanes[i].more);
     uv_mutex_unlock(&workers->lock);
     for (size_t i = 0; i < NET_LANES; i++) {
-        for (size_t k = 0; k < workers->lanes[i].threads_n; k++)
-            uv_thread_join(&workers->lanes[i].threads[k].thread);
+        for (struct work_worker *worker; (worker = workers->lanes[i].threads);) {
+            uv_thread_join(&worker->thread);
+            workers->lanes[i].threads = worker->next;
+            free(worker);
+        }
         uv_cond_destroy(&workers->lanes[i].more);
     }
     uv_cond_destroy(&workers->call_returned);

@@ -10,7 +10,9 @@
 #include "client/hooks/hooks.h"
 #include "client/ingress/ingress.h"
 #include "client/network/network.h"
+#include "client/secrets/secret_store.h"
 #include "client/services/services.h"
+#include "client/state/alloc_files.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
 #include "client/template/template_hook.h"
@@ -62,6 +64,7 @@ void alloc_runner_free(struct alloc_runner *alloc)
     alloc_identity_free(alloc);
     alloc_checks_free(alloc);
     alloc_memory_done(alloc);
+    alloc_work_queue_free(alloc->work_queue);
     free(alloc->description_owned);
     free(alloc->service_fault);
     free(alloc->saved_fault);
@@ -815,8 +818,11 @@ void alloc_runner_detach(struct alloc_runner *alloc)
 
 /* ---- restore after a restart of the agent ------------------------------------------ */
 
-static void alloc_on_mounts_restored(struct alloc_runner *alloc)
+/* Continues when the mounts exist, and the saved secrets have been read. */
+static void alloc_finish_restore(struct alloc_runner *alloc)
 {
+    if (--alloc->restore_steps)
+        return;
     alloc->is_mounting = false;
     if (alloc->detached)
         return;
@@ -839,12 +845,20 @@ static void alloc_on_mounts_restored(struct alloc_runner *alloc)
     alloc_runner_changed(alloc);
 }
 
+static void alloc_on_secrets_loaded(struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n && !alloc->detached; i++)
+        task_runner_revoke_late(alloc->tasks[i]);
+    alloc_runner_changed(alloc);
+    alloc_finish_restore(alloc);
+}
+
 static void alloc_on_disk_restored(struct alloc_runner *alloc)
 {
     if (alloc->detached || alloc->failure.code || alloc->phase == ALLOC_DEAD)
-        alloc_on_mounts_restored(alloc);
+        alloc_finish_restore(alloc);
     else
-        alloc_dir_mount_memory(alloc, alloc_on_mounts_restored);
+        alloc_dir_mount_memory(alloc, alloc_finish_restore);
 }
 
 /* Continues an allocation whose PRERUN an earlier run of the agent has finished. The
@@ -853,6 +867,8 @@ static void alloc_on_disk_restored(struct alloc_runner *alloc)
 void alloc_runner_restore(struct alloc_runner *alloc)
 {
     alloc->restored = alloc->is_mounting = true;
+    alloc->restore_steps = 2;
+    store_memory_load(alloc, alloc_on_secrets_loaded);
     for (size_t i = 0; i < alloc->tasks_n; i++)
         task_runner_restore(alloc->tasks[i]);
     if (alloc->dead_ns || alloc_runner_is_terminal(alloc)) {

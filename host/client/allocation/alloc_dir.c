@@ -18,8 +18,10 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "base/memory/hash.h"
 #include "client/allocation/allocation.h"
 #include "client/ingress/ingress.h"
+#include "client/state/alloc_files.h"
 #include "client/task/task.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
@@ -61,18 +63,43 @@ static void alloc_dir_on_answer(const struct launcher_answer *answer, void *arg)
     alloc_request_end(arg, answer->code, answer->error);
 }
 
+static void alloc_dir_on_secrets_found(struct alloc_file *folder, void *arg)
+{
+    struct alloc_runner *alloc = arg;
+
+    /* A task can replace the folder, but cannot mount one. */
+    if (folder->is_open && (folder->is_noexec || !alloc->restored))
+        alloc->client->secrets_mount =
+            folder->is_noexec ? SECRETS_MOUNT_NOEXEC : SECRETS_MOUNT_PLAIN;
+    alloc_request_end(alloc, 0, NULL);
+}
+
+/* Finds the result for alloc_dir_has_noexec_secrets(). */
+static void alloc_dir_examine_secrets(struct alloc_runner *alloc)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/secrets", alloc->tasks[0]->task->name);
+
+    alloc_request_begin(alloc);
+    (void)alloc_read_start(alloc, path, O_PATH | O_DIRECTORY | O_NOFOLLOW, 0,
+                           alloc_dir_on_secrets_found, alloc);
+}
+
 static void alloc_dir_on_created(const struct launcher_answer *answer, void *arg)
 {
-    const struct alloc_runner *alloc = arg;
+    struct alloc_runner *alloc = arg;
+    struct client *client = alloc->client;
     _cleanup_free_ char *why =
         answer->n ? nm_asprintf("%.*s", (int)answer->n, (const char *)answer->data)
                   : NULL;
 
-    if (why)
-        log_warn(CLIENT_LOG,
-                 "the folder for secrets is on disk instead of in "
-                 "memory",
+    if (why && nm_hash_text(why, strlen(why)) != client->secrets_warning_hash) {
+        client->secrets_warning_hash = nm_hash_text(why, strlen(why));
+        log_warn(CLIENT_LOG, "the folder for secrets is on disk instead of in memory",
                  "alloc_id", alloc->id, "reason", why, NULL);
+    }
+    if (answer->code == 0 && client->secrets_mount == SECRETS_MOUNT_UNKNOWN &&
+        alloc->tasks_n)
+        alloc_dir_examine_secrets(alloc);
     alloc_dir_on_answer(answer, arg);
 }
 
@@ -253,25 +280,16 @@ void alloc_dir_admit_memory(struct alloc_runner *alloc,
     done(alloc);
 }
 
-static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,
-                              void (*done)(struct alloc_runner *alloc))
+static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory, bool has_top)
 {
     static const char *const shared[] = { "", "/logs", "/tmp", "/data" };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     size_t n = 1 + NM_COUNT(shared) + FOLDERS_OF_TASK * alloc->tg->tasks.n;
     struct alloc_dir_folders folders = { arena, alloc->id,
                                          NM_GET_N(arena, n, struct launcher_folder), 0,
-                                         only_memory };
+                                         has_top };
     const char *shared_owner = alloc_dir_shared_owner(alloc, arena);
 
-    if (!only_memory && alloc_dir_check_names(alloc->tg, &alloc->failure) < 0) {
-        done(alloc);
-        return;
-    }
-    /* If a restart of the machine has removed the top folder, the launcher would create
-     * it as a parent that is open to all users. */
-    if (only_memory && alloc_dir_is_closed(alloc))
-        folders.only_memory = !alloc_file_is_lost(alloc, "alloc", 0);
     folders_add_top(&folders, alloc);
     folders.only_memory = only_memory;
     for (size_t i = 0; i < NM_COUNT(shared); i++)
@@ -279,7 +297,6 @@ static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,
     for (uint32_t i = 0; i < alloc->tg->tasks.n; i++)
         folders_add_task(&folders, alloc, NM_AT(nm_task, alloc->tg->tasks, i));
     assert(folders.n <= n);
-    alloc->pending_done = done;
     alloc_request_begin(alloc);
     launcher_make_folders(alloc->client->launcher, folders.v, folders.n,
                           alloc_dir_on_created, alloc);
@@ -288,20 +305,54 @@ static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,
 void alloc_dir_create(struct alloc_runner *alloc,
                       void (*done)(struct alloc_runner *alloc))
 {
-    alloc_dir_request(alloc, false, done);
+    if (alloc_dir_check_names(alloc->tg, &alloc->failure) < 0) {
+        done(alloc);
+        return;
+    }
+    alloc->pending_done = done;
+    alloc_dir_request(alloc, false, false);
+}
+
+static void alloc_dir_on_shared_found(struct alloc_file *folder, void *arg)
+{
+    alloc_dir_request(arg, true, !alloc_file_is_lost(folder, 0));
+    alloc_request_end(arg, 0, NULL);
 }
 
 void alloc_dir_mount_memory(struct alloc_runner *alloc,
                             void (*done)(struct alloc_runner *alloc))
 {
-    alloc_dir_request(alloc, true, done);
+    alloc->pending_done = done;
+    if (!alloc_dir_is_closed(alloc)) {
+        alloc_dir_request(alloc, true, true);
+        return;
+    }
+    /* If a restart of the machine has removed the top folder, the launcher would create
+     * it as a parent that is open to all users. */
+    alloc_request_begin(alloc);
+    (void)alloc_read_start(alloc, "alloc", O_PATH, 0, alloc_dir_on_shared_found, alloc);
 }
 
 /* ---- removal ----------------------------------------------------------------------- */
 struct memory_release {
     struct alloc_runner *alloc;
     size_t next; /* counts the folders in memory of all tasks */
+    char *folder; /* the current one, relative to the allocation's folder */
 };
+
+static void memory_release_continue(const struct launcher_answer *answer, void *arg);
+
+static void memory_release_on_found(struct alloc_file *folder, void *arg)
+{
+    struct memory_release *release = arg;
+    struct alloc_runner *alloc = release->alloc;
+    _cleanup_free_ char *path = alloc_rel(alloc, release->folder);
+
+    if (alloc_file_is_lost(folder, 0))
+        memory_release_continue(&(struct launcher_answer){ 0 }, release);
+    else
+        launcher_remove(alloc->client->launcher, path, memory_release_continue, release);
+}
 
 /* Removes one folder at a time, because the launcher starts a process for each. `answer`
  * is NULL before the first folder. */
@@ -314,16 +365,15 @@ static void memory_release_continue(const struct launcher_answer *answer, void *
     if (answer && answer->code < 0 && !alloc->detached)
         log_warn(CLIENT_LOG, "cannot remove the secrets of an ended allocation",
                  "alloc_id", alloc->id, "reason", answer->error, NULL);
-    while (!alloc->detached && release->next < alloc->tasks_n * NM_COUNT(names)) {
+    free(nm_take(&release->folder));
+    if (!alloc->detached && release->next < alloc->tasks_n * NM_COUNT(names)) {
         size_t index = release->next++;
-        _cleanup_free_ char *folder =
+
+        release->folder =
             nm_asprintf("%s/%s", alloc->tasks[index / NM_COUNT(names)]->task->name,
                         names[index % NM_COUNT(names)]);
-        _cleanup_free_ char *path = alloc_rel(alloc, folder);
-
-        if (alloc_file_is_lost(alloc, folder, 0))
-            continue;
-        launcher_remove(alloc->client->launcher, path, memory_release_continue, release);
+        (void)alloc_read_start(alloc, release->folder, O_PATH, 0, memory_release_on_found,
+                               release);
         return;
     }
     free(release);

@@ -3,10 +3,10 @@
  * alloc/data and the local folder of each task. Names are relative to the allocation's
  * folder.
  *
- * The tar is created piece by piece, and only one piece is in memory. Files may change
- * meanwhile: their content is cut or filled with zeros to the size in the header. The
- * first error ends the tar with an entry NOMAD-<id>-ERROR.log, as in Nomad, because a tar
- * that was partly sent cannot be withdrawn.
+ * A worker thread creates the tar in batches, and only one batch is in memory. Files may
+ * change meanwhile: their content is cut or filled with zeros to the size in the header.
+ * The first error ends the tar with an entry NOMAD-<id>-ERROR.log, as in Nomad, because a
+ * tar that was partly sent cannot be withdrawn.
  *
  * The header of a file with holes lists its extents, and only these are sent. libarchive
  * cannot do this work: its writer must be given the zeros of each hole.
@@ -25,12 +25,15 @@
 #include "base/tar.h"
 #include "client/allocation/allocation.h"
 #include "client/node/node.h"
-#include "client/state/state.h"
+#include "client/state/alloc_files.h"
 
 #define BLOCK 512
 #define PIECE (128 * BLOCK)
 #define DEPTH_MAX 128
 #define EXTENTS_PER_PIECE 8
+/* A task decides how many entries its disk has, and some entries produce no output. */
+#define BATCH_PIECES_MAX 256
+#define BATCH_BYTES (256u << 10)
 #define GROWTH_MAX 8
 /* The surplus can exceed the size of the disk by this amount. Programs such as BusyBox
  * and Git have hundreds of names. */
@@ -56,6 +59,14 @@ struct snapshot_file {
 struct client_snapshot {
     struct client *client;
     struct alloc_runner *alloc; /* own reference */
+    struct alloc_work work;
+    client_snapshot_cb *done; /* NULL: the snapshot was freed during the work */
+    void *arg;
+    bool is_refused; /* The tar contains only an error. */
+
+    /* During the work, only its thread uses the other members. */
+    const struct alloc_folder *folder;
+    int64_t now_ns;
     size_t root; /* index of the next top folder: 0 is alloc/data, then the tasks */
     struct snapshot_level level[DEPTH_MAX];
     size_t depth;
@@ -128,7 +139,7 @@ static void snapshot_set_error(struct client_snapshot *snapshot, int code)
 static int snapshot_open(struct client_snapshot *snapshot, int flags)
 {
     struct nm_error error = { 0 };
-    int fd = alloc_open_file(snapshot->alloc, snapshot->path, flags | O_NOFOLLOW, "open",
+    int fd = alloc_open_file(snapshot->folder, snapshot->path, flags | O_NOFOLLOW, "open",
                              &error);
 
     if (fd < 0 && nm_error_http(&error) != 404 && !snapshot->err.code)
@@ -297,12 +308,12 @@ static void snapshot_next_entry(struct client_snapshot *snapshot)
             snapshot_set_error(snapshot, -errno);
         closedir(level->dir);
         snapshot->depth--;
-    } else if (snapshot->root <= snapshot->alloc->tasks_n) {
+    } else if (snapshot->root <= snapshot->folder->task_names.n) {
         if (snapshot->root == 0)
             snprintf(snapshot->path, sizeof snapshot->path, "alloc/data");
         else
             snprintf(snapshot->path, sizeof snapshot->path, "%s/local",
-                     snapshot->alloc->tasks[snapshot->root - 1]->task->name);
+                     snapshot->folder->task_names.v[snapshot->root - 1]);
         snapshot->root++;
         snapshot_add_path(snapshot);
     } else {
@@ -312,8 +323,7 @@ static void snapshot_next_entry(struct client_snapshot *snapshot)
 
 static void snapshot_write_end(struct client_snapshot *snapshot)
 {
-    struct stat st = { .st_mode = 0666,
-                       .st_mtime = env_now(snapshot->client->env) / NM_SECOND };
+    struct stat st = { .st_mode = 0666, .st_mtime = snapshot->now_ns / NM_SECOND };
 
     if (snapshot->err.code) {
         snprintf(snapshot->path, sizeof snapshot->path, "NOMAD-%s-ERROR.log",
@@ -376,40 +386,69 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
         nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
     else if (alloc_explain_missing_data(alloc))
         nm_fail(&snapshot->err, -EIO, "%s", alloc_explain_missing_data(alloc));
+    snapshot->is_refused = snapshot->err.code < 0;
     client_ref(client);
     return snapshot;
 }
 
-const void *client_snapshot_next(struct client_snapshot *snapshot, size_t *ret_n)
+static void snapshot_run(const struct alloc_folder *folder, void *arg)
 {
-    nm_buf_clear(&snapshot->out);
-    *ret_n = 0;
-    if (snapshot->finished)
-        return NULL;
-    /* An open file would follow the data into the folder of a running task. */
-    if (alloc_has_lost_folders(snapshot->alloc) && !snapshot->err.code) {
-        snapshot->finished = true;
-        return NULL;
+    struct client_snapshot *snapshot = arg;
+
+    snapshot->folder = folder;
+    for (int i = 0;
+         i < BATCH_PIECES_MAX && snapshot->out.n < BATCH_BYTES && !snapshot->finished;
+         i++) {
+        if (snapshot->file.fd < 0 && snapshot->err.code)
+            snapshot->finished = true;
+        else if (snapshot->file.fd < 0)
+            snapshot_next_entry(snapshot);
+        else if (snapshot->file.scanned < snapshot->file.st.st_size)
+            snapshot_scan_piece(snapshot);
+        else
+            snapshot_read_piece(snapshot);
+        if (snapshot->finished)
+            snapshot_write_end(snapshot);
     }
-    if (snapshot->file.fd < 0 && snapshot->err.code)
-        snapshot->finished = true;
-    else if (snapshot->file.fd < 0)
-        snapshot_next_entry(snapshot);
-    else if (snapshot->file.scanned < snapshot->file.st.st_size)
-        snapshot_scan_piece(snapshot);
+}
+
+static void snapshot_on_batch_done(void *arg)
+{
+    struct client_snapshot *snapshot = arg;
+
+    if (!snapshot->done)
+        client_snapshot_free(snapshot);
+    /* An open file would follow the data into the folder of a running task. */
+    else if (alloc_has_lost_folders(snapshot->alloc) && !snapshot->is_refused)
+        snapshot->done(NULL, 0, true, snapshot->arg);
     else
-        snapshot_read_piece(snapshot);
-    if (snapshot->finished)
-        snapshot_write_end(snapshot);
-    *ret_n = snapshot->out.n;
-    return nm_buf_cstr(&snapshot->out);
+        snapshot->done(snapshot->out.p, snapshot->out.n, snapshot->finished,
+                       snapshot->arg);
+}
+
+void client_snapshot_read(struct client_snapshot *snapshot, client_snapshot_cb *done,
+                          void *arg)
+{
+    if (snapshot->work.queue)
+        return;
+    nm_buf_clear(&snapshot->out);
+    snapshot->done = done;
+    snapshot->arg = arg;
+    snapshot->now_ns = env_now(snapshot->client->env);
+    snapshot->work = (struct alloc_work){ .run = snapshot_run,
+                                          .done = snapshot_on_batch_done,
+                                          .arg = snapshot };
+    alloc_work_start(snapshot->alloc, &snapshot->work);
 }
 
 void client_snapshot_free(struct client_snapshot *snapshot)
 {
+    snapshot->done = NULL;
+    if (!alloc_work_cancel(&snapshot->work))
+        return;
     while (snapshot->depth)
         closedir(snapshot->level[--snapshot->depth].dir);
-    nm_closep(&snapshot->file.fd);
+    alloc_file_close_later(snapshot->client->env, snapshot->file.fd);
     nm_buf_done(&snapshot->out);
     alloc_runner_unref(snapshot->alloc);
     client_unref(snapshot->client);

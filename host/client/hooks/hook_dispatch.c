@@ -18,8 +18,8 @@ void hook_dispatch_start(struct task_runner *task)
     if (rel && nm_snappy_decode(&buffer, payload->p, payload->n, PAYLOAD_MAX) < 0)
         nm_fail(&error, NM_EINVALID, "the payload of the job is not valid");
     /* Do not overwrite an existing file: the task may have changed its payload. */
-    if (rel && !error.code && hook_file_is_missing(task, rel, buffer.n))
-        hook_write(task, rel, buffer.p, buffer.n, 0755, "", task_runner_hook_end);
+    if (rel && !error.code)
+        hook_write_missing(task, rel, buffer.p, buffer.n, 0755, "", task_runner_hook_end);
     else
         task_runner_hook_end(task, error.code ? &error : NULL);
 }

@@ -18,6 +18,7 @@
 #include "client/network/network.h"
 #include "client/network/relay.h"
 #include "client/services/services.h"
+#include "client/state/alloc_files.h"
 #include "client/state/protected_ports.h"
 #include "client/hooks/hooks.h"
 #include "net/net.h"
@@ -51,6 +52,7 @@ struct mesh_hook {
     nomad_map env;
     struct network_relay *relays[SOCKETS_MAX];
     struct net_conn *probe; /* asks the proxy whether it is ready */
+    struct alloc_read *socket_read; /* opens the socket for the next probe, or NULL */
     struct nm_timer probe_timer;
     /* The wait of `probe`, counted in timer calls, so a stalled agent adds only one. */
     unsigned silent_seconds;
@@ -122,6 +124,7 @@ static void mesh_free_requests(struct mesh_hook *hook)
     if (hook->call)
         catalog_call_cancel(nm_take(&hook->call));
     ready_probe_close(hook);
+    alloc_read_cancel(nm_take(&hook->socket_read));
     change_wait_cancel(&hook->wait);
     env_timer_cancel(client->env, &hook->timer);
     env_timer_cancel(client->env, &hook->probe_timer);
@@ -425,31 +428,42 @@ static void ready_probe_close(struct mesh_hook *hook)
 /* Sends a request. A failed connection proves nothing, because each task of the group can
  * delete the socket. After the start, the path is not /ready: a proxy can forward that
  * path to a thread that carries no traffic. */
-static void ready_probe_start(struct mesh_hook *hook)
+static void ready_probe_send(struct alloc_file *file, void *arg)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const char *path =
-        nm_arena_printf(arena, "alloc/tmp/%s", ready_socket_name(hook->task, arena));
+    struct mesh_hook *hook = arg;
     const char *request = hook->ready_until_ns
                               ? "GET /ready HTTP/1.1\r\nHost: proxy\r\n\r\n"
                               : "GET / HTTP/1.1\r\nHost: proxy\r\n\r\n";
     struct client *client = hook->task->alloc->client;
-    /* Tasks can replace the socket by a link to any socket of the node. */
-    _cleanup_close_ int file =
-        alloc_open_file(hook->task->alloc, path, O_PATH | O_NOFOLLOW, "open", NM_UNREAD);
-    int fd = file < 0 ? file : net_task_connect(hook->share, file);
+    int fd = file->socket < 0 ? -ENOTSOCK : net_task_connect(hook->share, file->socket);
 
+    hook->socket_read = NULL;
     if (fd < 0) {
         /* Without a socket, no answer could clear a saved `is_silent`. -EAGAIN means
          * that the socket exists, and that its backlog is full. */
         if (fd != -EAGAIN)
             proxy_set_silent(hook->task, false);
+        if (!hook->task->alloc->reported_ns) /* See ready_probe_end(). */
+            alloc_runner_changed(hook->task->alloc);
         return;
     }
     hook->silent_seconds = 0;
     hook->probe = net_open_fd(client->o.loop, fd);
     net_start(hook->probe, &ready_ops, hook);
     net_write(hook->probe, request, strlen(request));
+    ready_schedule(hook);
+}
+
+static void ready_probe_start(struct mesh_hook *hook)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const char *path =
+        nm_arena_printf(arena, "alloc/tmp/%s", ready_socket_name(hook->task, arena));
+
+    /* Tasks can replace the socket by a link to any socket of the node. */
+    if (!hook->socket_read)
+        hook->socket_read = alloc_read_start(hook->task->alloc, path, O_PATH | O_NOFOLLOW,
+                                             0, ready_probe_send, hook);
 }
 
 /* An unanswered probe stays open, so that probes cannot fill the socket's backlog. */
@@ -477,7 +491,7 @@ bool task_proxy_awaits_answer(const struct task_runner *task)
 {
     const struct mesh_hook *hook = task->hook_data[HOOK_mesh];
 
-    return hook && hook->probe && !hook->has_answered;
+    return hook && (hook->probe || hook->socket_read) && !hook->has_answered;
 }
 
 bool task_proxy_is_starting(const struct task_runner *task)

@@ -57,6 +57,9 @@ void store_forget_leases(struct task_runner *task, const struct plugin *plugin);
 void store_watch_restart(struct store_watch *watch);
 
 /* ---- saved secrets (secret_store_saved.c) ------------------------------------------ */
+/* Reads the files of a restored allocation. Its tasks have no saved values meanwhile. */
+void store_memory_load(struct alloc_runner *alloc,
+                       void (*done)(struct alloc_runner *alloc));
 /* Saves a copy of the map `value`; NULL deletes the key. */
 void store_memory_set(struct task_runner *task, const char *key,
                       const struct nm_value *value);

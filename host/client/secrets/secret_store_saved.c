@@ -9,12 +9,11 @@
  * the file exists and cannot be used, the task gets an event with the reason, and the
  * secrets are requested again. */
 #include <fcntl.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/crypto/entropy.h"
 #include "base/crypto/secret.h"
 #include "client/secrets/secret_store.h"
+#include "client/state/alloc_files.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/redact.h"
 #include "client/task/task.h"
@@ -32,6 +31,13 @@ struct store_memory {
     struct nm_arena *arena;
     struct nm_value *all; /* key -> value                                            */
     bool writing, pending, was_full;
+    char *loss; /* why the file cannot be used, until an event has reported it */
+};
+
+struct store_loading {
+    struct alloc_runner *alloc;
+    size_t index; /* of the current task */
+    void (*done)(struct alloc_runner *alloc);
 };
 
 static void store_memory_derive_key(const struct task_runner *task, const char *use,
@@ -70,64 +76,102 @@ static bool store_memory_is_trusted(const struct task_runner *task,
     return nm_equal_secret(header, file->p, HEADER_BYTES);
 }
 
-/* Reads the file into `ret`, which stays empty if there is no file. */
-static int store_memory_read_file(struct task_runner *task, struct nm_buf *ret,
-                                  struct nm_error *reterr)
+static struct store_memory *store_memory_new(void)
 {
-    _cleanup_free_ char *path = nm_asprintf("%s/private/stores", task->task->name);
-    _cleanup_free_ char *top = alloc_path(task->alloc, NULL);
-    _cleanup_close_ int fd =
-        alloc_open_file(task->alloc, path, O_RDONLY | O_NOFOLLOW, "open", reterr);
-    struct stat file, folder;
-    ssize_t got;
+    struct store_memory *memory = nm_alloc(sizeof *memory);
 
-    if (fd < 0)
-        return nm_error_http(reterr) == 404 ? 0 : fd;
+    memory->arena = nm_arena_new();
+    memory->all = nm_value_map(memory->arena);
+    return memory;
+}
+
+static int store_memory_parse(struct task_runner *task, const struct alloc_file *file,
+                              struct nm_error *reterr)
+{
+    struct store_memory *memory = task->store_memory;
+    const struct nm_buf *text = &file->content;
+    struct nm_value *all;
+
     /* The launcher's user owns both this file and the allocation's folder. A task without
      * its own root folder could have replaced the file. */
-    if (fstat(fd, &file) < 0 || stat(top, &folder) < 0 || !S_ISREG(file.st_mode) ||
-        file.st_uid != folder.st_uid || file.st_size > FILE_BYTES_MAX)
-        return nm_fail(reterr, -EPERM, "the agent has not written %s", path);
-    nm_buf_reserve(ret, (size_t)file.st_size + 1);
-    while ((got = read(fd, ret->p + ret->n, (size_t)file.st_size - ret->n)) > 0)
-        ret->n += (size_t)got;
-    if (got < 0)
-        return nm_fail(reterr, -errno, "read %s: %s", path, nm_code_text(-errno));
+    if (file->is_open && (!S_ISREG(file->status.st_mode) || file->code == -EFBIG ||
+                          file->status.st_uid != file->folder_owner))
+        return nm_fail(reterr, -EPERM, "the agent has not written %s/private/stores",
+                       task->task->name);
+    if (file->code < 0)
+        return nm_fail(reterr, file->code, "%s", file->error.what);
+    if (!text->n)
+        return 0;
+    /* The parser's message could contain a part of a secret. */
+    if (!store_memory_is_trusted(task, text) ||
+        nm_value_from_json(memory->arena, (char *)text->p, text->n, &all, NM_UNREAD) <
+            0 ||
+        all->type != NM_MAP)
+        return nm_fail(reterr, -EINVAL, "the file private/stores is damaged");
+    memory->all = all;
     return 0;
 }
 
-static struct nm_value *store_memory_read(struct task_runner *task,
-                                          struct nm_arena *arena)
-{
-    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
-    struct nm_value *all = nm_value_map(arena);
-    struct nm_error error = { 0 };
-    int code = store_memory_read_file(task, &text, &error);
+static void loading_on_read(struct alloc_file *file, void *arg);
 
-    /* The parser's message could contain a part of a secret. */
-    if (code == 0 && text.n &&
-        (!store_memory_is_trusted(task, &text) ||
-         nm_value_from_json(arena, (char *)text.p, text.n, &all, NM_UNREAD) < 0 ||
-         all->type != NM_MAP))
-        code = nm_fail(&error, -EINVAL, "the file private/stores is damaged");
-    nm_wipe(text.p, text.n);
-    if (code == 0)
-        return all;
-    task_runner_message(
-        task, "Secrets Not Restored",
-        nm_arena_printf(arena,
-                        "The client requests new tokens and leases, because "
-                        "it cannot read the saved ones: %s",
-                        error.what));
-    return nm_value_map(arena);
+static void loading_read_next(struct store_loading *loading)
+{
+    _cleanup_free_ char *path = nm_asprintf(
+        "%s/private/stores", loading->alloc->tasks[loading->index]->task->name);
+
+    (void)alloc_read_start(loading->alloc, path, O_RDONLY | O_NOFOLLOW, FILE_BYTES_MAX,
+                           loading_on_read, loading);
+}
+
+static void loading_on_read(struct alloc_file *file, void *arg)
+{
+    struct store_loading *loading = arg;
+    struct alloc_runner *alloc = loading->alloc;
+    struct task_runner *task = alloc->tasks[loading->index++];
+    struct nm_error error = { 0 };
+
+    if (file->code != -ENOENT) {
+        store_memory_free(task); /* It is empty. */
+        task->store_memory = store_memory_new();
+        if (store_memory_parse(task, file, &error) < 0)
+            task->store_memory->loss = nm_strdup(error.what);
+    }
+    if (loading->index < alloc->tasks_n && !alloc->detached) {
+        loading_read_next(loading);
+        return;
+    }
+    alloc->is_loading_secrets = false;
+    loading->done(alloc);
+    free(loading);
+}
+
+void store_memory_load(struct alloc_runner *alloc,
+                       void (*done)(struct alloc_runner *alloc))
+{
+    struct store_loading *loading;
+
+    if (!alloc->tasks_n) {
+        done(alloc);
+        return;
+    }
+    loading = nm_alloc(sizeof *loading);
+    *loading = (struct store_loading){ .alloc = alloc, .done = done };
+    alloc->is_loading_secrets = true;
+    loading_read_next(loading);
 }
 
 static struct store_memory *store_memory_get(struct task_runner *task)
 {
-    if (!task->store_memory) {
-        task->store_memory = nm_alloc(sizeof *task->store_memory);
-        task->store_memory->arena = nm_arena_new();
-        task->store_memory->all = store_memory_read(task, task->store_memory->arena);
+    _cleanup_free_ char *loss = NULL, *text = NULL;
+
+    if (!task->store_memory)
+        task->store_memory = store_memory_new();
+    loss = nm_take(&task->store_memory->loss);
+    if (loss) {
+        text = nm_asprintf("The client requests new tokens and leases, because it cannot "
+                           "read the saved ones: %s",
+                           loss);
+        task_runner_message(task, "Secrets Not Restored", text);
     }
     return task->store_memory;
 }
@@ -193,10 +237,14 @@ void store_memory_set(struct task_runner *task, const char *key,
                       const struct nm_value *value)
 {
     struct store_memory *memory = store_memory_get(task);
-    struct nm_arena *arena =
-        nm_arena_new(); /* a new arena, so that the replaced values are freed */
-    struct nm_value *all = nm_value_map(arena);
+    struct nm_arena *arena;
+    struct nm_value *all;
 
+    /* Only the end of a task comes this early. Its write would replace unread values. */
+    if (task->alloc->is_loading_secrets)
+        return;
+    arena = nm_arena_new(); /* a new arena, so that the replaced values are freed */
+    all = nm_value_map(arena);
     for (size_t i = 0; i < memory->all->n; i++)
         if (!nm_streq(memory->all->k[i], key) &&
             !nm_streq(memory->all->k[i], SIGNATURE_KEY))
@@ -294,8 +342,10 @@ bool store_memory_needs_cleanup(const struct task_runner *task)
 
 void store_memory_free(struct task_runner *task)
 {
-    if (task->store_memory)
+    if (task->store_memory) {
         nm_arena_free(task->store_memory->arena);
+        free(task->store_memory->loss);
+    }
     free(task->store_memory);
     task->store_memory = NULL;
 }

@@ -53,7 +53,7 @@ static const struct {
 void client_serve(struct client *client)
 {
     nm_list_init(&client->validations);
-    nm_list_init(&client->listings);
+    nm_list_init(&client->fs_queries);
     for (size_t i = 0; i < NM_COUNT(calls); i++)
         rpc_handle(client->o.serve, calls[i].id, calls[i].fn, client);
     for (size_t i = 0; i < NM_COUNT(streams); i++)
@@ -63,7 +63,7 @@ void client_serve(struct client *client)
 void client_unserve(struct client *client)
 {
     serve_validations_stop(client);
-    serve_listings_stop(client);
+    serve_fs_stop(client);
     for (size_t i = 0; i < NM_COUNT(calls); i++)
         rpc_handle(client->o.serve, calls[i].id, NULL, NULL);
     for (size_t i = 0; i < NM_COUNT(streams); i++)

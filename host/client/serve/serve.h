@@ -4,7 +4,7 @@
 #ifndef CLIENT_SERVE_H
 #define CLIENT_SERVE_H
 
-#include "client/state/state.h"
+#include "client/state/alloc_files.h"
 
 /* Returns the allocation, or NULL and the error 404 with Nomad's text. */
 struct alloc_runner *serve_alloc(struct client *client, const char *id,
@@ -12,10 +12,10 @@ struct alloc_runner *serve_alloc(struct client *client, const char *id,
 
 /* Returns an error if an open file is in a task's folder secrets/ or private/. Checks the
  * descriptor; path is only for the error. */
-int serve_check_secret(struct alloc_runner *alloc, int fd, const char *path,
+int serve_check_secret(const struct alloc_folder *folder, int fd, const char *path,
                        struct nm_error *error);
 void serve_fs_list(struct rpc_call *call, void *arg);
-void serve_listings_stop(struct client *client);
+void serve_fs_stop(struct client *client);
 void serve_fs_stat(struct rpc_call *call, void *arg);
 void serve_fs_stream(struct rpc_stream *st, void *arg);
 void serve_fs_logs(struct rpc_stream *st, void *arg);

@@ -20,33 +20,31 @@
 #define STEP_COST 8192
 #define ENTRY_COST 8
 #define LAUNCHER_COST 32
-#define LISTINGS_MAX 16 /* unanswered listings of one allocation */
+#define LISTINGS_MAX 16 /* unanswered large listings of one allocation */
 
-/* Listings that need several steps continue one after the other, because each can take
- * much memory. The arena of the call contains this struct. */
-struct fs_listing {
-    struct nm_list item; /* in client->listings */
-    struct rpc_call *call;
+/* A request to list or to describe a file. A listing that needs several steps is large.
+ * Those of a namespace continue one after the other, because each can take much memory.
+ */
+struct fs_query {
+    struct nm_list item;        /* in client->fs_queries */
+    struct rpc_call *call;      /* NULL: answered during the work */
     struct alloc_runner *alloc; /* own reference */
+    struct alloc_work work;
+    bool is_large;
+
+    /* The work uses only these members. */
+    struct nm_arena *arena; /* owns the results */
+    const char *path;
+    struct nm_error error;
+    bool is_complete;
+    struct nm_alloc_file_info *info;
+    nm_list files;
     DIR *dir;
-    char folder[PATH_MAX]; /* see fs_get_real_path() */
-    size_t cost;           /* of the current step */
-    struct nm_timer timer;
+    char real_path[PATH_MAX]; /* see fs_get_real_path() */
+    size_t cost;              /* of the current step */
 };
 
 /* ---- paths ------------------------------------------------------------------------- */
-/* Writes the path under which the kernel knows an open file to ret. */
-static bool file_get_path(int fd, char ret[PATH_MAX])
-{
-    char link[32];
-    ssize_t n;
-
-    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    n = readlink(link, ret, PATH_MAX - 1);
-    ret[NM_MAX(n, 0)] = 0;
-    return n > 0 && n < PATH_MAX - 1;
-}
-
 /* Returns true if the open file is `folder`, or is inside it. A folder in memory is also
  * recognized by its device, because it can be mounted in a second place. */
 static bool file_is_within(int fd, int folder, dev_t disk)
@@ -59,7 +57,7 @@ static bool file_is_within(int fd, int folder, dev_t disk)
         return true;
     if (top_st.st_dev != disk && file_st.st_dev == top_st.st_dev)
         return true;
-    if (!file_get_path(fd, file) || !file_get_path(folder, top))
+    if (!alloc_file_get_path(fd, file) || !alloc_file_get_path(folder, top))
         return true;
     n = strlen(top);
     return strncmp(file, top, n) == 0 && (file[n] == '/' || !file[n]);
@@ -71,30 +69,29 @@ static bool file_is_internal(int fd, const char *root)
 {
     char file[PATH_MAX], top[PATH_MAX];
 
-    if (!file_get_path(fd, file) || !realpath(root, top))
+    if (!alloc_file_get_path(fd, file) || !realpath(root, top))
         return true;
     return nm_has_prefix(file, top) && nm_has_prefix(file + strlen(top), "/.") &&
            strchr(file + strlen(top) + 1, '/');
 }
 
 /* Returns true if the open file is in a folder of secrets, or if that is unknown. */
-static bool file_is_secret(struct alloc_runner *alloc, int fd)
+static bool file_is_secret(const struct alloc_folder *folder, int fd)
 {
-    static const char *const folders[] = { "secrets", "private" };
-    _cleanup_free_ char *root = alloc_path(alloc, "");
+    static const char *const names[] = { "secrets", "private" };
     struct stat st;
 
-    if (stat(root, &st) < 0 || file_is_internal(fd, root))
+    if (stat(folder->path, &st) < 0 || file_is_internal(fd, folder->path))
         return true;
-    for (size_t i = 0; i < alloc->tasks_n * NM_COUNT(folders); i++) {
+    for (size_t i = 0; i < folder->task_names.n * NM_COUNT(names); i++) {
         _cleanup_free_ char *path =
-            nm_asprintf("%s/%s", alloc->tasks[i / NM_COUNT(folders)]->task->name,
-                        folders[i % NM_COUNT(folders)]);
-        _cleanup_close_ int folder =
-            alloc_open_raw(alloc, path, O_PATH | O_DIRECTORY | O_NOFOLLOW, NM_UNREAD);
+            nm_asprintf("%s/%s", folder->task_names.v[i / NM_COUNT(names)],
+                        names[i % NM_COUNT(names)]);
+        _cleanup_close_ int secrets =
+            alloc_open_raw(folder, path, O_PATH | O_DIRECTORY | O_NOFOLLOW, NM_UNREAD);
 
-        if (folder < 0 ? folder != -ENOENT && folder != -ENOTDIR && folder != -ELOOP
-                       : file_is_within(fd, folder, st.st_dev))
+        if (secrets < 0 ? secrets != -ENOENT && secrets != -ENOTDIR && secrets != -ELOOP
+                        : file_is_within(fd, secrets, st.st_dev))
             return true;
     }
     return false;
@@ -105,25 +102,25 @@ static int fs_refuse_secret(const char *path, struct nm_error *error)
     return nm_fail_http(error, 500, "Reading secret file prohibited: %s", path);
 }
 
-int serve_check_secret(struct alloc_runner *alloc, int fd, const char *path,
+int serve_check_secret(const struct alloc_folder *folder, int fd, const char *path,
                        struct nm_error *error)
 {
-    return file_is_secret(alloc, fd) ? fs_refuse_secret(path, error) : 0;
+    return file_is_secret(folder, fd) ? fs_refuse_secret(path, error) : 0;
 }
 
 /* Opens a file or folder for a stat or list request. Rejects a link that leads to
  * secrets. If secrets are accessed by their real path, their names and sizes are shown.
  */
-static int fs_open_to_describe(struct alloc_runner *alloc, const char *path, int flags,
-                               const char *verb, struct nm_error *error)
+static int fs_open_to_describe(const struct alloc_folder *folder, const char *path,
+                               int flags, const char *verb, struct nm_error *error)
 {
     _cleanup_close_ int direct = -1;
-    int fd = alloc_open_file(alloc, path, flags, verb, error);
+    int fd = alloc_open_file(folder, path, flags, verb, error);
     struct stat st;
 
-    if (fd < 0 || !file_is_secret(alloc, fd))
+    if (fd < 0 || !file_is_secret(folder, fd))
         return fd;
-    direct = alloc_open_raw(alloc, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
+    direct = alloc_open_raw(folder, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
     if (direct >= 0 && fstat(direct, &st) == 0 && !S_ISLNK(st.st_mode))
         return fd;
     close(fd);
@@ -219,7 +216,7 @@ static const char *file_content_type(const char *name, int fd)
 }
 
 /* Returns the last part of a path. For the allocation's folder, this is its ID. */
-static const char *path_last_name(const struct alloc_runner *al, const char *path,
+static const char *path_last_name(const struct alloc_folder *folder, const char *path,
                                   struct nm_arena *arena)
 {
     const char *rel = alloc_path_trim(path), *slash;
@@ -230,10 +227,10 @@ static const char *path_last_name(const struct alloc_runner *al, const char *pat
     rel = nm_arena_strn(arena, rel, n);
     slash = strrchr(rel, '/');
     rel = slash ? slash + 1 : rel;
-    return !*rel || !strcmp(rel, ".") ? al->id : rel;
+    return !*rel || !strcmp(rel, ".") ? folder->id : rel;
 }
 
-/* ---- methods ----------------------------------------------------------------------- */
+/* ---- on the worker thread ---------------------------------------------------------- */
 static int file_info_compare(const void *x, const void *y)
 {
     const struct nm_alloc_file_info *const *a = x, *const *b = y;
@@ -242,192 +239,241 @@ static int file_info_compare(const void *x, const void *y)
 }
 
 /* Returns false if the entry does not exist any more. */
-static bool listing_stat_entry(struct fs_listing *listing, const char *name,
-                               struct stat *ret)
+static bool listing_stat_entry(const struct alloc_folder *folder, struct fs_query *query,
+                               const char *name, struct stat *ret)
 {
     _cleanup_free_ char *path = NULL;
     _cleanup_close_ int fd = -1;
 
-    if (fstatat(dirfd(listing->dir), name, ret, AT_SYMLINK_NOFOLLOW) == 0)
+    if (fstatat(dirfd(query->dir), name, ret, AT_SYMLINK_NOFOLLOW) == 0)
         return true;
-    path = nm_asprintf("%s/%s", listing->folder, name);
-    listing->cost += LAUNCHER_COST + strlen(path);
-    fd = alloc_open_raw(listing->alloc, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
+    path = nm_asprintf("%s/%s", query->real_path, name);
+    query->cost += LAUNCHER_COST + strlen(path);
+    fd = alloc_open_raw(folder, path, O_PATH | O_NOFOLLOW, NM_UNREAD);
     return fd >= 0 && fstat(fd, ret) == 0;
 }
 
 /* Writes the path of an open folder to `ret`, relative to the allocation's folder and
  * without links. Writes "" if the folder is not in there any more. */
-static void fs_get_real_path(struct alloc_runner *alloc, int dir, char ret[PATH_MAX])
+static void fs_get_real_path(const struct alloc_folder *folder, int dir,
+                             char ret[PATH_MAX])
 {
-    _cleanup_close_ int root = alloc_open_below(alloc, "", O_DIRECTORY);
     char top[PATH_MAX], path[PATH_MAX];
 
     *ret = 0;
-    if (file_get_path(root, top) && file_get_path(dir, path) && nm_has_prefix(path, top))
+    if (realpath(folder->path, top) && alloc_file_get_path(dir, path) &&
+        nm_has_prefix(path, top))
         snprintf(ret, PATH_MAX, "%s", path + strlen(top));
 }
 
-/* Adds the entries of one step to the response. Returns true if it is complete. */
-static bool listing_read(struct fs_listing *listing)
+static bool listing_open(const struct alloc_folder *folder, struct fs_query *query)
 {
-    struct rpc_call *call = listing->call;
-    const struct nm_fs_list_request *rq = call->req;
-    struct nm_fs_list_response *rs = call->resp;
-    bool top = nm_s(rq->path)[strspn(nm_s(rq->path), "./")] == 0;
+    int fd = fs_open_to_describe(folder, query->path, O_RDONLY | O_DIRECTORY, "open",
+                                 &query->error);
 
-    for (listing->cost = 0; listing->cost < STEP_COST; listing->cost += ENTRY_COST) {
-        struct dirent *entry = readdir(listing->dir);
+    if (fd < 0)
+        return false;
+    query->dir = fdopendir(fd);
+    if (!query->dir) {
+        nm_fail(&query->error, -errno, "cannot list the folder: %s",
+                nm_code_text(-errno));
+        close(fd);
+        return false;
+    }
+    fs_get_real_path(folder, fd, query->real_path);
+    return true;
+}
+
+/* Adds the entries of one step. */
+static void listing_run(const struct alloc_folder *folder, void *arg)
+{
+    struct fs_query *query = arg;
+    nm_list *files = &query->files;
+    bool top = query->path[strspn(query->path, "./")] == 0;
+
+    if (!query->dir && !listing_open(folder, query))
+        return;
+    for (query->cost = 0; query->cost < STEP_COST; query->cost += ENTRY_COST) {
+        struct dirent *entry = readdir(query->dir);
         struct stat st;
 
-        if (!entry || rs->files.n == LIST_MAX) {
-            if (rs->files.n)
-                qsort(rs->files.v, rs->files.n, sizeof *rs->files.v, file_info_compare);
-            return true;
+        if (!entry || files->n == LIST_MAX) {
+            if (files->n)
+                qsort(files->v, files->n, sizeof *files->v, file_info_compare);
+            closedir(nm_take(&query->dir));
+            query->is_complete = true;
+            return;
         }
         if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..") ||
             (top && entry->d_name[0] == '.'))
             continue; /* dot files in the top folder belong to the client */
-        if (nm_streq(listing->folder, "/alloc/logs") &&
+        if (nm_streq(query->real_path, "/alloc/logs") &&
             nm_log_times_is_name(entry->d_name))
             continue; /* scripts expect only logs there */
-        if (listing_stat_entry(listing, entry->d_name, &st))
-            nm_list_push(call->arena, &rs->files,
-                         file_info_new(call->arena, entry->d_name, &st));
+        if (listing_stat_entry(folder, query, entry->d_name, &st))
+            nm_list_push(query->arena, files,
+                         file_info_new(query->arena, entry->d_name, &st));
     }
-    return false;
 }
 
-static void listing_finish(struct fs_listing *listing, const struct nm_error *error)
+static void description_run(const struct alloc_folder *folder, void *arg)
 {
-    nm_list_del(&listing->item);
-    env_timer_cancel(listing->alloc->client->env, &listing->timer);
-    closedir(listing->dir);
-    alloc_runner_unref(listing->alloc);
-    if (error)
-        rpc_fail(listing->call, error);
-    else
-        rpc_reply(listing->call);
-}
+    struct fs_query *query = arg;
+    _cleanup_close_ int fd =
+        fs_open_to_describe(folder, query->path, O_PATH, "stat", &query->error);
+    _cleanup_close_ int file = -1;
+    struct stat st;
 
-static void listing_continue(void *arg);
-
-static void listings_schedule_oldest(struct client *client)
-{
-    struct fs_listing *oldest;
-
-    if (nm_list_empty(&client->listings))
+    if (fd < 0)
         return;
-    oldest = NM_CONTAINER(client->listings.next, struct fs_listing, item);
-    if (!oldest->timer.armed)
-        env_timer(client->env, &oldest->timer, 0, listing_continue, oldest);
+    if (fstat(fd, &st) < 0) {
+        nm_fail(&query->error, -errno, "stat %s: %s", query->path, nm_code_text(-errno));
+        return;
+    }
+    query->info = file_info_new(query->arena,
+                                path_last_name(folder, query->path, query->arena), &st);
+    if (S_ISREG(st.st_mode))
+        file = alloc_open_file(folder, query->path, O_RDONLY, "open", NM_UNREAD);
+    query->info->content_type =
+        S_ISDIR(st.st_mode)
+            ? "application/octet-stream"
+            : file_content_type(query->info->name,
+                                file < 0 || file_is_secret(folder, file) ? -1 : file);
+    query->is_complete = true;
 }
 
-static void listing_continue(void *arg)
+/* ---- on the loop ------------------------------------------------------------------- */
+static void query_free(struct fs_query *query)
 {
-    struct fs_listing *listing = arg;
-    struct client *client = listing->alloc->client;
-
-    if (listing_read(listing))
-        listing_finish(listing, NULL);
-    listings_schedule_oldest(client);
+    if (query->dir)
+        closedir(query->dir);
+    alloc_runner_unref(query->alloc);
+    nm_arena_free(query->arena);
+    free(query);
 }
 
-static void listing_on_cancel(void *arg)
+/* Continues the oldest large listing in the namespace of `alloc`. */
+static void listings_continue_oldest(struct alloc_runner *alloc)
 {
-    struct fs_listing *listing = arg;
-    struct client *client = listing->alloc->client;
-    struct nm_error error = { 0 };
+    NM_LIST_EACH (item, &alloc->client->fs_queries) {
+        struct fs_query *query = NM_CONTAINER(item, struct fs_query, item);
 
-    nm_fail(&error, -ECANCELED, "the caller closed the connection");
-    listing_finish(listing, &error);
-    listings_schedule_oldest(client);
+        if (!query->is_large ||
+            !nm_streq(query->alloc->alloc->namespace, alloc->alloc->namespace))
+            continue;
+        if (!query->work.queue && !alloc->client->stopping)
+            alloc_work_start(query->alloc, &query->work);
+        return;
+    }
 }
 
-static DIR *listing_open(struct alloc_runner *alloc, const char *path,
-                         struct nm_error *reterr)
+static void query_finish(struct fs_query *query, const struct nm_error *error)
+{
+    struct rpc_call *call = nm_take(&query->call);
+
+    nm_list_del(&query->item);
+    if (query->is_large)
+        listings_continue_oldest(query->alloc);
+    if (error) {
+        rpc_fail(call, error);
+    } else {
+        nm_arena_keep(call->arena, query->arena);
+        if (query->info)
+            ((struct nm_fs_stat_response *)call->resp)->info = query->info;
+        else
+            ((struct nm_fs_list_response *)call->resp)->files = query->files;
+        rpc_reply(call);
+    }
+    if (alloc_work_cancel(&query->work))
+        query_free(query);
+}
+
+static size_t listings_count_large(const struct alloc_runner *alloc)
 {
     size_t count = 0;
-    DIR *dir;
-    int fd;
 
-    NM_LIST_EACH_SAFE (item, &alloc->client->listings)
-        count += NM_CONTAINER(item, struct fs_listing, item)->alloc == alloc;
-    if (count >= LISTINGS_MAX) {
-        nm_fail_http(reterr, 429,
+    NM_LIST_EACH (item, &alloc->client->fs_queries) {
+        const struct fs_query *query = NM_CONTAINER(item, struct fs_query, item);
+
+        count += query->is_large && query->alloc == alloc;
+    }
+    return count;
+}
+
+static void query_on_step_done(void *arg)
+{
+    struct fs_query *query = arg;
+
+    if (!query->call) {
+        query_free(query);
+        return;
+    }
+    if (query->dir && !query->is_large &&
+        listings_count_large(query->alloc) >= LISTINGS_MAX)
+        nm_fail_http(&query->error, 429,
                      "the node is listing %d large folders of this allocation: try again "
                      "later",
                      LISTINGS_MAX);
-        return NULL;
+    if (query->error.code || query->is_complete) {
+        query_finish(query, query->error.code ? &query->error : NULL);
+        return;
     }
-    fd = fs_open_to_describe(alloc, path, O_RDONLY | O_DIRECTORY, "open", reterr);
-    dir = fd < 0 ? NULL : fdopendir(fd);
-    if (!dir && fd >= 0) {
-        nm_fail(reterr, -errno, "cannot list the folder: %s", nm_code_text(-errno));
-        close(fd);
+    query->is_large = true;
+    listings_continue_oldest(query->alloc);
+}
+
+static void query_on_cancel(void *arg)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -ECANCELED, "the caller closed the connection");
+    query_finish(arg, &error);
+}
+
+static void query_start(struct client *client, struct rpc_call *call,
+                        const char *alloc_id, const char *path,
+                        void (*run)(const struct alloc_folder *folder, void *arg))
+{
+    struct nm_error error = { 0 };
+    struct alloc_runner *alloc = serve_alloc(client, alloc_id, &error);
+    struct fs_query *query;
+
+    if (!alloc) {
+        rpc_fail(call, &error);
+        return;
     }
-    return dir;
+    query = nm_alloc(sizeof *query);
+    query->call = call;
+    query->alloc = alloc_runner_ref(alloc);
+    query->work =
+        (struct alloc_work){ .run = run, .done = query_on_step_done, .arg = query };
+    query->arena = nm_arena_new();
+    query->path = nm_arena_str(query->arena, nm_s(path));
+    nm_list_add(&client->fs_queries, &query->item);
+    rpc_on_cancel(call, query_on_cancel, query);
+    alloc_work_start(alloc, &query->work);
 }
 
 void serve_fs_list(struct rpc_call *call, void *arg)
 {
     const struct nm_fs_list_request *rq = call->req;
-    struct fs_listing *listing = NM_GET(call->arena, struct fs_listing);
-    struct nm_error error = { 0 };
-    struct alloc_runner *alloc = serve_alloc(arg, rq->alloc_id, &error);
 
-    listing->dir = alloc ? listing_open(alloc, rq->path, &error) : NULL;
-    if (!listing->dir) {
-        rpc_fail(call, &error);
-        return;
-    }
-    listing->call = call;
-    listing->alloc = alloc_runner_ref(alloc);
-    fs_get_real_path(alloc, dirfd(listing->dir), listing->folder);
-    nm_list_add(&alloc->client->listings, &listing->item);
-    rpc_on_cancel(call, listing_on_cancel, listing);
-    listing_continue(listing);
-}
-
-void serve_listings_stop(struct client *client)
-{
-    struct nm_error error = { 0 };
-
-    nm_fail_http(&error, 503, "the client is stopping");
-    NM_LIST_EACH_SAFE (item, &client->listings)
-        listing_finish(NM_CONTAINER(item, struct fs_listing, item), &error);
+    query_start(arg, call, rq->alloc_id, rq->path, listing_run);
 }
 
 void serve_fs_stat(struct rpc_call *call, void *arg)
 {
     const struct nm_fs_stat_request *rq = call->req;
-    struct nm_fs_stat_response *rs = call->resp;
-    struct nm_error error = { 0 };
-    struct alloc_runner *alloc = serve_alloc(arg, rq->alloc_id, &error);
-    struct stat st;
-    int fd = alloc ? fs_open_to_describe(alloc, rq->path, O_PATH, "stat", &error) : -1,
-        file;
 
-    if (fd < 0 || fstat(fd, &st) < 0) {
-        if (fd >= 0)
-            close(fd);
-        rpc_fail(call, &error);
-        return;
-    }
-    rs->info =
-        file_info_new(call->arena, path_last_name(alloc, rq->path, call->arena), &st);
-    file = S_ISREG(st.st_mode)
-               ? alloc_open_file(alloc, rq->path, O_RDONLY, "open", &error)
-               : -1;
-    if (file >= 0 && file_is_secret(alloc, file)) {
-        close(file);
-        file = -1;
-    }
-    rs->info->content_type = S_ISDIR(st.st_mode)
-                                 ? "application/octet-stream"
-                                 : file_content_type(rs->info->name, file);
-    if (file >= 0)
-        close(file);
-    close(fd);
-    rpc_reply(call);
+    query_start(arg, call, rq->alloc_id, rq->path, description_run);
+}
+
+void serve_fs_stop(struct client *client)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail_http(&error, 503, "the client is stopping");
+    while (!nm_list_empty(&client->fs_queries))
+        query_finish(NM_CONTAINER(client->fs_queries.next, struct fs_query, item),
+                     &error);
 }

@@ -28,6 +28,7 @@ struct catalog_login {
     int64_t until_ns; /* wall clock; 0: it does not expire */
     struct catalog_call *call;
     struct nm_timer timer;
+    struct change_wait saved_wait; /* for the saved credential */
     unsigned failures;
     bool failure_reported; /* an event says that the login is retried */
     bool fresh;
@@ -171,12 +172,30 @@ static void login_run(void *arg)
 }
 
 /* ---- start and end ----------------------------------------------------------------- */
+/* Begins with the saved credential, if it is still valid. */
+static void login_begin(void *arg)
+{
+    struct catalog_login *login = arg;
+    const struct nm_value *value;
+
+    if (login->to.keeper->alloc->is_loading_secrets) {
+        change_wait(login->client, &login->saved_wait, login_begin, login);
+        return;
+    }
+    value = store_memory_find(login->to.keeper, login->to.key);
+    login->until_ns = value ? nm_value_get_int(value, "Until", 0) : 0;
+    login->recalled = value && *nm_value_get_str(value, "Credential", "") &&
+                      (!login->until_ns || login->until_ns > env_now(login->client->env));
+    if (login->recalled)
+        login->credential = nm_strdup(nm_value_get_str(value, "Credential", ""));
+    env_timer(login->client->env, &login->timer, 0, login_run, login);
+}
+
 struct catalog_login *login_new(const struct login_to *to, login_cb *cb, void *arg)
 {
     struct catalog_login *login = nm_alloc(sizeof *login);
     const char **texts[] = { &login->to.key, &login->to.cluster, &login->to.ns,
                              &login->to.workload, &login->to.identity };
-    const struct nm_value *value;
 
     login->to = *to;
     login->arena = nm_arena_new();
@@ -185,13 +204,7 @@ struct catalog_login *login_new(const struct login_to *to, login_cb *cb, void *a
     login->client = to->keeper->alloc->client;
     login->cb = cb;
     login->arg = arg;
-    value = store_memory_find(to->keeper, login->to.key);
-    login->until_ns = value ? nm_value_get_int(value, "Until", 0) : 0;
-    login->recalled = value && *nm_value_get_str(value, "Credential", "") &&
-                      (!login->until_ns || login->until_ns > env_now(login->client->env));
-    if (login->recalled)
-        login->credential = nm_strdup(nm_value_get_str(value, "Credential", ""));
-    env_timer(login->client->env, &login->timer, 0, login_run, login);
+    login_begin(login);
     return login;
 }
 
@@ -225,6 +238,7 @@ void login_restart(struct catalog_login *login)
 
 void login_free(struct catalog_login *login)
 {
+    change_wait_cancel(&login->saved_wait);
     env_timer_cancel(login->client->env, &login->timer);
     if (login->call)
         catalog_call_cancel(login->call);

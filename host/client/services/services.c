@@ -1087,12 +1087,25 @@ static bool task_is_presumed_running(const struct task_runner *task)
     return task->st == TASK_RECOVERING && task_runner_accepts_requests(task);
 }
 
+static void task_begin_presumed_services(struct task_runner *task)
+{
+    if (task_is_presumed_running(task) && !task->services && !task->alloc->ending &&
+        !task_blocks_lack_variable(task, &nm_service_schema, &task->task->services))
+        task_begin_services(task);
+    alloc_runner_changed(task->alloc);
+}
+
 /* Starts the services of tasks whose recovery is slow, unless their address or a variable
  * is unknown. Otherwise their checks would not run, and would expire in a catalog. */
 static void alloc_on_slow_recovery(void *arg)
 {
     struct alloc_runner *alloc = arg;
 
+    if (alloc->is_loading_secrets) {
+        env_timer(alloc->client->env, &alloc->recovery_timer, SLOW_RECOVERY_NS,
+                  alloc_on_slow_recovery, alloc);
+        return;
+    }
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct task_runner *task = alloc->tasks[i];
 
@@ -1101,11 +1114,7 @@ static void alloc_on_slow_recovery(void *arg)
             continue;
         if (task->task->secrets.n && !task->secrets_arena)
             store_memory_restore_blocks(task);
-        task->hooks->load_saved_env(task);
-        if (!task_blocks_lack_variable(task, &nm_service_schema, &task->task->services))
-            task_begin_services(task);
-        task->hooks->unload_saved_env(task);
-        alloc_runner_changed(alloc);
+        task->hooks->lend_saved_env(task, task_begin_presumed_services);
     }
 }
 
@@ -1303,6 +1312,9 @@ void hook_services_running(struct task_runner *task)
 
 void hook_services_resume(struct task_runner *task)
 {
+    if (task->has_unremoved_services && !task->services && task->st != TASK_RUNNING)
+        services_end(services_new(task->alloc, task, &task->task->services), false);
+    task->has_unremoved_services = false;
     if (!task->services_wait || task->st != TASK_RUNNING)
         return;
     task_update_services(task);
@@ -1314,6 +1326,7 @@ void hook_services_prekill(struct task_runner *task)
     task_update_location(task, false);
     if (task->services_wait && !task->services) /* an earlier run has registered them */
         task->services = services_new(task->alloc, task, &task->task->services);
+    task->has_unremoved_services |= task->services_wait;
     task->services_wait = false;
     services_end(nm_take(&task->services), false);
     service_moves_finish(task->alloc);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens files of an allocation.
+/* Opens files of an allocation, on a worker thread (alloc_files.h).
  *
  * The kernel confines every lookup to the allocation's folder (see
  * base/resolve.h), so "..", links that a task created and races between check and use
@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "base/resolve.h"
-#include "client/state/state.h"
+#include "client/state/alloc_files.h"
 
 char *alloc_rel(const struct alloc_runner *alloc, const char *below)
 {
@@ -66,24 +66,22 @@ static const char *fs_error_text(int code)
     }
 }
 
-static int fs_fail(struct alloc_runner *alloc, const char *path, const char *verb,
+static int fs_fail(const struct alloc_folder *folder, const char *path, const char *verb,
                    int code, const char *text, struct nm_error *error)
 {
-    _cleanup_free_ char *root = alloc_path(alloc, "");
-    size_t n = strlen(root);
     const char *rel = alloc_path_trim(path);
 
-    while (n && root[n - 1] == '/')
-        n--;
-    return nm_fail_http(error, code == -ENOENT ? 404 : 500, "%s %.*s%s%s: %s", verb,
-                        (int)n, root, strcmp(rel, ".") ? "/" : "",
+    return nm_fail_http(error, code == -ENOENT ? 404 : 500, "%s %s%s%s: %s", verb,
+                        folder->path, strcmp(rel, ".") ? "/" : "",
                         strcmp(rel, ".") ? rel : "", text);
 }
 
-int alloc_open_below(struct alloc_runner *alloc, const char *path, int flags)
+/* Opens a path with O_PATH and the agent's own rights. Returns the descriptor or -errno;
+ * -EXDEV if the path leads out of the folder. */
+static int alloc_open_below(const struct alloc_folder *folder, const char *path,
+                            int flags)
 {
-    _cleanup_free_ char *root = alloc_path(alloc, "");
-    _cleanup_close_ int dir = open(root, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    _cleanup_close_ int dir = open(folder->path, O_PATH | O_DIRECTORY | O_CLOEXEC);
 
     return dir < 0 ? -errno : nm_resolve_beneath(dir, alloc_path_trim(path), flags);
 }
@@ -105,10 +103,10 @@ static int file_reopen(int fd, int flags)
     return fd < 0 ? -errno : fd;
 }
 
-int alloc_open_raw(struct alloc_runner *alloc, const char *path, int flags,
+int alloc_open_raw(const struct alloc_folder *folder, const char *path, int flags,
                    struct nm_error *ret_refusal)
 {
-    int fd = alloc_open_below(alloc, path, flags);
+    int fd = alloc_open_below(folder, path, flags);
 
     if (fd >= 0 && !(flags & O_PATH)) {
         _cleanup_close_ int found = fd;
@@ -117,32 +115,33 @@ int alloc_open_raw(struct alloc_runner *alloc, const char *path, int flags,
     }
     if (fd != -EACCES)
         return fd;
-    return launcher_open(alloc->client->launcher, alloc->id, alloc_path_trim(path), flags,
+    return launcher_open(folder->opener, folder->id, alloc_path_trim(path), flags,
                          ret_refusal);
 }
 
-int alloc_open_file(struct alloc_runner *alloc, const char *path, int flags,
+int alloc_open_file(const struct alloc_folder *folder, const char *path, int flags,
                     const char *verb, struct nm_error *error)
 {
     struct nm_error refusal = { 0 };
     int fd =
-        path_leaves_start(path) ? -EXDEV : alloc_open_raw(alloc, path, flags, &refusal);
+        path_leaves_start(path) ? -EXDEV : alloc_open_raw(folder, path, flags, &refusal);
 
     if (refusal.code)
-        return fs_fail(alloc, path, verb, fd, refusal.what, error);
+        return fs_fail(folder, path, verb, fd, refusal.what, error);
     if (fd == -EXDEV)
         return nm_fail_http(error, 500, "Path escapes the alloc directory");
     if (fd == -ENOTSUP)
         return nm_fail_http(error, 400, "file \"%s\" is not a regular file", path);
-    return fd < 0 ? fs_fail(alloc, path, verb, fd, fs_error_text(fd), error) : fd;
+    return fd < 0 ? fs_fail(folder, path, verb, fd, fs_error_text(fd), error) : fd;
 }
 
-bool alloc_file_is_lost(struct alloc_runner *alloc, const char *path, size_t size)
+bool alloc_file_get_path(int fd, char ret[PATH_MAX])
 {
-    _cleanup_close_ int fd = alloc_open_raw(alloc, path, O_PATH, NM_UNREAD);
-    struct stat st;
+    char link[32];
+    ssize_t n;
 
-    if (fd < 0)
-        return fd == -ENOENT;
-    return size && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && !st.st_size;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    n = readlink(link, ret, PATH_MAX - 1);
+    ret[NM_MAX(n, 0)] = 0;
+    return n > 0 && n < PATH_MAX - 1;
 }

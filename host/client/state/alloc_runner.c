@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers questions about an allocation, and passes its changes to its runner. */
-#include <fcntl.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "client/state/state.h"
@@ -141,19 +139,7 @@ bool alloc_task_runs_as_agent(const struct alloc_runner *alloc,
 
 bool alloc_dir_has_noexec_secrets(const struct client *client, bool if_unknown)
 {
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        const struct alloc_runner *alloc = iter.val;
-        _cleanup_free_ char *path = NULL;
-        _cleanup_close_ int folder = -1;
-        struct statvfs status;
-
-        if (alloc->phase != ALLOC_RUNNING || !alloc->tg->tasks.n)
-            continue;
-        path = nm_asprintf("%s/%s/%s/secrets", client->o.alloc_dir, alloc->id,
-                           NM_AT(nm_task, alloc->tg->tasks, 0)->name);
-        folder = open(path, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        if (folder >= 0)
-            return fstatvfs(folder, &status) == 0 && (status.f_flag & ST_NOEXEC);
-    }
-    return if_unknown;
+    return client->secrets_mount == SECRETS_MOUNT_UNKNOWN
+               ? if_unknown
+               : client->secrets_mount == SECRETS_MOUNT_NOEXEC;
 }

@@ -86,6 +86,8 @@ struct alloc_runner {
     struct ingress_drain *drain; /* waits for proxies (ingress/drain.c), or NULL */
     bool has_own_disk;           /* its folder is a file system of the requested size */
     bool is_mounting;            /* its disk and its secrets are being mounted again */
+    bool is_loading_secrets;     /* the saved secrets of its tasks are being read */
+    unsigned restore_steps; /* unfinished steps that precede the end of is_mounting */
     bool lacks_own_disk;         /* that mount has failed, so its folder looks empty */
     bool is_releasing_memory;    /* its folders in memory are being removed */
     uint32_t disk_position;      /* the source that alloc_migrate.c tries */
@@ -112,6 +114,7 @@ struct alloc_runner {
     struct alloc_identities *identities;      /* alloc_identity.c */
     struct check_results *check_results;      /* services/checks.c */
     struct task_order *order;                 /* alloc_order.c */
+    struct alloc_work_queue *work_queue;      /* alloc_work.c; can be NULL */
     struct memory_charge *charges;            /* alloc_memory.c */
     size_t charged_bytes;                     /* their sum */
     size_t granted_bytes;                     /* a sum that has passed the check */

@@ -130,7 +130,7 @@ struct client {
     struct network_providers *network_providers;
     struct nm_list change_waits; /* struct change_wait (changes.c) */
     struct nm_list validations;  /* unanswered requests (serve_validate.c) */
-    struct nm_list listings;     /* unanswered requests (serve_fs.c) */
+    struct nm_list fs_queries;   /* unanswered requests (serve_fs.c) */
     int64_t logs_resume_ns;      /* the latest logs_resume_ns of all allocations */
     uint64_t changes;            /* number of changes that were checked */
     bool change_noted;           /* the waits are checked in the next iteration */
@@ -138,6 +138,12 @@ struct client {
     char *cores_shared; /* cores that were last sent to drivers; NULL: "" (cores.c) */
     /* Unless this is CLOUD_NONE, a metadata service needs protection (node_plugins.c). */
     enum { CLOUD_NONE, CLOUD_UNKNOWN, CLOUD_DETECTED } cloud;
+    enum {
+        SECRETS_MOUNT_UNKNOWN,
+        SECRETS_MOUNT_NOEXEC,
+        SECRETS_MOUNT_PLAIN
+    } secrets_mount;
+    uint64_t secrets_warning_hash; /* of the last warning about secrets on a disk */
     struct nm_timer bridge_timer; /* checks the firewall rules (network/bridge.c) */
     struct client_sweep *sweep;   /* NULL unless it runs (sweep.c) */
     struct nm_rng rng;

@@ -19,7 +19,7 @@
 #define WARNINGS_APART_NS (10 * NM_MINUTE)
 
 static const struct {
-    const char *what;
+    const char *what;          /* NULL: short waits are normal, and cause no warning */
     size_t running_max;        /* of all namespaces together */
     int64_t starts_per_second; /* of each namespace */
     size_t files_each;         /* open files of one operation; 0: no limit applies */
@@ -47,6 +47,10 @@ static const struct {
     [SHARE_SIGNING] = { "requests for identities", 32, 200, 0 },
     /* a call that waits for the controller of a storage plugin */
     [SHARE_CLAIM] = { "claims of volumes", 64, 200, 0 },
+    /* a thread, and up to some MiB of a file */
+    [SHARE_FILE_WORK] = { NULL, 16, 1000000, 0 },
+    /* time in which the thread for templates waits for files; see share_add_pause() */
+    [SHARE_TEMPLATE_WAIT] = { NULL, 1, 1, 0 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */
@@ -156,7 +160,7 @@ bool share_acquire(struct client *client, const char *namespace,
     ticket->share = share;
     if (nm_list_empty(&share->waiting) && share_try_start(share, ticket))
         return true;
-    if (env_mono(client->env) >= share->next_warning_ns) {
+    if (limits[share->kind].what && env_mono(client->env) >= share->next_warning_ns) {
         share->next_warning_ns = env_mono(client->env) + WARNINGS_APART_NS;
         log_warn(CLIENT_LOG, "a namespace exceeds its share of the node, and must wait",
                  "namespace", share->namespace, "work", limits[share->kind].what, NULL);
@@ -173,6 +177,15 @@ bool share_acquire(struct client *client, const char *namespace,
 void share_charge_cpu(struct share_ticket *ticket, int64_t used_ns)
 {
     ticket->share->paid_ns += used_ns * PAUSE_PER_CPU_TIME;
+}
+
+int64_t share_add_pause(struct client *client, const char *namespace,
+                        enum share_kind kind, int64_t pause_ns)
+{
+    struct namespace_share *share = share_get(client, nm_s(namespace), kind);
+
+    share->paid_ns = NM_MAX(share->paid_ns, env_mono(client->env)) + pause_ns;
+    return share_get_pause_ns(share);
 }
 
 void share_release(struct share_ticket *ticket)

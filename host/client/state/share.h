@@ -19,6 +19,8 @@ enum share_kind {
     SHARE_UPDATE_CHECK,
     SHARE_SIGNING,
     SHARE_CLAIM,
+    SHARE_FILE_WORK,
+    SHARE_TEMPLATE_WAIT,
     SHARE_KIND_COUNT
 };
 
@@ -44,6 +46,10 @@ bool share_acquire(struct client *client, const char *namespace,
 /* Delays the next operations of a granted ticket's namespace and kind, in proportion to
  * the CPU time that this operation has taken on the event loop. */
 void share_charge_cpu(struct share_ticket *ticket, int64_t used_ns);
+/* For a kind without tickets: adds a pause for the namespace, and returns the part of its
+ * pauses that exceeds the allowed burst. */
+int64_t share_add_pause(struct client *client, const char *namespace,
+                        enum share_kind kind, int64_t pause_ns);
 /* Ends the operation or its wait. Ignores a ticket that was not acquired. All tickets
  * must be released before the client is freed. */
 void share_release(struct share_ticket *ticket);

@@ -18,24 +18,6 @@
 char *alloc_rel(const struct alloc_runner *alloc, const char *below);
 /* Like alloc_rel(), but returns an absolute path. The caller frees it. */
 char *alloc_path(const struct alloc_runner *alloc, const char *below);
-/* Returns the path without leading slashes, or "." for the folder itself. */
-const char *alloc_path_trim(const char *path);
-/* Opens a path below the allocation's folder with O_PATH and the agent's own rights.
- * Returns the descriptor or -errno; -EXDEV if the path leads out of the folder. */
-int alloc_open_below(struct alloc_runner *alloc, const char *path, int flags);
-/* Opens a path below the allocation's folder, with the flags and the result of
- * launcher_open(). */
-int alloc_open_raw(struct alloc_runner *alloc, const char *path, int flags,
-                   struct nm_error *ret_refusal);
-/* Opens a path relative to the allocation's folder. The path cannot lead out of it
- * (openat2). `verb` ("open", "stat") is the first word of an error, as in Nomad. The
- * caller closes the descriptor. Only a missing file has the status 404. */
-int alloc_open_file(struct alloc_runner *alloc, const char *path, int flags,
-                    const char *verb, struct nm_error *error);
-/* Returns true if a file that was written with `size` bytes does not exist any more, or
- * is empty: files in memory do not survive a restart of the machine, and files on disk
- * may lose their content in a power failure. */
-bool alloc_file_is_lost(struct alloc_runner *alloc, const char *path, size_t size);
 
 /* ---- alloc_runner.c
  * -------------------------------------------------------------------- */
@@ -70,8 +52,8 @@ bool task_has_isolation(const struct alloc_runner *alloc, const struct nm_task *
 /* Reports that a check or the registration of a service has a new result. */
 void alloc_runner_note_checks(struct alloc_runner *alloc);
 /* Returns true if this node mounts secrets/, with noexec and a size. A launcher that
- * cannot mount creates plain folders. Returns `if_unknown` if no running allocation shows
- * it. */
+ * cannot mount creates plain folders. Returns `if_unknown` if no allocation has shown it.
+ */
 bool alloc_dir_has_noexec_secrets(const struct client *client, bool if_unknown);
 /* Returns the port of the group with this label, or NULL. */
 const struct nm_allocated_port_mapping *alloc_find_port(const struct alloc_runner *alloc,

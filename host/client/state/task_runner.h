@@ -121,6 +121,8 @@ struct task_runner {
     unsigned uncertified_version;
     struct nm_arena *uncertified_arena; /* contains the list; can be NULL */
     bool services_wait; /* it was recovered, and variables of its services are unknown */
+    /* The stop has begun before the variables in the IDs of its services were known. */
+    bool has_unremoved_services;
     struct log_sink *log_sinks; /* plugins that receive its output (log_sinks.h) */
 };
 

@@ -7,8 +7,8 @@
 #include "client/task/log_files.h"
 
 #define LOG_INDEX_MAX 1000000
-/* A task can fill alloc/logs with entries, and the event loop reads this folder for each
- * log file. So a search has a limit, and other work runs before the next search. */
+/* A task can fill alloc/logs with entries, and the agent reads this folder for each log
+ * file. So a search has a limit, and a pause follows a slow one. */
 #define LOG_ENTRIES_MAX 65536
 #define SLOW_SEARCH_NS (2 * NM_MILLISECOND) /* by the CPU clock of templates */
 #define TURN_PER_CPU_TIME 4
@@ -25,24 +25,25 @@ int64_t alloc_get_log_pause_ns(const struct alloc_runner *alloc)
     return NM_MAX(alloc->logs_resume_ns - env_mono(alloc->client->env), 0);
 }
 
-static void alloc_charge_search(struct alloc_runner *alloc, int64_t cpu_ns)
+void alloc_charge_log_search(struct alloc_runner *alloc, int64_t cost_ns)
 {
     struct client *client = alloc->client;
 
-    if (cpu_ns < SLOW_SEARCH_NS)
+    if (!cost_ns)
         return;
     client->logs_resume_ns = NM_MAX(client->logs_resume_ns, env_mono(client->env)) +
-                             cpu_ns * TURN_PER_CPU_TIME;
+                             cost_ns * TURN_PER_CPU_TIME;
     alloc->logs_resume_ns = client->logs_resume_ns;
 }
 
-void alloc_list_logs(struct alloc_runner *alloc, const char *prefix, int64_t first,
-                     struct log_files *files)
+int64_t alloc_list_logs(const struct alloc_folder *folder, const char *prefix,
+                        int64_t first, struct log_files *files)
 {
     struct nm_error error = { 0 };
-    int fd = alloc_open_file(alloc, "alloc/logs", O_RDONLY | O_DIRECTORY, "open", &error);
+    int fd =
+        alloc_open_file(folder, "alloc/logs", O_RDONLY | O_DIRECTORY, "open", &error);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-    int64_t start_cpu_ns = alloc->client->o.template_cpu_ns();
+    int64_t start_cpu_ns = folder->cpu_ns(), used_ns;
     _cleanup_(nm_buf_done) struct nm_buf found = { 0 }; /* of int64_t */
     size_t entry_count = 0;
     struct dirent *entry;
@@ -66,14 +67,15 @@ void alloc_list_logs(struct alloc_runner *alloc, const char *prefix, int64_t fir
         closedir(dir);
     else if (fd >= 0)
         close(fd);
-    alloc_charge_search(alloc, alloc->client->o.template_cpu_ns() - start_cpu_ns);
+    used_ns = folder->cpu_ns() - start_cpu_ns;
+    return used_ns < SLOW_SEARCH_NS ? 0 : used_ns;
 }
 
-int alloc_open_log(struct alloc_runner *alloc, const char *prefix, int64_t index,
+int alloc_open_log(const struct alloc_folder *folder, const char *prefix, int64_t index,
                    char *path, size_t size)
 {
     struct nm_error error = { 0 };
 
     snprintf(path, size, "alloc/logs/%s%lld", prefix, (long long)index);
-    return alloc_open_file(alloc, path, O_RDONLY | O_NOFOLLOW, "open", &error);
+    return alloc_open_file(folder, path, O_RDONLY | O_NOFOLLOW, "open", &error);
 }

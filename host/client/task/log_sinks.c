@@ -13,7 +13,9 @@
  * [L3] All positions are saved in one file of the client's state, SAVE_AFTER after a
  * change. After a crash the last lines may be sent twice.
  * [L4] The time of a line is derived from the size of its file at each read. So lines
- * that waited for a plugin keep their times, except after a restart of the agent. */
+ * that waited for a plugin keep their times, except after a restart of the agent.
+ * [L5] A worker thread fills a batch. Meanwhile only this thread uses `to`, `at_ns`, the
+ * marks and `full` of the sink. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -69,8 +71,9 @@ struct log_sinks_mark {
 
 struct log_sink {
     struct log_sink *next;
-    struct task_runner *task;
-    char *name; /* name of the plugin */
+    struct task_runner *task;      /* NULL: the sink was stopped during a read */
+    struct log_sinks_batch *batch; /* the read in progress [L5], or NULL */
+    char *name;                    /* name of the plugin */
     struct log_position from[2], to[2];
     struct plugin_request *call;
     struct nm_timer timer;
@@ -242,8 +245,15 @@ static void log_sink_drop_marks(struct log_sink *sink, int stream)
 
 /* ---- reading ----------------------------------------------------------------------- */
 struct log_sinks_batch {
+    struct alloc_work work;
     struct log_sink *sink;
-    struct nm_arena *arena;
+    struct nm_arena *arena; /* owns this struct */
+    const char *task_name;
+    size_t bytes_max;
+    bool ends; /* An incomplete last line is sent, too. */
+    const struct alloc_folder *folder;
+    int64_t search_ns;  /* for alloc_charge_log_search() */
+    int64_t lost_count; /* of files that were deleted before they were read */
     struct nomad_log_line *v;
     uint32_t n, max;
     size_t space; /* bytes that the batch may still contain */
@@ -282,14 +292,13 @@ static bool batch_add_line(void *arg, size_t at, size_t n, bool partial)
 
 /* Advances *position to the next log file, because the current file is read completely
  * or, if `gone` is true, was not found. Returns false if *position cannot advance. */
-static bool log_sink_next_file(const struct log_sink *sink, const char *prefix,
-                               struct log_position *position, bool gone)
+static bool batch_next_file(struct log_sinks_batch *batch, const char *prefix,
+                            struct log_position *position, bool gone)
 {
     struct log_files files;
     size_t i = 0;
-    char text[24];
 
-    alloc_list_logs(sink->task->alloc, prefix, position->file, &files);
+    batch->search_ns += alloc_list_logs(batch->folder, prefix, position->file, &files);
     if (i < files.n && files.v[i] == position->file) {
         if (gone) /* it exists, but cannot be read now */
             return false;
@@ -297,21 +306,16 @@ static bool log_sink_next_file(const struct log_sink *sink, const char *prefix,
     }
     if (i == files.n)
         return false;
-    snprintf(text, sizeof text, "%lld", (long long)(files.v[i] - position->file - !gone));
-    if (files.v[i] > position->file + !gone)
-        log_warn(CLIENT_LOG,
-                 "parts of a log were deleted before a log sink accepted "
-                 "them",
-                 "alloc_id", sink->task->alloc->id, "task", sink->task->task->name,
-                 "sink", sink->name, "files", text, NULL);
+    batch->lost_count += files.v[i] - position->file - !gone;
     *position = (struct log_position){ files.v[i], 0 };
     return true;
 }
 
-static bool log_file_exists(struct alloc_runner *alloc, const char *prefix, int64_t index)
+static bool log_file_exists(const struct alloc_folder *folder, const char *prefix,
+                            int64_t index)
 {
     char path[512];
-    int fd = alloc_open_log(alloc, prefix, index, path, sizeof path);
+    int fd = alloc_open_log(folder, prefix, index, path, sizeof path);
 
     if (fd >= 0)
         close(fd);
@@ -320,12 +324,11 @@ static bool log_file_exists(struct alloc_runner *alloc, const char *prefix, int6
 
 /* Reads the new text of one file. Returns true if the file is complete and all of its
  * text is in the batch. */
-static bool batch_read_file(struct log_sinks_batch *batch, const char *prefix, int fd,
-                            bool ends)
+static bool batch_read_file(struct log_sinks_batch *batch, const char *prefix, int fd)
 {
     struct log_position *position = &batch->sink->to[batch->stream];
     /* The next file is created after the last byte was written to this one. */
-    bool over = log_file_exists(batch->sink->task->alloc, prefix, position->file + 1);
+    bool over = log_file_exists(batch->folder, prefix, position->file + 1);
     struct stat st;
     char *text;
     ssize_t n;
@@ -356,38 +359,45 @@ static bool batch_read_file(struct log_sinks_batch *batch, const char *prefix, i
     log_sink_add_mark(batch->sink, batch->stream,
                       &(struct log_position){ position->file, st.st_size }, batch->at_ns);
     used = log_cut(text, (size_t)n, LINE_MAX_BYTES,
-                   !end   ? LOG_REST_WAITS
-                   : over ? LOG_REST_SPLIT
-                   : ends ? LOG_REST_ENDS
-                          : LOG_REST_WAITS,
+                   !end          ? LOG_REST_WAITS
+                   : over        ? LOG_REST_SPLIT
+                   : batch->ends ? LOG_REST_ENDS
+                                 : LOG_REST_WAITS,
                    batch_add_line, batch);
     position->offset += (int64_t)used;
     batch->space -= used;
     return over && end && used == (size_t)n;
 }
 
-static void batch_read_stream(struct log_sinks_batch *batch, int stream, size_t space,
-                              bool ends)
+static void batch_read_stream(struct log_sinks_batch *batch, int stream)
 {
     struct log_position *position = &batch->sink->to[stream];
     char prefix[256], path[512];
 
-    snprintf(prefix, sizeof prefix, "%s.%s.", batch->sink->task->task->name,
-             streams[stream]);
+    snprintf(prefix, sizeof prefix, "%s.%s.", batch->task_name, streams[stream]);
     batch->stream = stream;
-    batch->space = space;
+    batch->space = batch->bytes_max / 2;
     for (int i = 0;
          i < FILES_PER_READ && batch->space > LINE_MAX_BYTES && batch->n < batch->max;
          i++) {
-        int fd = alloc_open_log(batch->sink->task->alloc, prefix, position->file, path,
-                                sizeof path);
-        bool over = fd < 0 || batch_read_file(batch, prefix, fd, ends);
+        int fd = alloc_open_log(batch->folder, prefix, position->file, path, sizeof path);
+        bool over = fd < 0 || batch_read_file(batch, prefix, fd);
 
         if (fd >= 0)
             close(fd);
-        if (!over || !log_sink_next_file(batch->sink, prefix, position, fd < 0))
+        if (!over || !batch_next_file(batch, prefix, position, fd < 0))
             return;
     }
+}
+
+static void batch_read(const struct alloc_folder *folder, void *arg)
+{
+    struct log_sinks_batch *batch = arg;
+
+    batch->folder = folder;
+    batch->v = nm_arena_get_n(batch->arena, batch->max, sizeof *batch->v);
+    batch_read_stream(batch, NOMAD_STDOUT);
+    batch_read_stream(batch, NOMAD_STDERR);
 }
 
 /* ---- sending ----------------------------------------------------------------------- */
@@ -518,39 +528,72 @@ static void log_sink_wait_for_text(struct log_sink *sink)
     log_sink_schedule_read(sink, sink->pause_ns);
 }
 
+static void log_sink_free(struct log_sink *sink)
+{
+    if (sink->batch)
+        nm_arena_free(sink->batch->arena);
+    free(sink->name);
+    free(sink->why);
+    free(sink);
+}
+
+static void log_sink_on_read(void *arg)
+{
+    struct log_sinks_batch *batch = arg;
+    struct log_sink *sink = batch->sink;
+
+    if (!sink->task) {
+        log_sink_free(sink);
+        return;
+    }
+    sink->batch = NULL;
+    alloc_charge_log_search(sink->task->alloc, batch->search_ns);
+    if (batch->lost_count)
+        log_warn(CLIENT_LOG,
+                 "parts of a log were deleted before a log sink accepted them",
+                 "alloc_id", sink->task->alloc->id, "task", batch->task_name, "sink",
+                 sink->name, "files", LOG_INT(batch->lost_count), NULL);
+    if (!batch->n) {
+        log_sink_wait_for_text(sink);
+    } else if (plugins_find(log_sink_client(sink)->plugins, NOMAD_LOGS, sink->name)) {
+        sink->idle = 0;
+        log_sink_send(sink, batch);
+    }
+    nm_arena_free(batch->arena);
+}
+
 static void log_sink_read(void *arg)
 {
     struct log_sink *sink = arg;
     struct plugin *plugin =
         plugins_find(log_sink_client(sink)->plugins, NOMAD_LOGS, sink->name);
-    struct log_sinks_batch batch = { .sink = sink };
     int64_t pause_ns = alloc_get_log_pause_ns(sink->task->alloc);
+    struct log_sinks_batch *batch;
+    struct nm_arena *arena;
     uint32_t lines, bytes;
 
-    if (!plugin || sink->call)
+    if (!plugin || sink->call || sink->batch)
         return; /* log_sinks_resume reads again when the plugin is back */
     if (pause_ns) {
         log_sink_schedule_read(sink, pause_ns);
         return;
     }
     plugin_logs_limits(plugin, &lines, &bytes);
-    batch.max = NM_MIN(sink->lines ? sink->lines : LINES_MAX, lines ? lines : LINES_MAX);
-    batch.max = NM_MIN(batch.max, task_get_lines_max(sink->task));
-    bytes = NM_MAX(bytes ? NM_MIN(bytes, BYTES_MAX) : BYTES_MAX, 4 * LINE_MAX_BYTES);
-    batch.arena = nm_arena_new();
-    batch.v = nm_arena_get_n(batch.arena, batch.max, sizeof *batch.v);
+    arena = nm_arena_new();
+    batch = sink->batch = NM_GET(arena, struct log_sinks_batch);
+    batch->work =
+        (struct alloc_work){ .run = batch_read, .done = log_sink_on_read, .arg = batch };
+    batch->sink = sink;
+    batch->arena = arena;
+    batch->task_name = nm_arena_str(arena, sink->task->task->name);
+    batch->max = NM_MIN(sink->lines ? sink->lines : LINES_MAX, lines ? lines : LINES_MAX);
+    batch->max = NM_MIN(batch->max, task_get_lines_max(sink->task));
+    batch->bytes_max =
+        NM_MAX(bytes ? NM_MIN(bytes, BYTES_MAX) : BYTES_MAX, 4 * LINE_MAX_BYTES);
+    batch->ends = sink->idle >= (sink->task->handle ? QUIET_READS : 1);
     memcpy(sink->to, sink->from, sizeof sink->to);
     sink->full = false;
-    for (int i = NOMAD_STDOUT; i <= NOMAD_STDERR; i++)
-        batch_read_stream(&batch, i, bytes / 2,
-                          sink->idle >= (sink->task->handle ? QUIET_READS : 1));
-    if (batch.n) {
-        sink->idle = 0;
-        log_sink_send(sink, &batch);
-    } else {
-        log_sink_wait_for_text(sink);
-    }
-    nm_arena_free(batch.arena);
+    alloc_work_start(sink->task->alloc, &batch->work);
 }
 
 /* ---- which tasks and plugins ------------------------------------------------------- */
@@ -630,9 +673,9 @@ void task_logs_stop(struct task_runner *task)
         if (sink->call)
             plugin_request_cancel(sink->call);
         env_timer_cancel(log_sink_client(sink)->env, &sink->timer);
-        free(sink->name);
-        free(sink->why);
-        free(sink);
+        sink->task = NULL;
+        if (!sink->batch || alloc_work_cancel(&sink->batch->work))
+            log_sink_free(sink);
     }
 }
 

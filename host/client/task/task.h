@@ -25,9 +25,9 @@ struct task_hooks {
     void (*stop[HOOKS_N])(struct task_runner *task);
     /* Returns true if a finished hook with `once` must be repeated. */
     bool (*is_due_again)(const struct task_runner *task, enum hook_id hook);
-    /* Give an unrecovered task the variables of its templates, for one loop iteration. */
-    void (*load_saved_env)(struct task_runner *task);
-    void (*unload_saved_env)(struct task_runner *task);
+    /* Calls `use` while an unrecovered task has the variables of its templates. */
+    void (*lend_saved_env)(struct task_runner *task,
+                           void (*use)(struct task_runner *task));
 
     /* Events. Either `recovered` or `started` precedes `running`. */
     void (*recovered)(struct task_runner *task);
@@ -122,10 +122,6 @@ int hook_check_secrets_size(const struct nm_task *task, int64_t bytes,
 /* Returns hook_path() of dispatch_payload.file, or NULL if the task has no such file. */
 const char *task_payload_path(struct task_runner *task, const struct task_env *env,
                               struct nm_arena *arena, struct nm_error *reterr);
-/* Returns true if the file does not exist or has lost its content, so that it must be
- * written before the task starts. `rel` and `size` are the path and size for
- * hook_write(). */
-bool hook_file_is_missing(const struct task_runner *task, const char *rel, size_t size);
 /* Returns the agent's user if the task runs on another machine, otherwise NULL. This user
  * must own the files of such a task, because the driver reads them with its rights. */
 const char *hook_remote_owner(const struct task_runner *task, struct nm_arena *arena);
@@ -142,6 +138,11 @@ unsigned hook_secret_mode(const char *owner);
 void hook_write(struct task_runner *task, const char *rel, const void *data, size_t size,
                 unsigned mode, const char *user,
                 void (*done)(struct task_runner *task, const struct nm_error *error));
+/* Like hook_write(), but keeps a file that exists and has not lost its content. */
+void hook_write_missing(struct task_runner *task, const char *rel, const void *data,
+                        size_t size, unsigned mode, const char *user,
+                        void (*done)(struct task_runner *task,
+                                     const struct nm_error *error));
 /* Calls hook_write() with the owner and the mode for secrets. */
 void hook_write_secret(struct task_runner *task, const char *rel, const char *text,
                        void (*done)(struct task_runner *task,
@@ -215,6 +216,8 @@ void task_runner_request_begin(struct task_runner *task);
 void task_runner_request_end(struct task_runner *task);
 void task_runner_detach(
     struct task_runner *task); /* the agent stops, the task continues */
+/* Revokes the tokens and leases of a task that has ended before they were read. */
+void task_runner_revoke_late(struct task_runner *task);
 /* Returns true from the start of the program until it exits, even during a stop. */
 bool task_runner_has_program(const struct task_runner *task);
 /* Ends the shutdown_delay of the task, if it has begun. */

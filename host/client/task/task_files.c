@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Contains the functions with which hooks resolve paths and write files. */
+#include <fcntl.h>
 #include <unistd.h>
 
+#include "base/crypto/secret.h"
+#include "client/state/alloc_files.h"
 #include "client/task/task_run.h"
 
 /* Returns true if a normalized path is the task's folder private/, or is inside it. */
@@ -48,11 +51,6 @@ const char *task_payload_path(struct task_runner *task, const struct task_env *e
         return NULL;
     path = nm_arena_printf(arena, "local/%s", task->task->dispatch_payload->file);
     return hook_path(task, env, arena, path, true, reterr);
-}
-
-bool hook_file_is_missing(const struct task_runner *task, const char *rel, size_t size)
-{
-    return alloc_file_is_lost(task->alloc, rel + strlen(task->alloc->id) + 1, size);
 }
 
 const char *hook_remote_owner(const struct task_runner *task, struct nm_arena *arena)
@@ -136,6 +134,47 @@ void hook_write(struct task_runner *task, const char *rel, const void *data, siz
     }
     launcher_write(task->alloc->client->launcher, rel, data, size, mode, user,
                    hook_on_written, step);
+}
+
+struct missing_file {
+    struct task_runner *task;
+    char *rel, *user;
+    struct nm_buf data;
+    unsigned mode;
+    void (*done)(struct task_runner *task, const struct nm_error *error);
+};
+
+static void missing_file_on_found(struct alloc_file *file, void *arg)
+{
+    struct missing_file *missing = arg;
+
+    if (alloc_file_is_lost(file, missing->data.n))
+        hook_write(missing->task, missing->rel, missing->data.p, missing->data.n,
+                   missing->mode, missing->user, missing->done);
+    else
+        missing->done(missing->task, NULL);
+    nm_wipe(missing->data.p, missing->data.n);
+    nm_buf_done(&missing->data);
+    free(missing->rel);
+    free(missing->user);
+    free(missing);
+}
+
+void hook_write_missing(struct task_runner *task, const char *rel, const void *data,
+                        size_t size, unsigned mode, const char *user,
+                        void (*done)(struct task_runner *task,
+                                     const struct nm_error *error))
+{
+    struct missing_file *missing = nm_alloc(sizeof *missing);
+
+    *missing = (struct missing_file){ .task = task,
+                                      .rel = nm_strdup(rel),
+                                      .user = nm_strdup(nm_s(user)),
+                                      .mode = mode,
+                                      .done = done };
+    nm_buf_put(&missing->data, data, size);
+    (void)alloc_read_start(task->alloc, rel + strlen(task->alloc->id) + 1, O_PATH, 0,
+                           missing_file_on_found, missing);
 }
 
 void hook_write_secret(struct task_runner *task, const char *rel, const char *text,

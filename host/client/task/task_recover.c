@@ -225,7 +225,7 @@ static void task_on_supervisors_removed(void *arg)
 {
     struct task_runner *task = arg;
 
-    task_runner_event(task, TASK_EV_CLEANED);
+    task_finish_cleanup(task);
     task_runner_request_end(task);
 }
 

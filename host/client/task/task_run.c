@@ -17,6 +17,7 @@
  * knows that there is none, and never repeats a task that has run. */
 #include "base/backoff.h"
 #include "client/network/network.h"
+#include "client/state/alloc_files.h"
 #include "client/state/alloc_memory.h"
 #include "client/state/redact.h"
 #include "client/task/log_sinks.h"
@@ -27,7 +28,6 @@
 #include "plugin/task_memory.h"
 
 #include <fcntl.h>
-#include <unistd.h>
 
 #define RESULT_FILE "local/nomad-result"
 #define RESULT_MAX 4096 /* bytes */
@@ -77,6 +77,7 @@ static void task_finish(struct task_runner *task)
 {
     task_cancel_timer(task);
     task_hooks_stop(task);
+    task->run->has_unrevoked_secrets = task->alloc->is_loading_secrets;
     task->st = TASK_DEAD;
     task->run->finished_ns = env_now(task_client(task)->env);
     nm_buf_clear(&task->run->driver_state);
@@ -450,6 +451,35 @@ void task_action_started(struct task_runner *task)
     task_enter_running(task);
 }
 
+static void task_on_result_read(struct alloc_file *file, void *arg)
+{
+    struct task_runner *task = arg;
+    const char *text = nm_buf_cstr(&file->content);
+    size_t size = file->content.n;
+
+    task->run->is_result_invalid =
+        file->code < 0 ? file->code != -ENOENT
+                       : memchr(text, 0, size) || !nm_utf8_valid(text, size);
+    if (file->code == 0 && !task->run->is_result_invalid)
+        task->run->next_result =
+            nm_asprintf("%.*s", (int)(size - (size && text[size - 1] == '\n')), text);
+    task_runner_event(task, TASK_EV_CLEANED);
+    free(nm_take(&task->run->next_result));
+    task->run->is_result_invalid = false;
+}
+
+void task_finish_cleanup(struct task_runner *task)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/" RESULT_FILE, task->task->name);
+
+    if (task->st == TASK_CLEANING && !task->run->lost && task_result_is_success(task) &&
+        nm_has_suffix(task->alloc->alloc->job->type, "batch"))
+        (void)alloc_read_start(task->alloc, path, O_RDONLY | O_NOFOLLOW, RESULT_MAX,
+                               task_on_result_read, task);
+    else
+        task_runner_event(task, TASK_EV_CLEANED);
+}
+
 void task_on_destroyed(const struct nm_error *error, void *arg)
 {
     struct task_runner *task = arg;
@@ -459,7 +489,7 @@ void task_on_destroyed(const struct nm_error *error, void *arg)
     if (error)
         task_log(NM_LOG_WARN, task, "a driver could not remove the resources of a task",
                  error->what);
-    task_runner_event(task, TASK_EV_CLEANED);
+    task_finish_cleanup(task);
     alloc_runner_unref(alloc);
 }
 
@@ -759,29 +789,19 @@ static void task_fail_permanently(struct task_runner *task, const char *reason)
     task_runner_emit(task, event);
 }
 
-/* Reads the file in which a batch task leaves a result for the groups that depend on it.
- * If the file exists and cannot be passed on, the task fails: these groups would
- * otherwise start without their input. */
-static void task_read_result(struct task_runner *task)
+/* Takes the text that a batch task has left for the groups that depend on it. If its file
+ * exists and cannot be passed on, the task fails: these groups would otherwise start
+ * without their input. */
+static void task_take_result(struct task_runner *task)
 {
-    _cleanup_free_ char *path = nm_asprintf("%s/" RESULT_FILE, task->task->name);
-    _cleanup_close_ int fd = -1;
-    char text[RESULT_MAX + 1];
     struct nm_task_event *event;
-    ssize_t n;
 
-    if (!nm_has_suffix(task->alloc->alloc->job->type, "batch") ||
-        alloc_file_is_lost(task->alloc, path, 0))
-        return;
-    fd = alloc_open_file(task->alloc, path, O_RDONLY | O_NOFOLLOW, "open", NM_UNREAD);
-    n = fd < 0 ? -1 : read(fd, text, sizeof text);
-    if (n >= 0 && n <= RESULT_MAX && !memchr(text, 0, (size_t)n) &&
-        nm_utf8_valid(text, (size_t)n)) {
-        text[n && text[n - 1] == '\n' ? n - 1 : n] = 0;
+    if (task->run->next_result) {
         free(task->run->result);
-        task->run->result = nm_strdup(text);
-        return;
+        task->run->result = nm_take(&task->run->next_result);
     }
+    if (!task->run->is_result_invalid)
+        return;
     event = task_event_new("Invalid Result");
     event->fails_task = true;
     task_event_message(
@@ -817,13 +837,13 @@ void task_action_decide_restart(struct task_runner *task)
         break;
     case RESTART_FINISHED:
         if (success)
-            task_read_result(task);
+            task_take_result(task);
         task_finish(task);
         break;
     case RESTART_DEAD:
         /* The servers count work as finished if the stop came after its exit. */
         if (success && !task->run->start_failed && !task->stop_tries)
-            task_read_result(task);
+            task_take_result(task);
         task_finish_killed(task);
         if (!task->run->start_failed)
             task_runner_emit(task, task_event_new("Killed"));
@@ -928,6 +948,13 @@ void task_runner_fail_setup(struct task_runner *task, const char *reason)
     task->failed = true;
     task_finish(task);
     task_runner_emit(task, event);
+}
+
+void task_runner_revoke_late(struct task_runner *task)
+{
+    if (task->run->has_unrevoked_secrets && task->st == TASK_DEAD)
+        task_hooks_stop(task);
+    task->run->has_unrevoked_secrets = false;
 }
 
 void task_runner_request_begin(struct task_runner *task)

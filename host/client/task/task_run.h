@@ -56,6 +56,8 @@ void task_enter_running(struct task_runner *task);
 void task_start_cleanup(struct task_runner *task); /* the program has ended */
 void task_on_destroyed(const struct nm_error *error,
                        void *arg); /* for driver_task_destroy */
+/* Sends the event CLEANED, after reading the result of a batch task. */
+void task_finish_cleanup(struct task_runner *task);
 
 /* The end of a program (task_result.c). Sidecars are not batch work. */
 bool task_is_batch_work(const struct task_runner *task);

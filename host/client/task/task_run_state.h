@@ -37,6 +37,9 @@ struct task_run_state {
     struct nomad_exit exit;
     char *exit_error;
     char *result; /* the output of a batch task for groups that depend on it, or NULL */
+    char *next_result; /* only during the event CLEANED: the text of its file, or NULL */
+    bool is_result_invalid;
+    bool has_unrevoked_secrets; /* it ended before its saved secrets were read */
     int64_t finished_ns; /* wall clock; 0: never */
 
     /* Restarts and pauses. */

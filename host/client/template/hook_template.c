@@ -5,6 +5,7 @@
  * template_watch.c watches the variables, services and secrets that they read. After a
  * change, the templates are rendered again, and change_mode decides what happens to the
  * task: a restart takes precedence over signals. */
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "base/text/strings.h"
@@ -40,10 +41,10 @@ static void template_load_final(struct task_templates *templates,
     if ((!file->spec->once && !template_is_pinned(templates, file)) ||
         nm_empty(templates->task->templates_known))
         return;
-    if (template_read_alloc_file(templates->task, file->rel, &buffer, &error) == 0) {
+    if (template_read_alloc_file(templates, file->rel, &buffer, &error) == 0) {
         file->rendered_n = buffer.n;
         file->rendered = nm_buf_steal(&buffer);
-    } else if (nm_error_http(&error) != 404) {
+    } else if (nm_error_http(&error) != 404 && error.code != -ECANCELED) {
         file->is_unreadable = true;
         /* The caller checks the budget. */
         (void)template_budget_add(templates, TEMPLATE_OUTPUT, buffer.n, NM_UNREAD);
@@ -141,8 +142,9 @@ static void template_reload_source(struct task_templates *templates,
 }
 
 /* Reads the environment and the sources again. The caller checks the budget. */
-static void templates_reload(struct task_templates *templates)
+static void templates_reload(void *arg)
 {
+    struct task_templates *templates = arg;
     _cleanup_(nm_arena_freep) struct nm_arena *previous = templates->reload_arena;
     struct task_runner *task = templates->task;
     nomad_map template_env = task->template_env;
@@ -228,7 +230,7 @@ static void templates_recover_env(struct task_templates *templates)
 
         if (!file->spec->envvars)
             continue;
-        if (template_read_alloc_file(task, file->rel, &text, NM_UNREAD) < 0 ||
+        if (template_read_alloc_file(templates, file->rel, &text, NM_UNREAD) < 0 ||
             template_budget_add_output(templates, file, nm_buf_cstr(&text), text.n,
                                        NM_UNREAD) < 0 ||
             envfile_parse(nm_buf_cstr(&text), text.n, arena, &env, NM_UNREAD) < 0)
@@ -670,13 +672,11 @@ static void templates_write_missing(struct task_templates *templates)
     for (uint32_t i = 0; i < templates->n; i++) {
         struct template_file *file = &templates->files[i];
 
-        if (!overwritten &&
-            !hook_file_is_missing(templates->task, file->rel, file->rendered_n))
-            continue;
         templates->writing++;
-        hook_write(templates->task, file->rel, file->rendered, file->rendered_n,
-                   template_file_mode(file->spec),
-                   template_file_owner(templates, file->spec), template_on_written);
+        (overwritten ? hook_write : hook_write_missing)(
+            templates->task, file->rel, file->rendered, file->rendered_n,
+            template_file_mode(file->spec), template_file_owner(templates, file->spec),
+            template_on_written);
     }
     if (--templates->writing == 0)
         templates_finish_round(templates);
@@ -779,6 +779,30 @@ static void templates_render(struct task_templates *templates)
         template_round_queue(templates);
 }
 
+/* Renders after a step that has read files. */
+static void templates_resume(void *arg)
+{
+    struct task_templates *templates = arg;
+
+    templates->busy = false;
+    if (templates->from_scratch)
+        templates_render_from_scratch(templates);
+    else
+        templates_render(templates);
+}
+
+static void templates_await_folder(void *arg)
+{
+    (void)template_reader_read(arg, ".", O_PATH, 0);
+}
+
+void templates_repeat_round(struct task_templates *templates)
+{
+    template_round_cancel(templates);
+    template_budget_add_late_round(templates);
+    template_reader_start(templates, templates_await_folder, templates_resume, templates);
+}
+
 bool templates_begin_round(struct task_templates *templates)
 {
     if (templates->busy) { /* A restart has begun to write files meanwhile. */
@@ -787,8 +811,12 @@ bool templates_begin_round(struct task_templates *templates)
     }
     if (templates_wait_for_pause(templates))
         return false;
-    if (templates->first && templates->is_outdated)
-        templates_reload(templates);
+    if (templates->first && templates->is_outdated) {
+        template_round_cancel(templates);
+        templates->busy = true;
+        template_reader_start(templates, templates_reload, templates_resume, templates);
+        return false;
+    }
     template_budget_reset(templates);
     templates->pending = false;
     templates->busy = true;
@@ -826,6 +854,7 @@ void templates_end_round(struct task_templates *templates,
 
     templates->err = *error;
     templates->writing = 1;
+    templates->late_count = 0;
     template_watch_end(templates);
     if (templates->err.code) /* The watches stay until the task has stopped. */
         (void)template_budget_charge(templates, NULL, NM_UNREAD);
@@ -977,101 +1006,162 @@ bool hook_template_can_set(const struct task_runner *task, const char *name)
     return false;
 }
 
+static void templates_load_first(void *arg)
+{
+    struct task_templates *templates = arg;
+
+    for (uint32_t i = 0; i < templates->n; i++) {
+        if (template_load(templates, &templates->files[i], &templates->err) < 0) {
+            nm_error_prepend_index(&templates->err, "template", i);
+            return;
+        }
+    }
+    templates->err.code = 0;
+}
+
+static void templates_on_first_loaded(void *arg)
+{
+    struct task_templates *templates = arg;
+    struct task_runner *task = templates->task;
+    struct nm_error error = templates->err;
+
+    /* The task has run before, but not in this run of the agent. */
+    templates->from_scratch =
+        !nm_empty(task->templates_known) && templates_render_on_restart(task);
+    if (error.code)
+        templates_fail(templates, &error);
+    else
+        templates_resume(templates);
+}
+
 void hook_template_start(struct task_runner *task)
 {
     struct task_templates *templates = task->hook_data[HOOK_template];
-    struct nm_error error = { 0 };
 
     if (task->task->templates.n == 0) {
         task_runner_hook_end(task, NULL);
         return;
     }
-    if (templates) {
+    if (templates && !templates->is_recovering) {
         templates_restart_hook(templates);
         return;
     }
+    if (templates)
+        template_free(templates);
     templates = template_new(task);
     task->hook_data[HOOK_template] = templates;
-    for (uint32_t i = 0; i < templates->n; i++) {
-        if (template_load(templates, &templates->files[i], &error) < 0) {
-            nm_error_prepend_index(&error, "template", i);
-            templates_fail(templates, &error);
-            return;
-        }
-    }
-    /* The task has run before, but not in this run of the agent. */
-    if (!nm_empty(task->templates_known) && templates_render_on_restart(task))
-        templates_render_from_scratch(templates);
-    else
-        templates_render(templates);
+    templates->busy = true;
+    template_reader_start(templates, templates_load_first, templates_on_first_loaded,
+                          templates);
 }
 
-void hook_template_load_env(struct task_runner *task)
+static void templates_load_lent_env(void *arg)
 {
-    struct task_templates *templates;
-    bool has_paths = true;
+    struct task_templates *templates = arg;
 
-    if (!task_lacks_template_env(task))
-        return;
-    templates = template_new(task);
-    for (uint32_t i = 0; has_paths && i < templates->n; i++) {
+    for (uint32_t i = 0; i < templates->n; i++) {
         struct template_file *file = &templates->files[i];
 
-        file->rel = hook_template_destination(task, templates->env, templates->arena,
-                                              file->spec->dest_path, NM_UNREAD);
-        has_paths = file->rel != NULL;
+        file->rel =
+            hook_template_destination(templates->task, templates->env, templates->arena,
+                                      file->spec->dest_path, NM_UNREAD);
+        if (!file->rel)
+            return;
     }
-    if (has_paths)
-        templates_recover_env(templates);
+    templates_recover_env(templates);
+}
+
+static void templates_on_lent_env(void *arg)
+{
+    struct task_templates *templates = arg;
+    struct task_runner *task = templates->task;
+
     template_budget_reset(templates);
+    templates->use_env(task);
+    nm_arena_free(nm_take(&task->template_arena));
+    task->template_env = (nomad_map){ 0 };
     template_free(templates);
 }
 
-void hook_template_unload_env(struct task_runner *task)
+void hook_template_lend_env(struct task_runner *task,
+                            void (*use)(struct task_runner *task))
 {
-    nm_arena_free(nm_take(&task->template_arena));
-    task->template_env = (nomad_map){ 0 };
+    struct task_templates *templates;
+
+    if (!task_lacks_template_env(task) || task->hook_data[HOOK_template]) {
+        use(task);
+        return;
+    }
+    templates = task->hook_data[HOOK_template] = template_new(task);
+    templates->first = false;
+    templates->busy = templates->is_recovering = true;
+    templates->use_env = use;
+    template_reader_start(templates, templates_load_lent_env, templates_on_lent_env,
+                          templates);
+}
+
+static void templates_load_recovered(void *arg)
+{
+    struct task_templates *templates = arg;
+    struct task_runner *task = templates->task;
+
+    for (uint32_t i = 0; i < templates->n; i++) {
+        struct template_file *file = &templates->files[i];
+        int code = template_load(templates, file, &templates->err);
+        bool has_read_files = file->rendered || nm_empty(file->spec->embedded_tmpl);
+
+        /* After a reboot, other tasks can generate the source again. */
+        templates->is_outdated |= nm_empty(file->spec->embedded_tmpl);
+        /* The last run kept the same texts, unless the task has enlarged its files. */
+        if (code < 0 &&
+            (code != -EAGAIN ||
+             (has_read_files && !template_budget_texts_are_assured(task->alloc))))
+            return;
+    }
+    templates->err.code = 0;
+    if (task->task->services.n || task->alloc->tg->services.n)
+        templates_recover_env(templates);
+}
+
+static void templates_on_recovered(void *arg)
+{
+    struct task_templates *templates = arg;
+    struct task_runner *task = templates->task;
+
+    templates->is_recovering = false;
+    if (templates->err.code) {
+        task_runner_message(task, "Template",
+                            nm_arena_printf(templates->arena,
+                                            "Templates are not updated until the task "
+                                            "restarts: %s",
+                                            templates->err.what));
+        task_log(NM_LOG_WARN, task,
+                 "changes of a running task's templates are not detected",
+                 templates->err.what);
+        template_free(templates);
+    } else {
+        templates_resume(templates);
+    }
+    hook_services_resume(task);
 }
 
 /* Watches the data of a task that was started by an earlier run of the agent. Changes
  * since then are handled as if the agent had never stopped. */
 void hook_template_recovered(struct task_runner *task)
 {
-    struct task_templates *templates;
-    struct nm_error error = { 0 };
+    struct task_templates *templates = task->hook_data[HOOK_template];
 
+    if (templates && templates->use_env)
+        template_free(templates);
     if (task->task->templates.n == 0 || task->hook_data[HOOK_template] ||
         task->changes.secret_recovery)
         return;
     templates = template_new(task);
     templates->first = false;
-    templates->ran_first = true;
+    templates->ran_first = templates->busy = templates->is_recovering = true;
     task->hook_data[HOOK_template] = templates;
-    for (uint32_t i = 0; i < templates->n; i++) {
-        struct template_file *file = &templates->files[i];
-        int code = template_load(templates, file, &error);
-        bool has_read_files = file->rendered || nm_empty(file->spec->embedded_tmpl);
-
-        /* After a reboot, other tasks can generate the source again. */
-        templates->is_outdated |= nm_empty(file->spec->embedded_tmpl);
-        /* The last run kept the same texts, unless the task has enlarged its files. */
-        if (code == 0 ||
-            (code == -EAGAIN &&
-             (!has_read_files || template_budget_texts_are_assured(task->alloc))))
-            continue;
-        task_runner_message(task, "Template",
-                            nm_arena_printf(templates->arena,
-                                            "Templates are not updated until the task "
-                                            "restarts: %s",
-                                            error.what));
-        task_log(NM_LOG_WARN, task,
-                 "changes of a running task's templates are not detected", error.what);
-        template_free(templates);
-        return;
-    }
-    if (task->task->services.n || task->alloc->tg->services.n)
-        templates_recover_env(templates);
-    templates_render(templates);
+    template_reader_start(templates, templates_load_recovered, templates_on_recovered,
+                          templates);
 }
 
 void hook_template_cancel(struct task_runner *task)
@@ -1093,6 +1183,7 @@ void hook_template_stop(struct task_runner *task)
 
     if (templates) {
         template_round_cancel(templates);
+        template_reader_cancel(templates);
         template_watch_stop(templates);
     }
     /* A refused value has a lease, but no watch. */

@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include "client/state/alloc_memory.h"
+#include "client/state/share.h"
 #include "client/task/task.h"
 #include "client/template/template_hook.h"
 #include "jobspec/agent_memory.h"
@@ -21,6 +22,9 @@
 #define PAUSE_CREDIT_NS (300 * NM_MILLISECOND)
 /* Interval of the rounds that lack memory. Only a round shows how much it needs now. */
 #define MEMORY_RETRY_NS (10 * NM_SECOND)
+#define FILE_WAIT_MIN_NS (200 * NM_MILLISECOND)
+#define FILE_WAIT_DOUBLINGS_MAX 5
+#define PAUSE_PER_FILE_WAIT 4
 #define WATCHED_ASSURED_MIB 16
 #define NS_PER_US 1000
 #define US_PER_SECOND 1000000
@@ -229,10 +233,36 @@ void template_budget_pause(struct client *client, int64_t used_cpu_ns)
     client->templates_resume_ns = start_ns + used_cpu_ns * PAUSE_PER_CPU_TIME;
 }
 
+int64_t template_budget_get_file_wait_ns(const struct task_templates *templates)
+{
+    return FILE_WAIT_MIN_NS << NM_MIN(templates->late_count, FILE_WAIT_DOUBLINGS_MAX);
+}
+
+/* Returns the remaining pause of the namespace. */
+static int64_t alloc_add_file_pause(const struct alloc_runner *alloc, int64_t pause_ns)
+{
+    return share_add_pause(alloc->client, alloc->alloc->namespace, SHARE_TEMPLATE_WAIT,
+                           pause_ns);
+}
+
+void template_budget_add_file_wait(const struct alloc_runner *alloc, int64_t wait_ns)
+{
+    (void)alloc_add_file_pause(alloc, wait_ns * PAUSE_PER_FILE_WAIT);
+}
+
+void template_budget_add_late_round(struct task_templates *templates)
+{
+    if (templates->late_count++ == FILE_WAIT_DOUBLINGS_MAX)
+        task_runner_message(templates->task, "Template",
+                            "The templates are not rendered, because reading their files "
+                            "takes more than 6 seconds. The client keeps trying");
+}
+
 int64_t template_budget_get_pause_ns(const struct task_templates *templates)
 {
-    const struct client *client = templates->task->alloc->client;
-    int64_t resume_ns = NM_MAX(client->templates_resume_ns, templates->retry_ns);
+    const struct alloc_runner *alloc = templates->task->alloc;
+    int64_t resume_ns = NM_MAX(alloc->client->templates_resume_ns, templates->retry_ns);
 
-    return NM_MAX(resume_ns - env_mono(client->env), 0);
+    return NM_MAX(resume_ns - env_mono(alloc->client->env),
+                  alloc_add_file_pause(alloc, 0));
 }

@@ -4,14 +4,14 @@
 #ifndef CLIENT_TEMPLATE_HOOK_H
 #define CLIENT_TEMPLATE_HOOK_H
 
-#include "client/state/state.h"
+#include "client/state/alloc_files.h"
 #include "jobspec/environment/taskenv.h"
 #include "client/template/template.h"
 
 #define TEMPLATE_MARK 8                      /* bytes of a digest (template_versions.c) */
 #define TEMPLATE_SOURCE_BYTES_MAX (8u << 20) /* for all templates of an allocation */
-/* The steps for opening a file. The loop does this work, so the limit of CPU time does
- * not include it. */
+/* The steps for opening a file. Another thread does this work, so the limit of CPU time
+ * does not include it. */
 #define TEMPLATE_FILE_STEPS 200
 #define TEMPLATE_WATCH_BYTES 1024 /* state and request of a watch */
 
@@ -44,6 +44,7 @@ struct template_cost {
 };
 
 struct template_dep;
+struct template_reader;
 struct template_round;
 struct task_templates {
     struct task_runner *task;
@@ -57,6 +58,7 @@ struct task_templates {
     /* memory of the watches that the running round has not read yet, in bytes */
     size_t unread_watch_bytes;
     struct template_round *round; /* the round that is queued or renders, or NULL */
+    struct template_reader *reader; /* the code that waits for a file, or NULL */
     bool first;                   /* the hook waits for the files */
     bool check_files;   /* before the hook ends, check whether files are missing */
     bool from_scratch;  /* the next round discards all values and files */
@@ -64,6 +66,8 @@ struct task_templates {
     bool has_downloads; /* artifacts can have overwritten the rendered files */
     bool ran_first;     /* scripts with run_on_first_render were started */
     bool busy, pending, stopping;
+    bool is_recovering; /* `reader` loads the files of an earlier run of the agent */
+    void (*use_env)(struct task_runner *task); /* of hook_template_lend_env(), or NULL */
     bool is_partial;  /* the round writes some files, while others lack data */
     bool is_overdue;  /* a running or restarting task has lacked data for a while */
     bool is_canceled; /* the hook was canceled during the round */
@@ -74,6 +78,7 @@ struct task_templates {
     const char *oversize;
     /* monotonic time of the next round after the node had no memory; 0: none */
     int64_t retry_ns;
+    unsigned late_count; /* consecutive rounds whose files have taken too long */
     size_t writing;
     bool want_restart, want_scripts, want_signals;
     bool changed_during_start; /* files changed while the driver was starting the task */
@@ -110,6 +115,8 @@ void template_round_cancel(struct task_templates *templates);
 bool templates_begin_round(struct task_templates *templates);
 void templates_end_round(struct task_templates *templates,
                          struct template_result *results, const struct nm_error *error);
+/* Cancels a round whose file is late, and renders again when the folder answers. */
+void templates_repeat_round(struct task_templates *templates);
 
 /* Call template_watch_begin() before rendering all templates, and template_watch_end()
  * afterward. The latter starts to watch the data that templates requested in between, and
@@ -177,6 +184,11 @@ int template_budget_add_rendering(struct task_templates *templates,
                                   const struct nm_buf *out, struct nm_error *reterr);
 /* Pauses the templates of the client in proportion to the CPU time of a round. */
 void template_budget_pause(struct client *client, int64_t used_cpu_ns);
+/* Returns how long a round can wait for all its files. Each late round doubles it. */
+int64_t template_budget_get_file_wait_ns(const struct task_templates *templates);
+void template_budget_add_late_round(struct task_templates *templates);
+/* Pauses the templates of the namespace in proportion to a wait for a file. */
+void template_budget_add_file_wait(const struct alloc_runner *alloc, int64_t wait_ns);
 /* Returns the time for which the next round must wait, or 0. */
 int64_t template_budget_get_pause_ns(const struct task_templates *templates);
 
@@ -227,9 +239,21 @@ struct template_trial *template_trial_start(struct task_runner *task,
                                             template_probe_cb *done, void *arg);
 void template_trial_cancel(struct template_trial *trial);
 
+/* ---- template_reader.c ------------------------------------------------------------- */
+/* Calls run(), which can use template_reader_read(), and then done(). Both can return
+ * before this function does. run() must not free `templates`. */
+void template_reader_start(struct task_templates *templates, void (*run)(void *arg),
+                           void (*done)(void *arg), void *arg);
+/* Waits for alloc_read_start(). The result is valid until the next read. */
+struct alloc_file *template_reader_read(struct task_templates *templates,
+                                        const char *path, int flags, size_t size_max);
+/* Lets run() finish with reads that fail with -ECANCELED, and does not call done(). */
+void template_reader_cancel(struct task_templates *templates);
+
 /* ---- template_source.c ------------------------------------------------------------- */
+/* The functions that read files of the task need template_reader_start(). */
 /* Reads a file in the allocation's folder. `rel` is relative to alloc_dir. */
-int template_read_alloc_file(struct task_runner *task, const char *rel,
+int template_read_alloc_file(struct task_templates *templates, const char *rel,
                              struct nm_buf *out, struct nm_error *reterr);
 /* Reads the current content of a file whose path is from the job. */
 int template_read_file(struct task_templates *templates, const char *path,
@@ -273,11 +297,11 @@ void hook_template_cancel(struct task_runner *task);
 void hook_template_expire(struct task_runner *task);
 /* Like hook_template_expire(), and makes this start write all files again. */
 void hook_template_expire_files(struct task_runner *task);
-/* Gives a task that is not recovered yet the variables in the files of its templates, if
- * these are readable. Call hook_template_unload_env() before returning to the event loop,
- * because templates must not see their own variables. */
-void hook_template_load_env(struct task_runner *task);
-void hook_template_unload_env(struct task_runner *task);
+/* Calls `use` while a task that is not recovered yet has the variables in the files of
+ * its templates, if these are readable. Afterward the variables are removed, because
+ * templates must not see their own variables. */
+void hook_template_lend_env(struct task_runner *task,
+                            void (*use)(struct task_runner *task));
 void hook_template_recovered(struct task_runner *task);
 void hook_template_running(struct task_runner *task);
 void hook_template_stop(struct task_runner *task);

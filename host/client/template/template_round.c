@@ -10,7 +10,11 @@
  *      it has read. These do not change, so a task can stop at any time.
  * [R3] A round reads each value once. A later change causes another round.
  * [R4] The lane has one thread. Only one round uses memory, and it sees the whole cost of
- *      the earlier rounds. */
+ *      the earlier rounds.
+ * [R5] A task can hold the lock of a file. So the wait of a round for files has a limit,
+ *      and pauses its namespace. A round that exceeds the limit is repeated later. */
+#include <semaphore.h>
+
 #include "base/crypto/entropy.h"
 #include "base/ip.h"
 #include "client/task/task.h"
@@ -36,6 +40,12 @@ struct template_round {
     struct nm_error error;
     int64_t start_cpu_ns, used_cpu_ns; /* CPU time of the thread */
 
+    /* The file for which the thread waits [R5]. */
+    struct round_read *file_read; /* or NULL */
+    sem_t file_done;
+    struct nm_timer file_timer;
+    int64_t file_start_ns, files_wait_ns;
+
     /* The template that the thread renders. `text` is NULL if there is none. */
     uint32_t index;
     const char *text;
@@ -50,6 +60,7 @@ struct template_round {
 /* A request of the thread for a file or a watched value. */
 struct round_read {
     struct template_round *round;
+    struct task_templates *templates;
     enum renderer_source kind;
     const char *key;
     const struct nm_value *value;
@@ -71,19 +82,63 @@ static void round_charge_loop(struct template_round *round, int64_t start_ns)
     round->usage.cpu_deadline_ns -= used_ns;
 }
 
+/* Lets the thread continue, which ends the life of `file_read`. */
+static void round_end_file_wait(struct template_round *round)
+{
+    struct nm_env *env = round->task->alloc->client->env;
+    int64_t wait_ns = env_mono(env) - round->file_start_ns;
+
+    env_timer_cancel(env, &round->file_timer);
+    round->files_wait_ns += wait_ns;
+    template_budget_add_file_wait(round->task->alloc, wait_ns);
+    round->file_read = NULL;
+    sem_post(&round->file_done);
+}
+
+static void round_read_on_fiber(void *arg)
+{
+    struct round_read *read = arg;
+
+    read->code =
+        template_read_file(read->templates, read->key, read->content, read->error);
+}
+
+static void round_on_file_read(void *arg)
+{
+    const struct round_read *read = arg;
+
+    round_end_file_wait(read->round);
+}
+
+static void round_on_file_late(void *arg)
+{
+    struct template_round *round = arg;
+
+    templates_repeat_round(round->templates);
+}
+
 static void round_on_file(void *arg)
 {
     struct round_read *read = arg;
-    struct task_templates *templates = read->round->templates;
-    int64_t start_ns = read->round->usage.cpu_ns();
+    struct template_round *round = read->round;
+    struct nm_env *env = round->task->alloc->client->env;
+    int64_t start_ns = round->usage.cpu_ns(), left_ns;
 
-    if (!templates)
+    read->templates = round->templates;
+    round->file_start_ns = env_mono(env);
+    if (round->templates)
+        read->code = template_budget_add(round->templates, TEMPLATE_STEPS,
+                                         TEMPLATE_FILE_STEPS, read->error);
+    if (read->code < 0) {
+        round_end_file_wait(round);
         return;
-    read->code =
-        template_budget_add(templates, TEMPLATE_STEPS, TEMPLATE_FILE_STEPS, read->error);
-    if (read->code == 0)
-        read->code = template_read_file(templates, read->key, read->content, read->error);
-    round_charge_loop(read->round, start_ns);
+    }
+    round->file_read = read;
+    left_ns = template_budget_get_file_wait_ns(round->templates) - round->files_wait_ns;
+    env_timer(env, &round->file_timer, NM_MAX(left_ns, 0), round_on_file_late, round);
+    template_reader_start(round->templates, round_read_on_fiber, round_on_file_read,
+                          read);
+    round_charge_loop(round, start_ns);
 }
 
 static void round_on_value(void *arg)
@@ -151,7 +206,8 @@ static void round_on_begin(void *arg)
     if (!templates)
         return;
     if (!templates_begin_round(templates)) {
-        template_round_cancel(templates);
+        if (round->templates)
+            template_round_cancel(templates);
         return;
     }
     nm_arena_keep(round->arena, templates->arena);
@@ -186,6 +242,7 @@ static void round_free(void *arg)
     struct template_round *round = arg;
     struct task_runner *task = round->task;
 
+    sem_destroy(&round->file_done);
     nm_arena_free(round->arena);
     task_runner_request_end(task);
 }
@@ -221,6 +278,8 @@ static int round_read_file(void *arg, const char *path, struct nm_buf *out,
     if (strlen(path) > KEY_BYTES_MAX)
         return nm_fail(reterr, -ENAMETOOLONG, "the path is too long");
     net_lane_call(read.round->loop, round_on_file, &read);
+    while (sem_wait(&read.round->file_done) < 0)
+        ;
     if (read.code == 0)
         round_add_input(read.round, path, out->p, out->n);
     return read.code;
@@ -324,6 +383,7 @@ void template_round_queue(struct task_templates *templates)
     round->task = templates->task;
     round->templates = templates;
     round->arena = arena;
+    sem_init(&round->file_done, 0, 0);
     round->usage.cpu_ns = client->o.template_cpu_ns;
     task_runner_request_begin(round->task);
     net_lane_work(round->loop, NET_LANE_TEMPLATE, 0, &round->work);
@@ -337,4 +397,8 @@ void template_round_cancel(struct task_templates *templates)
         return;
     round->templates = NULL;
     round->must_stop = true;
+    if (round->file_read) {
+        template_reader_cancel(templates);
+        round_end_file_wait(round);
+    }
 }

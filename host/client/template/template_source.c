@@ -48,16 +48,12 @@ static int template_read_fd(int fd, const char *name, struct nm_buf *out,
 
 /* Returns true if an open file is in alloc/, or in the task's folder outside private/.
  * hook_path() checks only the text of a path, and the task can create links. */
-static bool task_can_read_file(const struct task_runner *task, int fd)
+static bool task_can_read_file(const struct task_runner *task,
+                               const struct alloc_file *file)
 {
-    _cleanup_free_ char *link = nm_asprintf("/proc/self/fd/%d", fd);
     _cleanup_free_ char *own = nm_asprintf("/%s/", task->task->name);
-    char path[PATH_MAX] = "";
-    const char *inside;
+    const char *inside = nm_find_text(file->real_path, task->alloc->id);
 
-    if (readlink(link, path, sizeof path - 1) < 0)
-        return false;
-    inside = nm_find_text(path, task->alloc->id);
     if (!inside)
         return false;
     inside += strlen(task->alloc->id);
@@ -66,22 +62,36 @@ static bool task_can_read_file(const struct task_runner *task, int fd)
     return nm_has_prefix(inside, "/alloc/");
 }
 
-int template_read_alloc_file(struct task_runner *task, const char *rel,
+/* `rel` begins with the ID of the allocation. */
+static struct alloc_file *template_fetch(struct task_templates *templates,
+                                         const char *rel)
+{
+    return template_reader_read(templates, rel + strlen(templates->task->alloc->id) + 1,
+                                O_RDONLY, SOURCE_MAX);
+}
+
+static int file_copy_content(const struct alloc_file *file, const char *name,
                              struct nm_buf *out, struct nm_error *reterr)
 {
-    size_t skip =
-        strlen(task->alloc->id) + 1; /* rel begins with the ID of the allocation */
-    _cleanup_close_ int fd =
-        alloc_open_file(task->alloc, rel + skip, O_RDONLY, "open", reterr);
+    nm_buf_put(out, file->content.p, file->content.n);
+    if (file->code == -EFBIG)
+        return nm_fail(reterr, NM_EINVALID, "'%s' is too large for a template", name);
+    if (file->code < 0)
+        *reterr = file->error;
+    return file->code;
+}
 
-    if (fd < 0)
-        return fd;
-    if (!task_can_read_file(task, fd))
+int template_read_alloc_file(struct task_templates *templates, const char *rel,
+                             struct nm_buf *out, struct nm_error *reterr)
+{
+    const struct alloc_file *file = template_fetch(templates, rel);
+
+    if (file->is_open && !task_can_read_file(templates->task, file))
         return nm_fail(reterr, NM_EINVALID,
                        "'%s' is a link to a file that does not belong to the task: put "
                        "shared files into alloc/",
-                       rel + skip);
-    return template_read_fd(fd, rel, out, reterr);
+                       rel + strlen(templates->task->alloc->id) + 1);
+    return file_copy_content(file, rel, out, reterr);
 }
 
 /* Reads any file of this machine, which disable_file_sandbox allows. */
@@ -90,15 +100,16 @@ static int template_read_host_file(struct task_templates *templates, const char 
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     bool escapes;
-    const char *at = task_env_client_path(templates->env, arena, path, false, &escapes);
-    _cleanup_close_ int fd = open(at, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK);
+    const char *at = nm_arena_str(
+        arena, task_env_client_path(templates->env, arena, path, false, &escapes));
+    const struct alloc_file *file =
+        template_reader_read(templates, at, ALLOC_READ_NODE_FILE, SOURCE_MAX);
 
-    if (fd < 0 && errno == EACCES && !escapes)
+    if (file->code == -EACCES && !escapes)
         return template_read_alloc_file(
-            templates->task, at + strlen(templates->task->alloc->client->o.alloc_dir) + 1,
-            out, reterr);
-    return fd < 0 ? nm_fail(reterr, -errno, "open %s: %s", at, strerror(errno))
-                  : template_read_fd(fd, at, out, reterr);
+            templates, at + strlen(templates->task->alloc->client->o.alloc_dir) + 1, out,
+            reterr);
+    return file_copy_content(file, at, out, reterr);
 }
 
 /* Refuses a file of the node if disable_file_sandbox is only for other namespaces. */
@@ -131,8 +142,7 @@ int template_read_file(struct task_templates *templates, const char *path,
     if (path_check_node_file(templates->task, templates->env, path, reterr) < 0)
         return reterr->code;
     rel = hook_path(templates->task, templates->env, arena, path, true, reterr);
-    return rel ? template_read_alloc_file(templates->task, rel, out, reterr)
-               : reterr->code;
+    return rel ? template_read_alloc_file(templates, rel, out, reterr) : reterr->code;
 }
 
 /* ---- saved sources ----------------------------------------------------------------- */
@@ -227,35 +237,29 @@ static void source_save(const struct saved_source *source, const char *text, siz
 }
 
 /* Reads a file, and returns true if it has the saved digest. */
-static bool source_read_verified(const struct saved_source *source, const char *rel,
+static bool source_read_verified(struct task_templates *templates,
+                                 const struct saved_source *source, const char *rel,
                                  struct nm_buf *out)
 {
-    struct alloc_runner *alloc = source->task->alloc;
-    _cleanup_close_ int fd =
-        alloc_open_raw(alloc, rel + strlen(alloc->id) + 1, O_RDONLY, NM_UNREAD);
+    const struct alloc_file *file = template_fetch(templates, rel);
     uint8_t sum[64];
 
     nm_buf_clear(out);
-    return fd >= 0 && template_read_fd(fd, rel, out, NM_UNREAD) == 0 &&
+    return file_copy_content(file, rel, out, NM_UNREAD) == 0 &&
            nm_digest(NM_SHA256, nm_buf_cstr(out), out->n, sum) == source->value_n &&
            memcmp(sum, source->value, source->value_n) == 0;
 }
 
 /* Returns true if the file of a source exists, and differs from the saved `text`. */
-static bool source_has_changed(const struct saved_source *source, struct nm_buf *text)
+static bool source_has_changed(struct task_templates *templates,
+                               const struct saved_source *source, struct nm_buf *text)
 {
-    struct alloc_runner *alloc = source->task->alloc;
-    _cleanup_(nm_buf_done) struct nm_buf current = { 0 };
-    _cleanup_close_ int fd =
-        alloc_open_raw(alloc, source->rel + strlen(alloc->id) + 1, O_RDONLY, NM_UNREAD);
-    struct stat status;
+    struct alloc_file *file = template_fetch(templates, source->rel);
 
-    if (fd < 0 || !task_can_read_file(source->task, fd) || fstat(fd, &status) < 0)
+    if (!file->is_open || !task_can_read_file(source->task, file))
         return false;
-    return (size_t)status.st_size != text->n ||
-           template_read_fd(fd, source->rel, &current, NM_UNREAD) < 0 ||
-           current.n != text->n ||
-           memcmp(nm_buf_cstr(&current), nm_buf_cstr(text), text->n) != 0;
+    return file->code < 0 || file->content.n != text->n ||
+           memcmp(nm_buf_cstr(&file->content), nm_buf_cstr(text), text->n) != 0;
 }
 
 static bool source_is_shared(const struct alloc_runner *alloc, const char *rel)
@@ -358,14 +362,14 @@ int template_source_read(struct task_templates *templates,
     copy = source_get_copy_path(&source);
     if (!source_is_secret(&source))
         nm_buf_put(out, source.value, source.value_n);
-    else if (!source_read_verified(&source, copy, out) &&
-             !source_read_verified(&source, source.rel, out))
+    else if (!source_read_verified(templates, &source, copy, out) &&
+             !source_read_verified(templates, &source, source.rel, out))
         return nm_fail(reterr, NM_EINVALID,
                        "the source '%s' was changed or deleted after the first start of "
                        "the task: put it into local/",
                        template->source_path);
     if (!templates->first || nm_streq(source.rel, file->rel) ||
-        !source_has_changed(&source, out))
+        !source_has_changed(templates, &source, out))
         return 0;
     if (templates->rereads_shared && source_is_shared(source.task->alloc, source.rel) &&
         alloc_can_share_sources(source.task->alloc)) {

@@ -117,6 +117,7 @@ void template_free(struct task_templates *templates)
     if (task->hook_data[HOOK_template] == templates)
         task->hook_data[HOOK_template] = NULL;
     template_round_cancel(templates);
+    template_reader_cancel(templates);
     template_watch_stop(templates);
     env_timer_cancel(task->alloc->client->env, &templates->quiet);
     env_timer_cancel(task->alloc->client->env, &templates->splay);
@@ -529,6 +530,7 @@ static void dep_request(void *arg)
 
 void template_watch_begin(struct task_templates *templates)
 {
+    templates->unread_watch_bytes = 0; /* The last round can have been canceled. */
     for (struct nm_map_iter iter = { 0 }; nm_map_next(templates->deps, &iter);) {
         struct template_dep *dep = iter.val;
 

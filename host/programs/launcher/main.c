@@ -76,6 +76,7 @@ struct child_process *child_add(struct launcher_state *launcher, enum child_kind
     process->pid = pid;
     process->seq = seq;
     process->pipe = pipe;
+    process->listener = -1;
     nm_list_add(&launcher->children, &process->link);
     return process;
 }
@@ -106,6 +107,7 @@ static void child_free(struct child_process *process)
 {
     nm_list_del(&process->link);
     nm_closep(&process->pipe);
+    nm_closep(&process->listener);
     nm_buf_done(&process->output);
     free(process->id);
     free(process);
@@ -120,11 +122,18 @@ static void job_on_answer(struct launcher_state *launcher, struct child_process 
     int code = 0, at = 0;
 
     if (process->output.n && sscanf(text, "%d %n", &code, &at) == 1 && at && !code)
-        serve_reply_full(launcher, &reply, "", text + at, strlen(text + at), -1);
+        serve_reply_full(launcher, &reply, "", text + at, strlen(text + at),
+                         process->listener);
     else if (at)
         serve_reply(launcher, process->seq, -code, text + at);
     else
-        serve_reply(launcher, process->seq, -EIO, "the launcher's helper process exited");
+        serve_reply_full(launcher,
+                         &(struct frame_reply){ .seq = process->seq,
+                                                .code = -EIO,
+                                                .fault = FRAME_FAULT_EXITED },
+                         "the launcher's helper process exited", NULL, 0, -1);
+    nm_closep(&process->listener);
+    process->listener = -1;
     process->seq = 0;
 }
 
@@ -271,6 +280,16 @@ void job_send_answer(struct launcher_state *launcher, int code, const char *text
     nm_closep(&launcher->answer);
 }
 
+/* Closes what a child process must not keep while it waits for the lock of a task's file.
+ * It cannot be killed then, but it completes at most one more system call. */
+static void job_close_shared(struct launcher_state *launcher)
+{
+    close(launcher->fd);
+    close(launcher->lock);
+    NM_LIST_EACH (it, &launcher->children)
+        nm_closep(&NM_CONTAINER(it, struct child_process, link)->listener);
+}
+
 /* Runs an operation in a child process, which sends its answer through a pipe. */
 static int op_run_in_child(struct launcher_state *launcher,
                            const struct op_request *request, struct nm_error *error,
@@ -279,8 +298,12 @@ static int op_run_in_child(struct launcher_state *launcher,
                                      struct nm_error *error))
 {
     pid_t self = getpid(), pid;
+    _cleanup_close_ int listener = -1;
     int ends[2], code;
 
+    if (request->f.op == OP_LISTEN &&
+        (listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)) < 0)
+        return nm_fail(error, -errno, "cannot create a socket: %s", nm_code_text(-errno));
     if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) < 0)
         return nm_fail(error, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
     pid = fork();
@@ -293,13 +316,18 @@ static int op_run_in_child(struct launcher_state *launcher,
     if (pid == 0) {
         child_reset_process(launcher);
         child_die_with_parent(self);
+        if (frame_get_op_files(request->f.op) != OP_FILES_NONE &&
+            request->f.op != OP_DISK)
+            job_close_shared(launcher);
         launcher->answer = ends[1];
+        launcher->listener = listener;
         code = fn(launcher, request, error);
         job_send_answer(launcher, code, error->what);
         _exit(0);
     }
     close(ends[1]);
-    (void)child_add(launcher, CHILD_JOB, pid, request->f.seq, ends[0]);
+    child_add(launcher, CHILD_JOB, pid, request->f.seq, ends[0])->listener = listener;
+    listener = -1;
     return 0;
 }
 
@@ -332,19 +360,19 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         [OP_WORKER] = { op_worker, 1, LATER },
         [OP_RUN] = { op_run, 2, LATER },
         [OP_WAIT] = { op_wait, 0, LATER },
-        [OP_MKDIR] = { op_mkdir, 2, NOW },
-        [OP_WRITE] = { op_write, 2, NOW },
+        [OP_MKDIR] = { op_mkdir, 2, CHILD },
+        [OP_WRITE] = { op_write, 2, CHILD },
         [OP_CHOWN] = { op_chown, 2, CHILD },
-        [OP_FOLDERS] = { op_folders, 3, LATER },
+        [OP_FOLDERS] = { op_folders, 3, CHILD },
         [OP_REMOVE] = { op_remove, 1, CHILD },
-        [OP_RENAME] = { op_rename, 2, NOW },
+        [OP_RENAME] = { op_rename, 2, CHILD },
         [OP_MERGE] = { op_merge, 2, CHILD },
         [OP_OWNERS] = { op_owners, 2, CHILD },
         [OP_VOLUME_CREATE] = { op_volume_create, 3, CHILD },
         [OP_VOLUME_REMOVE] = { op_volume_remove, 2, CHILD },
-        [OP_BIND] = { op_bind, 3, NOW },
-        [OP_UNBIND] = { op_unbind, 1, NOW },
-        [OP_LISTEN] = { op_listen, 1, LATER },
+        [OP_BIND] = { op_bind, 3, CHILD },
+        [OP_UNBIND] = { op_unbind, 1, CHILD },
+        [OP_LISTEN] = { op_listen, 1, CHILD },
         [OP_NETNS] = { op_netns, 1, CHILD },
         [OP_NETNS_CHECK] = { op_netns_check, 1, CHILD },
         [OP_NETNS_REMOVE] = { op_netns_remove, 1, CHILD },
@@ -359,6 +387,7 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         [OP_HOLD] = { op_hold, 0, CHILD },
         [OP_SOURCE_PORTS] = { op_source_ports, 0, CHILD },
     };
+    struct frame_reply failure = { .seq = request->f.seq };
     struct nm_error error = { 0 };
     int code;
 
@@ -371,15 +400,24 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         serve_reply(launcher, request->f.seq, code, error.what);
         return;
     }
+    /* These requests add mounts, read their table, or could hide a move. */
+    if (request->f.op == OP_FOLDERS || request->f.op == OP_EXEC ||
+        request->f.op == OP_UNBIND)
+        mounts_remove_strays_if_due(launcher);
+    assert(frame_get_op_files(request->f.op) == OP_FILES_NONE ||
+           ops[request->f.op].how == CHILD);
     if (request->f.op >= OPS || !ops[request->f.op].fn ||
-        request->f.strings_n < ops[request->f.op].strings)
+        request->f.strings_n < ops[request->f.op].strings) {
         code = nm_fail(&error, -EINVAL, "the launcher does not support this request");
-    else if (ops[request->f.op].how == CHILD)
+    } else if (ops[request->f.op].how == CHILD) {
         code = op_run_in_child(launcher, request, &error, ops[request->f.op].fn);
-    else
+        failure.fault = FRAME_FAULT_NO_PROCESS;
+    } else {
         code = ops[request->f.op].fn(launcher, request, &error);
+    }
+    failure.code = code;
     if (code < 0)
-        serve_reply(launcher, request->f.seq, code, error.what);
+        serve_reply_full(launcher, &failure, error.what, NULL, 0, -1);
     else if (ops[request->f.op].how == NOW)
         serve_reply(launcher, request->f.seq, 0, "");
 }

@@ -380,6 +380,26 @@ def test_token_of_waiting_task_is_revoked():
     agent.close()
 
 
+@pytest.mark.full
+def test_token_is_revoked_if_the_task_ends_at_the_start_of_the_agent():
+    """The shutdown_delay ends while no agent runs. The next one ends the waiting task before it has read the saved token."""
+    vault, agent = start_vault_and_agent(period='1h')
+    job = JOB % {'name': 'waits', 'script': 'exec sleep 600', 'blocks': 'vault {}\nrestart { delay = "3m" }'}
+    job = job.replace('task "t"', 'shutdown_delay = "4s"\nservice {\n name = "s"\n provider = "nomad"\n}\ntask "t"')
+    agent.cli('job', 'run', '-detach', agent.job_file(job))
+    alloc = agent.wait_for_alloc('waits')['ID']
+    token = task_token(agent, alloc)
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', alloc)
+    wait_for_event(agent, 'waits', 'restarting in')
+    agent.until(lambda: agent.get('/v1/service/s'), 'the service')
+    agent.cli('job', 'stop', '-detach', 'waits')
+    agent.until(lambda: not agent.get('/v1/service/s'), 'the beginning of the delay')
+    agent.stop()
+    time.sleep(4)  # the delay
+    agent.start().until(lambda: not vault.token_is_valid(token), 'the token is revoked')
+    agent.close()
+
+
 def test_vault_is_unreachable():
     """While Vault is unreachable, a task keeps its values, even if its token expires. It gets another token and the newest
     values when Vault answers again."""

@@ -437,6 +437,9 @@ class Attacker(Launcher):
         """Returns the descriptor from the opener, or the name of the error and the refusal."""
         self.opener.send(struct.pack('<I256s4096s', flags, str(folder).encode(), str(path).encode()))
         reply, descriptors, _, _ = socket.recv_fds(self.opener, 512, 1)
+        if descriptors:
+            with socket.socket(fileno=descriptors[0]) as channel:
+                reply, descriptors, _, _ = socket.recv_fds(channel, 512, 1)
         code, refusal = struct.unpack('<i508s', reply)
         return descriptors[0] if descriptors else f'{errno.errorcode[-code]} {refusal.rstrip(bytes(1)).decode()}'.strip()
 

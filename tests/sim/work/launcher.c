@@ -31,10 +31,17 @@ static nomad_strings machine_list_files(const struct machine *machine, const cha
     return paths;
 }
 
-int REPLACED(alloc_open_file)(struct alloc_runner *alloc, const char *path, int flags,
-                              const char *verb, struct nm_error *reterr)
+/* Returns an error code that identifies the machine. */
+int REPLACED(launcher_get_opener)(struct launcher *launcher)
 {
-    const char *text = machine_read(alloc->client->launcher->machine, alloc->id, path);
+    return -1 - (int)(launcher->machine - world.machines);
+}
+
+int REPLACED(alloc_open_file)(const struct alloc_folder *folder, const char *path,
+                              int flags, const char *verb, struct nm_error *reterr)
+{
+    const char *text =
+        machine_read(&world.machines[-1 - folder->opener], folder->id, path);
     int fd;
 
     if (!text)
@@ -43,12 +50,6 @@ int REPLACED(alloc_open_file)(struct alloc_runner *alloc, const char *path, int 
     if (fd < 0 || pwrite(fd, text, strlen(text), 0) < 0)
         violation("cannot create a file in memory: %s", strerror(errno));
     return fd;
-}
-
-bool REPLACED(alloc_file_is_lost)(struct alloc_runner *alloc, const char *path,
-                                  size_t size)
-{
-    return !machine_read(alloc->client->launcher->machine, alloc->id, path);
 }
 
 /* ---- requests to the launcher ------------------------------------------------------ */

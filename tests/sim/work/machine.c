@@ -54,7 +54,8 @@ void REPLACED(net_lane_work)(struct net_loop *loop, enum net_lane lane, uint64_t
 {
     struct nm_env *env = &((struct machine *)loop)->node->env;
 
-    assert(lane == NET_LANE_TEMPLATE); /* Only clients have a machine as their loop. */
+    /* Only clients have a machine as their loop. */
+    assert(lane == NET_LANE_TEMPLATE || lane == NET_LANE_TASK_FILES);
     env->work(env, work);
 }
 

@@ -11,6 +11,7 @@
 #include "client/network/providers.h"
 #include "client/node/node.h"
 #include "client/services/services.h"
+#include "client/state/alloc_files.h"
 #include "net/lane.h"
 #include "plugin/config.h"
 #include "plugin/facts.h"

@@ -407,30 +407,71 @@ static void canceled_listings_end(void **state)
     for (size_t i = 0; i < 15; i++)
         if (!answers[i].done)
             rpc_local_cancel(calls[i]);
-    assert_ptr_equal(world->client->listings.next, world->client->listings.prev);
+    assert_ptr_equal(world->client->fs_queries.next, world->client->fs_queries.prev);
     UNTIL(world, answers[15].done);
     assert_string_equal(answers[15].error, "");
     nm_unref(request);
 }
 
-static void snapshot_returns_after_each_skipped_entry(void **state)
-{
-    enum { PIPE_COUNT = 100 };
-    struct world *world = world_run_tasks_with_files(state);
-    struct client_snapshot *snapshot = client_snapshot_new(world->client, ALLOC);
-    int piece_count = 0;
-    size_t size;
+struct snapshot_piece {
+    struct nm_buf data;
+    bool has_arrived, is_last;
+};
 
-    for (int i = 0; i < PIPE_COUNT; i++) {
+static void snapshot_on_piece(const void *data, size_t size, bool is_last, void *arg)
+{
+    struct snapshot_piece *piece = arg;
+
+    nm_buf_clear(&piece->data);
+    nm_buf_put(&piece->data, data, size);
+    piece->has_arrived = true;
+    piece->is_last = is_last;
+}
+
+/* Waits for the next piece. Returns NULL after the last one. */
+static const char *snapshot_next(struct world *world, struct client_snapshot *snapshot,
+                                 size_t *ret_size)
+{
+    static struct snapshot_piece piece;
+
+    if (piece.is_last) {
+        piece.is_last = false;
+        return NULL;
+    }
+    piece.has_arrived = false;
+    client_snapshot_read(snapshot, snapshot_on_piece, &piece);
+    UNTIL(world, piece.has_arrived);
+    *ret_size = piece.data.n;
+    return nm_buf_cstr(&piece.data);
+}
+
+static bool piece_has_text(const char *piece, size_t size, const char *text)
+{
+    return memmem(piece, size, text, strlen(text)) != NULL;
+}
+
+static void local_folder_add_pipes(struct world *world, int count)
+{
+    for (int i = 0; i < count; i++) {
         _cleanup_free_ char *path =
             nm_asprintf("%s/%s/t/local/%d", world->launcher.root, ALLOC, i);
 
         assert_int_equal(mkfifo(path, 0600), 0);
     }
-    while (piece_count <= 2 * PIPE_COUNT && client_snapshot_next(snapshot, &size))
+}
+
+static void snapshot_returns_between_skipped_entries(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    struct client_snapshot *snapshot = client_snapshot_new(world->client, ALLOC);
+    int piece_count = 0;
+    size_t size;
+
+    local_folder_add_pipes(world, 2000);
+    while (snapshot_next(world, snapshot, &size))
         piece_count++;
     client_snapshot_free(snapshot);
-    assert_in_range(piece_count, PIPE_COUNT, 2 * PIPE_COUNT);
+    assert_in_range(piece_count, 5, 20);
 }
 
 static void snapshot_reports_an_unmounted_disk(void **state)
@@ -443,7 +484,7 @@ static void snapshot_reports_an_unmounted_disk(void **state)
 
     client_alloc(world->client, ALLOC)->lacks_own_disk = true;
     snapshot = client_snapshot_new(world->client, ALLOC);
-    while ((piece = client_snapshot_next(snapshot, &size)) != NULL)
+    while ((piece = snapshot_next(world, snapshot, &size)) != NULL)
         has_error |= memmem(piece, size, "be mounted", strlen("be mounted")) != NULL;
     client_snapshot_free(snapshot);
     assert_true(has_error);
@@ -458,7 +499,7 @@ static void snapshot_save(struct world *world, size_t bytes_max)
     size_t size, total = 0;
     const void *piece;
 
-    while (total <= bytes_max && (piece = client_snapshot_next(snapshot, &size)) != NULL)
+    while (total <= bytes_max && (piece = snapshot_next(world, snapshot, &size)) != NULL)
         total += fwrite(piece, 1, size, file);
     client_snapshot_free(snapshot);
     assert_int_equal(fclose(file), 0);
@@ -512,10 +553,10 @@ static bool snapshot_is_refused(struct world *world, size_t bytes_max)
     const char *piece;
 
     while (total <= bytes_max &&
-           (piece = client_snapshot_next(snapshot, &size)) != NULL) {
+           (piece = snapshot_next(world, snapshot, &size)) != NULL) {
         total += size;
-        if (size && nm_has_suffix(piece, "-ERROR.log"))
-            is_refused = memmem(piece, size, "hard links", strlen("hard links")) != NULL;
+        is_refused |= piece_has_text(piece + size - NM_MIN(size, 4096),
+                                     NM_MIN(size, 4096), "hard links");
     }
     client_snapshot_free(snapshot);
     assert_in_range(total, 0, bytes_max);
@@ -571,10 +612,11 @@ static void snapshot_follows_no_new_link(void **state)
     const char *piece;
     size_t size;
 
-    while ((piece = client_snapshot_next(snapshot, &size)) != NULL) {
-        if (nm_streq(piece, "t/local"))
-            assert_int_equal(system(replace), 0);
-        has_error |= nm_has_suffix(piece, "-ERROR.log");
+    local_folder_add_pipes(world, 1000); /* more than one piece */
+    assert_non_null(snapshot_next(world, snapshot, &size));
+    assert_int_equal(system(replace), 0);
+    while ((piece = snapshot_next(world, snapshot, &size)) != NULL) {
+        has_error |= piece_has_text(piece, size, "-ERROR.log");
         has_secret |= memmem(piece, size, "password", strlen("password")) != NULL;
     }
     client_snapshot_free(snapshot);
@@ -593,7 +635,7 @@ int main(void)
                                         world_free),
         cmocka_unit_test_setup_teardown(empty_logs_do_not_block_the_loop, world_new,
                                         world_free),
-        cmocka_unit_test_setup_teardown(snapshot_returns_after_each_skipped_entry,
+        cmocka_unit_test_setup_teardown(snapshot_returns_between_skipped_entries,
                                         world_new, world_free),
         cmocka_unit_test_setup_teardown(snapshot_reports_an_unmounted_disk, world_new,
                                         world_free),

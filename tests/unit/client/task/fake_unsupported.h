@@ -97,10 +97,16 @@ void launcher_copy(struct launcher *launcher, const char *from, const char *to,
     fake_answer(launcher, -EPERM, cb, arg);
 }
 
-int launcher_open(struct launcher *launcher, const char *folder, const char *path,
-                  int flags, struct nm_error *reterr)
+int launcher_get_opener(struct launcher *launcher)
 {
     (void)launcher;
+    return -EACCES;
+}
+
+int launcher_open(int opener, const char *folder, const char *path, int flags,
+                  struct nm_error *reterr)
+{
+    (void)opener;
     (void)folder;
     (void)path;
     (void)flags;

@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A task that holds the kernel's locks of its folders delays neither its agent nor other jobs.
+
+A task needs many busy processes for this. The test gets the same effect from a page that never arrives.
+"""
+import concurrent.futures
+import contextlib
+import ctypes
+import fcntl
+import glob
+import mmap
+import os
+import pathlib
+import platform
+import re
+import resource
+import struct
+import threading
+
+import pytest
+from lib import wait_until
+from lib.hostile import agent_create, job_submit, shell
+from test_packaged_files import processes_named
+
+USERFAULTFD, GETDENTS64 = {'x86_64': (323, 217), 'aarch64': (282, 61)}[platform.machine()]
+UFFDIO_API, UFFDIO_REGISTER = 0xc018aa3f, 0xc020aa00
+FOLDERS = '.', 'alloc', 'alloc/logs', 'alloc/data', 't', 't/local', 't/secrets', 't/private'
+libc = ctypes.CDLL(None, use_errno=True)
+
+TEMPLATES = '''
+template {
+  data = "{{ with nomadVar \\"nomad/jobs/locker\\" }}{{ .value }}{{ end }}"
+  destination = "secrets/written"
+  change_mode = "noop"
+  wait {
+    min = "1ms"
+    max = "1ms"
+  }
+}'''
+READING_TEMPLATE = '''
+template {
+  data = "{{ with nomadVar \\"nomad/jobs/locker\\" }}{{ if ne .value.Value \\"0\\" }}{{ file \\"local/unknown\\" }}{{ end }}{{ end }}"
+  destination = "secrets/written"
+  change_mode = "noop"
+  wait {
+    min = "1ms"
+    max = "1ms"
+  }
+}'''
+
+
+def thread_waits_in_kernel(folder):
+    with contextlib.suppress(OSError):
+        return pathlib.Path(folder, 'stat').read_text().rpartition(') ')[2][0] == 'D'
+
+
+def process_wait_for_lock(name):
+    wait_until(lambda: any(thread_waits_in_kernel(thread) for pid in processes_named(name)
+                           for thread in glob.glob(f'/proc/{pid}/task/*')), f'a thread of {name} that waits for the lock')
+
+
+@contextlib.contextmanager
+def folders_locked(top, names=FOLDERS):
+    """A listing holds the shared lock of each folder, and a waiting mkdir() keeps all further readers out."""
+    faults = libc.syscall(USERFAULTFD, os.O_CLOEXEC)
+    page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
+    address = ctypes.addressof(ctypes.c_char.from_buffer(page))
+    fcntl.ioctl(faults, UFFDIO_API, struct.pack('3Q', 0xaa, 0, 0))
+    fcntl.ioctl(faults, UFFDIO_REGISTER, struct.pack('4Q', address, mmap.PAGESIZE, 1, 0))
+    threads = []
+    try:
+        for folder in [os.open(top / name, os.O_RDONLY) for name in names]:
+            threads.append(threading.Thread(target=libc.syscall, args=(GETDENTS64, folder, ctypes.c_void_p(address), mmap.PAGESIZE)))
+            threads[-1].start()
+            os.read(faults, 32)
+            threads.append(threading.Thread(target=os.mkdir, args=(f'new{len(threads)}',), kwargs={'dir_fd': folder}))
+            threads[-1].start()
+            wait_until(lambda: thread_waits_in_kernel(f'/proc/self/task/{threads[-1].native_id}'), 'the wait for the lock')
+        yield
+    finally:
+        os.close(faults)
+        for thread in threads:
+            thread.join()
+
+
+def variable_set(agent, value):
+    agent.put('/v1/var/nomad/jobs/locker', {'Items': {'value': value}})
+
+
+def locker_start(agent, templates):
+    """Returns the ID and the folder of the allocation."""
+    variable_set(agent, '0')
+    script = 'echo read >/local/input; chmod 700 /alloc/data; echo started; exec sleep 600'
+    job_submit(agent, 'locker', shell(script), kind='service', task=f'kill_timeout = "1s"\n{templates}')
+    alloc = agent.wait_for_alloc('locker')['ID']
+    agent.wait_for_log(alloc, 'started')
+    return alloc, agent.data / 'alloc' / alloc
+
+
+def check_other_job_works(agent):
+    template = 'template {\n data = "{{ file \\"secrets/.nomad-mount\\" }}rendered"\n destination = "local/text"\n}'
+    job_submit(agent, 'other', shell('cat /local/text; echo private >/local/own; chmod 600 /local/own'), task=template)
+    alloc = agent.wait_for_alloc('other', 'complete')['ID']
+    agent.wait_for_log(alloc, 'rendered')
+    assert agent.cli('alloc', 'fs', alloc, 't/local/own').strip() == 'private'
+
+
+@pytest.mark.parametrize('as_root', [False, True])
+def test_locked_folders_delay_only_their_allocation(as_root):
+    agent = agent_create(as_root).start()
+    alloc, folder = locker_start(agent, TEMPLATES)
+    requests = [('fs', alloc, 'alloc/data'), ('fs', alloc, 't/local'), ('logs', alloc)]
+    with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
+        with folders_locked(folder):
+            variable_set(agent, '1')
+            process_wait_for_lock('nomad-launcher')
+            answers = [pool.submit(agent.cli, 'alloc', *request) for request in requests]
+            check_other_job_works(agent)
+            assert not any(answer.done() for answer in answers)
+            assert (folder / 't/secrets/written').read_text() == '0'
+        assert 'input' in answers[1].result() and 'started' in answers[2].result()
+    agent.until(lambda: (folder / 't/secrets/written').read_text() == '1', 'the new text')
+
+
+def test_template_that_reads_a_locked_folder_delays_no_other_template():
+    agent = agent_create(as_root=False).start()
+    alloc, folder = locker_start(agent, READING_TEMPLATE)
+    with folders_locked(folder, ['t/local']):
+        variable_set(agent, '1')
+        process_wait_for_lock(pathlib.Path(f'/proc/{agent.proc.pid}/comm').read_text().strip())
+        check_other_job_works(agent)
+        assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Events'][-1]['Type'] == 'Started'
+    agent.wait_for_alloc('locker', 'failed')  # The round is repeated, and finds no file.
+
+
+def test_agent_starts_while_folders_are_locked():
+    agent = agent_create(as_root=False).start()
+    alloc, folder = locker_start(agent, TEMPLATES)
+    agent.stop()
+    with folders_locked(folder):
+        check_other_job_works(agent.start())
+    variable_set(agent, '1')
+    agent.until(lambda: (folder / 't/secrets/written').read_text() == '1', 'the new text')
+    assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Restarts'] == 0
+
+
+def test_write_is_repeated_while_the_launcher_lacks_resources():
+    agent = agent_create(as_root=True).start()
+    alloc, folder = locker_start(agent, TEMPLATES)
+    launcher, = processes_named('nomad-launcher')
+    limits = resource.prlimit(launcher, resource.RLIMIT_NOFILE)
+    lowest_free = min(set(range(1000)) - set(map(int, os.listdir(f'/proc/{launcher}/fd'))))
+    resource.prlimit(launcher, resource.RLIMIT_NOFILE, (lowest_free, limits[1]))
+    variable_set(agent, '1')
+    status = pathlib.Path(f'/proc/{launcher}/status')
+
+    def count_wakeups():
+        return int(re.search(r'\nvoluntary_ctxt_switches:\s*(\d+)', status.read_text())[1])
+
+    before = count_wakeups()
+    wait_until(lambda: count_wakeups() >= before + 5, 'several attempts')
+    assert (folder / 't/secrets/written').read_text() == '0'
+    resource.prlimit(launcher, resource.RLIMIT_NOFILE, limits)
+    agent.until(lambda: (folder / 't/secrets/written').read_text() == '1', 'the new text')
+    assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Events'][-1]['Type'] == 'Started'
