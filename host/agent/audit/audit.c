@@ -17,7 +17,7 @@
  * [A4] Before an event is cut or omitted, the servers confirm that the caller has no
  *      right: this server may lack a new token, and anonymous callers can have rights.
  *      If they do not answer, an enforced sink refuses the request. So it does if a
- *      client cannot look up the user.
+ *      client cannot look up the user. A server first waits for a leader in this case.
  * [A5] Other callers have larger budgets (budget.h). Beyond these, their requests are
  *      refused and counted, so that none of their actions is missing in the log.
  * [A6] One member can use up the budget of its team. So each token and allocation has a
@@ -82,6 +82,7 @@ struct audit_record {
     const char *budget_name;     /* [A5]; NULL: no limit, or a stranger */
     const char *member_name;     /* [A6]; NULL: the request uses no reserve */
     bool token_is_valid;         /* the token can be redacted */
+    enum { LOOKUP_FIRST, LOOKUP_AWAITS_LEADER, LOOKUP_REPEATED } lookup; /* [A4] */
     bool ignores_nodes;          /* calls of nodes for themselves are not recorded */
     bool creates_token;          /* [A3] */
     struct rpc_pending *pending; /* the call that looks up the user */
@@ -336,6 +337,8 @@ static bool record_refuse_unverified(struct audit_record *rec,
     return true;
 }
 
+static void record_look_up_user(struct audit_record *rec);
+
 static void record_on_rights(const struct nm_error *error, void *resp, void *arg)
 {
     struct audit_record *rec = arg;
@@ -344,6 +347,11 @@ static void record_on_rights(const struct nm_error *error, void *resp, void *arg
     rec->pending = NULL;
     if (record_refuse_unverified(rec, error))
         return;
+    if (!error && rec->lookup == LOOKUP_AWAITS_LEADER) {
+        rec->lookup = LOOKUP_REPEATED;
+        record_look_up_user(rec);
+        return;
+    }
     if (!error)
         rec->event.is_of_stranger = false;
     if (rec->state == RECORD_CLOSED || !record_write_received(rec))
@@ -357,7 +365,7 @@ static bool record_check_stranger(struct audit_record *rec)
                   strlen(rec->event.endpoint) > AUDIT_STRANGER_ENDPOINT_MAX;
     struct nm_acl_allows_request *request;
 
-    if (!is_cut && !record_exceeds_budget(rec))
+    if (!is_cut && rec->lookup != LOOKUP_AWAITS_LEADER && !record_exceeds_budget(rec))
         return record_write_received(rec);
     request = NM_NEW(rec->arena, nm_acl_allows_request);
     request->need = "ANYTHING";
@@ -375,6 +383,14 @@ static bool identity_is_of_node(const struct nm_authenticated_identity *identity
            (identity->claims && !nm_empty(identity->claims->node_id));
 }
 
+/* Returns true for the requests that examine a server during an outage. They need no
+ * token, so they do not wait for its user. */
+static bool record_is_probe(const struct audit_record *rec)
+{
+    return nm_streq(rec->path, "/v1/agent/health") ||
+           nm_has_prefix(rec->path, "/v1/status/");
+}
+
 static void record_on_user(const struct nm_error *error, void *resp, void *arg)
 {
     const struct nm_acl_who_am_i_response *who = resp;
@@ -382,8 +398,13 @@ static void record_on_user(const struct nm_error *error, void *resp, void *arg)
     struct audit_record *rec = arg;
 
     rec->pending = NULL;
-    if (!rec->ag->server && record_refuse_unverified(rec, error))
+    if ((!rec->ag->server || rec->lookup == LOOKUP_REPEATED) &&
+        record_refuse_unverified(rec, error))
         return;
+    /* The request itself would wait for a leader, and then act for an unknown user. */
+    if (rec->ag->server && rec->lookup == LOOKUP_FIRST && error &&
+        rpc_error_is_unanswered(error) && !record_is_probe(rec))
+        rec->lookup = LOOKUP_AWAITS_LEADER;
     rec->event.auth = audit_auth_text(identity, error, rec->arena);
     /* Without access control, the servers accept every text as a token. */
     if (identity && (!identity->acl_token ||
@@ -403,14 +424,24 @@ static void record_on_user(const struct nm_error *error, void *resp, void *arg)
         rec->go(NULL, rec->arg);
 }
 
+static void record_look_up_user(struct audit_record *rec)
+{
+    struct nm_generic_request *request = NM_NEW(rec->arena, nm_generic_request);
+
+    request->opt.region = rec->ag->set.region;
+    request->opt.auth_token = rec->token;
+    request->opt.allow_stale = true;
+    rec->pending =
+        rpc_call(rec->ag->caller, RPC_acl_who_am_i, request, record_on_user, rec);
+}
+
 /* Looks up the user of a token, and writes OperationReceived. Returns true if go(refusal,
  * arg) is called later, and false if the request need not wait. */
 static bool record_start(struct audit_record *rec, const char *token, record_go *go,
                          void *arg)
 {
-    struct nm_generic_request *request;
-
     rec->token = token;
+    rec->lookup = LOOKUP_FIRST;
     rec->token_is_valid = false;
     rec->budget_name = NULL;
     rec->member_name = NULL;
@@ -421,12 +452,7 @@ static bool record_start(struct audit_record *rec, const char *token, record_go 
         rec->event.auth = auth_without_token(rec->ag, rec->arena);
         return record_check_stranger(rec);
     }
-    request = NM_NEW(rec->arena, nm_generic_request);
-    request->opt.region = rec->ag->set.region;
-    request->opt.auth_token = token;
-    request->opt.allow_stale = true;
-    rec->pending =
-        rpc_call(rec->ag->caller, RPC_acl_who_am_i, request, record_on_user, rec);
+    record_look_up_user(rec);
     return true;
 }
 

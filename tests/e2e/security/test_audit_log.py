@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The audit log records the user of each request and of each command in a task. Requests that it cannot record are rejected."""
 import concurrent.futures
+import contextlib
 import http.server
 import json
 import signal
@@ -12,7 +13,7 @@ import urllib.request
 
 import pytest
 
-from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
+from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless, wait_until
 from lib.oidc import Key
 from lib.wire_node import Session
 
@@ -530,4 +531,27 @@ def test_unknown_token_gets_answers_without_a_leader():
         server.proc.send_signal(signal.SIGSTOP)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         answers = pool.map(request_send, [follower] * 2, ['/v1/acl/token/self', '/v1/jobs?stale'], ['12345678-1234-4234-8234-123456789012', ''])
-        check_equal(list(answers), [(500, 'No cluster leader'), (403, 'Permission denied')])
+        unknown, anonymous = answers
+    assert unknown[0] == 500 and 'the servers do not answer' in unknown[1]
+    check_equal(anonymous, (403, 'Permission denied'))
+    assert 'audit log' not in request_send(follower, '/v1/agent/health', '12345678-1234-4234-8234-123456789012')[1]
+
+
+def test_restarted_follower_names_the_user():
+    """The first request arrives before the follower has a leader, and waits for one."""
+    servers, _ = cluster_start(servers=3, clients=0, server_config='audit { enabled = true }')
+    follower = next(server for server in servers if f'{server.ip}:{server.rpc}' != servers[0].get('/v1/status/leader'))
+    token = follower.put('/v1/acl/token', {'Name': 'ann', 'Type': 'management'})['SecretID']
+
+    def write():
+        with contextlib.closing(follower.connection(20)) as connection, contextlib.suppress(OSError):
+            connection.request('PUT', '/v1/var/early', b'{"Items": {"a": "b"}}', {'X-Nomad-Token': token})
+            return connection.getresponse().status == 200
+
+    for _ in range(3):
+        follower.stop()
+        follower.spawn()
+        wait_until(write, 'the write')
+    events = events_read(follower.data / 'audit/audit.log')
+    check_equal({event['auth']['name'] for event in events
+                 if '/v1/var/early' in event['request']['endpoint'] and event.get('response', {}).get('status_code') == 200}, {'ann'})
