@@ -460,6 +460,14 @@ static int spec_confine_account(struct kubernetes_confinement *limits, json_t *s
         account = json_text(spec, "serviceAccount"); /* the older name of the field */
     if (!*account)
         account = "default";
+    /* The API server merges an object with its stored version, and fills each of these
+     * fields from the other one. An omitted field would keep an unchecked account. */
+    json_object_set_new(spec, "serviceAccountName", json_string(account));
+    account = json_text(spec, "serviceAccountName");
+    if (json_object_get(spec, "serviceAccount"))
+        json_object_set_new(spec, "serviceAccount", json_string(account));
+    if (!*account) /* There is no spec. */
+        account = "default";
     if (!strcmp(account, limits->own_account))
         return nomad_fail(limits->task, -EPERM,
                           "the %s cannot use the service account '%s', because it is the "

@@ -849,6 +849,8 @@ static void pods_use_only_listed_accounts(void **state)
     settings.allow_privileged = true;
     check_refusals(cases, sizeof cases / sizeof *cases);
     CHECK_POD(config, "false", "spec", "automountServiceAccountToken");
+    /* An omitted name could keep the account of an earlier version of the object. */
+    CHECK_POD(config, "\"default\"", "spec", "serviceAccountName");
 }
 
 static void pods_stay_in_the_namespaces_of_their_job(void **state)
