@@ -563,7 +563,8 @@ static bool one_time_token_exceeds_limit(struct endpoint_call *call)
         all_count++;
         own_count += nm_streq(token->accessor_id, call->caller.token->accessor_id);
     }
-    return own_count >= ONE_TIME_OWN_MAX || all_count >= ONE_TIME_ALL_MAX;
+    /* Each token can get its first one, so that one team cannot use up the total. */
+    return own_count >= ONE_TIME_OWN_MAX || (own_count && all_count >= ONE_TIME_ALL_MAX);
 }
 
 static void one_time_token_create(struct endpoint_call *call)
