@@ -122,7 +122,7 @@ static bool hop_send(struct region_hop *hop);
 /* Returns true if the request may be sent again ([R2]). */
 static bool hop_may_retry(struct region_hop *hop, const struct nm_error *error)
 {
-    return hop->from->method->mode != RPC_WRITE &&
+    return hop->from->method->mode != RPC_WRITE && !rpc_get_write_options(hop->from) &&
            rpc_error_reason(error) == RPC_WHY_LOST && ++hop->tries < TRIES;
 }
 
