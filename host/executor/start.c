@@ -2,6 +2,7 @@
 /* Starts the task in the supervisor: builds its arguments and environment, clones its
  * process, and waits until the program runs. */
 #include <fcntl.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <sys/syscall.h>
@@ -331,6 +332,61 @@ static int super_open_null(struct executor_supervisor *supervisor,
     return 0;
 }
 
+struct output_opening {
+    struct executor_supervisor *supervisor;
+    int write_ends[2];
+    int done; /* The thread closes this end of a pipe. */
+    struct nm_error error;
+    int code;
+};
+
+static void *opening_run(void *arg)
+{
+    struct output_opening *opening = arg;
+
+    opening->code =
+        output_open(opening->supervisor, opening->write_ends, &opening->error);
+    close(opening->done);
+    return NULL;
+}
+
+/* Calls output_open() on a thread, because another task can hold the lock of the log
+ * folder. The next launcher must not wait for this. */
+static int super_open_output(struct executor_supervisor *supervisor, int write_ends[2],
+                             struct nm_error *reterr)
+{
+    static struct output_opening opening; /* The thread can outlive this call. */
+    struct pollfd events[] = { { .events = POLLIN },
+                               { .fd = supervisor->launcher_pipe } };
+    _cleanup_close_ int done = -1;
+    pthread_t thread;
+    int ends[2], code;
+
+    if (nm_empty(supervisor->spec.root)) /* The task is not isolated. */
+        return output_open(supervisor, write_ends, reterr);
+    if (pipe2(ends, O_CLOEXEC) < 0)
+        return nm_fail(reterr, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
+    events[0].fd = done = ends[0];
+    opening = (struct output_opening){ .supervisor = supervisor,
+                                       .write_ends = { -1, -1 },
+                                       .done = ends[1] };
+    code = -pthread_create(&thread, NULL, opening_run, &opening);
+    if (code < 0)
+        return nm_fail(reterr, code, "cannot create a thread: %s", nm_code_text(code));
+    (void)poll(events, NM_COUNT(events), (int)(TASK_START_NS / NM_MILLISECOND));
+    if (poll(events, 1, (int)(ORPHANED_START_NS / NM_MILLISECOND)) <= 0) {
+        supervisor->has_blocked_thread = true;
+        return nm_fail(
+            reterr, -ETIMEDOUT,
+            "the folder alloc/logs does not answer: stop the tasks that use it");
+    }
+    pthread_join(thread, NULL);
+    memcpy(write_ends, opening.write_ends, sizeof opening.write_ends);
+    if (opening.code < 0)
+        *reterr = opening.error;
+    return opening.code;
+}
+
 int super_start(struct executor_supervisor *supervisor, struct nm_error *reterr)
 {
     struct executor_child child = { .spec = &supervisor->spec,
@@ -354,7 +410,7 @@ int super_start(struct executor_supervisor *supervisor, struct nm_error *reterr)
     if (code == 0 && supervisor->spec.deny_metadata)
         code = metadata_deny(&supervisor->group, supervisor->spec.ports_group, reterr);
     if (code == 0)
-        code = output_open(supervisor, write_ends, reterr);
+        code = super_open_output(supervisor, write_ends, reterr);
     if (code == 0) {
         supervisor->ooms_before = cgroup_count_ooms(&supervisor->group);
         child.group = &supervisor->group;

@@ -67,6 +67,7 @@ struct executor_supervisor {
     /* The pipe for the result of the start, and the launcher's lock. The main program
      * closes both after the start. */
     int launcher_pipe, launcher_lock;
+    bool has_blocked_thread; /* It can still use this struct. */
     int task_pidfd;
     int exit_file; /* the result of exit_reserve() */
     struct exec_state state;

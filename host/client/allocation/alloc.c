@@ -791,6 +791,7 @@ void alloc_runner_destroy(struct alloc_runner *alloc)
     if (alloc->destroy)
         return;
     alloc->destroy = true;
+    alloc->destroy_ns = env_mono(alloc->client->env);
     alloc_runner_stop(alloc);
     alloc_runner_changed(alloc);
 }

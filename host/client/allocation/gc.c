@@ -16,6 +16,7 @@
 #include "client/task/task.h"
 #include "jobspec/jobspec.h"
 
+#define SLOW_REMOVAL_NS (10 * NM_SECOND)
 #define ALLOC_STATE_BYTES (64u << 10) /* an estimate for the state of an allocation */
 /* On a full disk, a namespace can retain this part of the space that is still free. */
 #define FREE_SPACE_DIVISOR 2
@@ -83,13 +84,19 @@ static bool gc_is_removing(const struct alloc_runner *alloc)
            (alloc->phase == ALLOC_DEAD && alloc->destroy);
 }
 
-static size_t gc_count_removals(const struct client *client)
+/* Returns true if gc_parallel_destroys allows no further removal. Slow removals do not
+ * count, because a task can hold the lock of a folder that it has received. */
+static bool gc_is_busy(const struct client *client)
 {
+    int64_t since_ns = env_mono(client->env) - SLOW_REMOVAL_NS;
     size_t n = 0;
 
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);)
-        n += gc_is_removing(iter.val);
-    return n;
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *alloc = iter.val;
+
+        n += gc_is_removing(alloc) && alloc->destroy_ns > since_ns;
+    }
+    return n >= (size_t)client->o.gc_parallel;
 }
 
 static bool gc_is_candidate(const struct alloc_runner *alloc)
@@ -143,13 +150,13 @@ static void gc_run(struct client *client)
     size_t destroying;
 
     if ((!full && nm_map_count(client->allocs) <= (size_t)client->o.gc_max_allocs) ||
-        gc_count_removals(client) >= (size_t)client->o.gc_parallel)
+        gc_is_busy(client))
         return;
     failures = gc_find_last_failures(client);
     for (;;) {
         struct alloc_runner *alloc = gc_find_next(client, failures, NULL, &destroying);
 
-        if (!alloc || destroying >= (size_t)client->o.gc_parallel ||
+        if (!alloc || gc_is_busy(client) ||
             !(full || nm_map_count(client->allocs) - destroying >
                           (size_t)client->o.gc_max_allocs))
             return;

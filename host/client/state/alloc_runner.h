@@ -106,6 +106,7 @@ struct alloc_runner {
     /* See alloc_update_eviction(). */
     enum { EVICTION_NONE, EVICTION_LATE, EVICTION_PLANNED, EVICTION_DUE } eviction;
     struct nm_timer eviction_timer;
+    int64_t destroy_ns; /* monotonic time at which `destroy` was set */
     int64_t dead_ns;  /* wall clock; 0 while alive */
     unsigned pending; /* number of unanswered requests to the launcher */
     void (*pending_done)(struct alloc_runner *alloc);

@@ -165,6 +165,10 @@ int main(int argc, char **argv)
     if (code == 0)
         code = super_start(supervisor, &error);
     super_answer_launcher(supervisor, argv[1], code, &error);
+    if (supervisor->has_blocked_thread) {
+        close(supervisor->listener); /* The thread would keep it open. */
+        _exit(1);
+    }
     if (code == 0)
         code = super_loop(supervisor);
     for (int i = 0; i < 2; i++)

@@ -286,8 +286,13 @@ static void job_close_shared(struct launcher_state *launcher)
 {
     close(launcher->fd);
     close(launcher->lock);
-    NM_LIST_EACH (it, &launcher->children)
-        nm_closep(&NM_CONTAINER(it, struct child_process, link)->listener);
+    NM_LIST_EACH (it, &launcher->children) {
+        const struct child_process *process =
+            NM_CONTAINER(it, struct child_process, link);
+
+        nm_closep(&process->listener);
+        nm_closep(&process->pipe); /* It shows a supervisor that the launcher lives. */
+    }
 }
 
 /* Runs an operation in a child process, which sends its answer through a pipe. */

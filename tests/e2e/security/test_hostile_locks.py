@@ -12,13 +12,12 @@ import mmap
 import os
 import pathlib
 import platform
-import re
-import resource
+import signal
 import struct
 import threading
 
 import pytest
-from lib import wait_until
+from lib import process_find_children, wait_until
 from lib.hostile import agent_create, job_submit, shell
 from test_packaged_files import processes_named
 
@@ -91,7 +90,8 @@ def locker_start(agent, templates):
     """Returns the ID and the folder of the allocation."""
     variable_set(agent, '0')
     script = 'echo read >/local/input; chmod 700 /alloc/data; echo started; exec sleep 600'
-    job_submit(agent, 'locker', shell(script), kind='service', task=f'kill_timeout = "1s"\n{templates}')
+    job_submit(agent, 'locker', shell(script), kind='service',
+               task=f'kill_timeout = "1s"\nrestart {{\n attempts = 5\n delay = "0s"\n}}\n{templates}')
     alloc = agent.wait_for_alloc('locker')['ID']
     agent.wait_for_log(alloc, 'started')
     return alloc, agent.data / 'alloc' / alloc
@@ -144,22 +144,40 @@ def test_agent_starts_while_folders_are_locked():
     assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Restarts'] == 0
 
 
-def test_write_is_repeated_while_the_launcher_lacks_resources():
+def test_start_that_waits_for_a_lock_does_not_block_the_next_agent():
+    agent = agent_create(as_root=False).start()
+    alloc, folder = locker_start(agent, '')
+    with folders_locked(folder, ['alloc/logs']):
+        for pid in processes_named('sleep'):
+            os.kill(pid, signal.SIGKILL)
+        process_wait_for_lock('nomad-executor')
+        agent.stop()
+        check_other_job_works(agent.start())
+    agent.until(lambda: agent.cli('alloc', 'logs', alloc).count('started') == 2, 'the second start')
+    agent.until(lambda: len(processes_named('sleep')) == 1, 'one process')
+
+
+@pytest.mark.full
+def test_locked_folders_do_not_stop_the_garbage_collection():
+    agent = agent_create(as_root=False, config='client {\n gc_max_allocs = 3\n gc_interval = "1s"\n}\n').start()
+
+    def job_run(name):
+        job_submit(agent, name, shell('true'))
+        return agent.wait_for_alloc(name, 'complete')['ID']
+
+    with folders_locked(agent.data / 'alloc', [f'{job_run(name)}/alloc/data' for name in 'ab']):
+        third, *_ = map(job_run, 'cdefg')
+        agent.until(lambda: not (agent.data / 'alloc' / third).exists(), 'the removal of a folder without a lock')
+
+
+def test_write_is_repeated_if_its_process_is_killed():
     agent = agent_create(as_root=True).start()
     alloc, folder = locker_start(agent, TEMPLATES)
-    launcher, = processes_named('nomad-launcher')
-    limits = resource.prlimit(launcher, resource.RLIMIT_NOFILE)
-    lowest_free = min(set(range(1000)) - set(map(int, os.listdir(f'/proc/{launcher}/fd'))))
-    resource.prlimit(launcher, resource.RLIMIT_NOFILE, (lowest_free, limits[1]))
-    variable_set(agent, '1')
-    status = pathlib.Path(f'/proc/{launcher}/status')
-
-    def count_wakeups():
-        return int(re.search(r'\nvoluntary_ctxt_switches:\s*(\d+)', status.read_text())[1])
-
-    before = count_wakeups()
-    wait_until(lambda: count_wakeups() >= before + 5, 'several attempts')
-    assert (folder / 't/secrets/written').read_text() == '0'
-    resource.prlimit(launcher, resource.RLIMIT_NOFILE, limits)
+    with folders_locked(folder, ['t/secrets']):
+        variable_set(agent, '1')
+        launcher, = process_find_children(agent.proc.pid, 'nomad-launcher')
+        writer = wait_until(lambda: [pid for pid in process_find_children(launcher, 'nomad-launcher')
+                                     if thread_waits_in_kernel(f'/proc/{pid}')], 'the process of the write')[0]
+        os.kill(writer, signal.SIGKILL)
     agent.until(lambda: (folder / 't/secrets/written').read_text() == '1', 'the new text')
     assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Events'][-1]['Type'] == 'Started'
