@@ -6,7 +6,7 @@ target_compile_options(docker-keeper PRIVATE -Wall -Wextra $<$<BOOL:${NM_WERROR}
 target_link_options(docker-keeper PRIVATE -static -s -Wl,--gc-sections)
 set_target_properties(docker-keeper PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
-nm_plugin(driver docker LIBS PkgConfig::JANSSON Threads::Threads)
+nm_plugin(driver docker LIBS PkgConfig::JANSSON PkgConfig::PCRE2 Threads::Threads)
 target_compile_definitions(plugin_driver_docker PRIVATE
   DOCKER_KEEPER="${CMAKE_CURRENT_BINARY_DIR}/docker-keeper")
 add_dependencies(plugin_driver_docker docker-keeper)

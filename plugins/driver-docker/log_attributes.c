@@ -2,57 +2,37 @@
 /* Limits the labels and variables that the engine copies into each line of a container's
  * log. The engine adds its own defaults to the log options, so only the description of a
  * created container shows which ones it selects. */
-#include <ctype.h>
-#include <regex.h>
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
 
 #include "docker.h"
 
 #define ATTRIBUTES_MAX 512 /* bytes of JSON */
+#define MATCH_STEPS_MAX 10000
 
-/* Writes the POSIX form of what follows a backslash. Returns false if there is none. */
-static bool escape_translate(FILE *out, char escaped, bool is_in_class)
+/* Returns false only if the engine certainly does not select the name. PCRE2 and Go
+ * (pkg.go.dev/regexp/syntax) differ for control characters and outside of ASCII.
+ * `pattern` is NULL if PCRE2 has rejected it. */
+static bool pattern_can_match(const pcre2_code *pattern, const char *name)
 {
-    const char *members = escaped == 'd'   ? "0-9"
-                          : escaped == 'w' ? "[:alnum:]_"
-                          : escaped == 's' ? "[:space:]"
-                                           : NULL;
+    pcre2_match_context *limits;
+    pcre2_match_data *match;
+    int code;
 
-    if (members)
-        fprintf(out, is_in_class ? "%s" : "[%s]", members);
-    else if (ispunct((unsigned char)escaped))
-        fprintf(out, is_in_class ? "[.%c.]" : "[[.%c.]]", escaped);
-    else
-        return false;
-    return true;
-}
-
-/* Compiles the usual forms of Go's patterns (pkg.go.dev/regexp/syntax). Returns false for
- * other forms. */
-static bool pattern_compile(const char *text, regex_t *ret)
-{
-    bool ignores_case = !strncmp(text, "(?i)", 4), is_in_class = false, is_valid = true;
-    char *translated;
-    size_t size;
-    FILE *out = open_memstream(&translated, &size);
-
-    if (!out)
+    for (size_t i = 0; name[i]; i++)
+        if (name[i] < ' ' || name[i] > '~' || i == ATTRIBUTES_MAX)
+            return true;
+    if (!pattern)
+        return true;
+    limits = pcre2_match_context_create(NULL);
+    match = pcre2_match_data_create(1, NULL);
+    if (!limits || !match)
         abort();
-    for (text += ignores_case ? 4 : 0; is_valid && *text; text++) {
-        if (*text == '\\') {
-            is_valid = escape_translate(out, *++text, is_in_class);
-            continue;
-        }
-        is_in_class = *text == '[' || (is_in_class && (*text != ']' || text[-1] == ':'));
-        fputc(*text, out);
-        if (!is_in_class && !strncmp(text, "(?:", 3))
-            text += 2;
-    }
-    fclose(out);
-    is_valid = is_valid &&
-               regcomp(ret, translated,
-                       REG_EXTENDED | REG_NOSUB | (ignores_case ? REG_ICASE : 0)) == 0;
-    free(translated);
-    return is_valid;
+    pcre2_set_match_limit(limits, MATCH_STEPS_MAX);
+    code = pcre2_match(pattern, (PCRE2_SPTR)name, strlen(name), 0, 0, match, limits);
+    pcre2_match_data_free(match);
+    pcre2_match_context_free(limits);
+    return code != PCRE2_ERROR_NOMATCH;
 }
 
 /* `names` is a list with commas. */
@@ -68,28 +48,24 @@ static bool names_include(const char *names, const char *name)
     return false;
 }
 
-/* Adds the bytes of the attributes that are in `names` or match `pattern` to *size. */
-static int attributes_measure(struct nomad_task *task, json_t *attributes,
-                              const char *names, const char *pattern, size_t *size)
+/* Returns the bytes of the attributes that are in `names` or can match `pattern`. */
+static size_t attributes_measure(json_t *attributes, const char *names,
+                                 const char *pattern)
 {
+    PCRE2_SIZE error_offset;
+    int error;
+    pcre2_code *compiled = pcre2_compile((PCRE2_SPTR)pattern, strlen(pattern), PCRE2_UTF,
+                                         &error, &error_offset, NULL);
     const char *name;
-    regex_t compiled;
+    size_t size = 0;
     json_t *value;
 
-    if (*pattern && !pattern_compile(pattern, &compiled))
-        return nomad_fail(task, -EPERM,
-                          "the driver cannot evaluate the pattern \"%s\" in the log "
-                          "options of the node: simplify it, or add the log driver to "
-                          "allow_log_drivers of the agent's plugin \"docker\"",
-                          pattern);
     json_object_foreach (attributes, name, value)
-        if (names_include(names, name) ||
-            (*pattern && regexec(&compiled, name, 0, NULL, 0) == 0))
-            *size += log_text_measure(name) +
-                     log_text_measure(json_text(attributes, name)) + strlen("\"\":\"\",");
-    if (*pattern)
-        regfree(&compiled);
-    return 0;
+        if (names_include(names, name) || (*pattern && pattern_can_match(compiled, name)))
+            size += log_text_measure(name) +
+                    log_text_measure(json_text(attributes, name)) + strlen("\"\":\"\",");
+    pcre2_code_free(compiled);
+    return size;
 }
 
 /* Adds a list of "NAME=value" to an object. */
@@ -112,21 +88,19 @@ static int configs_check(struct nomad_task *task, const json_t *configs,
                          const json_t *options)
 {
     json_auto_t *labels = json_object(), *variables = json_object();
-    size_t i, size = 0;
+    size_t i, size;
     json_t *config;
-    int code;
 
     json_array_foreach (configs, i, config) {
         json_object_update(labels, json_object_get(config, "Labels"));
         variables_add(variables, json_object_get(config, "Env"));
     }
-    code = attributes_measure(task, labels, json_text(options, "labels"),
-                              json_text(options, "labels-regex"), &size);
-    if (code == 0)
-        code = attributes_measure(task, variables, json_text(options, "env"),
-                                  json_text(options, "env-regex"), &size);
-    if (code < 0 || size <= ATTRIBUTES_MAX)
-        return code;
+    size = attributes_measure(labels, json_text(options, "labels"),
+                              json_text(options, "labels-regex")) +
+           attributes_measure(variables, json_text(options, "env"),
+                              json_text(options, "env-regex"));
+    if (size <= ATTRIBUTES_MAX)
+        return 0;
     return nomad_fail(task, -EPERM,
                       "the log options of the node copy more than %d bytes of labels and "
                       "variables into each line: shorten them, or add the log driver to "

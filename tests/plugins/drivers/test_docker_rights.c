@@ -335,6 +335,58 @@ static void untrusted_job_uses_only_listed_log_servers(void **state)
     world->config.logging = NULL;
 }
 
+static int description_answer(void *arg, const struct nomad_http_request *request,
+                              struct nomad_http_response *response)
+{
+    char *text = json_dumps(arg, 0);
+
+    (void)request;
+    response->status = 200;
+    nomad_mock_body(response, text);
+    free(text);
+    return 0;
+}
+
+static void long_label_counts_if_the_engine_can_select_it(void **state)
+{
+    static const struct {
+        const char *pattern, *name;
+        bool counts;
+    } rows[] = {
+        { "", "owner", false },
+        { "^log_", "log_a", true },
+        { "^log_", "owner", false },
+        { "(?i)^(?:log)_[\\w\\-]+$", "LOG_A-B", true },
+        { "^a(?i:b)\\pL\\z", "aBc", true },
+        { "^a(?i:b)\\pL\\z", "owner", false },
+        { "^(?P<name>\\Qa.\\E)\\b", "owner", false },
+        { "^[[a]\\d$", "a1", true },
+        /* Go matches these names, and other libraries do not. */
+        { "^[^\\s]$", "\v", true },
+        { "(?i)^\\w$", "\u212a", true },
+        { "^[\\d-a]$", "a", true },
+        /* This search would not end. */
+        { "^(a|aa)+$", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!",
+          true },
+    };
+    const struct engine_rights rights = { .is_untrusted = true };
+    struct world *world = *state;
+    char value[600] = "";
+
+    memset(value, 'x', sizeof value - 1);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        json_auto_t *description = json_pack(
+            "{s:{s:{s:s}},s:{s:{s:{s:s}}}}", "Config", "Labels", rows[i].name, value,
+            "HostConfig", "LogConfig", "Config", "labels-regex", rows[i].pattern);
+        int code;
+
+        nomad_mock_http(world->mock, description_answer, description);
+        code = container_check_log_attributes(world->task, &rights, "0", NULL);
+        if (code != (rows[i].counts ? -EPERM : 0))
+            fail_msg("row %zu: %d", i, code);
+    }
+}
+
 /* Without net_raw, a container cannot answer for the addresses of other containers. */
 static void privileges_are_restricted(void **state)
 {
@@ -580,6 +632,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(identity_of_the_node_needs_a_listed_namespace,
                                         privileged_set_up, rights_tear_down),
         WORLD_TEST(untrusted_job_uses_only_listed_log_servers),
+        WORLD_TEST(long_label_counts_if_the_engine_can_select_it),
         WORLD_TEST(privileges_are_restricted),
         WORLD_TEST(devices_and_security_options_need_permission),
         WORLD_TEST(named_networks_belong_to_namespaces),
