@@ -480,8 +480,10 @@ static int body_set_ports(struct nomad_task *task, const struct config *config,
 }
 
 /* Fails if a container has a read-only mount in the place of a file of its network. The
- * engine would mount the same source writable in each container that joins it. */
-static int owner_check_network_files(struct nomad_task *task, const json_t *owner)
+ * engine would mount the same source writable in each container that joins it, unless
+ * that container has its own mount there. */
+static int owner_check_network_files(struct nomad_task *task, const json_t *owner,
+                                     const json_t *host)
 {
     static const char *const files[] = { "/etc/hosts", "/etc/hostname",
                                          "/etc/resolv.conf" };
@@ -493,6 +495,8 @@ static int owner_check_network_files(struct nomad_task *task, const json_t *owne
 
         snprintf(target, sizeof target, "/%s", json_text(mount, "Destination"));
         engine_normalize_path(target);
+        if (!strcmp(target, "/etc/hosts") && hosts_is_mounted(host))
+            continue;
         for (size_t k = 0; k < sizeof files / sizeof *files; k++)
             if (!strcmp(target, files[k]) && !json_is_true(json_object_get(mount, "RW")))
                 return nomad_fail(task, -EPERM,
@@ -525,7 +529,7 @@ static int host_join_network(struct nomad_task *task, const char *name, json_t *
                           "name, or start that container first: %s",
                           owner.message);
     if (code == 0)
-        code = owner_check_network_files(task, owner.json);
+        code = owner_check_network_files(task, owner.json, host);
     if (code == 0)
         json_object_set_new(host, "NetworkMode",
                             json_sprintf("container:%s", json_text(owner.json, "Id")));
@@ -830,20 +834,6 @@ static int log_driver_check_identity(struct nomad_task *task, const char *log_dr
     return 0;
 }
 
-/* Root owns the kernel's files, so they need more than the covers on some of them. The
- * engine edits /etc/hosts, outside of the task's limits, when a container leaves a
- * network. */
-static void host_protect_paths(const struct nomad_task *task, json_t *host)
-{
-    const char *mode = json_text(host, "NetworkMode");
-    bool has_no_endpoint =
-        keeper_is_needed(task) || !strcmp(mode, "none") || !strcmp(mode, "host");
-
-    json_object_set_new(
-        host, "ReadonlyPaths",
-        json_pack("[s,s*]", "/proc", has_no_endpoint ? NULL : "/etc/hosts"));
-}
-
 json_t *container_json(struct nomad_task *task, const struct config *config,
                        const char *image_id)
 {
@@ -865,6 +855,8 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = rights_check_read_only(task, &rights, job_can_mount_host(task));
     if (r == 0)
         r = body_set_mounts(task, config, host);
+    if (r == 0 && rights.is_untrusted && !job_can_mount_host(task))
+        hosts_protect(task, config->network_mode, host);
     body_set_capabilities(task, config, host);
     body_set_namespaces(config, host);
     if (r == 0)
@@ -884,8 +876,9 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = body_set_security(task, config, host);
     if (r == 0 && !engine_is_dry_run(task))
         r = body_set_runtime(task, config, &rights, host);
-    if (!task_is_trusted(task, &rights))
-        host_protect_paths(task, host);
+    /* Root owns the kernel's files, so they need more than the covers on some of them. */
+    if (rights.is_untrusted)
+        json_object_set_new(host, "ReadonlyPaths", json_pack("[s]", "/proc"));
     json_put_strings(host, "GroupAdd", &config->group_add);
     json_put_text(host, "VolumeDriver", config->volume_driver);
     json_put_text(host, "Isolation", config->isolation);

@@ -478,6 +478,7 @@ static void docker_destroy(struct nomad_task *task)
     const struct settings *settings = task->instance->config;
     struct docker_container *container = task->user_data;
 
+    hosts_link_remove(task);
     if (!container)
         return;
     box_close(&container->box);

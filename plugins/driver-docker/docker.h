@@ -8,6 +8,7 @@
  *   network.c  the group's network           stats.c    resource usage
  *   api.c      address and API version       shim.c     containerd's supervisors
  *   log_attributes.c: labels and variables in log lines
+ *   hosts.c: /etc/hosts of untrusted containers
  *   common/engine/engine.h: requests, output, commands inside containers
  *
  * Threads: each running container has two threads. One waits for its exit and survives
@@ -320,6 +321,20 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
  * code if the engine does not describe itself. Call it before any container is created.
  */
 int task_check_engine(struct nomad_task *task);
+
+/* ---- hosts.c ----------------------------------------------------------------------- */
+/* In these functions, `host` is the "HostConfig" of the request for the task's container.
+ */
+
+/* Returns true if the request has a bind mount at /etc/hosts. */
+bool hosts_is_mounted(const json_t *host);
+/* Adds a read-only mount of the engine's file, if the engine edits this file and the
+ * container would see it. Call it after all other mounts were added. */
+void hosts_protect(const struct nomad_task *task, const char *network_mode, json_t *host);
+/* Creates the source of that mount, if there is one, for the created container `id`.
+ * Returns 0, or a code after nomad_fail(). */
+int hosts_link_create(struct nomad_task *task, const json_t *host, const char *id);
+void hosts_link_remove(const struct nomad_task *task);
 
 /* ---- log_attributes.c -------------------------------------------------------------- */
 /* Fails if the labels and variables of an untrusted container make its log lines long.

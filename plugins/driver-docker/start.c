@@ -685,6 +685,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
     if (r == 0)
         r = container_create(task, config, body, start->id, sizeof start->id);
     if (r == 0)
+        r = hosts_link_create(task, json_object_get(body, "HostConfig"), start->id);
+    if (r == 0)
         r = container_connect(task, config, start->id);
     if (r == 0)
         r = engine_check_description(task, start->id);

@@ -966,15 +966,40 @@ def test_update_with_long_log_labels_keeps_the_container():
     check_contains(node.engine.run_client('ps', '-q'), container)
 
 
-def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
-    Engine(bridge=True).start()
-    agent = Agent(config='plugin "docker" {\n config {\n allow_unconfined = true\n allow_registries = ["127.0.0.1:*"]\n}\n}').start()
+def hosts_node():
+    engine = Engine(bridge=True).start()
+    agent = Agent(config='plugin "docker" {\n config {\n allow_unconfined = true\n allow_registries = ["127.0.0.1:*"]\n gc { container = false }\n}\n}').start()
     agent.put('/v1/namespace/team', {'Name': 'team'})
-    image = Registry().add_image('plain')
-    for namespace, script in ('team', '! (echo >> /etc/hosts)'), ('default', 'echo >> /etc/hosts'):
-        config = f'image = "{image}"\n extra_hosts = ["db:10.0.0.1"]\n' + shell(f'busybox grep -q db /etc/hosts && {script}')
-        job_submit(agent, 'writer', config, driver='docker', namespace=namespace)
-        check_contains(job_events(agent, 'writer', namespace), SUCCESS)
+    return engine, agent
+
+
+def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
+    (_, agent), image = hosts_node(), Registry().add_image('plain')
+    own_file = 'template {\n data = "10.0.0.1 db"\n destination = "local/hosts"\n}'
+    for name, namespace, script, mounts in (('a', 'team', 'busybox grep -q $(busybox hostname) /etc/hosts && ! (echo >> /etc/hosts)', ''),
+                                            ('b', 'team', 'echo >> /etc/hosts', 'volumes = ["local/hosts:/etc//hosts"]'),
+                                            ('c', 'default', 'echo >> /etc/hosts', '')):
+        config = f'image = "{image}"\n extra_hosts = ["db:10.0.0.1"]\n {mounts}\n' + shell(f'busybox grep -q db /etc/hosts && {script}')
+        job_submit(agent, name, config, driver='docker', namespace=namespace, task=own_file)
+        check_contains(job_events(agent, name, namespace), SUCCESS)
+
+
+@pytest.mark.parametrize('mode', ['bridge', 'container:owner-${NOMAD_ALLOC_ID}'], ids=['own', 'joined'])
+def test_link_does_not_make_the_hosts_file_of_docker_writable(mode):
+    """The runtime mounts the file at /local/hosts, although the kernel cannot follow the link. A link of the image hides the mount over /etc."""
+    def task(name, script, config=''):
+        return (f'task "{name}" {{\n driver = "docker"\n kill_timeout = "1s"\n lifecycle {{\n hook = "prestart"\n sidecar = {str(name == "owner").lower()}\n}}\n'
+                f'config {{\n image = "{image}"\n {config}\n {shell(script)}\n}}\n resources {{\n cpu = 20\n memory = 32\n}}\n}}\n')
+
+    (engine, agent), image = hosts_node(), Registry().add_image('linked', links={'cover': '/etc'})
+    group = task('link', 'busybox ln -s /missing/../local/hosts /alloc/data/hosts') + task('owner', 'exec sleep 600')
+    config = f'image = "{image}"\n network_mode = "{mode}"\n volumes = ["../alloc/data:/cover"]\n'
+    job_submit(agent, 'j', config + shell('echo mark >> /local/hosts; busybox grep -q localhost /local/hosts'), driver='docker', namespace='team', group=group)
+    check_contains(job_events(agent, 'j', 'team'), SUCCESS)
+    files = [path.read_text() for path in engine.dir.glob('data/containers/*/hosts')]
+    assert files and 'mark' not in ''.join(files)
+    folder, = agent.data.glob('**/plugins/docker')
+    assert not list(folder.glob('hosts-*'))
 
 
 @pytest.mark.full
