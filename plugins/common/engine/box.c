@@ -112,6 +112,8 @@ static int box_inspect_within(struct engine_container *container, int64_t timeou
 
     if (code == 0 && ret->status < 300) {
         container->pid = (pid_t)json_int(json_object_get(ret->json, "State"), "Pid");
+        container->has_no_ports = !json_object_size(
+            json_object_get(json_object_get(ret->json, "HostConfig"), "PortBindings"));
         box_note_run(container, ret->json);
     }
     return code;
@@ -342,6 +344,23 @@ bool box_kill_processes(struct engine_container *container)
     return container->is_killed;
 }
 
+bool box_can_hold_ports(const struct engine_container *container)
+{
+    return container->task->ports.n && !container->has_no_ports &&
+           !container->machine_restarted;
+}
+
+/* Returns the result of a stop for a container that the launcher has killed. */
+static int box_check_killed(struct engine_container *container)
+{
+    if (box_wait(container, 0) || !box_can_hold_ports(container))
+        return 0;
+    return nomad_fail(container->task, -EBUSY,
+                      "container %.12s was killed, but its engine has not released its "
+                      "ports",
+                      container->id);
+}
+
 /* Returns false if the engine still refuses the signal at the monotonic `deadline_ns`. */
 static bool box_offer_signal(struct engine_container *container, const char *signal,
                              int64_t deadline_ns)
@@ -363,7 +382,7 @@ int box_stop(struct engine_container *container, int64_t timeout_ns, const char 
     int r;
 
     if (container->is_killed)
-        return 0;
+        return box_check_killed(container);
     if (timeout_ns > 0) {
         int64_t deadline_ns = box_now_ns() + timeout_ns;
 
@@ -379,8 +398,10 @@ int box_stop(struct engine_container *container, int64_t timeout_ns, const char 
     r = box_send_signal(container, "SIGKILL", ENGINE_WITHIN("POST", ENGINE_KILL_NS));
     if (!box_wait(container, r == 0 ? ENGINE_KILL_NS : 0) && can_force)
         (void)box_kill_processes(container);
-    if (box_wait(container, STOP_GRACE_NS) || container->is_killed)
+    if (box_wait(container, STOP_GRACE_NS))
         return 0;
+    if (container->is_killed)
+        return box_check_killed(container);
     return r < 0 ? r
                  : nomad_fail(container->task, -ETIMEDOUT,
                               "container %.12s was killed, but does not "

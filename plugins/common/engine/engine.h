@@ -246,6 +246,7 @@ struct engine_container {
     bool exited, closing;   /* closing: both threads must end */
     _Atomic bool is_killed; /* box_kill_processes() has succeeded */
     _Atomic pid_t pid;      /* from the last successful box_inspect(), or 0 */
+    _Atomic bool has_no_ports; /* box_inspect() has found no published port */
     /* box_inspect() has found a restart that ends the task. */
     _Atomic bool has_second_run;
     /* Start time of the run that box_inspect() saw last, or 0. */
@@ -292,8 +293,12 @@ int box_request_exit(struct engine_container *container, const char *query, int 
 int engine_poll_frozen(void *instance);
 /* Kills the container without its engine. Returns true if no process remains. */
 bool box_kill_processes(struct engine_container *container);
+/* Returns true if the engine can listen on ports of the task, or forward them. It does
+ * this even after the last process has terminated, so only its answer can end the task.
+ */
+bool box_can_hold_ports(const struct engine_container *container);
 /* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has no
- * processes. */
+ * processes and no ports. */
 int box_stop(struct engine_container *container, int64_t timeout_ns, const char *signal);
 /* Returns true if a restart of the machine terminated the container, so that its exit
  * code is not the task's result. container->exit must contain the exit; `state` is the

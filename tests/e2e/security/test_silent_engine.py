@@ -75,6 +75,40 @@ def test_stop_needs_no_engine(driver):
     assert foreign in engine.run_client('ps', '-q', '--no-trunc')
 
 
+@pytest.mark.full
+def test_task_ends_only_after_the_engine_has_released_its_port():
+    """The launcher kills the containers of a frozen engine, but the engine's proxy keeps the port."""
+    def port_is_free():
+        with socket.socket() as listener:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                listener.bind(('', 25080))
+            except OSError:
+                return False
+        return True
+
+    engine = Engine(bridge=True).start()
+    engine.create_image(NAME)
+    agent = Agent().start()
+    for name, ports in ('j', 'ports = ["http"]\n'), ('closed', ''):
+        job_submit(agent, name, f'image = "{NAME}"\n' + ports + shell('sleep 600'), driver='docker', kind='service', task='kill_timeout = "1s"\n kill_signal = "SIGTERM"',
+                   group=f'network {{\n port "http" {{ static = {25080 if ports else 25081} }}\n}}')
+        agent.wait_for_alloc(name)
+    engine_pid = (engine.dir / 'pid').read_text()
+    subprocess.run(engine.namespace_command('kill', '-STOP', engine_pid), check=True)
+    try:
+        for name in 'j', 'closed':
+            agent.cli('job', 'stop', '-detach', name)
+        agent.until(lambda: agent.allocs('closed', 'complete'), 'the end of the task without a published port', timeout=200)
+        assert (agent.allocs('j')[0]['ClientStatus'], port_is_free()) == ('running', False)
+        assert 'Terminated' not in str(agent.allocs('j'))
+    finally:
+        subprocess.run(engine.namespace_command('kill', '-CONT', engine_pid), check=True)
+        engine.proc.send_signal(signal.SIGCONT)  # nsenter stops with its child.
+    agent.wait_for_alloc('j', 'complete')
+    assert port_is_free()
+
+
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_recovery_abandons_no_container(driver):
     """First the driver is missing. Then the configuration is invalid, because a recovery lacks the variables of templates."""
