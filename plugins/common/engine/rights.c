@@ -815,7 +815,7 @@ enum log_values {
     LOG_FEW_FILES,
     LOG_LARGE_FILE,
     LOG_SHORT_TEXT,
-    LOG_LISTED_ADDRESS, /* an entry of allow_log_drivers */
+    LOG_LISTED_ADDRESS, /* an entry of allow_log_drivers with udp:// */
 };
 
 static const struct log_option {
@@ -883,7 +883,8 @@ static bool log_text_is_short(const struct nomad_task *task, const char *text)
 static bool log_value_is_bounded(const struct nomad_task *task,
                                  const struct log_option *option, const char *text)
 {
-    enum { FILE_BYTES_MIN = 1 << 20, FILES_MAX = 100 };
+    /* The end of a container waits while the engine compresses a full file. */
+    enum { FILE_BYTES_MIN = 1 << 20, FILE_BYTES_MAX = 1 << 30, FILES_MAX = 100 };
     int64_t bytes;
 
     switch (option->untrusted) {
@@ -896,7 +897,8 @@ static bool log_value_is_bounded(const struct nomad_task *task,
     case LOG_FEW_FILES:
         return log_size_is_within(text, FILES_MAX);
     case LOG_LARGE_FILE:
-        return option_parse_size(text, &bytes) && bytes >= FILE_BYTES_MIN;
+        return option_parse_size(text, &bytes) && bytes >= FILE_BYTES_MIN &&
+               bytes <= FILE_BYTES_MAX;
     default:
         return false;
     }
@@ -940,6 +942,18 @@ bool rights_allow_log_driver(const struct engine_rights *rights, const char *dri
     return list_contains(&rights->allow_log_drivers, driver);
 }
 
+/* Docker keeps a container and its ports until the log server has taken all output. */
+static int log_server_check_protocol(const struct option_value *value, const char *driver)
+{
+    if (!value->rights->is_untrusted || text_has_prefix(value->text, "udp://"))
+        return 0;
+    return nomad_fail(value->task, -EPERM,
+                      "the log server \"%s\" can block the stop of the container: use an "
+                      "address with udp://, or add \"%s\" to allow_log_drivers of the "
+                      "agent's plugin \"%s\"",
+                      value->text, driver, nomad_plugin.name);
+}
+
 static int log_config_check(const struct option_value *value)
 {
     const struct engine_rights *rights = value->rights;
@@ -948,9 +962,10 @@ static int log_config_check(const struct option_value *value)
     const struct log_option *option = log_option_find(value->key);
     bool is_address = option && option->untrusted == LOG_LISTED_ADDRESS;
 
-    if (rights_allow_log_driver(rights, driver) ||
-        (is_address && list_contains(&rights->allow_log_drivers, value->text)))
+    if (rights_allow_log_driver(rights, driver))
         return 0;
+    if (is_address && list_contains(&rights->allow_log_drivers, value->text))
+        return log_server_check_protocol(value, driver);
     /* The job can run this server itself, and the engine decodes answers of any size. */
     if (rights->hardened && !strcmp(value->key, "fluentd-request-ack") &&
         strspn(value->text, "1tT"))

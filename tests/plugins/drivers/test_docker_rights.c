@@ -304,10 +304,11 @@ static void untrusted_job_uses_only_listed_log_servers(void **state)
     /* a key, a refused value and an accepted one */
     static const char *const options[][3] = { { "mode", "non-blocking", "blocking" },
                                               { "cache-max-size", "200k", "1m" },
+                                              { "cache-max-size", "2g", "1g" },
                                               { "max-file", "10000", "100" } };
     struct world *world = *state;
-    const char *keys[] = { "fluentd-address", "fluentd-async" },
-               *values[] = { "10.0.0.1:24224", "true" };
+    const char *keys[] = { "fluentd-address", "gelf-tcp-max-reconnect" },
+               *values[] = { "10.0.0.1:24224", "9" };
     struct logging logging = { .type = "fluentd",
                                .driver = "",
                                .config = { 0, keys, values } };
@@ -320,9 +321,15 @@ static void untrusted_job_uses_only_listed_log_servers(void **state)
     logging.config.n = 1;
     check_rejected(world, "an unlisted address", "the log server is not allowed");
     world->settings.allow_log_drivers = (nomad_strings){ 1, values };
+    check_rejected(world, "a listed address of Fluentd", "can block the stop");
+    logging.type = "gelf";
+    keys[0] = "gelf-address";
+    values[0] = "tcp://10.0.0.1:12201";
+    check_rejected(world, "a listed address with TCP", "can block the stop");
+    values[0] = "udp://10.0.0.1:12201";
     assert_null(job_rejection(world));
     logging.config.n = 2;
-    check_rejected(world, "a buffer", "can exhaust the engine");
+    check_rejected(world, "retries", "can exhaust the engine");
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
         keys[1] = options[i][0];
         values[1] = options[i][1];

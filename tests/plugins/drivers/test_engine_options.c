@@ -754,14 +754,16 @@ static void listed_log_address_allows_nothing_else(void **state)
 {
     (void)state;
     hardened_task_init();
-    option_set(&config_schema, &world.config, "logging.type", "fluentd");
-    option_set(&config_schema, &world.config, "logging.config", "fluentd-address=:5140");
+    option_set(&config_schema, &world.config, "logging.type", "gelf");
+    option_set(&config_schema, &world.config, "logging.config",
+               "gelf-address=udp://a:5140");
     assert_false(request_contains(""));
-    option_set(&settings_schema, &world.settings, "allow_log_drivers", ":5140");
+    option_set(&settings_schema, &world.settings, "allow_log_drivers", "udp://a:5140");
     assert_true(request_contains(":5140"));
-    option_set(&config_schema, &world.config, "logging.config", "new-file=:5140");
+    option_set(&config_schema, &world.config, "logging.config", "new-file=udp://a:5140");
     assert_false(request_contains(""));
-    option_set(&config_schema, &world.config, "logging.config", "fluentd-address=:6379");
+    option_set(&config_schema, &world.config, "logging.config",
+               "gelf-address=udp://a:6379");
     assert_false(request_contains(""));
     world.settings.hardened = false;
     assert_true(request_contains(":6379"));
