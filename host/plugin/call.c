@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends calls to a plugin's worker process, at once or when the worker is ready, and
  * enforces their deadlines. Each call is answered exactly once. */
+#include "base/logging/log.h"
 #include "plugin/internal.h"
 
 /* Removes the call from the list, reports its result, and frees it. */
@@ -16,6 +17,7 @@ static void call_finish(struct plugin_pending_call *call, const struct nm_error 
     nm_wipe(call->frame.p, call->frame.n); /* the frame may contain a secret */
     nm_buf_done(&call->frame);
     idle_check(call->plugin);
+    free((void *)(uintptr_t)call->ns);
     free(call);
 }
 
@@ -44,9 +46,29 @@ static bool call_fail_late_exec(struct plugin_pending_call *call)
     return true;
 }
 
+/* Returns true if the worker must continue despite a late call. A task can block calls
+ * about itself, by the kernel's lock of one of its files. That must not interrupt other
+ * namespaces. Late calls of two namespaces show that the driver itself hangs. */
+static bool call_can_stay_late(const struct plugin_pending_call *call)
+{
+    if (!call->ns)
+        return false;
+    NM_LIST_EACH (it, &call->plugin->calls) {
+        const struct plugin_pending_call *other =
+            NM_CONTAINER(it, struct plugin_pending_call, item);
+
+        if (other->sent && other->is_overdue && !nm_streq(other->ns, call->ns))
+            return false;
+    }
+    NM_LIST_EACH (it, &call->plugin->tasks)
+        if (!nm_streq(nm_s(NM_CONTAINER(it, struct driver_task, item)->m.ns), call->ns))
+            return true;
+    return false;
+}
+
 /* Handles a missed deadline. If the call was sent, the worker is assumed to hang and is
- * restarted (but see call_fail_late_exec). If the call was never sent, only the call
- * fails. */
+ * restarted (but see call_fail_late_exec and call_can_stay_late). If the call was never
+ * sent, only the call fails. */
 static void call_on_deadline(void *arg)
 {
     struct plugin_pending_call *call = arg;
@@ -62,8 +84,18 @@ static void call_on_deadline(void *arg)
     }
     if (call_fail_late_exec(call))
         return;
-    call->timed_out = true;
     nm_duration_text(call->deadline_ns, took);
+    if (call_can_stay_late(call)) {
+        if (!call->is_overdue)
+            log_warn("plugin", "a call about a task is late; the agent waits for it",
+                     "name", plugin->name, "call", call->name, "namespace", call->ns,
+                     "deadline", took, NULL);
+        call->is_overdue = true;
+        env_timer(plugin->all->env, &call->deadline, call->deadline_ns, call_on_deadline,
+                  call);
+        return;
+    }
+    call->timed_out = true;
     snprintf(reason, sizeof reason,
              "plugin '%s' did not respond to %s within %s and was stopped", plugin->name,
              call->name, took);
@@ -123,6 +155,7 @@ void call_send(struct plugin_pending_call *call)
         return;
     }
     call->sent = true;
+    call->is_overdue = false;
     if (call->deadline_ns > 0)
         env_timer(call->plugin->all->env, &call->deadline, call->deadline_ns,
                   call_on_deadline, call);
@@ -168,6 +201,7 @@ struct plugin_pending_call *call_start(struct plugin *plugin,
     nm_assert_loop();
     *pending_call = *call;
     pending_call->plugin = plugin;
+    pending_call->ns = call->ns ? nm_strdup(call->ns) : NULL;
     pending_call->id = ++plugin->next_id;
     pw_frame(&pending_call->frame, pending_call->type, pending_call->id, schema, message);
     pw_frame_limit(&pending_call->frame, pending_call->deadline_ns);

@@ -96,6 +96,9 @@ struct plugin_pending_call {
     const char *name; /* name of the call in error messages */
     bool may_repeat;  /* see [P2] */
     bool is_exec;     /* the call runs a command inside a task */
+    /* Namespace of the task that the call is about, or NULL. call_start() copies it. */
+    const char *ns;
+    bool is_overdue; /* the call has missed its deadline, and continues to wait */
     struct nm_buf frame;
     struct nm_timer deadline;
     int64_t deadline_ns;

@@ -36,7 +36,8 @@
  * plugin as hung and kills its worker process. The deadlines are: 30 minutes for start
  * and recover, the given timeout plus one minute for stop, the given timeout or one hour
  * for fetch, none for exec until it is canceled, and 30 s for every other call unless the
- * header file of the plugin's kind specifies another deadline.
+ * header file of the plugin's kind specifies another deadline. If a driver has tasks of
+ * several namespaces, the host waits for late calls about the tasks of one namespace.
  *
  * Errors. Functions return 0 on success. On failure they return a negative errno value,
  * after a call of host->fail() with the reason: one sentence for the person who wrote the

@@ -76,6 +76,19 @@ static void request_on_response(const struct nm_error *error, const uint8_t *bod
     request->deliver(request, error, response);
 }
 
+/* Returns the namespace of the task that a request is about, or NULL. */
+static const char *request_get_namespace(struct plugin *plugin,
+                                         const struct worker_route *route,
+                                         const void *message)
+{
+    const struct driver_task *task;
+
+    if (route->place != ON_NEW_TASK && route->place != ON_TASK)
+        return NULL;
+    task = task_find_by_id(plugin, *(const char *const *)message);
+    return task ? nm_s(task->m.ns) : NULL;
+}
+
 struct plugin_request *plugin_request_send(struct plugin *plugin,
                                            const struct plugin_request *pending,
                                            const void *message, int64_t deadline_ns)
@@ -88,6 +101,7 @@ struct plugin_request *plugin_request_send(struct plugin *plugin,
         .name = route->name,
         .may_repeat = route->flags & CALL_REPEAT,
         .is_exec = route->place == ON_EXEC,
+        .ns = request_get_namespace(plugin, route, message),
         .deadline_ns = deadline_ns,
         .done = request_on_response,
         .arg = request,

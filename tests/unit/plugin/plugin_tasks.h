@@ -81,8 +81,9 @@ static void on_stats(const struct nm_error *error, const struct nomad_stats *st,
     record_result(arg, error);
 }
 
-static struct driver_task *task_new(struct task_record *record, struct world *world,
-                                    const char *driver, const char *id, const char *json)
+static struct driver_task *task_new_in(struct task_record *record, struct world *world,
+                                       const char *driver, const char *ns, const char *id,
+                                       const char *json)
 {
     struct nm_arena *arena = nm_arena_new();
     struct driver_task_events ev = { on_exited, on_event, on_state, on_lost,
@@ -94,6 +95,7 @@ static struct driver_task *task_new(struct task_record *record, struct world *wo
     struct driver_task_options options = { .id = own_id,
                                            .alloc_id = own_alloc,
                                            .name = "web",
+                                           .ns = ns,
                                            .env = env,
                                            .task_dir = "a1/web",
                                            .alloc_dir = "a1",
@@ -119,6 +121,12 @@ static struct driver_task *task_new(struct task_record *record, struct world *wo
                            &ev);
     nm_arena_unref(arena);
     return task;
+}
+
+static struct driver_task *task_new(struct task_record *record, struct world *world,
+                                    const char *driver, const char *id, const char *json)
+{
+    return task_new_in(record, world, driver, NULL, id, json);
 }
 
 static void wait_done(struct task_record *record)

@@ -139,6 +139,55 @@ static void hung_worker_is_stopped(void **state)
     world_done(&world);
 }
 
+static void flag_set(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+/* A task can block a call about itself, by the lock of a file. */
+static void one_namespace_does_not_stop_a_shared_worker(void **state)
+{
+    struct task_record records[2];
+    struct driver_task *tasks[2];
+    struct world world;
+    struct nm_timer timer = { 0 };
+    bool is_late = false;
+    pid_t worker;
+
+    (void)state;
+    world_init(&world);
+    world_add(&world, NM_BUILD_DIR "/tests/plugins/driver-bad-hang.so", "driver-bad.so");
+    world_start(&world, NULL, 0);
+    for (int i = 0; i < 2; i++) {
+        const char *name = i ? "other" : "team";
+
+        tasks[i] = task_new_in(&records[i], &world, "bad", name, name, "{}");
+        driver_task_start(tasks[i], on_start, &records[i]);
+        wait_done(&records[i]);
+    }
+    worker = (pid_t)tasks[0]->plugin->link->pid;
+    world_set_call_time(&world, 50 * NM_MILLISECOND);
+    driver_task_stats(tasks[0], on_stats, &records[0]);
+    world_set_call_time(&world, CALL_NS);
+    env_timer(world.plugins->env, &timer, NM_SECOND, flag_set, &is_late);
+    world_until(&world, &is_late);
+    assert_int_equal(kill(worker, 0), 0);
+    assert_false(records[0].done);
+
+    /* Late calls of two namespaces show that the driver itself hangs. */
+    world_set_call_time(&world, 50 * NM_MILLISECOND);
+    driver_task_stats(tasks[1], on_stats, &records[1]);
+    world_set_call_time(&world, CALL_NS);
+    for (int i = 0; i < 2; i++)
+        world_until(&world, &records[i].lost);
+    assert_int_equal(world_plugin_info(&world, 0).restarts, 1);
+    for (int i = 0; i < 2; i++) {
+        wait_done(&records[i]);
+        driver_task_free(tasks[i]);
+    }
+    world_done(&world);
+}
+
 static void on_session_ended(const struct nm_error *error, void *arg)
 {
     (void)error;
@@ -534,6 +583,7 @@ int main(void)
         cmocka_unit_test(started_task_is_found_after_many_crashes),
         cmocka_unit_test(crash_fails_only_the_current_call),
         cmocka_unit_test(hung_worker_is_stopped),
+        cmocka_unit_test(one_namespace_does_not_stop_a_shared_worker),
         cmocka_unit_test(only_frozen_worker_is_restarted),
         cmocka_unit_test(worker_above_its_memory_limit_is_restarted),
         cmocka_unit_test(hung_command_fails_alone),
