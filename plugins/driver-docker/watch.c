@@ -7,8 +7,7 @@
  * the engine reports how. For some containers, the restarted engine has lost the exit
  * status and reports the code 255. Therefore the container's supervisor reports the exit,
  * too (shim.h). If the engine stays down for longer than GRACE_S, the driver kills the
- * container, unless it publishes ports. It reports the end only if the container cannot
- * run any more. */
+ * container. It reports the end only if the container cannot run any more. */
 #include <time.h>
 #include <unistd.h>
 
@@ -247,8 +246,7 @@ static bool engine_wait(struct docker_container *container, int64_t *lost_at)
             "The Docker Engine does not respond; the driver waits for it");
         container->box.task->host->changed(container->box.task->instance);
     }
-    if (watch_now_ns() - *lost_at > GRACE_S * SECOND_NS &&
-        !box_can_hold_ports(&container->box)) {
+    if (watch_now_ns() - *lost_at > GRACE_S * SECOND_NS) {
         *lost_at = watch_now_ns();
         if (!container->reported && !container->box.machine_restarted &&
             !shim_has_exited(container->shim, 0, &container->told_code) &&

@@ -344,7 +344,9 @@ bool box_kill_processes(struct engine_container *container)
     return container->is_killed;
 }
 
-bool box_can_hold_ports(const struct engine_container *container)
+/* Returns true if the engine can listen on ports of the task, or forward them. It does
+ * this even after the last process has terminated. */
+static bool box_can_hold_ports(const struct engine_container *container)
 {
     return container->task->ports.n && !container->has_no_ports &&
            !container->machine_restarted;

@@ -293,10 +293,6 @@ int box_request_exit(struct engine_container *container, const char *query, int 
 int engine_poll_frozen(void *instance);
 /* Kills the container without its engine. Returns true if no process remains. */
 bool box_kill_processes(struct engine_container *container);
-/* Returns true if the engine can listen on ports of the task, or forward them. It does
- * this even after the last process has terminated, so only its answer can end the task.
- */
-bool box_can_hold_ports(const struct engine_container *container);
 /* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has no
  * processes and no ports. */
 int box_stop(struct engine_container *container, int64_t timeout_ns, const char *signal);
