@@ -242,8 +242,16 @@ bool endpoint_retry_at_leader(struct endpoint_call *call)
         return false;
     if (forward_to_leader(call, call_begin))
         return true;
-    /* Each audited request asks who its user is, also a health check during an outage. */
-    if (server_leader_address(call->server) || method->id == RPC_acl_who_am_i ||
+    /* Each audited request asks who its user is, also a health check during an outage. So
+     * this call does not wait. Its error must show that the leader could know more. */
+    if (method->id == RPC_acl_who_am_i) {
+        struct nm_error error = { 0 };
+
+        error_set_no_leader(call, &error);
+        endpoint_fail(call, &error);
+        return true;
+    }
+    if (server_leader_address(call->server) ||
         env_mono(server_env(call->server)) >= call->deadline)
         return false;
     endpoint_wait_until_ready(call, call->deadline, call_begin);

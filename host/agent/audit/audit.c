@@ -35,7 +35,7 @@
     "The reason is in the log of the agent."
 #define UNVERIFIED                                                                       \
     "The agent refuses this request because the audit log needs its user, and the "      \
-    "servers do not answer. Try again later."
+    "servers do not answer"
 #define OVER_BUDGET                                                                      \
     "The agent refuses this request because the caller has used up its share of the "    \
     "audit log. Send fewer requests, or ask the operator to omit them with a filter in " \
@@ -333,7 +333,7 @@ static bool record_refuse_unverified(struct audit_record *rec,
     if (rec->request)
         http_on_close(rec->request, NULL, NULL);
     audit->omitted++;
-    rec->go(UNVERIFIED, rec->arg);
+    rec->go(nm_arena_printf(rec->arena, UNVERIFIED ": %s", error->what), rec->arg);
     return true;
 }
 
@@ -347,7 +347,8 @@ static void record_on_rights(const struct nm_error *error, void *resp, void *arg
     rec->pending = NULL;
     if (record_refuse_unverified(rec, error))
         return;
-    if (!error && rec->lookup == LOOKUP_AWAITS_LEADER) {
+    /* A task can read its variables without any right that ACL.Allows knows. */
+    if (rec->lookup == LOOKUP_AWAITS_LEADER) {
         rec->lookup = LOOKUP_REPEATED;
         record_look_up_user(rec);
         return;
@@ -388,7 +389,7 @@ static bool identity_is_of_node(const struct nm_authenticated_identity *identity
 static bool record_is_probe(const struct audit_record *rec)
 {
     return nm_streq(rec->path, "/v1/agent/health") ||
-           nm_has_prefix(rec->path, "/v1/status/");
+           nm_streq(rec->path, "/v1/regions") || nm_has_prefix(rec->path, "/v1/status/");
 }
 
 static void record_on_user(const struct nm_error *error, void *resp, void *arg)

@@ -537,21 +537,31 @@ def test_unknown_token_gets_answers_without_a_leader():
     assert 'audit log' not in request_send(follower, '/v1/agent/health', '12345678-1234-4234-8234-123456789012')[1]
 
 
-def test_restarted_follower_names_the_user():
+@pytest.mark.parametrize('user', ['token', 'task'])
+@pytest.mark.full_cases('token')
+def test_restarted_follower_names_the_user(user):
     """The first request arrives before the follower has a leader, and waits for one."""
-    servers, _ = cluster_start(servers=3, clients=0, server_config='audit { enabled = true }')
+    servers, clients = cluster_start(servers=3, clients=int(user == 'task'), server_config='audit { enabled = true }')
     follower = next(server for server in servers if f'{server.ip}:{server.rpc}' != servers[0].get('/v1/status/leader'))
-    token = follower.put('/v1/acl/token', {'Name': 'ann', 'Type': 'management'})['SecretID']
+    follower.put('/v1/var/nomad/jobs/w', {'Items': {'a': 'b'}})
+    if user == 'token':
+        token = follower.put('/v1/acl/token', {'Name': 'ann', 'Type': 'management'})['SecretID']
+        request = 'PUT', '/v1/var/nomad/jobs/w?early', b'{"Items": {"a": "b"}}'
+    else:
+        task = {'Name': 't', 'Driver': 'raw_exec', 'Identity': {'File': True}, 'Config': {'command': '/bin/sleep', 'args': ['600']}}
+        follower.put('/v1/jobs', {'Job': {'ID': 'w', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+        token = wait_until(lambda: list(clients[0].data.parent.glob('**/t/secrets/nomad_token')), 'the identity')[0].read_text().strip()
+        request = 'GET', '/v1/var/nomad/jobs/w?early', None
 
-    def write():
+    def send():
         with contextlib.closing(follower.connection(20)) as connection, contextlib.suppress(OSError):
-            connection.request('PUT', '/v1/var/early', b'{"Items": {"a": "b"}}', {'X-Nomad-Token': token})
+            connection.request(*request, {'X-Nomad-Token': token})
             return connection.getresponse().status == 200
 
     for _ in range(3):
         follower.stop()
         follower.spawn()
-        wait_until(write, 'the write')
-    events = events_read(follower.data / 'audit/audit.log')
-    check_equal({event['auth']['name'] for event in events
-                 if '/v1/var/early' in event['request']['endpoint'] and event.get('response', {}).get('status_code') == 200}, {'ann'})
+        wait_until(send, 'the request')
+    users = [event['auth'] for event in events_read(follower.data / 'audit/audit.log')
+             if '?early' in event['request']['endpoint'] and event.get('response', {}).get('status_code') == 200]
+    assert len(users) == 3 and 'unknown' not in str(users).lower(), users
