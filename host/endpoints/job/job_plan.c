@@ -397,6 +397,7 @@ void job_plan(struct endpoint_call *call)
     admission->is_regional_copy = job_is_regional_copy(call, in->job);
     if (admission->is_regional_copy && !job_check_regional_copy(call, in->job))
         return;
+    admission->examines_takeover = admission->is_regional_copy;
     admission->prepare = plan_prepare_job;
     admission->done = plan_on_admitted;
     admission->request.dry_run = true;

@@ -521,6 +521,8 @@ static void registration_start(struct endpoint_call *call,
     registration->in = in;
     registration->admission.is_stored_version = source == SOURCE_STORED_VERSION;
     registration->admission.is_regional_copy = source == SOURCE_REGIONAL_COPY;
+    /* No other region examines such a job. */
+    registration->admission.examines_takeover = source != SOURCE_JOB_FILE;
     registration->admission.request.from_region =
         call->rpc->method->id == RPC_rollout_register;
     registration->admission.request.override = in->policy_override;

@@ -304,6 +304,10 @@ static void job_revert(struct endpoint_call *call)
         job_register(call, all);
         return;
     }
+    /* Only this region has the version, for example after scaling. */
+    if (jobspec_is_multiregion(job) && jobspec_is_multiregion(now) &&
+        !job_check_regional_copy(call, job))
+        return;
     req->job = NM_COPY(call->arena, nm_job, job);
     req->job->version_tag = NULL;
     job_keep_template_versions(req->job, now);

@@ -364,6 +364,30 @@ def test_failover_gets_no_refused_count():
     check_contains(west.cli('operator', 'api', '-X', 'PUT', '/v1/jobs', stdin=json.dumps({'Job': stopped}), code=None), 'stop -global')
 
 
+def test_change_of_one_region_gives_a_failover_no_refused_count():
+    """The job has no deployment, for which a regional change would wait."""
+    west, east = (server for (server,), _ in regions_start(['west', 'east'], clients=0))
+    west.put('/v1/namespace/dev', {'Name': 'dev'})
+    east.until(lambda: len(east.get('/v1/namespaces')) == 2, 'the namespace in east')
+
+    def run(east_count):
+        regions = f'multiregion {{\n failover {{}}\n region "west" {{ count = 1 }}\n region "east" {{ count = {east_count} }}\n }}'
+        text = JOB % {'name': 'both', 'job': regions, 'group': 'update { max_parallel = 0 }', 'task': '', 'count': 0, 'seconds': 1}
+        west.cli('job', 'run', '-detach', '-', stdin=text)
+
+    def change(memory):
+        job = west.get('/v1/job/both?namespace=dev')
+        job['TaskGroups'][0]['Tasks'][0]['Resources']['MemoryMB'] = memory
+        return west.cli('operator', 'api', '-X', 'PUT', '/v1/jobs?namespace=dev', stdin=json.dumps({'Job': job}), code=None)
+
+    run(3)
+    policy_apply(west, 'main = rule { job.task_groups[0].count * job.task_groups[0].tasks[0].resources.memory_mb <= 100 }')
+    check_contains(change(100), 'a failover would run')
+    check_contains(change(33), 'Only region')
+    run(1)
+    check_contains(west.cli('job', 'revert', '-detach', '-namespace', 'dev', 'both', '1', code=1), 'cannot change the regions')
+
+
 def test_late_region_judges_with_the_ended_token():
     (west,), (east,) = (servers for servers, _ in regions_start(['west', 'east'], clients=0))
     dev = Team(west)
