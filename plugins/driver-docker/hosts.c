@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps untrusted containers from writing the engine's copy of /etc/hosts. When a
+/* Mounts the engine's copy of /etc/hosts read-only in untrusted containers. When a
  * container leaves a network, the engine reads this file into its own memory.
  *
  * The mount itself must be read-only, because links can move it to any path. The engine

@@ -516,6 +516,9 @@ json_t *container_json(struct nomad_task *task, const char *image)
     if (r == 0)
         r = rights_check_read_only(task, &rights,
                                    settings->volumes && settings->volumes->enabled);
+    if (r == 0 && !task_is_trusted(task) && !settings->allow_unconfined &&
+        !(settings->volumes && settings->volumes->enabled))
+        r = rights_require_read_only_sources(task, true);
     if (r == 0)
         limits_set_cpu(task, config, limits);
     r = r < 0 ? r : body_set_logging(task, config, body);

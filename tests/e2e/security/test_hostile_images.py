@@ -21,6 +21,7 @@ import pytest
 from lib import Agent, Failure, check_contains, check_equal
 from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
+from lib.installed import UNCONFINED_ENGINES
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry, digest
 from lib.script_jobs import folder_serve
@@ -876,6 +877,26 @@ def test_container_keeps_its_own_device_files(driver):
     for image, config in cases:
         check_contains(update(image, config, 'Failed Validation'), 'old_runtime_namespaces')
         check_equal(node.engine.run_client('ps', '-q'), containers)
+
+
+def test_read_only_volume_needs_a_read_only_source():
+    """With userns-remap, the engine needs no allow_unconfined."""
+    for name in 'subuid', 'subgid':
+        pathlib.Path('/etc', name).write_text('daemon:500000:65536\n')
+    engine = Engine()
+    (engine.dir / 'daemon.json').write_text('{"userns-remap": "daemon"}')
+    engine.start().create_image('web:1')
+    subprocess.run('mkdir -p /srv/open /srv/closed; echo text >/srv/open/file; mount --bind -o ro /srv/open /srv/closed', shell=True, check=True)
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "/srv/{name}"\n read_only = true\n}}\n' for name in ('open', 'closed'))
+    agent = Agent(config=f'client {{\n{volumes}}}')
+    settings = agent.etc / 'sandbox.hcl'
+    settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
+    agent.start().put('/v1/namespace/team', {'Name': 'team'})
+    for namespace, name, expected in ('team', 'open', 'put it on a read-only mount'), ('team', 'closed', SUCCESS), ('default', 'open', SUCCESS):
+        job_submit(agent, name, f'image = "web:1"\n network_mode = "none"\n{shell("busybox grep -q text /v/file")}', driver='docker',
+                   namespace=namespace, group=f'volume "v" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}',
+                   task='volume_mount {\n volume = "v"\n destination = "/v"\n}')
+        check_contains(job_events(agent, name, namespace), expected)
 
 
 def test_update_needs_a_network_that_remapped_docker_can_join():
