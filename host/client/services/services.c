@@ -1243,8 +1243,10 @@ void task_update_services(struct task_runner *task)
     const nm_list *specs = &task->task->services;
     bool is_first = task->services_wait && !task->services;
 
+    /* A template can also replace a variable that has a value. */
     task->services_wait = task_awaits_variables(task) &&
-                          task_blocks_lack_variable(task, &nm_service_schema, specs);
+                          (task->is_loading_templates ||
+                           task_blocks_lack_variable(task, &nm_service_schema, specs));
     if (task->services_wait)
         return;
     if (is_first)

@@ -123,6 +123,8 @@ struct task_runner {
     bool services_wait; /* it was recovered, and variables of its services are unknown */
     /* The stop has begun before the variables in the IDs of its services were known. */
     bool has_unremoved_services;
+    bool is_loading_templates;  /* the files of an earlier run of the agent are being read
+                                 */
     struct log_sink *log_sinks; /* plugins that receive its output (log_sinks.h) */
 };
 

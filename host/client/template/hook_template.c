@@ -1128,7 +1128,7 @@ static void templates_on_recovered(void *arg)
     struct task_templates *templates = arg;
     struct task_runner *task = templates->task;
 
-    templates->is_recovering = false;
+    templates->is_recovering = task->is_loading_templates = false;
     if (templates->err.code) {
         task_runner_message(task, "Template",
                             nm_arena_printf(templates->arena,
@@ -1159,6 +1159,7 @@ void hook_template_recovered(struct task_runner *task)
     templates = template_new(task);
     templates->first = false;
     templates->ran_first = templates->busy = templates->is_recovering = true;
+    task->is_loading_templates = true;
     task->hook_data[HOOK_template] = templates;
     template_reader_start(templates, templates_load_recovered, templates_on_recovered,
                           templates);

@@ -116,6 +116,7 @@ void template_free(struct task_templates *templates)
 
     if (task->hook_data[HOOK_template] == templates)
         task->hook_data[HOOK_template] = NULL;
+    task->is_loading_templates = false;
     template_round_cancel(templates);
     template_reader_cancel(templates);
     template_watch_stop(templates);

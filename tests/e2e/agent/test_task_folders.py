@@ -303,3 +303,17 @@ def test_user_of_the_agent_changes_only_without_allocations():
         agent.cli('node', 'eligibility', '-enable', '-self')
     assert os.path.ismount(agent.data / 'alloc' / agent.wait_for_alloc('limited')['ID'])
     assert volume.stat().st_uid == 999
+
+
+def test_service_keeps_the_value_of_a_template_after_a_restart():
+    """The new agent must read the template's file first, although the variable has another value."""
+    agent = Agent().start()
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'Env': {'TAG': 'of-job'},
+            'Templates': [{'EmbeddedTmpl': 'TAG=of-template', 'DestPath': 'local/env', 'Envvars': True}],
+            'Services': [{'Name': 'web', 'Provider': 'nomad', 'Tags': ['${TAG}']}]}
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    agent.until(lambda: agent.get('/v1/service/web'), 'the service')
+    agent.stop()
+    agent.start().put('/v1/jobs', {'Job': {'ID': 'later', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    services = agent.until(lambda: len(found := agent.get('/v1/service/web')) == 2 and found, 'the service of the later job')
+    assert [service['Tags'] for service in services] == [['of-template']] * 2
