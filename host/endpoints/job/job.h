@@ -71,6 +71,9 @@ void job_admit(struct endpoint_call *call, const struct nm_job *in,
 /* Admits the latest stable version, which can return while result.job is deployed. Then
  * calls `done` of the call's job_admission, or fails the call. job_admit() does this. */
 void job_admit_rollback(struct endpoint_call *call);
+/* With `examines_takeover`, examines the job with the counts of other regions, which a
+ * failover can start here. Continues with job_admit_rollback(). */
+void job_admit_takeover(struct endpoint_call *call);
 /* Clears the stability of the versions that the admission has refused, and calls `done`,
  * possibly before it returns. Call it after all other checks of the write. */
 void job_clear_refused_versions(struct endpoint_call *call,

@@ -868,8 +868,7 @@ static void takeover_on_raised_counts_admitted(void *arg, const struct nm_error 
     }
 }
 
-/* Examines the job with the counts of other regions, which a failover can start here. */
-static void job_admit_takeover(struct endpoint_call *call)
+void job_admit_takeover(struct endpoint_call *call)
 {
     struct admit_request request;
 

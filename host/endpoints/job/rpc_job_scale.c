@@ -188,8 +188,9 @@ static void scale_on_admitted(void *arg, const struct nm_error *error,
     request->admission.result.job = request->req->job;
     request->admission.warnings = call->warnings;
     request->admission.done = scale_on_rollback_admitted;
+    request->admission.examines_takeover = !request->admission.request.scales_down;
     call->job_admission = &request->admission;
-    job_admit_rollback(call);
+    job_admit_takeover(call);
 }
 
 /* Returns true if a job without a start order keeps its finished work. With a scaling

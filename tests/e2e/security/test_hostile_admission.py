@@ -388,6 +388,16 @@ def test_change_of_one_region_gives_a_failover_no_refused_count():
     check_contains(west.cli('job', 'revert', '-detach', '-namespace', 'dev', 'both', '1', code=1), 'cannot change the regions')
 
 
+def test_scaling_gives_a_failover_no_refused_sum():
+    west, east = (server for (server,), _ in regions_start(['west', 'east'], clients=0))
+    group = {'Count': 0, 'Update': {'MaxParallel': 0}, 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}
+    regions = {'Failover': {}, 'Regions': [{'Name': 'west', 'Count': 1}, {'Name': 'east', 'Count': 3}]}
+    west.put('/v1/jobs', {'Job': {'ID': 'both', 'Multiregion': regions, 'TaskGroups': [group | {'Name': name} for name in 'ab']}})
+    policy_apply(west, 'main = rule { job.task_groups[0].count + job.task_groups[1].count <= 6 }')
+    west.cli('job', 'scale', '-detach', 'both', 'b', '3')
+    check_contains(west.cli('job', 'scale', '-detach', 'both', 'b', '5', code=1), 'a failover would run')
+
+
 def test_late_region_judges_with_the_ended_token():
     (west,), (east,) = (servers for servers, _ in regions_start(['west', 'east'], clients=0))
     dev = Team(west)
