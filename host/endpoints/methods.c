@@ -237,10 +237,11 @@ bool endpoint_retry_at_leader(struct endpoint_call *call)
 
     if ((method->mode != RPC_READ && method->mode != RPC_BLOCKING &&
          method->id != RPC_acl_who_am_i) ||
-        call_needs_leader(call) || call->was_forwarded || server_is_ready(call->server) ||
-        endpoint_methods(call->server)->stopping)
+        call_needs_leader(call) ||
+        (call->was_forwarded && method->id != RPC_acl_who_am_i) ||
+        server_is_ready(call->server) || endpoint_methods(call->server)->stopping)
         return false;
-    if (forward_to_leader(call, call_begin))
+    if (!call->was_forwarded && forward_to_leader(call, call_begin))
         return true;
     /* Each audited request asks who its user is, also a health check during an outage. So
      * this call does not wait. Its error must show that the leader could know more. */
