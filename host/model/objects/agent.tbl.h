@@ -801,7 +801,7 @@ F(nm_agent_client, DURATION, gc_interval, "GCInterval", "gc_interval", 0, "Time 
 F(nm_agent_client, INT, gc_max_allocs, "GCMaxAllocs", "gc_max_allocs", 0,
   "Number of allocations on disk at which the oldest terminated ones are deleted.")
 F(nm_agent_client, INT, gc_parallel_destroys, "GCParallelDestroys", "gc_parallel_destroys", 0,
-  "Maximum number of allocations that are deleted at the same time.")
+  "Maximum number of allocations that are deleted at the same time. A deletion counts only for ten seconds.")
 F(nm_agent_client, BOOL, gc_volumes_on_node_gc, "GCVolumesOnNodeGC", "gc_volumes_on_node_gc", 0,
   "Delete dynamic host volumes together with their node.")
 S(nm_agent_client, LIST, host_network, "HostNetworks", "host_network", nm_agent_host_network, 0,
