@@ -139,7 +139,7 @@ static void hung_worker_is_stopped(void **state)
     world_done(&world);
 }
 
-static void flag_set(void *flag)
+static void call_flag_set(void *flag)
 {
     *(bool *)flag = true;
 }
@@ -169,7 +169,7 @@ static void one_namespace_does_not_stop_a_shared_worker(void **state)
     world_set_call_time(&world, 50 * NM_MILLISECOND);
     driver_task_stats(tasks[0], on_stats, &records[0]);
     world_set_call_time(&world, CALL_NS);
-    env_timer(world.plugins->env, &timer, NM_SECOND, flag_set, &is_late);
+    env_timer(world.plugins->env, &timer, NM_SECOND, call_flag_set, &is_late);
     world_until(&world, &is_late);
     assert_int_equal(kill(worker, 0), 0);
     assert_false(records[0].done);
