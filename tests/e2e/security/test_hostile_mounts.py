@@ -174,7 +174,8 @@ def test_namespace_keeps_its_mount_points():
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': namespace, 'TaskGroups': [{'Name': 'g', 'Tasks': tasks}]}})
 
         def list_states():
-            return [task['State'] for task in agent.get(f'/v1/job/j/allocations?namespace={namespace}')[0]['TaskStates'].values()]
+            allocs = agent.get(f'/v1/job/j/allocations?namespace={namespace}')
+            return [task['State'] for alloc in allocs for task in (alloc['TaskStates'] or {}).values()]
         agent.until(lambda: list_states() == ['running'] * count, f'the tasks of {namespace}', 240)
     submit('greedy', 32)
     submit('default', 1)
