@@ -367,12 +367,8 @@ def test_release_waits_for_a_purged_controller():
     agent.until(lambda: plugin_is_healthy(agent), 'a healthy storage plugin')
     volume_create(agent, 'db')
     job_run(agent, 'app', 'db', 'exec sleep 600', type_='service')
-    node = agent.get('/v1/nodes')[0]['ID']
-    agent.cli('job', 'stop', '-purge', '-detach', 'controller')
-    # If this report crossed the next purge, it would add the plugin again.
-    agent.until(lambda: not any(info['Healthy'] for info in (agent.get(f'/v1/node/{node}')['CSIControllerPlugins'] or {}).values()),
-                'the report of the stopped controller')
-    agent.cli('job', 'stop', '-purge', '-detach', 'node')
+    for kind in 'controller', 'node':
+        agent.cli('job', 'stop', '-purge', '-detach', kind)
     agent.until(lambda: not agent.get('/v1/plugins?type=csi'), 'the removal of the plugin')
     plugin_submit(agent, 'raw_exec', 'node')
     agent.until(lambda: agent.get('/v1/plugin/csi/folders')['NodesHealthy'], 'the node plugin')
