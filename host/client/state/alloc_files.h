@@ -76,7 +76,7 @@ typedef void alloc_file_cb(struct alloc_file *file, void *arg);
 
 struct alloc_read;
 /* Opens a file with the flags of alloc_open_file(), and reads it unless they have O_PATH.
- * The result is valid until `done` is called or the read is canceled. */
+ * The returned handle is valid until `done` is called or the read is canceled. */
 struct alloc_read *alloc_read_start(struct alloc_runner *alloc, const char *path,
                                     int flags, size_t size_max, alloc_file_cb *done,
                                     void *arg);
