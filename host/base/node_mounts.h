@@ -15,6 +15,8 @@
 
 /* The launcher's mount points for containers are below <allocation>.mounts. */
 #define NM_MOUNTS_SUFFIX ".mounts"
+/* For an agent without root, the read-only ones are below this folder and its user ID. */
+#define NM_READ_ONLY_MOUNTS "/var/lib/nomad-mounts"
 
 struct nm_mounts {
     struct nm_mount_row *v;

@@ -11,9 +11,7 @@
 #include "base/resolve.h"
 #include "launcher/serve.h"
 
-/* The strings and the numbers of a request; see struct launcher_bind. */
-enum { BIND_FOLDER, BIND_PATH, BIND_TARGET };
-enum { BIND_IS_FIXED };
+enum { BIND_IS_FIXED }; /* the numbers of a request */
 
 /* Opens a path below a folder, and follows the links that stay below this folder. */
 static int bind_open_source(int folder, const char *path)
@@ -24,7 +22,7 @@ static int bind_open_source(int folder, const char *path)
     return source == -ENOENT ? beneath_mkdir(folder, path, 0) : source;
 }
 
-static int bind_attach(int tree, bool is_folder, int folder, const char *name)
+int bind_attach(int tree, bool is_folder, int folder, const char *name)
 {
     _cleanup_close_ int target = -1;
 
@@ -79,9 +77,8 @@ static int bind_protect_target(const struct launcher_state *launcher,
     return beneath_chmod(to, launcher->policy ? 0750 : 0700);
 }
 
-/* Returns a descriptor of the folder of a mount point, which has no entry *ret_name. */
-static int bind_prepare_target(const struct launcher_state *launcher,
-                               const struct op_request *request, const char **ret_name)
+int bind_prepare_target(const struct launcher_state *launcher,
+                        const struct op_request *request, const char **ret_name)
 {
     const char *target = request->v[BIND_TARGET];
     int folder = beneath_parent(launcher->alloc_dir, target, false, ret_name);
@@ -157,7 +154,9 @@ int op_unbind(struct launcher_state *launcher, const struct op_request *request,
 
     parent = beneath_parent(launcher->alloc_dir, path, false, &name);
     code = parent < 0 ? parent : tree_remove(parent, name, true);
-    if (code < 0 && code != -ENOENT)
+    if (code == 0 || code == -ENOENT)
+        code = read_only_remove(launcher, path);
+    if (code < 0)
         return nm_fail(reterr, code, "cannot remove '%s': %s", path, nm_code_text(code));
     return 0;
 }

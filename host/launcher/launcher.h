@@ -199,6 +199,12 @@ struct launcher_bind {
 };
 void launcher_bind(struct launcher *launcher, const struct launcher_bind *bind,
                    launcher_cb *cb, void *arg);
+/* Mounts the absolute `bind->path` read-only, so that no copy of the mount can become
+ * writable. `bind->folder` is the folder of the allocation, and `bind->target` has three
+ * names. Fails with -ENOTSUP if the launcher may not mount. Returns the absolute path of
+ * the future mount, which the caller frees. */
+char *launcher_bind_read_only(struct launcher *launcher, const struct launcher_bind *bind,
+                              launcher_cb *cb, void *arg);
 /* Deletes a folder with such mount points before the next request begins. Succeeds if the
  * folder does not exist. */
 void launcher_unbind(struct launcher *launcher, const char *folder, launcher_cb *cb,

@@ -33,6 +33,9 @@ enum op_files {
 };
 enum op_files frame_get_op_files(unsigned op);
 
+/* The name of a read-only mount in its folder, which restricts the access to it. */
+#define LAUNCHER_READ_ONLY_NAME "source"
+
 /* flags in v[1] of a run */
 enum { RUN_NETWORK = 1, RUN_OPEN = 2 };
 /* Flag of a run whose last string is the user of the program. */

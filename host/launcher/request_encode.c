@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes the agent's requests to the launcher (launcher.h) as frames. */
+#include <unistd.h>
+
+#include "base/node_mounts.h"
 #include "executor/executor.h"
 #include "launcher/request.h"
 
@@ -253,15 +256,34 @@ void launcher_remove_volume(struct launcher *launcher, const char *volumes_dir,
     request_send_paths(launcher, OP_VOLUME_REMOVE, name, volumes_dir, 0, 0, cb, arg);
 }
 
-void launcher_bind(struct launcher *launcher, const struct launcher_bind *bind,
-                   launcher_cb *cb, void *arg)
+static void request_send_bind(struct launcher *launcher, enum launcher_op op,
+                              const struct launcher_bind *bind, launcher_cb *cb,
+                              void *arg)
 {
-    struct request_builder request = { .f = { .op = OP_BIND, .v = { bind->is_fixed } } };
+    struct request_builder request = { .f = { .op = (uint16_t)op,
+                                              .v = { bind->is_fixed } } };
 
     request_add_string(&request, bind->folder);
     request_add_string(&request, bind->path);
     request_add_string(&request, bind->target);
     request_send(launcher, &request, NULL, 0, NULL, 0, cb, arg);
+}
+
+void launcher_bind(struct launcher *launcher, const struct launcher_bind *bind,
+                   launcher_cb *cb, void *arg)
+{
+    request_send_bind(launcher, OP_BIND, bind, cb, arg);
+}
+
+char *launcher_bind_read_only(struct launcher *launcher, const struct launcher_bind *bind,
+                              launcher_cb *cb, void *arg)
+{
+    request_send_bind(launcher, OP_BIND_READ_ONLY, bind, cb, arg);
+    if (getuid() == 0)
+        return nm_asprintf("%s/%s/" LAUNCHER_READ_ONLY_NAME, launcher->o.alloc_dir,
+                           bind->target);
+    return nm_asprintf(NM_READ_ONLY_MOUNTS "/%u/%s/" LAUNCHER_READ_ONLY_NAME, getuid(),
+                       bind->target);
 }
 
 void launcher_unbind(struct launcher *launcher, const char *folder, launcher_cb *cb,

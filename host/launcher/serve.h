@@ -293,8 +293,18 @@ int op_volume_create(struct launcher_state *launcher, const struct op_request *r
                      struct nm_error *error);
 int op_volume_remove(struct launcher_state *launcher, const struct op_request *request,
                      struct nm_error *error);
+enum { BIND_FOLDER, BIND_PATH, BIND_TARGET }; /* the strings of struct launcher_bind */
+/* Returns a descriptor of the folder of a mount point, which has no entry *ret_name. */
+int bind_prepare_target(const struct launcher_state *launcher,
+                        const struct op_request *request, const char **ret_name);
+/* Creates the file or folder `name`, and attaches a detached mount to it. */
+int bind_attach(int tree, bool is_folder, int folder, const char *name);
 int op_bind(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *reterr);
+int op_bind_read_only(struct launcher_state *launcher, const struct op_request *request,
+                      struct nm_error *reterr);
+/* Removes the read-only mounts for a path of OP_UNBIND that are outside of alloc_dir. */
+int read_only_remove(const struct launcher_state *launcher, const char *path);
 int op_unbind(struct launcher_state *launcher, const struct op_request *request,
               struct nm_error *reterr);
 int op_disk(struct launcher_state *launcher, const struct op_request *request,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests and removes the mount points that drivers give to container engines: the
- * agent's side of the service mount_point (nomad/driver.h).
+ * agent's side of the services mount_point and read_only_mount (nomad/driver.h).
  *
  * The mount points of a start are <alloc_dir>/<allocation>.mounts/<task ID>/<number>.
  * They lie outside of the allocation's folder, so neither tasks nor the API see them. */
@@ -103,7 +103,11 @@ void mount_point_request(struct plugin *plugin, uint64_t id,
         supervise_fail(plugin, id, -ESRCH, "the task has exited");
         return;
     }
-    if (!source_parse(task, source->path, arena, &bind)) {
+    if (source->is_read_only) {
+        bind.folder = task_get_alloc_folder(task);
+        bind.path = source->path;
+    }
+    if (!bind.folder && !source_parse(task, source->path, arena, &bind)) {
         supervise_fail(plugin, id, -EXDEV, "the path is outside of the folders of tasks");
         return;
     }
@@ -128,8 +132,13 @@ void mount_point_request(struct plugin *plugin, uint64_t id,
     request->plugin = plugin;
     request->link = plugin->link;
     request->id = id;
-    request->path = nm_asprintf("%s/%s", plugin->all->alloc_dir, bind.target);
     nm_list_add(&plugin->all->mount_requests, &request->item);
+    if (source->is_read_only) {
+        request->path = launcher_bind_read_only(plugin->all->launcher, &bind,
+                                                mount_request_on_answer, request);
+        return;
+    }
+    request->path = nm_asprintf("%s/%s", plugin->all->alloc_dir, bind.target);
     launcher_bind(plugin->all->launcher, &bind, mount_request_on_answer, request);
 }
 

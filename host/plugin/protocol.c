@@ -88,7 +88,7 @@ ROWS(pw_plugin, R(pw_plugin, protocol), R(pw_plugin, kind), R(pw_plugin, abi_maj
 ROWS(pw_line, R(pw_line, task), R(pw_line, text), R(pw_line, severity));
 ROWS(pw_exited, R(pw_exited, task), SUB(pw_exited, exit, nomad_exit));
 ROWS(pw_state, R(pw_state, task), BYTES(pw_state, state));
-ROWS(pw_mount, R(pw_mount, task), R(pw_mount, path));
+ROWS(pw_mount, R(pw_mount, task), R(pw_mount, path), R(pw_mount, is_read_only));
 ROWS(pw_proc, R(pw_proc, task), R(pw_proc, signal), R(pw_proc, pid), R(pw_proc, started),
      R(pw_proc, timeout));
 ROWS(pw_external, R(pw_external, node_ids), R(pw_external, alloc_ids),

@@ -144,6 +144,7 @@ struct pw_state {
 };
 struct pw_mount {
     const char *task, *path;
+    bool is_read_only;
 };
 struct pw_proc {
     const char *task, *signal;

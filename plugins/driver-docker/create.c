@@ -199,7 +199,7 @@ static int group_volume_add(struct nomad_task *task, const struct config *config
         engine_get_propagation(mount, config->privileged, &config->cap_add);
     struct engine_rights rights = task_get_rights(task, config);
     char options[32], source[PATH_MAX];
-    int code = engine_get_source(task, mount->host_path, source);
+    int code = engine_get_volume_source(task, mount, rights.is_untrusted, source);
     json_t *object;
 
     if (code < 0)
@@ -837,7 +837,6 @@ static int log_driver_check_identity(struct nomad_task *task, const char *log_dr
 json_t *container_json(struct nomad_task *task, const struct config *config,
                        const char *image_id)
 {
-    const struct settings *settings = task->instance->config;
     json_t *body = json_object(), *host = json_object();
     struct engine_rights rights = task_get_rights(task, config);
     int r = rights_check_config(task, &rights, &config_schema, config);
@@ -854,9 +853,6 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = log_driver_check_identity(task, rights.log_driver);
     if (r == 0 && !engine_has_recursive_read_only(task->instance))
         r = rights_check_read_only(task, &rights, job_can_mount_host(task));
-    if (r == 0 && rights.is_untrusted && !settings->allow_unconfined &&
-        !job_can_mount_host(task))
-        r = rights_require_read_only_sources(task, false);
     if (r == 0)
         r = body_set_mounts(task, config, host);
     if (r == 0 && rights.is_untrusted && !job_can_mount_host(task))

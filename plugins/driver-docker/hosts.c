@@ -5,7 +5,9 @@
  * The mount itself must be read-only, because links can move it to any path. The engine
  * omits its writable mount if the request has one at /etc/hosts. The path of its file
  * contains the ID of the container, which is unknown until the engine has answered the
- * request. So the source is a link in the plugin's folder, which is created later. */
+ * request. So the source is a link in the plugin's folder, which is created later. It
+ * leads into a read-only mount of the folder in which the engine will write the file. */
+#include <fnmatch.h>
 #include <unistd.h>
 
 #include "docker.h"
@@ -25,9 +27,8 @@ static json_t *hosts_bind_new(const struct nomad_task *task)
     char link[PATH_MAX];
 
     hosts_link_format(task, link);
-    /* The engine sets the SELinux label of its file only for its own mount, or for "z".
-     */
-    return json_sprintf("%s:" HOSTS_TARGET ":ro,z", link);
+    /* The SELinux policy for containers lets them read this file without a new label. */
+    return json_sprintf("%s:" HOSTS_TARGET ":ro", link);
 }
 
 static bool target_is_hosts(const char *target, size_t length)
@@ -110,6 +111,23 @@ static int hosts_find_file(struct nomad_task *task, const char *network_mode,
     return code;
 }
 
+/* Replaces the path of a file of the engine by one that cannot become writable. The file
+ * of a joined container can also be such a path already, or belong to the job. */
+static int hosts_protect_file(struct nomad_task *task, char file[static PATH_MAX])
+{
+    char folder[PATH_MAX], mount[PATH_MAX - sizeof "/hosts"];
+    int code;
+
+    if (fnmatch("/*/containers/*/hosts", file, 0) != 0 || strstr(file, ".mounts/"))
+        return 0;
+    snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(file, '/') - file), file);
+    code = task->host->driver->read_only_mount(task, folder, mount, sizeof mount);
+    if (code == 0)
+        snprintf(file, PATH_MAX, "%s/hosts", mount);
+    /* An agent in a container cannot mount, or does not see the files of the engine. */
+    return code == -ENOTSUP || code == -ENOENT ? 0 : code;
+}
+
 int hosts_link_create(struct nomad_task *task, const json_t *host, const char *id)
 {
     char link[PATH_MAX], file[PATH_MAX];
@@ -118,6 +136,8 @@ int hosts_link_create(struct nomad_task *task, const json_t *host, const char *i
     if (!hosts_is_protected(task, host))
         return 0;
     code = hosts_find_file(task, json_text(host, "NetworkMode"), id, file);
+    if (code == 0)
+        code = hosts_protect_file(task, file);
     if (code < 0)
         return code;
     hosts_link_remove(task);

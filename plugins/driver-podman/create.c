@@ -227,13 +227,14 @@ static int body_set_mounts(struct nomad_task *task, const struct config *config,
         const struct nomad_mount *mount = task->mounts.v[i];
         const char *propagation =
             engine_get_propagation(mount, config->privileged, &config->cap_add);
-        char options[32];
+        char options[32], source[PATH_MAX];
 
         snprintf(options, sizeof options, "%s,%s", mount->readonly ? "ro" : "rw",
                  propagation ? propagation : "rprivate");
-        code =
-            mounts_add_host_path(task, list, mount->host_path, mount->task_path, options,
-                                 mount->selinux_label ? mount->selinux_label : "");
+        code = engine_get_volume_source(task, mount, !task_is_trusted(task), source);
+        if (code == 0)
+            mounts_add_bind(list, source, mount->task_path, options,
+                            mount->selinux_label ? mount->selinux_label : "");
     }
     for (uint32_t i = 0; i < config->tmpfs.n; i++)
         json_array_append_new(list,
@@ -516,9 +517,6 @@ json_t *container_json(struct nomad_task *task, const char *image)
     if (r == 0)
         r = rights_check_read_only(task, &rights,
                                    settings->volumes && settings->volumes->enabled);
-    if (r == 0 && !task_is_trusted(task) && !settings->allow_unconfined &&
-        !(settings->volumes && settings->volumes->enabled))
-        r = rights_require_read_only_sources(task, true);
     if (r == 0)
         limits_set_cpu(task, config, limits);
     r = r < 0 ? r : body_set_logging(task, config, body);

@@ -409,6 +409,7 @@ static const struct nomad_driver_host driver_host = {
     .exec_run = host_exec_run,
     .exec_stats = host_exec_stats,
     .mount_point = host_mount_point,
+    .read_only_mount = host_mount_point,
 };
 
 /* ---- secrets ----------------------------------------------------------------------- */

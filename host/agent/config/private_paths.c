@@ -54,6 +54,7 @@ static const char *const usual_folders[] = {
     "/etc/nomad.d/",
     "/etc/systemd/system/nomad.service.d/",
     "/var/lib/nomad-launcher/",
+    "/var/lib/nomad-mounts/",
 };
 
 struct path_search {

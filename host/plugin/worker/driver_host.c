@@ -120,12 +120,12 @@ static int service_save(struct nomad_task *task)
 }
 
 /* ---- mount points ------------------------------------------------------------------ */
-static int service_mount_point(struct nomad_task *task, const char *path, char *ret_path,
-                               size_t size)
+static int mount_point_call(struct nomad_task *task, const char *path, bool is_read_only,
+                            char *ret_path, size_t size)
 {
     struct worker_task *own = NM_CONTAINER(task, struct worker_task, t);
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    struct pw_mount source = { task->id, path }, *point;
+    struct pw_mount source = { task->id, path, is_read_only }, *point;
     int code = worker_call_agent(own->worker, PW_MOUNT, &pw_mount_schema, &source,
                                  &pw_mount_schema, arena, &point);
 
@@ -135,6 +135,18 @@ static int service_mount_point(struct nomad_task *task, const char *path, char *
         return reason_set(-ENAMETOOLONG, "the path of the mount point is too long");
     nm_strings_push(own->arena, &own->mount_points, ret_path);
     return 0;
+}
+
+static int service_mount_point(struct nomad_task *task, const char *path, char *ret_path,
+                               size_t size)
+{
+    return mount_point_call(task, path, false, ret_path, size);
+}
+
+static int service_read_only_mount(struct nomad_task *task, const char *path,
+                                   char *ret_path, size_t size)
+{
+    return mount_point_call(task, path, true, ret_path, size);
 }
 
 bool worker_task_has_replaced_mount(const struct worker_task *task)
@@ -274,6 +286,7 @@ void driver_host_fill(struct worker *worker)
         .exec_run = service_exec_run,
         .exec_stats = service_exec_stats,
         .mount_point = service_mount_point,
+        .read_only_mount = service_read_only_mount,
     };
 
     worker->host.driver = &services;

@@ -376,6 +376,7 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         [OP_VOLUME_CREATE] = { op_volume_create, 3, CHILD },
         [OP_VOLUME_REMOVE] = { op_volume_remove, 2, CHILD },
         [OP_BIND] = { op_bind, 3, CHILD },
+        [OP_BIND_READ_ONLY] = { op_bind_read_only, 3, CHILD },
         [OP_UNBIND] = { op_unbind, 1, CHILD },
         [OP_LISTEN] = { op_listen, 1, CHILD },
         [OP_NETNS] = { op_netns, 1, CHILD },

@@ -157,6 +157,10 @@ bool engine_is_dry_run(const struct nomad_task *task);
  * task->local_dir. Never give the engine the path itself. */
 int engine_get_source(struct nomad_task *task, const char *host_path,
                       char ret_source[static PATH_MAX]);
+/* Does the same for a volume of the group. If `is_untrusted`, the source of a read-only
+ * volume is read-only itself. */
+int engine_get_volume_source(struct nomad_task *task, const struct nomad_mount *mount,
+                             bool is_untrusted, char ret_source[static PATH_MAX]);
 /* Does the same for the source of a mount in a job. Sources outside the folders of tasks
  * are rejected unless the operator has enabled volumes. `options` contains the
  * propagation mode, such as "ro,rshared", or is NULL. */

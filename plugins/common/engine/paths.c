@@ -100,6 +100,27 @@ int engine_get_source(struct nomad_task *task, const char *host_path,
     return in_alloc ? path_get_mount_point(task, in_alloc, ret_source) : code;
 }
 
+int engine_get_volume_source(struct nomad_task *task, const struct nomad_mount *mount,
+                             bool is_untrusted, char ret_source[static PATH_MAX])
+{
+    char path[PATH_MAX];
+    int code = path_make_absolute(task, mount->host_path, path);
+
+    if (code < 0)
+        return code;
+    if (!is_untrusted || !mount->readonly || engine_is_dry_run(task) ||
+        path_strip_alloc_dir(task, path))
+        return engine_get_source(task, path, ret_source);
+    code = task->host->driver->read_only_mount(task, path, ret_source, PATH_MAX);
+    if (code != -ENOTSUP)
+        return code;
+    return nomad_fail(task, -EPERM,
+                      "the agent lacks the permission to protect the read-only volume "
+                      "'%s' with a mount: install it as a package, or list \"%s\" in "
+                      "old_runtime_namespaces of the agent's plugin \"%s\"",
+                      path, task->ns, nomad_plugin.name);
+}
+
 /* Returns true if a list such as "ro,z" has only options that name no further path and
  * remove no restriction. Engines also know options such as "upperdir=PATH" and "suid".
  * With "shared", the other mounts of the container would appear on the node. With "U",

@@ -3,13 +3,10 @@
 
 #include <errno.h>
 #include <fnmatch.h>
-#include <fcntl.h>
 #include <mntent.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/cloud/node_identity.h"
 #include "common/engine/destination.h"
@@ -262,62 +259,6 @@ int rights_check_read_only(struct nomad_task *task, const struct engine_rights *
             code = folder_check_read_only(task, mount->host_path);
     }
     return code;
-}
-
-/* Returns true if the node's mount of a path is read-only, or its whole file system. */
-static bool path_is_read_only(const char *path, bool needs_file_system)
-{
-    char *line = NULL;
-    size_t capacity = 0;
-    bool is_read_only = false;
-    struct statx status;
-    FILE *table;
-
-    if (statx(AT_FDCWD, path, 0, STATX_MNT_ID, &status) < 0 ||
-        !(status.stx_mask & STATX_MNT_ID) ||
-        !(table = fopen("/proc/self/mountinfo", "re")))
-        return false;
-    while (getline(&line, &capacity, table) > 0) {
-        char of_mount[3] = "";
-        unsigned long long id;
-
-        if (sscanf(line, "%llu %*s %*s %*s %*s %2s", &id, of_mount) != 2 ||
-            id != status.stx_mnt_id)
-            continue;
-        /* The options of the file system are the last field; see proc_pid_mountinfo(5).
-         */
-        is_read_only = text_has_prefix(strrchr(line, ' '), " ro") ||
-                       (!needs_file_system && !strcmp(of_mount, "ro"));
-        break;
-    }
-    free(line);
-    fclose(table);
-    return is_read_only;
-}
-
-int rights_require_read_only_sources(struct nomad_task *task, bool needs_file_system)
-{
-    for (uint32_t i = 0; i < task->mounts.n; i++) {
-        const struct nomad_mount *mount = task->mounts.v[i];
-        const char *path = mount->host_path;
-        int code;
-
-        if (!mount->readonly || !*path ||
-            (engine_is_dry_run(task) ? path_can_hang(path, NULL) || access(path, F_OK) < 0
-                                     : text_has_prefix(path, task->alloc_dir)))
-            continue;
-        if (!path_is_read_only(path, needs_file_system))
-            return nomad_fail(task, -EPERM,
-                              "the volume '%s' is read-only, but the node can write it: "
-                              "put it on a read-only %s, or set allow_unconfined of the "
-                              "agent's plugin \"%s\"",
-                              path, needs_file_system ? "file system" : "mount",
-                              nomad_plugin.name);
-        code = folder_check_read_only(task, path);
-        if (code < 0)
-            return code;
-    }
-    return 0;
 }
 
 int rights_check_archive(struct nomad_task *task, bool hardened,

@@ -129,11 +129,6 @@ const char *rights_get_gpus(const struct nomad_task *task,
  * mount of a volume. */
 int rights_check_read_only(struct nomad_task *task, const struct engine_rights *rights,
                            bool volumes_enabled);
-/* Fails unless the node itself protects each read-only volume of an untrusted task. The
- * protection must not depend on paths in the container, which other tasks can change.
- * `needs_file_system`: a read-only mount does not suffice, because the engine sets "rw".
- */
-int rights_require_read_only_sources(struct nomad_task *task, bool needs_file_system);
 /* Returns a new object with the sysctls that a probe can try: each has no effect outside
  * of a container, and the same valid values in all containers. `sysctls` can be NULL. */
 json_t *rights_select_probed_sysctls(json_t *sysctls);

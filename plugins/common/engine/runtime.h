@@ -14,8 +14,7 @@
 #define RUNTIME_UNCONFINED_DOC                                                           \
     "Accept that root in containers can harm the node: the engine lacks AppArmor and "   \
     "SELinux, or /dev/null is not read-only. Otherwise "                                 \
-    "old_runtime_namespaces applies to the engine. Also accept read-only volumes that "  \
-    "the node can write."
+    "old_runtime_namespaces applies to the engine."
 
 /* The defects of an engine with their remedies; "": none is known. */
 struct runtime_defects {

@@ -7,6 +7,7 @@ import fcntl
 import json
 import os
 import pathlib
+import pwd
 import re
 import select
 import signal
@@ -21,7 +22,6 @@ import pytest
 from lib import Agent, Failure, check_contains, check_equal
 from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
-from lib.installed import UNCONFINED_ENGINES
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry, digest
 from lib.script_jobs import folder_serve
@@ -879,24 +879,40 @@ def test_container_keeps_its_own_device_files(driver):
         check_equal(node.engine.run_client('ps', '-q'), containers)
 
 
-def test_read_only_volume_needs_a_read_only_source():
-    """With userns-remap, the engine needs no allow_unconfined."""
-    for name in 'subuid', 'subgid':
-        pathlib.Path('/etc', name).write_text('daemon:500000:65536\n')
-    engine = Engine()
-    (engine.dir / 'daemon.json').write_text('{"userns-remap": "daemon"}')
-    engine.start().create_image('web:1')
-    subprocess.run('mkdir -p /srv/open /srv/closed; echo text >/srv/open/file; mount --bind -o ro /srv/open /srv/closed', shell=True, check=True)
-    volumes = ''.join(f'host_volume "{name}" {{\n path = "/srv/{name}"\n read_only = true\n}}\n' for name in ('open', 'closed'))
-    agent = Agent(config=f'client {{\n{volumes}}}')
-    settings = agent.etc / 'sandbox.hcl'
-    settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
-    agent.start().put('/v1/namespace/team', {'Name': 'team'})
-    for namespace, name, expected in ('team', 'open', 'put it on a read-only mount'), ('team', 'closed', SUCCESS), ('default', 'open', SUCCESS):
-        job_submit(agent, name, f'image = "web:1"\n network_mode = "none"\n{shell("busybox grep -q text /v/file")}', driver='docker',
-                   namespace=namespace, group=f'volume "v" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}',
-                   task='volume_mount {\n volume = "v"\n destination = "/v"\n}')
-        check_contains(job_events(agent, name, namespace), expected)
+def mount_check_locked(path):
+    """Not even root can write through a copy of the mount."""
+    script = f'mount --rbind {path} /mnt && ! mount -o remount,bind,rw /mnt && ! touch /mnt/new'
+    subprocess.run(['unshare', '--mount', 'sh', '-c', script], check=True)
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_read_only_volume_has_a_read_only_source(driver):
+    def can_read(user, path):
+        return subprocess.run(['cat', path], user=user, group=pwd.getpwnam(user).pw_gid, extra_groups=[], capture_output=True).returncode == 0
+
+    subprocess.run('mkdir -p /srv/open /srv/closed/volume; echo text | tee /srv/file /srv/open/file /srv/closed/volume/file', shell=True, check=True)
+    engine = (Engine if driver == 'docker' else Podman)().start()
+    paths = {'open': '/srv/open', 'closed': '/srv/closed/volume', 'file': '/srv/file'}
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "{path}"\n}}\n' for name, path in paths.items())
+    agent = Agent(config=f'client {{\n{volumes}}}\nplugin "{driver}" {{\n config {{\n allow_unconfined = true\n allow_registries = ["127.0.0.1:*"]\n}}\n}}').start()
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    subprocess.run('chown nomad /srv/closed; chmod 700 /srv/closed', shell=True, check=True)
+    config = f'image = "{Registry().add_image("plain")}"\n network_mode = "none"\n' + ('auth { tls_verify = false }\n' if driver == 'podman' else '')
+    script = 'busybox grep -h text /open/file /closed/file /file > /alloc/seen; exec sleep 600'
+    job_submit(agent, 'j', config + shell(script), driver=driver, namespace='team',
+               group=''.join(f'volume "{name}" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}\n' for name in paths),
+               task='kill_timeout = "1s"\n' + ''.join(f'volume_mount {{\n volume = "{name}"\n destination = "/{name}"\n}}\n' for name in paths))
+    agent.until(lambda: [path.read_text() for path in agent.data.glob('alloc/*/alloc/seen')] == ['text\n' * 3], 'the contents of the volumes')
+    mounts = json.loads(engine.run_client('inspect', '--format', '{{json .Mounts}}', engine.run_client('ps', '-q').strip()))
+    sources = {mount['Destination']: mount['Source'] for mount in mounts}
+    for name in 'open', 'closed':
+        mount_check_locked(sources['/' + name])
+    assert can_read('daemon', sources['/open'] + '/file')
+    assert can_read('nomad', sources['/closed'] + '/file') and not can_read('daemon', sources['/closed'] + '/file')
+    agent.stop()
+    agent.start().cli('job', 'stop', '-detach', '-namespace=team', 'j')
+    agent.until(lambda: '/nomad-mounts/' not in pathlib.Path('/proc/mounts').read_text(), 'the removal of the mounts')
+    check_equal([pathlib.Path(paths[name], 'file').read_text() for name in ('open', 'closed')], ['text\n'] * 2)
 
 
 def test_update_needs_a_network_that_remapped_docker_can_join():
@@ -1003,6 +1019,15 @@ def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
         config = f'image = "{image}"\n extra_hosts = ["db:10.0.0.1"]\n {mounts}\n' + shell(f'busybox grep -q db /etc/hosts && {script}')
         job_submit(agent, name, config, driver='docker', namespace=namespace, task=own_file)
         check_contains(job_events(agent, name, namespace), SUCCESS)
+
+
+def test_hosts_file_of_docker_has_a_read_only_source():
+    (_, agent), image = hosts_node(), Registry().add_image('plain')
+    job_submit(agent, 'j', f'image = "{image}"\n' + shell('busybox cp /etc/hosts /alloc/seen; exec sleep 600'), driver='docker', namespace='team')
+    agent.until(lambda: any('localhost' in path.read_text() for path in agent.data.glob('alloc/*/alloc/seen')), 'the start')
+    link, = agent.data.glob('**/plugins/docker/hosts-*')
+    mount_check_locked(link.resolve().parent)
+    assert subprocess.run(['stat', link.resolve()], user='nomad', group='nomad', extra_groups=[], capture_output=True).returncode != 0
 
 
 @pytest.mark.parametrize('mode', ['bridge', 'container:owner-${NOMAD_ALLOC_ID}'], ids=['own', 'joined'])

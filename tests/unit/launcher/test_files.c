@@ -93,6 +93,45 @@ static void mount_points_keep_their_source(void **state)
     assert_string_equal(alloc_file_text(fixture, "a1/web/local/old/file"), "own");
 }
 
+static void read_only_request(struct launcher *launcher, const char *source,
+                              const char *target, launcher_cb *cb, void *arg)
+{
+    struct launcher_bind bind = { .folder = "a1", .path = source, .target = target };
+
+    free(launcher_bind_read_only(launcher, &bind, cb, arg));
+}
+#define launcher_read_only read_only_request
+
+/* Without root, this case tests the refusal. */
+static void read_only_mount_includes_the_mounts_below_it(void **state)
+{
+    static const char *const invalid[] = { "a1.mounts/t", "a1.mounts/t/0/source/x",
+                                           "./a1.mounts/t", "a1.mounts//t",
+                                           "a1.mounts/../x" };
+    struct fixture *fixture = *state;
+    _cleanup_free_ char *source = nm_asprintf("%s/a1/volume", fixture->alloc);
+    _cleanup_free_ char *below =
+        nm_asprintf("%s/a1.mounts/t/0/source/inner/new", fixture->alloc);
+    struct launcher_bind inner = { "a1/web", "local", "a1/volume/inner", true };
+
+    REQUEST_OK(fixture, write, "a1/web/local/file", "own", 3, 0644, "");
+    REQUEST_OK(fixture, bind, &inner);
+    for (size_t i = 0; i < NM_COUNT(invalid); i++)
+        assert_int_equal(REQUEST(fixture, read_only, source, invalid[i]), -EINVAL);
+    for (int repeat = 0; repeat < 2; repeat++)
+        assert_int_equal(REQUEST(fixture, read_only, source, "a1.mounts/t/0"),
+                         geteuid() == 0 ? 0 : -ENOTSUP);
+    if (geteuid() == 0) {
+        assert_string_equal(alloc_file_text(fixture, "a1.mounts/t/0/source/inner/file"),
+                            "own");
+        assert_true(mkdir(below, 0700) < 0 && errno == EROFS);
+    }
+    REQUEST_OK(fixture, unbind, "a1.mounts");
+    assert_int_equal(alloc_file_mode(fixture, "a1.mounts"), 0);
+    assert_string_equal(alloc_file_text(fixture, "a1/volume/inner/file"), "own");
+    REQUEST_OK(fixture, unbind, "a1/volume");
+}
+
 /* A descriptor of a subfolder would stay usable after its parent is closed. */
 static void folder_of_mount_points_is_closed_first(void **state)
 {
@@ -625,6 +664,7 @@ int main(int argc, char **argv)
 #define FIXTURE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         FIXTURE_TEST(files_are_written_and_moved),
         FIXTURE_TEST(mount_points_keep_their_source),
+        FIXTURE_TEST(read_only_mount_includes_the_mounts_below_it),
         FIXTURE_TEST(folder_of_mount_points_is_closed_first),
         FIXTURE_TEST(folders_are_merged),
         FIXTURE_TEST(one_request_creates_all_folders),
