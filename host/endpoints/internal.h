@@ -49,6 +49,7 @@ struct endpoints_methods {
     struct nm_list calls;  /* unanswered calls, struct endpoint_call */
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */
     struct query_answers *answers;       /* answers that several calls share (query.c) */
+    struct read_turns *read_turns;       /* owned by query.c */
     struct ingress_views *ingress_views; /* owned by rpc_ingress.c */
     struct ingress_cache ingress_cache;  /* owned by rpc_ingress.c */
     struct ingress_drains *ingress_drains;     /* owned by rpc_ingress_drain.c */
@@ -115,7 +116,7 @@ struct endpoint_call {
     struct nm_list node;
     struct nm_timer timer;
     struct nm_list paused;    /* link of methods.paused, or of the method's own list */
-    void (*retry)(void *arg); /* runs at the end of endpoint_wait_until_ready() */
+    void (*retry)(void *arg); /* runs when the call leaves that list */
     bool waiting, answered;
     bool was_forwarded; /* another server forwarded the call to this one */
     struct forward_request
@@ -257,6 +258,13 @@ void query_free(struct server *server);
 /* Drops the shared answer that the call builds, if any. Its readers run again. */
 void query_cancel(struct endpoint_call *call);
 
+/* ---- time for reads (read_turns.c) ------------------------------------------------- */
+struct read_turns *read_turns_new(struct nm_env *env);
+void read_turns_free(struct read_turns *turns);
+/* Calls run(call) now if reads have time left, and otherwise at the caller's turn in a
+ * later loop iteration. */
+void read_turns_run(struct endpoint_call *call, void (*run)(void *arg));
+
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
 /* The state of a request that lists objects, with pagination and a filter. The method
  * sets the iterator and the callbacks, and calls endpoint_page_run(). endpoint_page_run()
@@ -285,6 +293,9 @@ struct endpoint_page {
     bool counts;
     /* Completes the answer after the last row of the page was added. Can be NULL. */
     int (*finish)(struct endpoint_page *page, struct nm_error *error);
+    /* If set, it replaces the reading of rows: each call reads at most one row of `it`,
+     * and returns false at the end. It can replace `it` with endpoint_page_set_rows(). */
+    bool (*step)(struct endpoint_page *page);
     /* used by pagination.c */
     struct nm_filter *filter;
     int64_t n;
@@ -295,6 +306,7 @@ struct endpoint_page {
  * iterations. */
 int endpoint_page_run(struct endpoint_page *page, struct nm_error *error);
 int endpoint_page_continue(struct endpoint_page *page, struct nm_error *error);
+void endpoint_page_set_rows(struct endpoint_page *page, struct store_iter rows);
 bool endpoint_ns_is_listed(const struct endpoint_call *call, const char *ns);
 /* Returns the number of locked variables. */
 size_t endpoint_count_locks(const struct server *server);

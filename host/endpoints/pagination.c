@@ -97,7 +97,12 @@ static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
     bool match;
     int r;
 
-    while ((row = store_next(&page->it)) != NULL) {
+    while (page->step && page->step(page)) {
+        page->off = env_mono(server_env(page->call->server)) - began > TURN_NS;
+        if (page->off)
+            return 0;
+    }
+    while (!page->step && (row = store_next(&page->it)) != NULL) {
         r = page_match_row(page, page->filter, row, &listed, &match, error);
         if (r < 0)
             return r;
@@ -120,6 +125,15 @@ static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
         }
     }
     return page->finish ? page->finish(page, error) : 0;
+}
+
+void endpoint_page_set_rows(struct endpoint_page *page, struct store_iter rows)
+{
+    store_iter_release(&page->it);
+    page->it = rows;
+    store_iter_set_transient(&page->it);
+    if (page == page->call->page)
+        store_iter_hold(&page->it);
 }
 
 int endpoint_page_continue(struct endpoint_page *page, struct nm_error *error)

@@ -18,7 +18,8 @@
  *        index can be lower than the index that the client has seen, which shows the
  *        client that the state was replaced.
  *   [Q8] After a wait, a leader confirms that it still leads before it answers.
- *   [Q9] Reads with an index from before a restore do not block, either. */
+ *   [Q9] Reads with an index from before a restore do not block, either.
+ *   [Q10] Each run, and each part of a long list, waits for its turn (read_turns.c). */
 #include "endpoints/call_memory.h"
 
 #include <inttypes.h>
@@ -94,6 +95,7 @@ void query_init(struct server *server)
 
     answers->by_key = nm_map_new();
     endpoint_methods(server)->answers = answers;
+    endpoint_methods(server)->read_turns = read_turns_new(server_env(server));
     server_on_fact(server, query_on_restore, NULL);
 }
 
@@ -101,6 +103,7 @@ void query_free(struct server *server)
 {
     struct query_answers *answers = endpoint_methods(server)->answers;
 
+    read_turns_free(endpoint_methods(server)->read_turns);
     answers_forget(answers);
     env_timer_cancel(server_env(server), &answers->forget);
     nm_map_free(answers->by_key);
@@ -404,7 +407,7 @@ static void query_on_run(struct endpoint_call *call, struct nm_arena *arena)
     query_reply(call);
 }
 
-static void query_continue_page(void *arg)
+static void query_add_page_part(void *arg)
 {
     struct endpoint_call *call = arg;
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_take(&call->part);
@@ -423,17 +426,20 @@ static void query_continue_page(void *arg)
     query_on_run(call, arena);
 }
 
-static void query_run(void *arg)
+static void query_continue_page(void *arg)
+{
+    read_turns_run(arg, query_add_page_part);
+}
+
+static void query_run_in_turn(void *arg)
 {
     struct endpoint_call *call = arg;
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct nm_error error = { 0 };
 
-    nm_list_del(&call->paused);
-    call->arrived_ns =
-        call->arrived_ns ? call->arrived_ns : env_mono(server_env(call->server));
     if (endpoint_leadership_is_unconfirmed(call)) { /* [Q8] */
         call->waiting = true;
+        call->rerun = false;
         endpoint_wait_until_ready(call, INT64_MAX, query_run);
         return;
     }
@@ -462,6 +468,16 @@ static void query_run(void *arg)
     if (call->page)
         query_watch_during_list(call);
     query_on_run(call, arena);
+}
+
+static void query_run(void *arg)
+{
+    struct endpoint_call *call = arg;
+
+    call->arrived_ns =
+        call->arrived_ns ? call->arrived_ns : env_mono(server_env(call->server));
+    call->rerun = true; /* A change or a restore must not start a second run meanwhile. */
+    read_turns_run(call, query_run_in_turn);
 }
 
 void endpoint_read(struct endpoint_call *call, struct nm_query_meta *meta,

@@ -124,8 +124,8 @@ static const char *row_get_id(const struct search_context *context, const void *
     *ret_ns = NULL;
     switch (context->table) {
     case STORE_ALLOCS:
-        *ret_ns = ((const struct nm_alloc *)row)->namespace;
-        return ((const struct nm_alloc *)row)->id;
+        *ret_ns = ((const struct store_alloc *)row)->namespace;
+        return ((const struct store_alloc *)row)->id;
     case STORE_JOBS:
         *ret_ns = ((const struct nm_job *)row)->namespace;
         return ((const struct nm_job *)row)->id;
@@ -223,6 +223,79 @@ static bool search_covers_namespace(const struct endpoint_call *call,
     return !ns || nm_streq(endpoint_ns(call), "*") || nm_streq(endpoint_ns(call), ns);
 }
 
+/* ---- the walk ---------------------------------------------------------------------- */
+
+/* The position of a search, which continues in later loop iterations. */
+struct search_walk {
+    const struct search_context *one;     /* the requested context; NULL: all */
+    const struct search_context *context; /* whose rows are read; NULL: none */
+    size_t next;                          /* index of the next context */
+    const char *prefix;                   /* of the IDs of the rows */
+    /* Begins a context. Returns false if its rows need not be read. */
+    bool (*begin)(struct endpoint_call *call, struct search_walk *walk);
+    /* Returns false if the context has reached its limit. */
+    bool (*visit)(struct endpoint_call *call, struct search_walk *walk, const void *row);
+    nm_int_map *truncations;
+    nomad_strings *matches; /* of a prefix search in this context */
+    struct search_fuzzy *fuzzy;
+    int read_count; /* rows of this context that a fuzzy search has compared */
+};
+
+static bool walk_begin_next_context(struct endpoint_page *page)
+{
+    struct search_walk *walk = page->arg;
+    struct endpoint_call *call = page->call;
+
+    while (walk->next < NM_COUNT(contexts)) {
+        walk->context = &contexts[walk->next++];
+        if (!context_is_requested(call, walk->one, walk->context) ||
+            !context_is_allowed(call, walk->context) || !walk->begin(call, walk))
+            continue;
+        endpoint_page_set_rows(page,
+                               context_scan_rows(call, walk->context, walk->prefix));
+        return true;
+    }
+    return false;
+}
+
+static bool walk_step(struct endpoint_page *page)
+{
+    struct search_walk *walk = page->arg;
+    struct endpoint_call *call = page->call;
+    const void *row;
+
+    if (!walk->context)
+        return walk_begin_next_context(page);
+    /* The record of an allocation suffices, and unpacking it would take much longer. */
+    row = walk->context->table == STORE_ALLOCS ? (const void *)store_next_alloc(&page->it)
+                                               : store_next(&page->it);
+    if (row && walk->visit(call, walk, row))
+        return true;
+    nm_int_map_put(call->arena, walk->truncations, walk->context->name, row != NULL);
+    walk->context = NULL;
+    return true;
+}
+
+static int walk_run(struct endpoint_call *call, const struct search_walk *walk,
+                    int (*finish)(struct endpoint_page *page, struct nm_error *error),
+                    struct nm_error *error)
+{
+    struct endpoint_page page = { .call = call,
+                                  .arg = nm_arena_mem(call->arena, walk, sizeof *walk),
+                                  .step = walk_step,
+                                  .finish = finish,
+                                  .ignores_filter = true,
+                                  .forward = true,
+                                  .counts = true };
+
+    /* The index must not include the writes during the search. */
+    for (size_t i = 0; i < NM_COUNT(contexts); i++)
+        if (context_is_requested(call, walk->one, &contexts[i]) &&
+            context_is_allowed(call, &contexts[i]))
+            endpoint_set_index_of_table(call, contexts[i].table);
+    return endpoint_page_run(&page, error);
+}
+
 /* ---- prefix ------------------------------------------------------------------------ */
 
 static bool text_is_uuid_prefix(const char *text)
@@ -246,35 +319,31 @@ static nomad_strings *matches_add_context(struct endpoint_call *call, nm_strings
     return &v[m->n - 1];
 }
 
-static void prefix_search_context(struct endpoint_call *call,
-                                  const struct search_context *context,
-                                  const char *prefix)
+static bool prefix_begin_context(struct endpoint_call *call, struct search_walk *walk)
 {
     struct nm_search_response *response = call->resp;
-    nomad_strings *out;
-    struct store_iter it;
-    const void *row;
-    bool cut = false;
 
-    endpoint_set_index_of_table(call, context->table);
-    if (context->names == BY_UUID && !text_is_uuid_prefix(prefix))
-        return;
-    out = matches_add_context(call, &response->matches, context->name);
-    it = context_scan_rows(call, context, prefix);
-    store_iter_set_transient(&it);
-    while (!cut && (row = store_next(&it)) != NULL) {
-        const char *ns, *id = row_get_id(context, row, &ns);
+    if (walk->context->names == BY_UUID && !text_is_uuid_prefix(walk->prefix))
+        return false;
+    walk->matches = matches_add_context(call, &response->matches, walk->context->name);
+    return true;
+}
 
-        if (!nm_has_prefix(id, prefix) || !object_is_allowed(call, context, row, ns) ||
-            (context->table != STORE_VARIABLES &&
-             !search_covers_namespace(call, context, ns)))
-            continue;
-        if (out->n == PREFIX_RESULTS)
-            cut = true;
-        else
-            nm_strings_push(call->arena, out, id);
-    }
-    nm_int_map_put(call->arena, &response->truncations, context->name, cut);
+static bool prefix_visit_row(struct endpoint_call *call, struct search_walk *walk,
+                             const void *row)
+{
+    const struct search_context *context = walk->context;
+    const char *ns, *id = row_get_id(context, row, &ns);
+
+    if (!nm_has_prefix(id, walk->prefix) ||
+        (context->table != STORE_VARIABLES &&
+         !search_covers_namespace(call, context, ns)) ||
+        !object_is_allowed(call, context, row, ns))
+        return true;
+    if (walk->matches->n == PREFIX_RESULTS)
+        return false;
+    nm_strings_push(call->arena, walk->matches, id);
+    return true;
 }
 
 static int prefix_search_run(struct endpoint_call *call, struct nm_error *error)
@@ -291,12 +360,13 @@ static int prefix_search_run(struct endpoint_call *call, struct nm_error *error)
         return error->code;
     if (one && !context_is_allowed(call, one))
         return endpoint_denied(error);
-    for (size_t i = 0; i < NM_COUNT(contexts); i++) {
-        if (context_is_requested(call, one, &contexts[i]) &&
-            context_is_allowed(call, &contexts[i]))
-            prefix_search_context(call, &contexts[i], nm_s(in->prefix));
-    }
-    return 0;
+    return walk_run(call,
+                    &(struct search_walk){ .one = one,
+                                           .prefix = nm_s(in->prefix),
+                                           .begin = prefix_begin_context,
+                                           .visit = prefix_visit_row,
+                                           .truncations = &response->truncations },
+                    NULL, error);
 }
 
 static void search_watch(struct endpoint_call *call, struct store_watch *watch)
@@ -442,8 +512,7 @@ static void fuzzy_search_row(struct search_fuzzy *fuzzy,
         fuzzy_search_job(fuzzy, row);
         break;
     case STORE_ALLOCS:
-        fuzzy_match_name(fuzzy, context->name, ((const struct nm_alloc *)row)->name,
-                         scope);
+        fuzzy_match_name(fuzzy, context->name, store_alloc_open(row)->name, scope);
         break;
     case STORE_NODES:
         scope[0] = id;
@@ -479,43 +548,39 @@ static void fuzzy_match_id_prefix(struct search_fuzzy *fuzzy,
                  match);
 }
 
-static void fuzzy_search_context(struct search_fuzzy *fuzzy,
-                                 const struct search_context *context)
+static bool fuzzy_begin_context(struct endpoint_call *call, struct search_walk *walk)
 {
-    struct endpoint_call *call = fuzzy->call;
     struct nm_fuzzy_search_response *response = call->resp;
-    struct store_iter it;
-    const void *row = NULL;
-    const char *ns, *id;
-    int looked = 0;
 
-    if (!context->fuzzy) {
-        nm_list *l = nm_dict_list_at(call->arena, &response->matches, context->name);
+    if (!walk->context->fuzzy) /* encoded as an empty list instead of null */
+        nm_dict_list_at(call->arena, &response->matches, walk->context->name)->v =
+            NM_GET_N(call->arena, 1, void *);
+    walk->read_count = 0;
+    return true;
+}
 
-        l->v = NM_GET_N(call->arena, 1,
-                        void *); /* encoded as an empty list instead of null */
-    }
-    it = context_scan_rows(call, context, NULL);
-    store_iter_set_transient(&it);
-    while ((row = store_next(&it)) != NULL) {
-        id = row_get_id(context, row, &ns);
-        if (!search_covers_namespace(call, context, ns) ||
-            !object_is_allowed(call, context, row, ns) ||
-            (context->table == STORE_VARIABLES &&
-             !endpoint_ns_is_listed(
-                 call, ((const struct nm_variable_encrypted *)row)->namespace)))
-            continue;
-        if (context->table == STORE_VARIABLES && name_find_text(id, fuzzy->text) < 0)
-            continue; /* only matching variables count toward the limit */
-        if (looked++ == server_get_options(call->server)->search.max_objects)
-            break;
-        if (context->fuzzy)
-            fuzzy_search_row(fuzzy, context, row, ns, id);
-        else
-            fuzzy_match_id_prefix(fuzzy, context, id);
-    }
-    nm_int_map_put(call->arena, &response->truncations, context->name, row != NULL);
-    endpoint_set_index_of_table(call, context->table);
+static bool fuzzy_visit_row(struct endpoint_call *call, struct search_walk *walk,
+                            const void *row)
+{
+    const struct search_context *context = walk->context;
+    const char *ns, *id = row_get_id(context, row, &ns);
+
+    if (!search_covers_namespace(call, context, ns) ||
+        !object_is_allowed(call, context, row, ns))
+        return true;
+    /* Only matching variables count toward the limit. */
+    if (context->table == STORE_VARIABLES &&
+        (!endpoint_ns_is_listed(call,
+                                ((const struct nm_variable_encrypted *)row)->namespace) ||
+         name_find_text(id, walk->fuzzy->text) < 0))
+        return true;
+    if (walk->read_count++ == server_get_options(call->server)->search.max_objects)
+        return false;
+    if (context->fuzzy)
+        fuzzy_search_row(walk->fuzzy, context, row, ns, id);
+    else
+        fuzzy_match_id_prefix(walk->fuzzy, context, id);
+    return true;
 }
 
 static int hit_compare(const void *left, const void *right)
@@ -551,11 +616,21 @@ static void fuzzy_add_hits_to_response(struct search_fuzzy *fuzzy,
         nm_int_map_put(fuzzy->call->arena, &response->truncations, hits->context, 1);
 }
 
+static int fuzzy_finish(struct endpoint_page *page, struct nm_error *error)
+{
+    const struct search_walk *walk = page->arg;
+
+    (void)error;
+    for (size_t i = 0; i < walk->fuzzy->n; i++)
+        fuzzy_add_hits_to_response(walk->fuzzy, &walk->fuzzy->by[i]);
+    return 0;
+}
+
 static int fuzzy_search_run(struct endpoint_call *call, struct nm_error *error)
 {
     const struct nm_fuzzy_search_request *in = call->req;
     struct nm_fuzzy_search_response *response = call->resp;
-    struct search_fuzzy fuzzy = { .call = call };
+    struct search_fuzzy *fuzzy = NM_GET(call->arena, struct search_fuzzy);
     const struct search_context *one;
     char *text;
 
@@ -579,15 +654,15 @@ static int fuzzy_search_run(struct endpoint_call *call, struct nm_error *error)
     text = nm_arena_str(call->arena, in->text);
     for (char *p = text; *p; p++)
         *p = (char)tolower((unsigned char)*p);
-    fuzzy.text = text;
-    for (size_t i = 0; i < NM_COUNT(contexts); i++) {
-        if (context_is_requested(call, one, &contexts[i]) &&
-            context_is_allowed(call, &contexts[i]))
-            fuzzy_search_context(&fuzzy, &contexts[i]);
-    }
-    for (size_t i = 0; i < fuzzy.n; i++)
-        fuzzy_add_hits_to_response(&fuzzy, &fuzzy.by[i]);
-    return 0;
+    fuzzy->call = call;
+    fuzzy->text = text;
+    return walk_run(call,
+                    &(struct search_walk){ .one = one,
+                                           .begin = fuzzy_begin_context,
+                                           .visit = fuzzy_visit_row,
+                                           .truncations = &response->truncations,
+                                           .fuzzy = fuzzy },
+                    fuzzy_finish, error);
 }
 
 static void fuzzy_search(struct endpoint_call *call)

@@ -248,12 +248,73 @@ static void server_stops_during_a_long_list(void **state)
     assert_false(world->answered);
 }
 
+static void search_is_read_in_time_slices(void **state)
+{
+    struct world *world = *state;
+    struct nm_search_request *prefix = REQ(world, nm_search_request);
+    struct nm_fuzzy_search_request *fuzzy = REQ(world, nm_fuzzy_search_request);
+    const struct nm_search_response *found;
+    const struct nm_fuzzy_search_response *similar;
+
+    toy_new(world);
+    job_submit(world, job_new_service(world, "shop", 3, "", "null"));
+    world_advance(world, NM_SECOND);
+    prefix->context = fuzzy->context = "all";
+    fuzzy->text = "shop";
+    found = world_call(world, RPC_search_prefix, prefix);
+    similar = world_call(world, RPC_search_fuzzy, fuzzy);
+    assert_string_equal(found->matches.k[0], "allocs");
+    assert_int_equal(found->matches.v[0].n, 3);
+    real_mono = world->node->env.mono;
+    world->node->env.mono = mono_fast;
+    world_send(world, RPC_search_prefix, prefix);
+    for (int i = 0; i < 5; i++)
+        sim_step(world->sim, sim_time(world->sim) + NM_SECOND);
+    assert_false(world->answered);
+    assert_true(nm_equal(&nm_search_response_schema, found, world_await(world)));
+    assert_true(nm_equal(&nm_fuzzy_search_response_schema, similar,
+                         world_call(world, RPC_search_fuzzy, fuzzy)));
+    world->node->env.mono = real_mono;
+}
+
+static void answer_count(const struct nm_error *error, void *response, void *arg)
+{
+    (void)response;
+    assert_null(error);
+    ++*(int *)arg;
+}
+
+static void many_reads_leave_time_for_another_caller(void **state)
+{
+    enum { READS = 100 };
+    struct world *world = *state;
+    const struct toy *node = toy_new(world);
+    struct nm_node_specific_request *own = REQ(world, nm_node_specific_request);
+    int answered = 0;
+
+    own->node_id = node->id;
+    own->secret_id = own->opt.auth_token = node->secret;
+    real_mono = world->node->env.mono;
+    world->node->env.mono = mono_fast;
+    for (int i = 0; i < READS; i++)
+        rpc_local(world->rpc, RPC_job_list, REQ(world, nm_job_list_request), answer_count,
+                  &answered);
+    world_call(world, RPC_node_get_client_allocs, own);
+    assert_in_range(answered, 0, READS / 2);
+    while (answered < READS)
+        assert_true(sim_step(world->sim, sim_time(world->sim) + NM_SECOND));
+    world->node->env.mono = real_mono;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = { WORLD_TEST(each_row_is_returned_once),
                                         WORLD_TEST(other_services_do_not_end_a_list),
                                         WORLD_TEST(prefix_applies_in_all_namespaces),
                                         WORLD_TEST(long_list_is_read_in_time_slices),
+                                        WORLD_TEST(search_is_read_in_time_slices),
+                                        WORLD_TEST(
+                                            many_reads_leave_time_for_another_caller),
                                         WORLD_TEST(server_stops_during_a_long_list) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
