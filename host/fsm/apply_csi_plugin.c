@@ -143,6 +143,23 @@ static const struct nm_csi_info *node_find_csi_info(const struct nm_node *node,
                 : NULL;
 }
 
+/* Returns the report, or NULL if it is the last one of a plugin whose allocation is
+ * withdrawn or deleted. Nodes keep such reports. An earlier report can have added the
+ * node again after the allocation's last change, and nothing else would remove it. */
+static const struct nm_csi_info *csi_info_if_current(const struct store *store,
+                                                     const struct nm_csi_info *info)
+{
+    const struct nm_alloc *alloc;
+
+    if (!info || info->healthy || nm_empty(info->alloc_id))
+        return info;
+    alloc = store_alloc(store, info->alloc_id);
+    if (!alloc ||
+        (fsm_alloc_is_server_terminal(alloc) && fsm_alloc_is_client_terminal(alloc)))
+        return NULL;
+    return info;
+}
+
 static bool csi_jobs_are_empty(const struct nm_value *namespaces)
 {
     for (size_t i = 0; namespaces && i < namespaces->n; i++)
@@ -198,6 +215,8 @@ static void csi_plugin_update_node(struct fsm_tx *tx, const char *id,
     if (controller && was && fsm_csi_plugin_has_jobs(was) &&
         !fsm_node_has_csi_controller(tx->store, node_id, id, false))
         controller = NULL;
+    controller = csi_info_if_current(tx->store, controller);
+    node = csi_info_if_current(tx->store, node);
     any = controller ? controller : node;
     /* Write the row also if the node is missing in it: the stop of an allocation removes
      * its node, and the next report of the node adds it again. */
