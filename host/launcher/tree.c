@@ -92,7 +92,7 @@ static int tree_remove_entry(struct tree_sweep *sweep, int dir, const char *name
         nm_entropy(&random, sizeof random);
         snprintf(up, sizeof up, ".nomad-deep-%llx", random);
         sweep->repeat = true;
-        return renameat(dir, name, sweep->top, up) < 0 ? -errno : 0;
+        return renameat(dir, name, sweep->top, up) < 0 && errno != ENOENT ? -errno : 0;
     }
     d = tree_open_dir(dir, name);
     if (!d && errno == EXDEV)
@@ -121,33 +121,50 @@ static int tree_empty_dir(struct tree_sweep *sweep, DIR *dir, int depth)
     return code;
 }
 
+/* Opens the folder that tree_remove() deletes, and detaches the mounts at its name.
+ * Returns NULL and sets errno on failure. */
+static DIR *tree_open_top(const struct tree_sweep *sweep, int dir, const char *name)
+{
+    for (int mounts = 0;; mounts++) {
+        DIR *top = tree_open_dir(dir, name);
+
+        if (top || errno != EXDEV)
+            return top;
+        if (!sweep->unmount || mounts == MOUNTS_MAX || mount_detach(dir, name) < 0) {
+            errno = EBUSY;
+            return NULL;
+        }
+    }
+}
+
+/* rmdir() holds the lock of `dir`, which all allocations can share, while it waits for
+ * the lock of the folder. An earlier removal holds that lock as long as it waits for a
+ * task's folder inside. So only a folder that was emptied is passed to rmdir(). */
 int tree_remove(int dir, const char *name, bool unmount)
 {
     struct tree_sweep sweep = { .unmount = unmount };
-    struct stat st;
-    int code = tree_unlink(&sweep, dir, name, AT_REMOVEDIR);
 
-    if (code == 0 || code == -EBUSY)
-        return code;
-
-    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-        return errno == ENOENT ? 0 : -errno;
-    if (!S_ISDIR(st.st_mode))
-        return tree_unlink(&sweep, dir, name, 0);
     for (int i = 0; i < ROUNDS_MAX; i++) {
-        DIR *d = tree_open_dir(dir, name);
+        DIR *top = tree_open_top(&sweep, dir, name);
+        int code = top ? 0 : -errno;
 
-        if (!d)
-            return errno == ENOENT ? 0 : -errno;
-        sweep.top = dirfd(d);
+        if (code == -ENOTDIR || code == -ELOOP)
+            return tree_unlink(&sweep, dir, name, 0);
+        if (code == -EACCES) /* An unreadable folder can be empty. */
+            return tree_unlink(&sweep, dir, name, AT_REMOVEDIR) == 0 ? 0 : code;
+        if (!top)
+            return code == -ENOENT ? 0 : code;
+        sweep.top = dirfd(top);
         sweep.repeat = false;
-        code = tree_empty_dir(&sweep, d, 0);
-        closedir(d);
-        if (unlinkat(dir, name, AT_REMOVEDIR) == 0 || errno == ENOENT)
-            return 0;
-        /* Deep folders were moved up, or another process still writes: repeat. */
-        if (code < 0 || (!sweep.repeat && errno != ENOTEMPTY && errno != EEXIST))
-            return code < 0 ? code : -errno;
+        code = tree_empty_dir(&sweep, top, 0);
+        closedir(top);
+        if (code < 0)
+            return code;
+        if (sweep.repeat)
+            continue;
+        code = tree_unlink(&sweep, dir, name, AT_REMOVEDIR);
+        if (code != -ENOTEMPTY && code != -EEXIST) /* Another process can still write. */
+            return code;
     }
     return -ENOTEMPTY;
 }

@@ -53,9 +53,9 @@ def thread_waits_in_kernel(folder):
         return pathlib.Path(folder, 'stat').read_text().rpartition(') ')[2][0] == 'D'
 
 
-def process_wait_for_lock(name):
-    wait_until(lambda: any(thread_waits_in_kernel(thread) for pid in processes_named(name)
-                           for thread in glob.glob(f'/proc/{pid}/task/*')), f'a thread of {name} that waits for the lock')
+def process_wait_for_lock(name, count=1):
+    wait_until(lambda: count <= sum(bool(thread_waits_in_kernel(thread)) for pid in processes_named(name)
+                                    for thread in glob.glob(f'/proc/{pid}/task/*')), f'a thread of {name} that waits for the lock')
 
 
 @contextlib.contextmanager
@@ -181,3 +181,21 @@ def test_write_is_repeated_if_its_process_is_killed():
         os.kill(writer, signal.SIGKILL)
     agent.until(lambda: (folder / 't/secrets/written').read_text() == '1', 'the new text')
     assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Events'][-1]['Type'] == 'Started'
+
+
+def test_repeated_removal_does_not_lock_the_folder_of_all_allocations():
+    """The first removal survives its launcher, and holds the lock of the allocation's folder."""
+    agent = agent_create(as_root=False).start()
+    job_submit(agent, 'ended', shell('true'))
+    folder = agent.data / 'alloc' / agent.wait_for_alloc('ended', 'complete')['ID']
+    agent.until(lambda: not (folder / 't/private').exists(), 'the removal of the secrets')
+    with folders_locked(folder, ['alloc']):
+        agent.cli('job', 'stop', '-purge', '-detach', 'ended')
+        agent.cli('system', 'gc')
+        process_wait_for_lock('nomad-launcher')
+        agent.kill()
+        agent.start()
+        process_wait_for_lock('nomad-launcher', count=2)
+        check_other_job_works(agent)
+        assert folder.exists()
+    agent.until(lambda: not folder.exists(), 'the removal')
