@@ -180,6 +180,9 @@ void launcher_rename(struct launcher *launcher, const char *from, const char *to
  * and `to` keeps its owner, its mode and its other files. */
 void launcher_merge(struct launcher *launcher, const char *from, const char *to,
                     launcher_cb *cb, void *arg);
+/* The default folder of host volumes, in alloc_dir. Each entry has its own order of
+ * requests, like an allocation. */
+#define VOLUMES_FOLDER "host_volumes"
 /* Create and delete the folder `name` of a host volume. `volumes_dir` is absolute. With a
  * policy, it must belong to the agent's user and be allowed by data_dirs. */
 void launcher_create_volume(struct launcher *launcher, const char *volumes_dir,

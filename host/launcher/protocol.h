@@ -23,9 +23,10 @@ enum launcher_op {
     OPS
 };
 
-/* How an operation uses the folder of the allocation that its first string names. A task
- * can hold the kernel's lock of each of its files, so a child process does this work. The
- * operation begins after the allocation's earlier ORDERED operations have ended. */
+/* How an operation uses the folder of the allocation or host volume that its first string
+ * names. A task can hold the kernel's lock of each of its files, so a child process does
+ * this work. The operation begins after the folder's earlier ORDERED operations have
+ * ended. */
 enum op_files {
     OP_FILES_NONE,
     OP_FILES_ORDERED,

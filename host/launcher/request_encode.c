@@ -74,6 +74,8 @@ static void request_send(struct launcher *launcher, struct request_builder *buil
     if (frame_get_op_files(builder->f.op) != OP_FILES_NONE && builder->f.strings_n) {
         const char *path = (const char *)builder->b.p + sizeof builder->f;
 
+        if (nm_has_prefix(path, VOLUMES_FOLDER "/"))
+            path += strlen(VOLUMES_FOLDER "/");
         /* "<id>.mounts" belongs to the allocation, too. */
         request->folder = nm_asprintf("%.*s", (int)strcspn(path, "./"), path);
         request->is_ordered = frame_get_op_files(builder->f.op) == OP_FILES_ORDERED;

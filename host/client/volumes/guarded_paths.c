@@ -350,19 +350,39 @@ void guarded_paths_done(struct client *client)
     nm_map_free(client->guarded_paths);
 }
 
+/* Guards the path of a later volume, so that no task gets the folder of the volumes while
+ * it is empty. Looks up no name in this folder, which a deletion can have locked. */
+static void guarded_paths_add_later_volume(struct client *client,
+                                           const nomad_strings *remote,
+                                           struct nm_arena *arena)
+{
+    const char *folder =
+        nm_empty(client->o.host_volumes_dir)
+            ? nm_arena_printf(arena, "%s/" VOLUMES_FOLDER, client->o.alloc_dir)
+            : client->o.host_volumes_dir;
+    const char *path = nm_arena_printf(arena, "%s/ID", folder);
+    struct guarded_path *guarded;
+    char *stops;
+
+    guarded_paths_add(client, path, folder, false, remote);
+    guarded = client_find_guarded(client, path);
+    if (!guarded)
+        return;
+    stops = nm_asprintf("%s%s/ID\n", guarded->stops, guarded->real);
+    free(guarded->stops);
+    free(guarded->path);
+    guarded->stops = stops;
+    guarded->path = nm_strdup(path);
+}
+
 void client_guard_paths(struct client *client, const nomad_strings *paths,
                         const nomad_strings *chroot_paths)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nomad_strings remote = nm_remote_mounts_list(arena);
     nomad_strings hung = client_list_hung_volumes(client->o.host_volumes, arena);
-    const char *folder = client->o.host_volumes_dir;
-    /* A task must not get this folder before the first volume exists in it. */
-    _cleanup_free_ char *later_volume =
-        nm_empty(folder) ? nm_asprintf("%s/" VOLUMES_FOLDER "/ID", client->o.alloc_dir)
-                         : nm_asprintf("%s/ID", folder);
 
-    guarded_paths_add(client, later_volume, later_volume, false, &remote);
+    guarded_paths_add_later_volume(client, &remote, arena);
     guarded_paths_add(client, client->o.alloc_dir, client->o.alloc_dir, false, &remote);
     for (uint32_t i = 0; i < paths->n; i++)
         guarded_paths_add(client, paths->v[i], paths->v[i], false, &remote);

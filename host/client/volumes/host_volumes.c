@@ -4,7 +4,11 @@
  * The servers request a folder in host_volumes_dir (plugin "mkdir"), request a volume
  * from a plugin program (host_volume_plugins.c), or register an existing folder. A volume
  * becomes ready when the node's registration includes the volume. The volumes are saved
- * in the file "host_volumes". */
+ * in the file "host_volumes".
+ *
+ * The removal of a folder holds the kernel's lock of its parent while it waits for the
+ * folder's own lock, which a task can hold. A hardened client therefore gives each new
+ * folder a parent that no task sees and no other volume shares: <id>/data. */
 #include <sys/stat.h>
 
 #include "base/node_mounts.h"
@@ -17,6 +21,7 @@
 
 #define RECORD_SUFFIX ".volume"
 #define MKDIR_VERSION "0.0.1"
+#define INNER_FOLDER "/data"
 #define MODE_DEFAULT 0700
 /* Tasks reach their volumes through mounts, so other users need no path to them. */
 #define MODE_PARENT 0700
@@ -96,6 +101,7 @@ struct host_volumes_work {
     struct client *client;
     struct rpc_call *call;
     char *path;
+    unsigned mode; /* of a new folder */
 };
 
 static void work_end(struct host_volumes_work *work)
@@ -110,7 +116,9 @@ static struct host_volumes_work *work_new(struct client *client, struct rpc_call
 {
     struct host_volumes_work *work = nm_alloc(sizeof *work);
 
-    *work = (struct host_volumes_work){ client, call, nm_strdup(path) };
+    *work = (struct host_volumes_work){ .client = client,
+                                        .call = call,
+                                        .path = nm_strdup(path) };
     client_ref(client);
     return work;
 }
@@ -136,12 +144,14 @@ static void host_volume_load_request(struct client *client, struct client_volume
 }
 
 /* Creates or closes the default folder of the volumes. It belongs to the agent's user,
- * because plugin programs create their volumes here, too. */
-static void host_volumes_prepare_folder(struct client *client, struct nm_arena *arena)
+ * because plugin programs create their volumes here, too. Does not call `cb`, which can
+ * be NULL, if host_volumes_dir is set. */
+static void host_volumes_prepare_folder(struct client *client, struct nm_arena *arena,
+                                        launcher_cb *cb, void *arg)
 {
     if (nm_empty(client->o.host_volumes_dir))
         launcher_mkdir(client->launcher, VOLUMES_FOLDER, MODE_PARENT,
-                       client_agent_owner(arena), NULL, NULL);
+                       client_agent_owner(arena), cb, arg);
 }
 
 /* Converts the single record in which earlier builds have saved all volumes. */
@@ -189,7 +199,7 @@ static void host_volume_load(const char *name, void *arg)
     if (!saved || !nm_is_uuid(id))
         return;
     if (!nm_map_count(client->volumes)) {
-        host_volumes_prepare_folder(client, loader->arena);
+        host_volumes_prepare_folder(client, loader->arena, NULL, NULL);
         loader->remote = nm_remote_mounts_list(loader->arena);
     }
     volume = volume_new(id, saved->name, saved->path, saved->read_only, saved->made);
@@ -501,7 +511,7 @@ static void host_volume_on_program_created(const struct nm_error *error, const c
     if (error) {
         call_refuse(work->call, 500, "%s", error->what);
     } else {
-        host_volumes_prepare_folder(work->client, work->call->arena);
+        host_volumes_prepare_folder(work->client, work->call->arena, NULL, NULL);
         host_volume_add(work->client, work->call, path, bytes, true, true);
     }
     work_end(work);
@@ -525,29 +535,68 @@ static void host_volume_on_recreated(const struct nm_error *error, const char *p
     work_end(work);
 }
 
+/* Returns the part of `path` that begins with the volume's ID, or NULL if "mkdir" creates
+ * no such path. */
+static const char *host_volume_find_own_path(const char *path, const char *id,
+                                             struct nm_arena *arena)
+{
+    const char *own = nm_arena_printf(
+        arena, "/%s%s", id, nm_has_suffix(path, INNER_FOLDER) ? INNER_FOLDER : "");
+
+    return nm_has_suffix(path, own) ? path + strlen(path) - strlen(own) + 1 : NULL;
+}
+
+/* Returns the path of a new volume, relative to the folder of all volumes. If the client
+ * has lost its record of the volume, the servers know where the data is. */
+static const char *host_volume_choose_path(const struct client *client,
+                                           struct rpc_call *call)
+{
+    const struct nm_client_host_volume_request *rq = call->req;
+    const char *known =
+        host_volume_find_own_path(nm_s(rq->host_path), rq->id, call->arena);
+
+    if (known)
+        return known;
+    return nm_arena_printf(call->arena, "%s%s", rq->id,
+                           client_is_hardened(client) ? INNER_FOLDER : "");
+}
+
+static void host_volume_on_parent_prepared(const struct launcher_answer *answer,
+                                           void *arg)
+{
+    struct host_volumes_work *work = arg;
+    struct client *client = work->client;
+
+    if (answer->code < 0)
+        host_volume_on_folder_created(answer, work);
+    else
+        launcher_mkdir(client->launcher, work->path + strlen(client->o.alloc_dir) + 1,
+                       work->mode, host_volume_owner(work->call),
+                       host_volume_on_folder_created, work);
+}
+
 static void host_volume_create_folder(struct client *client, struct rpc_call *call,
                                       unsigned bits)
 {
     struct nm_arena *arena = call->arena;
-    const struct nm_client_host_volume_request *rq = call->req;
-    const char *who = host_volume_owner(call), *path;
+    const char *own = host_volume_choose_path(client, call), *path;
     struct nm_error error = { 0 };
 
-    host_volumes_prepare_folder(client, arena);
     if (nm_empty(client->o.host_volumes_dir)) {
-        path = nm_arena_printf(arena, "%s/%s/%s", client->o.alloc_dir, VOLUMES_FOLDER,
-                               rq->id);
-        launcher_mkdir(client->launcher,
-                       nm_arena_printf(arena, "%s/%s", VOLUMES_FOLDER, rq->id), bits, who,
-                       host_volume_on_folder_created, work_new(client, call, path));
+        struct host_volumes_work *work = work_new(
+            client, call,
+            nm_arena_printf(arena, "%s/%s/%s", client->o.alloc_dir, VOLUMES_FOLDER, own));
+
+        work->mode = bits;
+        host_volumes_prepare_folder(client, arena, host_volume_on_parent_prepared, work);
         return;
     }
-    path = nm_arena_printf(arena, "%s/%s", client->o.host_volumes_dir, rq->id);
+    path = nm_arena_printf(arena, "%s/%s", client->o.host_volumes_dir, own);
     if (net_make_dir(client->o.host_volumes_dir, MODE_PARENT, &error) < 0)
         call_refuse(call, 500, "cannot create the folder of the volume: %s", error.what);
     else
-        launcher_create_volume(client->launcher, client->o.host_volumes_dir, rq->id, bits,
-                               who, host_volume_on_folder_created,
+        launcher_create_volume(client->launcher, client->o.host_volumes_dir, own, bits,
+                               host_volume_owner(call), host_volume_on_folder_created,
                                work_new(client, call, path));
 }
 
@@ -630,9 +679,8 @@ static void host_volume_on_probed(bool has_answered, void *arg)
     struct client *client = work->client;
     /* Only a returned volume names its plugin, which the node may not have found yet. */
     bool has_program = !nm_empty(rq->plugin_id) && !nm_streq(rq->plugin_id, "mkdir");
-    bool is_made =
-        nm_streq(rq->plugin_id, "mkdir") &&
-        nm_has_suffix(rq->host_path, nm_arena_printf(call->arena, "/%s", rq->id));
+    bool is_made = nm_streq(rq->plugin_id, "mkdir") &&
+                   host_volume_find_own_path(rq->host_path, rq->id, call->arena);
 
     if (client->stopping)
         call_refuse(call, 500, "the agent of the node is stopping: try again");
@@ -755,17 +803,28 @@ static void host_volume_on_program_deleted(const struct nm_error *error, const c
     work_end(work);
 }
 
+/* Returns the folder that the deletion of the volume removes. */
+static const char *host_volume_get_top(const struct client_volume *volume,
+                                       struct nm_arena *arena)
+{
+    const char *path = volume->v.path;
+    const char *own =
+        volume->rq ? NULL : host_volume_find_own_path(path, volume->v.id, arena);
+
+    return own ? nm_arena_strn(arena, path, (size_t)(own - path) + strlen(volume->v.id))
+               : path;
+}
+
 static void host_volume_remove_folder(struct client *client, struct rpc_call *call,
                                       const struct client_volume *volume)
 {
     const char *own = nm_arena_printf(call->arena, "%s/%s", VOLUMES_FOLDER, volume->v.id);
     /* Use the saved path, because host_volumes_dir may have changed since. */
-    const char *name = strrchr(volume->v.path, '/') + 1;
-    const char *parent =
-        nm_arena_strn(call->arena, volume->v.path, (size_t)(name - volume->v.path));
+    const char *top = host_volume_get_top(volume, call->arena);
+    const char *name = strrchr(top, '/') + 1;
+    const char *parent = nm_arena_strn(call->arena, top, (size_t)(name - top));
 
-    if (nm_streq(volume->v.path,
-                 nm_arena_printf(call->arena, "%s/%s", client->o.alloc_dir, own)))
+    if (nm_streq(top, nm_arena_printf(call->arena, "%s/%s", client->o.alloc_dir, own)))
         launcher_remove(client->launcher, own, host_volume_on_folder_removed,
                         work_new(client, call, ""));
     else
@@ -847,7 +906,7 @@ static const struct alloc_runner *host_volume_find_alias_user(struct client *cli
             dynamic = other ? nm_map_get(client->volumes, nm_s(other->id)) : NULL;
             /* Only the operator chooses a path. A created folder is no second name. */
             if (other && !(dynamic && dynamic->made) &&
-                path_leads_through(other->path, volume->v.path))
+                path_leads_through(other->path, host_volume_get_top(volume, arena)))
                 return alloc;
         }
     }

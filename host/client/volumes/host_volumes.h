@@ -5,8 +5,6 @@
 
 #include "client/state/state.h"
 
-#define VOLUMES_FOLDER "host_volumes"
-
 /* Returns true while the storage of a result of host_volumes_find() is being deleted. */
 bool host_volume_is_being_deleted(const struct client *client,
                                   const struct nm_client_host_volume_config *config);

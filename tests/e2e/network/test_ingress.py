@@ -317,7 +317,7 @@ def tenant_has_wildcard_certificate_and_port(w):
 
 def acme_server_signs_certificates(w):
     w.until_answer((200, 'public web:1'), 443, 'www.public.test', tls=w.acme_tls)
-    check_proxy_owns(next(w.agent.data.glob('alloc/host_volumes/*/acme.json')))
+    check_proxy_owns(next(w.agent.data.glob('alloc/host_volumes/*/data/acme.json')))
 
 
 def dns_set_broken(host, is_broken):

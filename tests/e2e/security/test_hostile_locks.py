@@ -59,7 +59,7 @@ def process_wait_for_lock(name, count=1):
 
 
 @contextlib.contextmanager
-def folders_locked(top, names=FOLDERS):
+def folders_locked(top, names=FOLDERS, admits_readers=False):
     """A listing holds the shared lock of each folder, and a waiting mkdir() keeps all further readers out."""
     faults = libc.syscall(USERFAULTFD, os.O_CLOEXEC)
     page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
@@ -72,6 +72,8 @@ def folders_locked(top, names=FOLDERS):
             threads.append(threading.Thread(target=libc.syscall, args=(GETDENTS64, folder, ctypes.c_void_p(address), mmap.PAGESIZE)))
             threads[-1].start()
             os.read(faults, 32)
+            if admits_readers:
+                continue
             threads.append(threading.Thread(target=os.mkdir, args=(f'new{len(threads)}',), kwargs={'dir_fd': folder}))
             threads[-1].start()
             wait_until(lambda: thread_waits_in_kernel(f'/proc/self/task/{threads[-1].native_id}'), 'the wait for the lock')
@@ -199,3 +201,39 @@ def test_repeated_removal_does_not_lock_the_folder_of_all_allocations():
         check_other_job_works(agent)
         assert folder.exists()
     agent.until(lambda: not folder.exists(), 'the removal')
+
+
+def volume_create(agent, name, **members):
+    volume = agent.put('/v1/volume/host/create', {'Volume': {'Name': name, 'PluginID': 'mkdir', **members}})['Volume']
+    agent.until(lambda: agent.get(f'/v1/volume/host/{volume["ID"]}')['State'] == 'ready', f'the volume {name}')
+    return volume['ID'], pathlib.Path(volume['HostPath'])
+
+
+@pytest.mark.parametrize('volumes_dir', ['alloc/host_volumes', 'volumes'])
+def test_deletion_of_a_locked_volume_delays_no_other_volume(volumes_dir):
+    agent = agent_create(False, 'client {\n host_volumes_dir = "/var/lib/nomad/volumes"\n}' * (volumes_dir == 'volumes')).start()
+    locked, folder = volume_create(agent, 'locked')
+    with concurrent.futures.ThreadPoolExecutor() as pool, folders_locked(folder, ['.'], admits_readers=True):
+        deletion = pool.submit(agent.call, 'DELETE', f'/v1/volume/host/{locked}')
+        process_wait_for_lock('nomad-launcher')
+        other, _ = pool.submit(volume_create, agent, 'other').result(timeout=60)
+        assert not deletion.done()
+        agent.kill()
+        check_other_job_works(agent.start())
+        agent.cli('volume', 'delete', '-type', 'host', other)
+    agent.cli('volume', 'delete', '-type', 'host', locked)
+    assert os.listdir(agent.data / volumes_dir) == []
+
+
+def test_volume_keeps_its_folder_when_the_client_becomes_hardened():
+    agent = agent_create(False, 'client {\n options = { "driver.hardened" = "false" }\n}').start()
+    volume, folder = volume_create(agent, 'old')
+    assert folder == agent.data / 'alloc/host_volumes' / volume
+    agent.stop()
+    agent.config.write_text(agent.config.read_text().replace('"false"', '"true"'))
+    agent.start()
+    assert volume_create(agent, 'old', ID=volume) == (volume, folder)
+    new, new_folder = volume_create(agent, 'new')
+    assert new_folder == folder.parent / new / 'data'
+    agent.cli('volume', 'delete', '-type', 'host', volume)
+    assert os.listdir(folder.parent) == [new]

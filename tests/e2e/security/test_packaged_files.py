@@ -235,8 +235,8 @@ def test_volume_of_a_container_user(volumes_dir):
     agent = Agent(config='client {\n  host_volumes_dir = "/var/lib/nomad/volumes"\n}' * (volumes_dir == 'volumes')).start()
     agent.cli('volume', 'create', str(ROOT / 'contrib/examples/shop/data.volume.hcl'))
     folder, = (agent.data / volumes_dir).iterdir()
-    assert owner_and_mode(folder) == (999, 999, 0o700)
-    (folder / 'orders').touch()
+    assert owner_and_mode(folder / 'data') == (999, 999, 0o700)
+    (folder / 'data/orders').touch()
     agent.cli('volume', 'delete', '-type', 'host', folder.name)
     assert not folder.exists()
 
@@ -247,10 +247,10 @@ def test_local_user_cannot_reach_a_volume(volumes_dir):
     agent = Agent(config='client {\n  host_volumes_dir = "/var/lib/nomad/volumes"\n}' * (volumes_dir == 'volumes')).start()
     agent.cli('volume', 'create', str(ROOT / 'contrib/examples/shop/data.volume.hcl'))
     folder, = (agent.data / volumes_dir).iterdir()
-    folder.chmod(0o777)
+    (folder / 'data').chmod(0o777)
 
     def is_open():
-        return subprocess.run(['touch', folder / 'file'], user=NOBODY, group=NOBODY, extra_groups=[]).returncode == 0
+        return subprocess.run(['touch', folder / 'data/file'], user=NOBODY, group=NOBODY, extra_groups=[]).returncode == 0
 
     assert not is_open()
     if volumes_dir != 'volumes':

@@ -968,7 +968,7 @@ def test_host_volumes(user):
         agent.cli('volume', 'create', agent.job_file(HOST_VOLUME % {'plugin': plugin}))
         volume = agent.get('/v1/volumes?type=host')[0]['ID']
         path = pathlib.Path(agent.get(f'/v1/volume/host/{volume}')['HostPath'])
-        if path != volumes / volume:
+        if path != volumes / volume / ('data' if plugin == 'mkdir' else ''):
             raise Failure(f'the path of the volume is {path}')
         job_run(agent, plugin, plugin, 'grep -q red /data/parameters' if plugin == 'memory' else 'test -d /data', kind='host')
         if plugin == 'memory':
@@ -978,8 +978,8 @@ def test_host_volumes(user):
             agent.until(path.is_mount, 'the volume mounted again')
         agent.cli('job', 'stop', '-purge', '-detach', plugin)
         agent.cli('volume', 'delete', '-type', 'host', volume)
-        if path.exists():
-            raise Failure(f'{path} exists after the volume was deleted')
+        if (volumes / volume).exists():
+            raise Failure(f'{volumes / volume} exists after the volume was deleted')
     agent.close()
 
 

@@ -456,6 +456,32 @@ static void new_host_volume_waits_for_a_poststop_task(void **state)
     UNTIL(world, result == 0);
 }
 
+/* An update reaches a client that has lost its record of the volume. */
+static void host_volume_keeps_the_layout_that_the_servers_know(void **state)
+{
+    static const char *keys[] = { "driver.hardened" }, *values[] = { "true" };
+    _cleanup_unref_ struct nm_client_host_volume_request *request =
+        NM_MAKE(nm_client_host_volume_request);
+    struct world *world = *state;
+    int result = UNANSWERED;
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    UNTIL(world, world->node);
+    request->id = "31111111-0000-4000-8000-000000000003";
+    request->name = "old";
+    request->namespace = "default";
+    request->plugin_id = "mkdir";
+    request->host_path = nm_arena_printf(nm_arena_of(request), "%s/host_volumes/%s",
+                                         world->client->o.alloc_dir, request->id);
+    rpc_local(world->serve, RPC_client_host_volume_create, request, on_host_volume_answer,
+              &result);
+    UNTIL(world, result != UNANSWERED);
+    assert_int_equal(result, 0);
+    assert_string_equal(host_volumes_find(world->client, "old")->path,
+                        request->host_path);
+}
+
 static void host_volume_of_a_running_task_is_kept(void **state)
 {
     struct world *world = *state;
@@ -545,6 +571,7 @@ int main(void)
         WORLD_TEST(waiting_for_a_volume_can_be_canceled),
         WORLD_TEST(servers_learn_that_a_volume_is_in_use),
         WORLD_TEST(volume_of_a_running_task_is_not_detached),
+        WORLD_TEST(host_volume_keeps_the_layout_that_the_servers_know),
         WORLD_TEST(host_volume_is_deleted_after_its_purged_user),
         WORLD_TEST(new_host_volume_waits_for_a_poststop_task),
         WORLD_TEST(host_volume_of_a_running_task_is_kept),
