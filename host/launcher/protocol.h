@@ -30,7 +30,8 @@ enum launcher_op {
 enum op_files {
     OP_FILES_NONE,
     OP_FILES_ORDERED,
-    OP_FILES_LONG, /* later operations do not wait for it */
+    OP_FILES_LONG,      /* later operations do not wait for it */
+    OP_FILES_UNORDERED, /* like LONG, but it begins at once */
 };
 enum op_files frame_get_op_files(unsigned op);
 

@@ -71,7 +71,8 @@ static void request_send(struct launcher *launcher, struct request_builder *buil
     request->frame = outframe_new(
         builder->b.p, request->is_too_large ? sizeof builder->f : builder->b.n, fds,
         fds_n);
-    if (frame_get_op_files(builder->f.op) != OP_FILES_NONE && builder->f.strings_n) {
+    if (frame_get_op_files(builder->f.op) != OP_FILES_NONE &&
+        frame_get_op_files(builder->f.op) != OP_FILES_UNORDERED && builder->f.strings_n) {
         const char *path = (const char *)builder->b.p + sizeof builder->f;
 
         if (nm_has_prefix(path, VOLUMES_FOLDER "/"))

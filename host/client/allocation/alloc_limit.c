@@ -14,6 +14,9 @@
 #define MEASURE_INTERVAL_NS (10 * NM_SECOND)
 #define MEASURE_PAUSE_FACTOR 20
 #define FULL_PERCENT 95 /* usage at which a dedicated file system counts as full */
+/* Longest wait for the space of other allocations. A release writes the pending data of
+ * their disks, which a task can delay. */
+#define RELEASE_WAIT_NS (30 * NM_SECOND)
 
 struct disk_usage {
     struct nm_timer timer;
@@ -77,7 +80,8 @@ void alloc_limit_mount(struct alloc_runner *alloc,
 /* ---- the space on the node's disk -------------------------------------------------- */
 
 struct disk_reservation {
-    struct alloc_runner *alloc;
+    struct alloc_runner *alloc; /* NULL after the wait has ended */
+    struct nm_timer deadline;
     size_t pending; /* unanswered requests that release the space of other allocations */
 };
 
@@ -97,20 +101,29 @@ static void reservation_finish(const struct launcher_answer *answer, void *arg)
     alloc_request_end(alloc, 0, NULL);
 }
 
-static void reservation_on_released(const struct launcher_answer *answer, void *arg)
+static void reservation_retry(void *arg)
 {
     struct disk_reservation *reservation = arg;
-    struct alloc_runner *alloc = reservation->alloc;
+    struct alloc_runner *alloc = nm_take(&reservation->alloc);
 
-    (void)answer;
-    if (--reservation->pending > 0)
-        return;
-    free(reservation);
+    env_timer_cancel(alloc->client->env, &reservation->deadline);
     if (alloc->detached || alloc->phase != ALLOC_PRERUN)
         alloc_request_end(alloc, 0, NULL);
     else
         launcher_reserve_disk(alloc->client->launcher, alloc->id, true,
                               reservation_finish, alloc);
+}
+
+static void reservation_on_released(const struct launcher_answer *answer, void *arg)
+{
+    struct disk_reservation *reservation = arg;
+
+    (void)answer;
+    if (--reservation->pending > 0)
+        return;
+    if (reservation->alloc)
+        reservation_retry(reservation);
+    free(reservation);
 }
 
 /* An allocation that has just ended, such as the predecessor, can still hold its space.
@@ -125,7 +138,9 @@ static void alloc_limit_on_reserved(const struct launcher_answer *answer, void *
         return;
     }
     reservation = nm_alloc(sizeof *reservation);
-    *reservation = (struct disk_reservation){ alloc, 1 };
+    *reservation = (struct disk_reservation){ .alloc = alloc, .pending = 1 };
+    env_timer(alloc->client->env, &reservation->deadline, RELEASE_WAIT_NS,
+              reservation_retry, reservation);
     for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
         const struct alloc_runner *other = iter.val;
 

@@ -14,11 +14,12 @@ import pathlib
 import platform
 import signal
 import struct
+import subprocess
 import threading
 
 import pytest
 from lib import process_find_children, wait_until
-from lib.hostile import agent_create, job_submit, shell
+from lib.hostile import agent_create, job_events, job_submit, shell
 from test_packaged_files import processes_named
 
 USERFAULTFD, GETDENTS64 = {'x86_64': (323, 217), 'aarch64': (282, 61)}[platform.machine()]
@@ -88,11 +89,11 @@ def variable_set(agent, value):
     agent.put('/v1/var/nomad/jobs/locker', {'Items': {'value': value}})
 
 
-def locker_start(agent, templates):
+def locker_start(agent, templates, group=''):
     """Returns the ID and the folder of the allocation."""
     variable_set(agent, '0')
     script = 'echo read >/local/input; chmod 700 /alloc/data; echo started; exec sleep 600'
-    job_submit(agent, 'locker', shell(script), kind='service',
+    job_submit(agent, 'locker', shell(script), kind='service', group=group,
                task=f'kill_timeout = "1s"\nrestart {{\n attempts = 5\n delay = "0s"\n}}\n{templates}')
     alloc = agent.wait_for_alloc('locker')['ID']
     agent.wait_for_log(alloc, 'started')
@@ -237,3 +238,21 @@ def test_volume_keeps_its_folder_when_the_client_becomes_hardened():
     assert new_folder == folder.parent / new / 'data'
     agent.cli('volume', 'delete', '-type', 'host', volume)
     assert os.listdir(folder.parent) == [new]
+
+
+def test_blocked_write_does_not_keep_the_disk_space_of_an_ended_allocation():
+    """The node has space for one such disk."""
+    state_dir = pathlib.Path('/var/lib/nomad-launcher')
+    state_dir.mkdir(exist_ok=True)
+    subprocess.run(['mount', '-t', 'tmpfs', '-o', 'size=200m,mode=711', 'small', state_dir], check=True)
+    agent = agent_create(as_root=False).start()
+    disk = 'ephemeral_disk {\n size = 120\n enforce = true\n}'
+    _, folder = locker_start(agent, TEMPLATES.replace('secrets/', 'local/'), disk)
+    with folders_locked(folder, ['t/local']):
+        variable_set(agent, '1')
+        process_wait_for_lock('nomad-launcher')
+        agent.cli('job', 'stop', '-detach', 'locker')
+        agent.wait_for_alloc('locker', 'complete')
+        job_submit(agent, 'other', shell('true'), group=disk)
+        agent.wait_for_alloc('other', 'complete')
+        assert 'can lose writes' not in job_events(agent, 'other')

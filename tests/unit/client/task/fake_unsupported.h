@@ -73,20 +73,33 @@ void plugin_cleanup_remove(struct plugin_cleanup *cleanup, const struct nm_error
     fail();
 }
 
+/* Disks can be mounted, but the node has no space for them, and a test must end each
+ * release of space. */
+static bool fake_releases_hang;
+static struct fake_release {
+    launcher_cb *cb;
+    void *arg;
+} fake_releases[4];
+static size_t fake_release_count;
+
 void launcher_mount_disk(struct launcher *launcher, const char *path, int64_t bytes,
                          launcher_cb *cb, void *arg)
 {
     (void)path;
     (void)bytes;
-    fake_answer(launcher, -EPERM, cb, arg);
+    fake_answer(launcher, fake_releases_hang ? 0 : -EPERM, cb, arg);
 }
 
 void launcher_reserve_disk(struct launcher *launcher, const char *path, bool is_reserved,
                            launcher_cb *cb, void *arg)
 {
     (void)path;
-    (void)is_reserved;
-    fake_answer(launcher, -EPERM, cb, arg);
+    if (fake_releases_hang && !is_reserved) {
+        assert_true(fake_release_count < NM_COUNT(fake_releases));
+        fake_releases[fake_release_count++] = (struct fake_release){ cb, arg };
+        return;
+    }
+    fake_answer(launcher, fake_releases_hang ? -ENOSPC : -EPERM, cb, arg);
 }
 
 void launcher_copy(struct launcher *launcher, const char *from, const char *to,

@@ -556,6 +556,30 @@ static void recovered_storage_plugin_restarts_and_is_probed_again(void **state)
     UNTIL(world, node_storage_plugin(world)->healthy);
 }
 
+static void blocked_release_of_a_disk_delays_others_for_a_limited_time(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *group =
+        nm_asprintf("{\"Name\":\"g\",\"EphemeralDisk\":{\"SizeMB\":10,\"Enforce\":true},"
+                    "\"Tasks\":[%s]}",
+                    task_json("t", "{\"exit\":0}", ""));
+
+    fake_releases_hang = true;
+    world_start_client(world);
+    world_put_alloc(world, alloc_new(ALLOC_1, "batch", group));
+    UNTIL(world, fake_release_count == 1);
+    world_speed_up(world, 50);
+    world_put_alloc(world, alloc_new(ALLOC_2, "batch", group));
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "complete") && fake_release_count == 3);
+    assert_non_null(strstr(task_event_types(world, ALLOC_2, "t"), "Disk Not Reserved"));
+    fake_releases_hang = false;
+    while (fake_release_count > 0) {
+        const struct fake_release *release = &fake_releases[--fake_release_count];
+
+        release->cb(&(struct launcher_answer){ .fd = -1 }, release->arg);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -575,6 +599,7 @@ int main(void)
         WORLD_TEST(host_volume_is_deleted_after_its_purged_user),
         WORLD_TEST(new_host_volume_waits_for_a_poststop_task),
         WORLD_TEST(host_volume_of_a_running_task_is_kept),
+        WORLD_TEST(blocked_release_of_a_disk_delays_others_for_a_limited_time),
         cmocka_unit_test(job_cannot_drop_mount_flags),
         WORLD_TEST(silent_storage_plugin_follows_its_restart_policy),
         WORLD_TEST(recovered_storage_plugin_restarts_and_is_probed_again),
