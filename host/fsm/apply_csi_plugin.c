@@ -199,6 +199,18 @@ bool fsm_node_has_csi_controller(const struct store *store, const char *node_id,
     return false;
 }
 
+/* Returns true if the report `now` does not change a node's entry in `entries`. The stop
+ * of an allocation removes its node, and the next report of the node adds it again. */
+static bool csi_entry_is_unchanged(const nm_dict *entries, const char *node_id,
+                                   const struct nm_csi_info *old,
+                                   const struct nm_csi_info *now)
+{
+    if (!now)
+        return !nm_dict_get(entries, node_id);
+    return csi_info_is_equal(old, now) &&
+           (!now->healthy || nm_dict_get(entries, node_id));
+}
+
 static void csi_plugin_update_node(struct fsm_tx *tx, const char *id,
                                    const struct nm_node *old, const struct nm_node *now)
 {
@@ -218,13 +230,11 @@ static void csi_plugin_update_node(struct fsm_tx *tx, const char *id,
     controller = csi_info_if_current(tx->store, controller);
     node = csi_info_if_current(tx->store, node);
     any = controller ? controller : node;
-    /* Write the row also if the node is missing in it: the stop of an allocation removes
-     * its node, and the next report of the node adds it again. */
-    if (was && csi_info_is_equal(node_find_csi_info(old, true, id), controller) &&
-        csi_info_is_equal(node_find_csi_info(old, false, id), node) &&
-        (!controller || !controller->healthy ||
-         nm_dict_get(&was->controllers, node_id)) &&
-        (!node || !node->healthy || nm_dict_get(&was->nodes, node_id)))
+    if (was &&
+        csi_entry_is_unchanged(&was->controllers, node_id,
+                               node_find_csi_info(old, true, id), controller) &&
+        csi_entry_is_unchanged(&was->nodes, node_id, node_find_csi_info(old, false, id),
+                               node))
         return;
     if (!was && !(controller && controller->healthy) && !(node && node->healthy))
         return;
