@@ -22,7 +22,9 @@
  *   [V6] The ring keeps purged jobs alive. It has fewer batches if its jobs are large.
  *   [V7] A server without a leader gets no changes, but the other servers can continue.
  *        Silence means that the health of a job is unchanged, so such a server ends and
- *        refuses streams with this topic. So does a server whose log is stalled. */
+ *        refuses streams with this topic. So does a server whose log is stalled.
+ *   [V8] All subscribers together get a limited time in each loop iteration, in turns. A
+ *        subscriber can cause much work without any output, by keys that never match. */
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
@@ -30,6 +32,7 @@
 
 #define HEARTBEAT (30 * NM_SECOND)
 #define ELECTION_WAIT_NS (5 * NM_SECOND) /* [V7] */
+#define TURN_NS (50 * NM_MILLISECOND)    /* [V8] */
 #define TEXTS_MAX_BYTES (64u << 20)
 #define QUEUED_MAX_BYTES (32u << 20)     /* [V5] */
 #define JOBS_LIMIT_MIN_BYTES (128 << 20) /* [V6] */
@@ -62,7 +65,8 @@ struct event_broker {
     struct nm_list subs;
     struct nm_timer flush;
     struct nm_timer election; /* armed when the leader is lost [V7] */
-    bool is_congested;        /* all subscribers wait for `flush` [V5] */
+    bool is_congested;        /* all subscribers wait for `flush` [V5], [V8] */
+    int64_t used_ns;          /* by all subscribers since the last `flush` */
     struct store_watch watch; /* [V4] */
     uint64_t generation;      /* of the state that the ring describes */
 };
@@ -676,6 +680,7 @@ static void subscriber_send_batch(struct event_subscriber *sub,
 static void subscriber_send_pending(struct event_subscriber *sub)
 {
     struct event_broker *ev = sub->ev;
+    struct nm_env *env = server_env(ev->server);
     struct nm_error error = { 0 };
 
     if (sub->next < ev->end && !subscriber_check_rights(sub))
@@ -686,12 +691,16 @@ static void subscriber_send_pending(struct event_subscriber *sub)
         return;
     }
     while (!ev->is_congested && !sub->full && sub->next < ev->end) {
+        int64_t began_ns = env_mono(env);
+
         ev->is_congested = rpc_stream_count_queued(sub->st) >= QUEUED_MAX_BYTES;
-        if (!ev->is_congested)
+        if (!ev->is_congested) {
             subscriber_send_batch(sub, batch_at(ev, sub->next++));
-        else if (!ev->flush.armed)
-            env_timer(server_env(ev->server), &ev->flush, 0, events_send_to_subscribers,
-                      ev);
+            ev->used_ns += env_mono(env) - began_ns;
+            ev->is_congested = ev->used_ns >= TURN_NS;
+        }
+        if (ev->is_congested && !ev->flush.armed)
+            env_timer(env, &ev->flush, 0, events_send_to_subscribers, ev);
     }
 }
 
@@ -700,11 +709,13 @@ static void events_send_to_subscribers(void *arg)
     struct event_broker *ev = arg;
 
     ev->is_congested = false;
+    ev->used_ns = 0;
     NM_LIST_EACH_SAFE (it, &ev->subs) {
         subscriber_send_pending(NM_CONTAINER(it, struct event_subscriber, node));
-        if (ev->is_congested) { /* The next round begins with this subscriber [V5]. */
+        /* The next round begins with this subscriber [V5], unless it has had its time. */
+        if (ev->is_congested) {
             nm_list_del(&ev->subs);
-            nm_list_add(it, &ev->subs);
+            nm_list_add(ev->used_ns >= TURN_NS ? it->next : it, &ev->subs);
             return;
         }
     }

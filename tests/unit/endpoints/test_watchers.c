@@ -51,6 +51,40 @@ static bool listener_received(struct listener *listener, const char *what)
     return strstr(nm_buf_cstr(&listener->text), what) != NULL;
 }
 
+/* A clock with which each batch of events takes long. */
+static int64_t (*real_mono)(struct nm_env *env);
+static int64_t clock_offset_ns;
+
+static int64_t mono_fast(struct nm_env *env)
+{
+    return real_mono(env) + (clock_offset_ns += 30 * NM_MILLISECOND);
+}
+
+static void streams_take_turns_by_time(void **state)
+{
+    struct world *world = *state;
+    struct listener first = { 0 }, second = { 0 };
+    struct rpc_stream_call *streams[2];
+
+    for (char id[] = "job0"; id[3] <= '9'; id[3]++)
+        job_submit(world, job_new_service(world, id, 1, "a", "null"));
+    world_advance(world, NM_SECOND);
+    real_mono = world->node->env.mono;
+    world->node->env.mono = mono_fast;
+    streams[0] = listener_start(world, &first, "Job", "*");
+    streams[1] = listener_start(world, &second, "Job", "*");
+    while (!listener_received(&second, "job0"))
+        assert_true(sim_step(world->sim, sim_time(world->sim) + NM_SECOND));
+    assert_false(listener_received(&first, "job9"));
+    while (!listener_received(&first, "job9") || !listener_received(&second, "job9"))
+        assert_true(sim_step(world->sim, sim_time(world->sim) + NM_SECOND));
+    world->node->env.mono = real_mono;
+    rpc_stream_cancel(streams[0]);
+    rpc_stream_cancel(streams[1]);
+    nm_buf_done(&first.text);
+    nm_buf_done(&second.text);
+}
+
 static void event_stream_contains_matching_events(void **state)
 {
     struct world *world = *state;
@@ -652,6 +686,7 @@ int main(void)
         WORLD_TEST(threshold_of_several_days_is_respected),
         WORLD_TEST(event_stream_contains_matching_events),
         WORLD_TEST(event_stream_closes_slow_clients),
+        WORLD_TEST(streams_take_turns_by_time),
         WORLD_TEST(event_stream_ends_with_each_restore),
         WORLD_TEST(purge_ends_the_health_in_the_event_stream),
         WORLD_TEST(periodic_job_is_launched_each_minute),
