@@ -15,12 +15,15 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/mount_table.h"
 #include "base/mounts.h"
 #include "base/node_mounts.h"
 #include "launcher/serve.h"
 
 #define TARGET_DEPTH 3 /* <allocation>.mounts/<task ID>/<number> */
-#define NOBODY 65534
+#define SUBMOUNTS_MAX 32 /* All programs of the node share one table of mounts. */
+#define UNUSED_ID 65535  /* of no user and no group: it was -1 in the calls with 16 bits \
+                          */
 
 /* Returns the number of names in a path, or 0 if one is empty or begins with a dot. A
  * path with at most TARGET_DEPTH such names cannot lead into a mount. */
@@ -43,7 +46,7 @@ static int source_open(const struct launcher_state *launcher, const char *path,
         uid_t user;
         gid_t group;
         mode_t mode;
-    } readers[] = { { NOBODY, NOBODY, 0711 },
+    } readers[] = { { UNUSED_ID, UNUSED_ID, 0711 },
                     { launcher->owner, launcher->owner_group, 0710 },
                     { geteuid(), getegid(), 0700 } };
     struct open_how how = { .flags = O_PATH | O_CLOEXEC,
@@ -53,6 +56,8 @@ static int source_open(const struct launcher_state *launcher, const char *path,
     for (size_t i = 0; source == -EACCES && i < NM_COUNT(readers); i++) {
         (void)setfsgid(readers[i].group);
         (void)setfsuid(readers[i].user);
+        if ((uid_t)setfsuid((uid_t)-1) != readers[i].user)
+            continue; /* The user namespace of the launcher lacks this ID. */
         source = (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof how);
         source = source < 0 ? -errno : source;
         *ret_mode = readers[i].mode;
@@ -60,6 +65,25 @@ static int source_open(const struct launcher_state *launcher, const char *path,
     (void)setfsuid(geteuid());
     (void)setfsgid(getegid());
     return source;
+}
+
+/* Checks that a copy of `source` adds few mounts. If it contained the mount points, each
+ * copy would also get all earlier and later copies. */
+static int source_check_size(const struct launcher_state *launcher, int source)
+{
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table = nm_mount_table_open();
+    char path[PATH_MAX];
+    size_t count = 0;
+
+    host_path_read_current(source, path);
+    if (path_is_below(launcher->policy ? NM_READ_ONLY_MOUNTS : launcher->alloc_path,
+                      path))
+        return -E2BIG;
+    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);)
+        if (!nm_streq(row.point, path) && path_is_below(row.point, path) &&
+            ++count > SUBMOUNTS_MAX)
+            return -E2BIG;
+    return 0;
 }
 
 /* Attaches `tree` in a mount namespace of this process, and returns a copy of it with
@@ -165,7 +189,8 @@ static int read_only_create(const struct launcher_state *launcher,
     if (geteuid() != 0)
         return -ENOTSUP;
     source = source_open(launcher, request->v[BIND_PATH], &mode);
-    parent = source < 0 ? source : target_prepare(launcher, request, &name);
+    code = source < 0 ? source : source_check_size(launcher, source);
+    parent = code < 0 ? code : target_prepare(launcher, request, &name);
     if (parent < 0)
         return parent;
     if (mkdirat(parent, name, 0700) < 0)
@@ -188,6 +213,10 @@ int op_bind_read_only(struct launcher_state *launcher, const struct op_request *
 
     if (code == -ENOTSUP)
         reason = "the agent lacks the permission to mount";
+    else if (code == -E2BIG)
+        reason =
+            "it contains the folders of the agent, or too many mounts; use a smaller "
+            "volume, or list the namespace in old_runtime_namespaces of the driver";
     else if (code == -EUSERS)
         reason = "the kernel refuses a user namespace; raise the sysctl "
                  "user.max_user_namespaces";

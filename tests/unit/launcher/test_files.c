@@ -122,6 +122,9 @@ static void read_only_mount_includes_the_mounts_below_it(void **state)
         assert_int_equal(REQUEST(fixture, read_only, source, "a1.mounts/t/0"),
                          geteuid() == 0 ? 0 : -ENOTSUP);
     if (geteuid() == 0) {
+        assert_int_equal(REQUEST(fixture, read_only, "/", "a1.mounts/t/1"), -E2BIG);
+        assert_int_equal(REQUEST(fixture, read_only, fixture->alloc, "a1.mounts/t/1"),
+                         -E2BIG);
         assert_string_equal(alloc_file_text(fixture, "a1.mounts/t/0/source/inner/file"),
                             "own");
         assert_true(mkdir(below, 0700) < 0 && errno == EROFS);
