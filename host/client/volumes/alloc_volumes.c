@@ -66,6 +66,7 @@ struct alloc_volume {
     struct rpc_pending *call;
     struct share_ticket ticket; /* for `call`, or for the call that waits for its turn */
     bool busy; /* a request to the plugin, or a write of the state, is in progress */
+    bool has_no_copies; /* the mount points of containers were removed */
     bool is_in_plugin; /* the plugin has the request */
     /* the next request for the same volume; it is busy, but the plugin lacks it [V3] */
     struct alloc_volume *next_waiting;
@@ -630,6 +631,36 @@ static void volume_start_unmount(struct alloc_volume *volume)
 }
 
 /* ---- state machine ----------------------------------------------------------------- */
+static void volume_on_copies_removed(const struct launcher_answer *answer, void *arg)
+{
+    struct alloc_volume *volume = arg;
+    struct alloc_runner *alloc = volume->all->alloc;
+    struct client *client = alloc->client;
+
+    volume->busy = false;
+    volume->has_no_copies = answer->code == 0;
+    if (answer->code < 0)
+        log_warn(CLIENT_LOG, "a volume cannot be unmounted", "alloc_id", alloc->id,
+                 "volume", volume->id, "reason", answer->error, NULL);
+    if (!alloc->detached)
+        volume_schedule_step(volume, answer->code < 0 ? volume_next_backoff(volume) : 0);
+    alloc_runner_unref(alloc);
+    client_unref(client);
+}
+
+/* A read-only copy for a container would keep the file system mounted while the storage
+ * is detached. */
+static void volume_remove_copies(struct alloc_volume *volume)
+{
+    struct alloc_runner *alloc = volume->all->alloc;
+    _cleanup_free_ char *folder = nm_asprintf("%s" PLUGIN_MOUNTS_SUFFIX, alloc->id);
+
+    volume->busy = true;
+    alloc_runner_ref(alloc);
+    client_ref(alloc->client);
+    launcher_unbind(alloc->client->launcher, folder, volume_on_copies_removed, volume);
+}
+
 static void volume_run_step(void *arg)
 {
     struct alloc_volume *volume = arg;
@@ -651,7 +682,10 @@ static void volume_run_step(void *arg)
         volume_start_mount(volume);
         break;
     case VOL_UNMOUNT:
-        volume_start_unmount(volume);
+        if (volume->has_no_copies)
+            volume_start_unmount(volume);
+        else
+            volume_remove_copies(volume);
         break;
     case VOL_RELEASE:
         volume_release_claim(volume);
