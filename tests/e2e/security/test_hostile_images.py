@@ -915,6 +915,20 @@ def test_read_only_volume_has_a_read_only_source(driver):
     check_equal([pathlib.Path(paths[name], 'file').read_text() for name in ('open', 'closed')], ['text\n'] * 2)
 
 
+def test_init_program_of_podman_has_a_read_only_source():
+    pathlib.Path('/usr/local/libexec/podman').mkdir(parents=True, exist_ok=True)
+    subprocess.run(['cp', '/usr/bin/tini-static', '/usr/local/libexec/podman/catatonit'], check=True)
+    node, image = Node('podman'), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    job_submit(node.agent, 'j', f'image = "{image}"\n network_mode = "none"\n init = true\n auth {{ tls_verify = false }}\n'
+               + shell('busybox cp /proc/1/cmdline /alloc/seen; exec sleep 600'), driver='podman', namespace='team')
+    node.agent.until(lambda: any('podman-init' in path.read_text() for path in node.agent.data.glob('alloc/*/alloc/seen')), 'the start')
+    source, = pathlib.Path('/var/lib/nomad-mounts').glob('*/*/*/*/source')
+    process = node.engine.run_client('inspect', '--format', '{{.State.Pid}}', node.engine.run_client('ps', '-q').strip()).strip()
+    script = f'nsenter --mount --target {process} /bin/busybox mount -o remount,bind,rw /run/podman-init'
+    assert source.is_file() and 'denied' in subprocess.run(script.replace('nsenter', 'nsenter --pid'), shell=True, capture_output=True, text=True).stderr
+
+
 def test_update_needs_a_network_that_remapped_docker_can_join():
     """With userns-remap, a container cannot join a network of the node's user namespace. The old version continues."""
     for name in 'subuid', 'subgid':
