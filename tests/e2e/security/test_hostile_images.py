@@ -22,6 +22,7 @@ import pytest
 from lib import Agent, Failure, check_contains, check_equal
 from lib.engine import Engine, Newer
 from lib.hostile import job_events, job_submit, shell
+from lib.installed import UNCONFINED_ENGINES
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry, digest
 from lib.script_jobs import folder_serve
@@ -913,6 +914,26 @@ def test_read_only_volume_has_a_read_only_source(driver):
     agent.start().cli('job', 'stop', '-detach', '-namespace=team', 'j')
     agent.until(lambda: '/nomad-mounts/' not in pathlib.Path('/proc/mounts').read_text(), 'the removal of the mounts')
     check_equal([pathlib.Path(paths[name], 'file').read_text() for name in ('open', 'closed')], ['text\n'] * 2)
+
+
+def test_read_only_volumes_work_with_remapped_docker():
+    """With userns-remap, the engine needs no allow_unconfined."""
+    for name in 'subuid', 'subgid':
+        pathlib.Path('/etc', name).write_text('daemon:500000:65536\n')
+    engine = Engine()
+    (engine.dir / 'daemon.json').write_text('{"userns-remap": "daemon"}')
+    engine.start().create_image('web:1')
+    subprocess.run('mkdir -p /srv/open /srv/closed; echo text >/srv/open/file; mount --bind -o ro /srv/open /srv/closed', shell=True, check=True)
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "/srv/{name}"\n read_only = true\n}}\n' for name in ('open', 'closed'))
+    agent = Agent(config=f'client {{\n{volumes}}}')
+    settings = agent.etc / 'sandbox.hcl'
+    settings.write_text(settings.read_text().replace(UNCONFINED_ENGINES, ''))
+    agent.start().put('/v1/namespace/team', {'Name': 'team'})
+    for namespace, name, expected in ('team', 'open', SUCCESS), ('team', 'closed', SUCCESS), ('default', 'open', SUCCESS):
+        job_submit(agent, name, f'image = "web:1"\n network_mode = "none"\n{shell("busybox grep -q text /v/file")}', driver='docker',
+                   namespace=namespace, group=f'volume "v" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}',
+                   task='volume_mount {\n volume = "v"\n destination = "/v"\n}')
+        check_contains(job_events(agent, name, namespace), expected)
 
 
 def test_init_program_of_podman_has_a_read_only_source():
