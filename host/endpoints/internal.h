@@ -306,6 +306,7 @@ struct endpoint_page {
  * iterations. */
 int endpoint_page_run(struct endpoint_page *page, struct nm_error *error);
 int endpoint_page_continue(struct endpoint_page *page, struct nm_error *error);
+/* Replaces the iterator of a page with step(), and releases the previous one. */
 void endpoint_page_set_rows(struct endpoint_page *page, struct store_iter rows);
 bool endpoint_ns_is_listed(const struct endpoint_call *call, const char *ns);
 /* Returns the number of locked variables. */

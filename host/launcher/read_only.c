@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates read-only mounts of paths of the node, which container engines use as sources.
  *
- * A container runtime sets the options of a mount by its path in the container, and other
- * tasks can change such paths. So the source itself is read-only, and the kernel locks
- * this option for each copy of the mount (mount_namespaces(7)).
+ * The protection of a volume must not depend on the engine. So the source itself is
+ * read-only, and the kernel locks this option for each copy (mount_namespaces(7)).
  *
  * The launcher reads below alloc_dir for the agent, so the mounts for an agent without
  * root are elsewhere. Nobody can enter a mount without access to its source. */
@@ -20,10 +19,9 @@
 #include "base/node_mounts.h"
 #include "launcher/serve.h"
 
-#define TARGET_DEPTH 3 /* <allocation>.mounts/<task ID>/<number> */
+#define TARGET_DEPTH 3   /* <allocation>.mounts/<task ID>/<number> */
 #define SUBMOUNTS_MAX 32 /* All programs of the node share one table of mounts. */
-#define UNUSED_ID 65535  /* of no user and no group: it was -1 in the calls with 16 bits \
-                          */
+#define UNUSED_ID 65535  /* No user or group has it: it was -1 in 16-bit calls. */
 
 /* Returns the number of names in a path, or 0 if one is empty or begins with a dot. A
  * path with at most TARGET_DEPTH such names cannot lead into a mount. */

@@ -387,12 +387,14 @@ struct nomad_driver_host {
      * again. Mounts that the container creates do not appear below `path`. */
     int (*mount_point)(struct nomad_task *task, const char *path, char *ret_path,
                        size_t size);
-    /* Does the same for an absolute path of the node that no task can replace, such as a
-     * volume. The result and the mounts below it are read-only, and no copy can become
-     * writable. Use it for the read-only volumes of untrusted containers: do not rely on
-     * an option that the container runtime applies. Mounts that the node adds later keep
-     * their options. Returns -ENOENT if the host does not see the path, and -ENOTSUP if
-     * it may not mount. */
+    /* Like mount_point, for an absolute path of the node that no task can replace, such
+     * as a volume of an untrusted container. Call it in start; it blocks the thread of
+     * this call. The host removes the mount after destroy. The result and the mounts
+     * below it are read-only, and no copy can become writable (mount_namespaces(7)).
+     * Mounts that the node adds later keep their options. Returns -ENOENT if the host
+     * does not see the path, -ENOTSUP if it may not mount, -EUSERS if the kernel refuses
+     * a user namespace, and -E2BIG if the path contains the host's mount points or more
+     * than 32 mounts. The result counts toward the limits of mount_point. */
     int (*read_only_mount)(struct nomad_task *task, const char *path, char *ret_path,
                            size_t size);
 };

@@ -209,8 +209,7 @@ void runtime_inspect_confinement(const json_t *info, bool null_is_read_only,
         defects_add(defects,
                     "The engine does not confine root in containers; enable "
                     "AppArmor or SELinux, or accept the risk with allow_unconfined");
-    /* The mounts of a job can change the paths of Podman's own mounts, and AppArmor
-     * protects only paths. */
+    /* The driver cannot give Podman's own mounts a read-only source. */
     else if (json_is_true(json_object_get(of_podman, "apparmorEnabled")) &&
              !json_is_true(json_object_get(of_podman, "selinuxEnabled")))
         defects_add(defects,
