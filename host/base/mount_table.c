@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mount_table.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* Removes the first field from *line, and replaces its octal escapes, such as \040.
  * Returns "" if no field remains. */
@@ -23,9 +25,19 @@ static char *line_take_field(char **line)
     return field;
 }
 
+struct nm_mount_table nm_mount_table_open_at(int folder, const char *path)
+{
+    int descriptor = openat(folder, path, O_RDONLY | O_CLOEXEC);
+    FILE *file = descriptor < 0 ? NULL : fdopen(descriptor, "r");
+
+    if (!file && descriptor >= 0)
+        close(descriptor);
+    return (struct nm_mount_table){ .file = file };
+}
+
 struct nm_mount_table nm_mount_table_open(void)
 {
-    return (struct nm_mount_table){ .file = fopen("/proc/self/mountinfo", "re") };
+    return nm_mount_table_open_at(AT_FDCWD, "/proc/self/mountinfo");
 }
 
 bool nm_mount_table_next(struct nm_mount_table *table, struct nm_mount_row *ret)
@@ -33,11 +45,12 @@ bool nm_mount_table_next(struct nm_mount_table *table, struct nm_mount_row *ret)
     while (table->file && getline(&table->line, &table->capacity, table->file) > 0) {
         char *rest = table->line;
 
-        (void)line_take_field(&rest); /* the ID of the mount */
+        ret->id = strtoull(line_take_field(&rest), NULL, 10);
         (void)line_take_field(&rest); /* the ID of its parent */
         ret->device = line_take_field(&rest);
         ret->root = line_take_field(&rest);
         ret->point = line_take_field(&rest);
+        ret->is_read_only = !strncmp(rest, "ro", 2); /* always the first option */
         rest = strstr(rest, " - "); /* ends the options and the optional fields */
         if (!rest)
             continue;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the mounts of this process (proc_pid_mountinfo(5)). This enters no file system,
+/* Reads the mounts of a process (proc_pid_mountinfo(5)). This enters no file system,
  * so a mount that hangs cannot block the caller. A reader belongs to one thread.
  *
  * Jobs choose the names of mounted folders. A path can therefore have any length, and
@@ -7,6 +7,7 @@
 #ifndef NM_MOUNT_TABLE_H
 #define NM_MOUNT_TABLE_H
 
+#include <stdint.h>
 #include <stdio.h>
 
 #define NM_MOUNT_PATH_BYTES_MAX                                                          \
@@ -16,10 +17,12 @@
 /* The texts have no escapes. They belong to the reader, until its next call; the caller
  * can change them. */
 struct nm_mount_row {
+    uint64_t id;  /* as stx_mnt_id of statx(2) */
     char *device; /* "MAJOR:MINOR" */
     char *root;   /* the path of the mounted file or folder in its file system */
     char *point;
     char *type, *source;
+    bool is_read_only; /* the option of the mount, not that of its file system */
 };
 
 struct nm_mount_table {
@@ -28,7 +31,9 @@ struct nm_mount_table {
     size_t capacity;
 };
 
+/* Opens the table of this process, or the file mountinfo of another one. */
 struct nm_mount_table nm_mount_table_open(void);
+struct nm_mount_table nm_mount_table_open_at(int folder, const char *path);
 /* Reads the next mount. Returns false after the last one. */
 bool nm_mount_table_next(struct nm_mount_table *table, struct nm_mount_row *ret);
 /* Returns true if the reader has reached the end of the table without an error. */

@@ -9,6 +9,7 @@
 #include "common/cloud/node_rights.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
+#include "common/task/connector.h"
 #include "podman.h"
 
 #define DEFAULT_PROFILE "/usr/share/containers/seccomp.json"
@@ -36,6 +37,14 @@ static json_t *info_load(const struct nomad_task *task)
 
     snprintf(path, sizeof path, "%s/" INFO_FILE, task->instance->data_dir);
     return json_load_file(path, 0, NULL);
+}
+
+static bool engine_is_rootless(const struct nomad_task *task)
+{
+    json_auto_t *info = info_load(task);
+
+    return json_is_true(json_object_get(
+        json_object_get(json_object_get(info, "host"), "security"), "rootless"));
 }
 
 static const char *task_describe_gap(const struct nomad_task *task)
@@ -83,18 +92,13 @@ static int request_check_namespaces(struct nomad_task *task, const json_t *reque
     const char *user = json_text(json_object_get(request, "userns"), "nsmode");
     const char *network = json_text(json_object_get(request, "netns"), "nsmode");
     const char *option = NULL;
-    json_auto_t *info = NULL;
 
     if (task_is_trusted(task))
         return 0;
-    if (*user && strcmp(user, "host") != 0) {
+    if (*user && strcmp(user, "host") != 0)
         option = "userns";
-    } else if (strstr(network, "slirp4netns") == network) {
-        info = info_load(task);
-        if (!json_is_true(json_object_get(
-                json_object_get(json_object_get(info, "host"), "security"), "rootless")))
-            option = "slirp4netns";
-    }
+    else if (strstr(network, "slirp4netns") == network && !engine_is_rootless(task))
+        option = "slirp4netns";
     if (!option)
         return 0;
     return nomad_fail(
@@ -513,6 +517,28 @@ int request_confine_image(struct nomad_task *task, json_t *request)
         code = request_restrict_calls(task, request);
     answer_done(&image);
     return code;
+}
+
+/* A job that can mount each path of the node needs no check. The user of a rootless
+ * engine cannot write the files of the node, and the connector does not trust it. */
+bool task_needs_mount_check(const struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+
+    return !task_is_trusted(task) && !(settings->volumes && settings->volumes->enabled) &&
+           !engine_is_rootless(task);
+}
+
+int container_check_mounts(struct nomad_task *task, const char *container_id)
+{
+    if (connector_wait(connector_start("--check-mounts", container_id, -1)))
+        return 0;
+    return nomad_fail(
+        task, -EIO,
+        "the node cannot confirm that the read-only mounts of the container "
+        "are read-only. Read the reason in the agent's log, or list \"%s\" "
+        "in old_runtime_namespaces of the agent's plugin \"podman\"",
+        task->ns);
 }
 
 /* Returns true if an OCI runtime or one of its hooks takes a setting from the annotation.

@@ -502,16 +502,15 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     return r;
 }
 
-/* Starts a created container. The request "start" also starts the containers whose
- * namespaces it joins, even if their tasks have ended. "restart" fails instead. */
-static int container_run(struct nomad_task *task, const char *id, bool joins_task)
+/* Sends a request for which the runtime creates or starts a container. */
+static int container_advance(struct nomad_task *task, const char *id, const char *action)
 {
     struct http_answer answer;
     struct start_guard guard;
     int r = engine_request_limited(
         task, task->instance,
         start_guard_request(&guard, task, task_is_trusted(task), "POST"), NULL, &answer,
-        "/containers/%s/%s", id, joins_task ? "restart" : "start");
+        "/containers/%s/%s", id, action);
     const char *hint = "";
 
     /* Podman 4 checks the working directory. With Podman 5, runc fails to create it. */
@@ -528,6 +527,21 @@ static int container_run(struct nomad_task *task, const char *id, bool joins_tas
                        engine_shorten_error(answer.message), hint);
     answer_done(&answer);
     return r;
+}
+
+/* Starts a created container. The request "start" also starts the containers whose
+ * namespaces it joins, even if their tasks have ended. "restart" fails instead. */
+static int container_run(struct nomad_task *task, const char *id, bool joins_task)
+{
+    int code = 0;
+
+    if (task_needs_mount_check(task)) {
+        code = container_advance(task, id, "init");
+        if (code == 0)
+            code = container_check_mounts(task, id);
+    }
+    return code < 0 ? code
+                    : container_advance(task, id, joins_task ? "restart" : "start");
 }
 
 /* Returns the number that a port of the node has inside of the container, or 0. The keys

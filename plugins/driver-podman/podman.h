@@ -138,6 +138,10 @@ int request_check_confinement(struct nomad_task *task, json_t *request);
 /* Mounts /etc/hosts of the container whose network the request joins. Podman would edit
  * this file at the start and the end, as root, and a task can make it large. */
 int request_share_hosts(struct nomad_task *task, json_t *request);
+/* Returns true if the container must pass container_check_mounts() after the runtime has
+ * created it, and before its program begins. */
+bool task_needs_mount_check(const struct nomad_task *task);
+int container_check_mounts(struct nomad_task *task, const char *container_id);
 /* Checks the annotations that older versions of Podman copy from the image to a new
  * container. */
 int container_check_annotations(struct nomad_task *task, const char *container_id);

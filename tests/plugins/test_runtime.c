@@ -243,7 +243,7 @@ static void root_must_be_confined(void **state)
         { "name=selinux", "", true },
         { "name=userns", "", true },
         { "name=rootless", "", true },
-        { "", "apparmorEnabled", false },
+        { "", "apparmorEnabled", true },
         { "", "selinuxEnabled", true },
         { "", "rootless", true },
     };

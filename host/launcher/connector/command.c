@@ -72,22 +72,6 @@ static void command_send(const struct container_command *command, const char *wo
 }
 
 /* ---- the description of the process ------------------------------------------------ */
-/* Returns true if the container has a mount point in a folder of this agent. */
-static bool config_has_own_mount(const struct launcher_state *launcher,
-                                 const struct nm_value *config)
-{
-    const struct nm_value *mounts = nm_value_get(config, "mounts");
-
-    for (size_t i = 0; mounts && mounts->type == NM_LIST && i < mounts->n; i++) {
-        const char *source = nm_value_get_str(mounts->v[i], "source", "");
-
-        if (strstr(source, ".mounts/") &&
-            POLICY_CHECK_PATH(launcher->policy, data_dirs, "", source, NM_UNREAD) == 0)
-            return true;
-    }
-    return false;
-}
-
 /* The parser has rounded numbers above INT64_MAX, which all mean no limit. */
 static unsigned long long limit_get(const struct nm_value *limit, const char *key)
 {
@@ -440,18 +424,16 @@ static int supervisor_start_command(const struct container_supervisor *superviso
 {
     struct container_command *command = arg;
     struct nm_value *config, *process;
-    const char *text;
     int code;
 
-    if (!nm_streq(supervisor->container, command->container) ||
-        !(text = supervisor_read_config(supervisor)))
+    if (!nm_streq(supervisor->container, command->container))
         return -ESRCH;
-    if (nm_value_from_json(supervisor->arena, text, strlen(text), &config, NM_UNREAD) < 0)
-        return nm_fail(command->error, -EFBIG,
-                       "the configuration of the container is too large");
+    code =
+        supervisor_parse_config(supervisor, command->launcher, &config, command->error);
+    if (code < 0)
+        return code;
     process = nm_value_get(config, "process");
-    if (!config_has_own_mount(command->launcher, config) || !process ||
-        process->type != NM_MAP)
+    if (!process || process->type != NM_MAP)
         return -ESRCH;
     if (!supervisor->runtime[0])
         return nm_fail(command->error, -ENOTSUP, "the container has no OCI runtime");

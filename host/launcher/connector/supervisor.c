@@ -221,3 +221,32 @@ const char *supervisor_read_config(const struct container_supervisor *supervisor
     return file_read(supervisor->process, supervisor->config_path, text, size) < 0 ? NULL
                                                                                    : text;
 }
+
+/* Returns true if the container has a mount point in a folder of this agent. */
+static bool config_has_own_mount(const struct launcher_state *launcher,
+                                 const struct nm_value *config)
+{
+    const struct nm_value *mounts = nm_value_get(config, "mounts");
+
+    for (size_t i = 0; mounts && mounts->type == NM_LIST && i < mounts->n; i++) {
+        const char *source = nm_value_get_str(mounts->v[i], "source", "");
+
+        if (strstr(source, ".mounts/") &&
+            POLICY_CHECK_PATH(launcher->policy, data_dirs, "", source, NM_UNREAD) == 0)
+            return true;
+    }
+    return false;
+}
+
+int supervisor_parse_config(const struct container_supervisor *supervisor,
+                            const struct launcher_state *launcher, struct nm_value **ret,
+                            struct nm_error *reterr)
+{
+    const char *text = supervisor_read_config(supervisor);
+
+    if (!text)
+        return -ESRCH;
+    if (nm_value_from_json(supervisor->arena, text, strlen(text), ret, NM_UNREAD) < 0)
+        return nm_fail(reterr, -EFBIG, "the configuration of the container is too large");
+    return config_has_own_mount(launcher, *ret) ? 0 : -ESRCH;
+}

@@ -13,6 +13,9 @@
 #define PROC_FILE_MAX 65536
 #define RUNTIME_WORDS_MAX 16
 
+struct launcher_state;
+struct nm_value;
+
 struct container_supervisor {
     pid_t pid;
     int process; /* /proc/PID */
@@ -33,6 +36,11 @@ int supervisors_visit(int (*visit)(const struct container_supervisor *supervisor
                       void *arg);
 /* Returns the text of config.json, which the supervisor's arena owns, or NULL. */
 const char *supervisor_read_config(const struct container_supervisor *supervisor);
+/* Parses config.json into the supervisor's arena. Returns -ESRCH unless its list "mounts"
+ * has a mount point of this agent, and -EFBIG if the text is too large. */
+int supervisor_parse_config(const struct container_supervisor *supervisor,
+                            const struct launcher_state *launcher, struct nm_value **ret,
+                            struct nm_error *reterr);
 /* Opens /proc/PID if the process is a containerd-shim, or returns -ESRCH. */
 int shim_open_process(pid_t pid, char ret_container[static CONTAINER_ID_LENGTH + 1]);
 /* Opens a folder with O_PATH, and follows links. */

@@ -818,6 +818,7 @@ static const struct connector_option {
     int arguments_min, arguments_max;
     bool needs_socket;
 } connector_options[] = {
+    { "--check-mounts", connector_check_mounts, 1, 1, false },
     { "--connect-shims", connector_serve_shims, 0, 0, true },
     { "--connect-task", connector_connect_task, 1, 1, true },
     { "--exec-container", connector_exec_container, 3, INT_MAX, true },

@@ -10,10 +10,12 @@ import pathlib
 import pwd
 import re
 import select
+import shutil
 import signal
 import socket
 import socketserver
 import subprocess
+import sys
 import tarfile
 import threading
 
@@ -26,6 +28,7 @@ from lib.installed import UNCONFINED_ENGINES
 from lib.podman import Podman
 from lib.registry import LOGIN, Registry, digest
 from lib.script_jobs import folder_serve
+from test_hostile_paths import program_wrap
 
 pytestmark = pytest.mark.engines('current')
 ENGINES = {'docker': Engine, 'podman': Podman}
@@ -33,17 +36,30 @@ OF_MACHINE = pytest.mark.engines('machine')  # The drivers have further checks f
 SUCCESS = 'Exit Code: 0'
 
 
+# Gets the arguments of "runc create", and makes the mount at the path in /srv/target writable.
+MAKE_WRITABLE = '''import ctypes, os, sys
+target, pid = open("/srv/target", "rb").read(), open(sys.argv[sys.argv.index("--pid-file") + 1]).read()
+mount, MS_REMOUNT, MS_BIND = ctypes.CDLL(None).mount, 32, 4096
+if target and os.path.exists(f"/proc/{pid}/root/alloc"):
+    os.setns(os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY))
+    assert mount(None, target, None, MS_REMOUNT | MS_BIND, None) == 0
+'''
+
+
 class Node:
     """An installed agent with a container engine, whose process has a secret variable."""
 
     def __init__(self, driver, settings='', registries=('127.0.0.1:*', 'docker.io'), config='', env=(), is_newer=False,
-                 mirror=None, daemon=None):
+                 mirror=None, daemon=None, volumes=()):
         self.driver, self.engine, self.job_count = driver, ENGINES[driver](), 0
         self.engine.env['ENGINE_SECRET'] = 'mark'
         if mirror:  # It replaces Docker Hub.
             daemon = {'registry-mirrors': [f'http://{mirror.address}']}
         if daemon:
             (self.engine.dir / 'daemon.json').write_text(json.dumps(daemon))
+        if volumes:  # Podman adds them to each container.
+            settings_file = self.engine.dir / 'containers.conf'
+            settings_file.write_text(settings_file.read_text().replace('[engine]', f'volumes = {json.dumps(volumes)}\n[engine]'))
         self.engine.start()
         if is_newer:
             self.newer = Newer(self.engine)
@@ -936,18 +952,29 @@ def test_read_only_volumes_work_with_remapped_docker():
         check_contains(job_events(agent, name, namespace), expected)
 
 
-def test_init_program_of_podman_has_a_read_only_source():
+def test_podman_starts_no_container_with_a_wrong_writable_mount():
+    """A faulty runtime leaves one mount writable. Only the driver's own folders and read-write volumes may be."""
     pathlib.Path('/usr/local/libexec/podman').mkdir(parents=True, exist_ok=True)
     subprocess.run(['cp', '/usr/bin/tini-static', '/usr/local/libexec/podman/catatonit'], check=True)
-    node, image = Node('podman'), Registry().add_image('plain')
+    pathlib.Path('/srv/shared files').mkdir()
+    fault, choice = pathlib.Path('/srv/fault.py'), pathlib.Path('/srv/target')
+    fault.write_text(MAKE_WRITABLE)
+    program_wrap('runc', f'case " $* " in *" create "*) {shutil.which("runc")}.real "$@" && exec {sys.executable} {fault} "$@"; exit 1;; esac')
+    choice.write_text('')
+    node, image = Node('podman', volumes=['/srv/shared files:/shared:ro']), Registry().add_image('plain')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
-    job_submit(node.agent, 'j', f'image = "{image}"\n network_mode = "none"\n init = true\n auth {{ tls_verify = false }}\n'
-               + shell('busybox cp /proc/1/cmdline /alloc/seen; exec sleep 600'), driver='podman', namespace='team')
-    node.agent.until(lambda: any('podman-init' in path.read_text() for path in node.agent.data.glob('alloc/*/alloc/seen')), 'the start')
-    source, = pathlib.Path('/var/lib/nomad-mounts').glob('*/*/*/*/source')
-    process = node.engine.run_client('inspect', '--format', '{{.State.Pid}}', node.engine.run_client('ps', '-q').strip()).strip()
-    script = f'nsenter --mount --target {process} /bin/busybox mount -o remount,bind,rw /run/podman-init'
-    assert source.is_file() and 'denied' in subprocess.run(script.replace('nsenter', 'nsenter --pid'), shell=True, capture_output=True, text=True).stderr
+    config = 'init = true\n volumes = ["local:/own:ro"]\n' + shell('echo >> /alloc/ran')
+    groups = '/sys/fs/cgroup' + '/memory' * os.path.isdir('/sys/fs/cgroup/memory')
+
+    def run(target):
+        choice.write_text(target)
+        return node.run(image, config, namespace='team')
+    for target in groups, '/sys', '/proc', '/run/podman-init', '/shared':
+        check_contains(run(target), 'cannot confirm that the read-only mounts')
+    assert not list(node.agent.data.glob('alloc/*/alloc/ran')) and not node.engine.run_client('ps', '-aq')
+    for target in '', '/own':
+        check_contains(run(target), 'Exit Code: 0')
+    check_equal(len(list(node.agent.data.glob('alloc/*/alloc/ran'))), 2)
 
 
 def test_update_needs_a_network_that_remapped_docker_can_join():
