@@ -409,6 +409,7 @@ int client_new(const struct client_options *options, struct client **ret,
     nm_list_init(&client->service_moves);
     nm_list_init(&client->scripts);
     nm_list_init(&client->storages);
+    nm_list_init(&client->disk_reservations);
     client->catalogs = nm_map_new();
     client->catalog_tls = nm_map_new();
     client->samples = nm_map_new();

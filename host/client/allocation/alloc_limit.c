@@ -79,10 +79,11 @@ void alloc_limit_mount(struct alloc_runner *alloc,
 
 /* ---- the space on the node's disk -------------------------------------------------- */
 
+/* A reservation that waits until the pending releases have ended. */
 struct disk_reservation {
-    struct alloc_runner *alloc; /* NULL after the wait has ended */
+    struct nm_list link; /* in client->disk_reservations */
+    struct alloc_runner *alloc;
     struct nm_timer deadline;
-    size_t pending; /* unanswered requests that release the space of other allocations */
 };
 
 /* The tasks also start without the space, because the scheduler has counted on the space
@@ -104,9 +105,11 @@ static void reservation_finish(const struct launcher_answer *answer, void *arg)
 static void reservation_retry(void *arg)
 {
     struct disk_reservation *reservation = arg;
-    struct alloc_runner *alloc = nm_take(&reservation->alloc);
+    struct alloc_runner *alloc = reservation->alloc;
 
     env_timer_cancel(alloc->client->env, &reservation->deadline);
+    nm_list_del(&reservation->link);
+    free(reservation);
     if (alloc->detached || alloc->phase != ALLOC_PRERUN)
         alloc_request_end(alloc, 0, NULL);
     else
@@ -114,20 +117,8 @@ static void reservation_retry(void *arg)
                               reservation_finish, alloc);
 }
 
-static void reservation_on_released(const struct launcher_answer *answer, void *arg)
-{
-    struct disk_reservation *reservation = arg;
-
-    (void)answer;
-    if (--reservation->pending > 0)
-        return;
-    if (reservation->alloc)
-        reservation_retry(reservation);
-    free(reservation);
-}
-
 /* An allocation that has just ended, such as the predecessor, can still hold its space.
- * So the client releases all such space before it tries a second time. */
+ * So the client waits for the releases before it tries a second time. */
 static void alloc_limit_on_reserved(const struct launcher_answer *answer, void *arg)
 {
     struct alloc_runner *alloc = arg;
@@ -138,19 +129,11 @@ static void alloc_limit_on_reserved(const struct launcher_answer *answer, void *
         return;
     }
     reservation = nm_alloc(sizeof *reservation);
-    *reservation = (struct disk_reservation){ .alloc = alloc, .pending = 1 };
-    env_timer(alloc->client->env, &reservation->deadline, RELEASE_WAIT_NS,
-              reservation_retry, reservation);
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
-        const struct alloc_runner *other = iter.val;
-
-        if (other->phase != ALLOC_DEAD || !other->has_own_disk)
-            continue;
-        reservation->pending++;
-        launcher_reserve_disk(alloc->client->launcher, other->id, false,
-                              reservation_on_released, reservation);
-    }
-    reservation_on_released(answer, reservation);
+    reservation->alloc = alloc;
+    nm_list_add(&alloc->client->disk_reservations, &reservation->link);
+    env_timer(alloc->client->env, &reservation->deadline,
+              alloc->client->disk_release_count ? RELEASE_WAIT_NS : 0, reservation_retry,
+              reservation);
 }
 
 void alloc_limit_reserve(struct alloc_runner *alloc,
@@ -168,11 +151,17 @@ void alloc_limit_reserve(struct alloc_runner *alloc,
 
 static void alloc_limit_on_released(const struct launcher_answer *answer, void *arg)
 {
+    struct client *client = arg;
+
     /* The removal of the allocation can come first. */
     if (answer->code < 0 && answer->code != -ENOENT)
         log_warn(CLIENT_LOG, "cannot release the disk of an allocation", "reason",
                  answer->error, NULL);
-    client_unref(arg);
+    client->disk_release_count--;
+    while (!client->disk_release_count && !nm_list_empty(&client->disk_reservations))
+        reservation_retry(
+            NM_CONTAINER(client->disk_reservations.next, struct disk_reservation, link));
+    client_unref(client);
 }
 
 void alloc_limit_release(struct alloc_runner *alloc)
@@ -180,6 +169,7 @@ void alloc_limit_release(struct alloc_runner *alloc)
     if (!alloc->has_own_disk)
         return;
     client_ref(alloc->client);
+    alloc->client->disk_release_count++;
     launcher_reserve_disk(alloc->client->launcher, alloc->id, false,
                           alloc_limit_on_released, alloc->client);
 }

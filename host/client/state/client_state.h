@@ -122,6 +122,8 @@ struct client {
     struct nm_list scripts;         /* checks that run inside tasks (check_script.c) */
     struct nm_map *catalogs;        /* plugin -> struct catalog (catalog.c) */
     struct nm_list storages;        /* struct client_storage (storage.h), newest first */
+    struct nm_list disk_reservations; /* that wait for releases (alloc_limit.c) */
+    size_t disk_release_count;        /* unanswered requests to release a disk */
     struct device_source **devices; /* one for each plugin, sorted by name (devices.c) */
     size_t devices_n;
     struct nm_timer gc_timer, leave_timer, heartstop;

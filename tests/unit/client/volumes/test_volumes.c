@@ -570,7 +570,8 @@ static void blocked_release_of_a_disk_delays_others_for_a_limited_time(void **st
     UNTIL(world, fake_release_count == 1);
     world_speed_up(world, 50);
     world_put_alloc(world, alloc_new(ALLOC_2, "batch", group));
-    UNTIL(world, alloc_has_status(world, ALLOC_2, "complete") && fake_release_count == 3);
+    UNTIL(world, alloc_has_status(world, ALLOC_2, "complete") && fake_release_count >= 2);
+    assert_int_equal(fake_release_count, 2); /* one for each disk */
     assert_non_null(strstr(task_event_types(world, ALLOC_2, "t"), "Disk Not Reserved"));
     fake_releases_hang = false;
     while (fake_release_count > 0) {
