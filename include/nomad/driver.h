@@ -437,7 +437,9 @@ struct nomad_exec_spec {
     int64_t oom_score_adj; /* as in /proc/<pid>/oom_score_adj */
     nomad_map rlimits;     /* limit name to value: "nofile" to "1024" or "1024:4096" */
     const char *cgroup_v1, *cgroup_v2; /* existing cgroup to use instead of a new one */
-    /* With NOMAD_CGROUP: memory that the process can use beyond the task's limit. */
+    /* With NOMAD_CGROUP: memory that the process can use beyond the task's limit. Neither
+     * the scheduler nor a quota counts it, so set it only for jobs that the operator
+     * trusts. */
     int64_t memory_overhead_bytes;
     /* Files and folders that the host gives to `user` before the start, with their
      * contents. The paths are relative to the folder of the allocation. */

@@ -15,12 +15,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "common/cloud/node_rights.h"
 #include "common/net/dial.h"
 #include "common/task/connector.h"
 #include "common/task/program.h"
@@ -37,6 +39,9 @@
 #define OVERHEAD_BYTES (INT64_C(256) << 20)
 #define OVERHEAD_DIVISOR 64
 #define OVERHEAD_TCG_BYTES (INT64_C(1) << 30)
+/* The same parts if they must fit into the memory of the task. */
+#define FITTED_OVERHEAD_MB 64
+#define FITTED_TCG_DIVISOR 8
 #define MONITOR "qm.sock" /* socket in the task's folder */
 #define AGENT "qa.sock"
 #define DEFAULT_ACCELERATOR "tcg"
@@ -68,6 +73,10 @@ static const struct nomad_field settings_rows[] = {
                 .doc = "Isolate QEMU: it runs as nobody with a memory limit, and sees "
                        "only the node's programs, the folders of its task, and "
                        "image_paths."),
+    NOMAD_FIELD(struct qemu_settings, overcommit_namespaces,
+                .doc =
+                    "With hardened: namespaces whose guests get all memory of the task, "
+                    "so that QEMU exceeds it. \"*\" means all. Not set: \"default\"."),
 };
 static const struct nomad_field config_rows[] = {
     NOMAD_FIELD(struct qemu_config, image_path, .flags = NOMAD_REQUIRED,
@@ -440,19 +449,72 @@ static int line_add_ports(struct nomad_task *task, struct qemu_line *line)
     return 0;
 }
 
+/* The division of a task's memory. */
+struct memory_plan {
+    int64_t guest_mb;
+    int64_t translated_mb;  /* for the code of TCG; 0: the default of QEMU */
+    int64_t overhead_bytes; /* beyond the task's limit; the scheduler does not count it */
+};
+
+static struct memory_plan memory_divide(const struct nomad_task *task)
+{
+    const struct qemu_settings *settings = task->instance->config;
+    const struct nomad_resources *resources = task->resources;
+    bool can_translate = strcmp(config_get_accelerator(task->config), "kvm") != 0;
+    int64_t limit_mb = MAX(resources->memory_bytes, resources->memory_max_bytes) >> 20;
+    struct memory_plan plan = { .guest_mb = resources->memory_bytes >> 20 };
+
+    if (!settings->hardened ||
+        namespace_is_granted(&settings->overcommit_namespaces, true, task->ns)) {
+        plan.overhead_bytes = OVERHEAD_BYTES +
+                              resources->memory_bytes / OVERHEAD_DIVISOR +
+                              (can_translate ? OVERHEAD_TCG_BYTES : 0);
+        return plan;
+    }
+    if (can_translate)
+        plan.translated_mb =
+            MIN(plan.guest_mb / FITTED_TCG_DIVISOR, OVERHEAD_TCG_BYTES >> 20);
+    limit_mb -=
+        FITTED_OVERHEAD_MB + plan.guest_mb / OVERHEAD_DIVISOR + plan.translated_mb;
+    plan.guest_mb = MIN(plan.guest_mb, limit_mb);
+    return plan;
+}
+
+/* Adds a list such as "kvm:tcg". Only this form of the option accepts a size. */
+static void line_add_accelerators(struct qemu_line *line, const char *list,
+                                  int64_t translated_mb)
+{
+    while (*list) {
+        int length = (int)strcspn(list, ":");
+
+        line_add_argument(line, "-accel");
+        if (length == strlen("tcg") && !strncmp(list, "tcg", (size_t)length))
+            line_add_argument(line, "tcg,tb-size=%lld", (long long)translated_mb);
+        else
+            line_add_argument(line, "%.*s", length, list);
+        list += length + (list[length] == ':');
+    }
+}
+
 static void line_add_machine(const struct nomad_task *task, const char *image,
                              struct qemu_line *line)
 {
     const struct qemu_config *config = task->config;
     const char *name = strrchr(config->image_path, '/');
+    const struct memory_plan memory = memory_divide(task);
 
     line_add_argument(line, "-machine");
-    line_add_argument(line, "type=%s,accel=%s", config_get_machine_type(config),
-                      config_get_accelerator(config));
+    if (memory.translated_mb) {
+        line_add_argument(line, "type=%s", config_get_machine_type(config));
+        line_add_accelerators(line, config_get_accelerator(config), memory.translated_mb);
+    } else {
+        line_add_argument(line, "type=%s,accel=%s", config_get_machine_type(config),
+                          config_get_accelerator(config));
+    }
     line_add_argument(line, "-name");
     line_add_value(line, "", name ? name + 1 : config->image_path, "");
     line_add_argument(line, "-m");
-    line_add_argument(line, "%lldM", (long long)(task->resources->memory_bytes >> 20));
+    line_add_argument(line, "%lldM", (long long)memory.guest_mb);
     line_add_argument(line, "-drive");
     line_add_value(line, "file=", image, "");
     line->failed = line->failed || !line->args.n;
@@ -602,10 +664,7 @@ static int isolation_set_root(struct qemu_isolation *isolation, struct nomad_tas
     /* Files such as etc/qemu/qemu.conf and etc/ld.so.preload would bypass the list. */
     if (settings->args_allowlist.n)
         spec->flags |= NOMAD_EMPTY_ROOT;
-    spec->memory_overhead_bytes =
-        OVERHEAD_BYTES + task->resources->memory_bytes / OVERHEAD_DIVISOR;
-    if (strcmp(config_get_accelerator(config), "kvm") != 0)
-        spec->memory_overhead_bytes += OVERHEAD_TCG_BYTES;
+    spec->memory_overhead_bytes = memory_divide(task).overhead_bytes;
     if (strstr(config_get_accelerator(config), "kvm") && !kvm_missing())
         spec->flags |= NOMAD_DEV_KVM;
     spec->capabilities.v = no_capabilities;
@@ -725,6 +784,21 @@ static int qemu_prefetch(struct nomad_task *task)
     return image_check_early(task, config->image_path, &settings->image_paths);
 }
 
+static void memory_report_smaller_guest(struct nomad_task *task)
+{
+    long long guest_mb = memory_divide(task).guest_mb;
+    char text[256];
+
+    if (guest_mb == task->resources->memory_bytes >> 20)
+        return;
+    snprintf(text, sizeof text,
+             "The guest has %lld MB, because QEMU needs the rest of the task's memory. "
+             "Raise memory, or list the namespace in overcommit_namespaces of the "
+             "agent's plugin \"qemu\"",
+             guest_mb);
+    task->host->driver->event(task, text);
+}
+
 static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct qemu_settings *settings = task->instance->config;
@@ -740,6 +814,8 @@ static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network
         r = image_find(task, config->image_path, &settings->image_paths, image);
     if (r == 0)
         r = qemu_start_process(task, program, image, &state->exec);
+    if (r == 0)
+        memory_report_smaller_guest(task);
     return r;
 }
 

@@ -11,6 +11,7 @@
 struct qemu_settings {
     nomad_strings image_paths, args_allowlist, emulators_allowlist;
     bool hardened;
+    nomad_strings overcommit_namespaces;
 };
 
 /* image.c: returns the path of the image that a job names, with links resolved. The image

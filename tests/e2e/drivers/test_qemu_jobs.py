@@ -3,6 +3,7 @@
 button is pressed."""
 import contextlib
 import os
+import pathlib
 import signal
 import socket
 import subprocess
@@ -117,6 +118,21 @@ def kill_agent_processes(agent):
         with contextlib.suppress(ProcessLookupError):  # It can end with its parent.
             os.kill(pid, signal.SIGKILL)
     agent.proc.wait()
+
+
+def test_untrusted_machine_fits_into_its_reservation():
+    """The guest boots, although QEMU has no memory beyond that of the task."""
+    agent = agent_start()
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    agent.cli('job', 'run', '-detach', '-namespace=team', agent.job_file(JOB.replace('192', '256') % {
+        'network': 'port "web" {}', 'name': 'guest', 'images': agent.images, 'image': agent.images / 'disk.img', 'accelerator': 'kvm:tcg'}))
+    alloc = agent.until(lambda: agent.get('/v1/job/guest/allocations?namespace=team'), 'the allocation')[0]['ID']
+    logs = agent.data / 'alloc' / alloc / 'alloc/logs'
+    agent.until(lambda: any(b'guest: up' in path.read_bytes() for path in logs.glob('vm.stdout.0')), 'the guest has booted', timeout=150)
+    groups = pathlib.Path('/sys/fs/cgroup')
+    limits = [*groups.glob(f'memory/nomad*/**/{alloc}.vm/memory.limit_in_bytes'), *groups.glob(f'nomad*/**/{alloc}.vm*/memory.max')]
+    check_equal([int(path.read_text()) for path in limits], [256 << 20])
+    assert 'The guest has 156 MB' in str(agent.get(f'/v1/allocation/{alloc}?namespace=team')['TaskStates'])
 
 
 @pytest.mark.timeout(480)

@@ -27,6 +27,7 @@ extern const struct nomad_plugin nomad_plugin;
 struct settings {
     nomad_strings image_paths, args_allowlist, emulators_allowlist;
     bool hardened;
+    nomad_strings overcommit_namespaces;
 };
 struct config {
     const char *image_path, *drive_interface, *accelerator, *emulator, *machine_type;
