@@ -33,6 +33,7 @@ struct nomad_scale_policy {
     int64_t drain_deadline_ns; /* deadline of the drain before a node is removed */
     uint32_t check_count;      /* at most NOMAD_POLICY_CHECKS_MAX */
     const struct nomad_scale_check **checks;
+    size_t memory_bytes; /* that policy_free() releases */
 };
 
 /* A task group. A request needs only the three names. */

@@ -34,6 +34,7 @@ struct policy_queue {
     pthread_cond_t changed;
     pthread_t threads[QUEUE_THREADS_MAX];
     size_t thread_count, busy_count;
+    _Atomic size_t policy_bytes;
 };
 
 struct autoscaler_session {
@@ -49,7 +50,7 @@ static void *queue_run(void *arg);
 
 static void policy_free(struct queued_policy *policy)
 {
-    policy->state.session->scaling->policy_free(policy->state.parsed);
+    policy_unload(&policy->state);
     json_decref(policy->state.definition);
     free(policy);
 }
@@ -182,6 +183,7 @@ static int autoscaler_add(struct autoscaler_session *autoscaler, json_t *definit
     policy->state.instance = autoscaler->instance;
     policy->state.session = autoscaler->session;
     policy->state.definition = json_incref(definition);
+    policy->state.namespace_bytes = namespace ? &queue->policy_bytes : NULL;
     queue_insert(queue, policy, 0);
     queue_wake(queue);
     if (!queue->thread_count)

@@ -18,6 +18,8 @@ struct policy_state {
     /* An element of /v1/scaling/policies, or of `policies` in session->block. */
     json_t *definition;
     struct nomad_scale_policy *parsed; /* NULL before the first round */
+    /* Memory of all parsed policies of the namespace; NULL for machines. */
+    _Atomic size_t *namespace_bytes;
     int64_t min, max;
     /* These flags prevent a report of the same error in each round. */
     bool has_check_error, has_refusal;
@@ -48,7 +50,9 @@ struct scale_round {
     char reason[REASON_SIZE], error[REASON_SIZE];
 };
 void round_run_checks(struct scale_round *round);
+/* Returns -ENOSPC if the policies of the namespace have used their memory. */
 int policy_parse(struct policy_state *policy, const json_t *block);
+void policy_unload(struct policy_state *policy);
 bool policy_is_in_cooldown(const struct policy_state *policy, int64_t changed_ns,
                            bool has_grown);
 int64_t clock_read_ns(clockid_t clock);

@@ -8,6 +8,7 @@
 #include "common/text/text.h"
 
 #define LOAD_RETRY_NS (10 * SECOND)
+#define MEMORY_RETRY_NS (600 * SECOND)
 #define CONFLICT_RETRY_NS (SECOND / 5)
 
 /* One round of a policy. For a periodic job, it covers the group of each launch. */
@@ -159,8 +160,11 @@ static int64_t group_load_policy(struct policy_state *policy,
     if (code == 0)
         code = policy_parse(policy, json_object_get(stored, "Policy"));
     json_decref(stored);
-    if (code < 0)
+    if (code < 0 && !policy->has_refusal)
         group_report_error(policy, group, policy->session->reason());
+    policy->has_refusal = code < 0;
+    if (code == -ENOSPC)
+        return MEMORY_RETRY_NS;
     return code == 0 && policy->parsed->check_count ? policy->parsed->interval_ns : -1;
 }
 

@@ -9,6 +9,7 @@
 #include "autoscaler.h"
 
 #define SAMPLES_MAX 11000 /* the host returns no more */
+#define NAMESPACE_MIB_MAX 64 /* All namespaces share the memory of this process. */
 
 struct sample_series {
     uint32_t count;
@@ -31,7 +32,24 @@ int policy_parse(struct policy_state *policy, const json_t *block)
         policy->session->scaling->policy_parse(json ? json : "{}", &policy->parsed);
 
     free(json);
-    return code;
+    if (code < 0 || !policy->namespace_bytes)
+        return code;
+    if ((*policy->namespace_bytes += policy->parsed->memory_bytes) <= NAMESPACE_MIB_MAX
+                                                                          << 20)
+        return 0;
+    policy_unload(policy);
+    return nomad_fail(policy->instance, -ENOSPC,
+                      "the scaling policies of the namespace need more than %d MiB: "
+                      "shorten or remove some",
+                      NAMESPACE_MIB_MAX);
+}
+
+void policy_unload(struct policy_state *policy)
+{
+    if (policy->parsed && policy->namespace_bytes)
+        *policy->namespace_bytes -= policy->parsed->memory_bytes;
+    policy->session->scaling->policy_free(policy->parsed);
+    policy->parsed = NULL;
 }
 
 bool policy_is_in_cooldown(const struct policy_state *policy, int64_t changed_ns,

@@ -116,7 +116,7 @@ static void config_add_text(struct nm_arena *arena, nomad_map *to, const char *k
         return;
     }
     nm_value_to_json(value, &buffer);
-    nm_map_add(arena, to, key, nm_arena_strn(arena, (const char *)buffer.p, buffer.n));
+    nm_map_add(arena, to, key, nm_buf_cstr(&buffer));
     nm_buf_done(&buffer);
 }
 

@@ -12,13 +12,15 @@ struct parsed_policy {
 static int scaling_parse_policy(const char *json, struct nomad_scale_policy **ret)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_arena_freep) struct nm_arena *scratch = nm_arena_new();
     struct parsed_policy *policy = NM_GET(arena, struct parsed_policy);
     struct nm_error error = { 0 };
     struct nm_value *value;
 
-    if (nm_value_from_json(arena, json, strlen(json), &value, &error) < 0 ||
+    if (nm_value_from_json(scratch, json, strlen(json), &value, &error) < 0 ||
         hcl_scaling_policy_read(value, arena, &policy->shared, &error) < 0)
         return reason_set(-EINVAL, error.what);
+    policy->shared.memory_bytes = nm_arena_size(arena);
     policy->arena = nm_take(&arena);
     *ret = &policy->shared;
     return 0;

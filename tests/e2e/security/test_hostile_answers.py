@@ -203,6 +203,26 @@ def test_autoscaler_reads_pages():
     server.until(lambda: server.get('/v1/job/victim')['TaskGroups'][0]['Count'] == 3, 'the scaling of another job', 90)
 
 
+def test_policies_of_a_namespace_share_a_budget():
+    """The autoscaler keeps a nested setting as JSON, which needs six bytes for each of these characters."""
+    def scaling_create(interval, **settings):
+        check = {'strategy': [{'fixed-value': [settings]}]}
+        return {'Max': 3, 'Enabled': True, 'Policy': {'evaluation_interval': interval, 'cooldown': '0s', 'check': [{'c': [check]}]}}
+
+    server = Agent(jobs=False, config='plugin "autoscaler" {}').start(node=False)
+    server.put('/v1/namespace/team', {'Name': 'team'})
+    large = scaling_create('1h', value=0, unused=['\x01' * 43_000])
+    for number in range(4):
+        idle_job_put(server, f'j{number}', *({'Name': f'g{group}', 'Scaling': large} for group in range(80)), Namespace='team')
+
+    def count_refusals():
+        return sum(str(server.get(f'/v1/job/j{number}/scale?namespace=team')).count('more than 64 MiB') for number in range(4))
+    server.until(lambda: count_refusals() >= 320 - 260, 'the events of the policies beyond the budget')
+    idle_job_put(server, 'victim', {'Scaling': scaling_create('1s', value=1)})
+    server.until(lambda: server.get('/v1/job/victim')['TaskGroups'][0]['Count'] == 1, 'the scaling in another namespace')
+    assert count_refusals() < 100
+
+
 READ_SECRET = 'secret "db" {\n provider = "azure_keyvault"\n path = "db-password"\n}\n'
 OWN_IDENTITY = 'identity {\n name = "azure_keyvault"\n aud = ["api://AzureADTokenExchange"]\n ttl = "1h"\n}\n meta {\n azure_keyvault_role = "none"\n}\n'
 
