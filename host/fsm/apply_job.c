@@ -731,6 +731,18 @@ static void job_stop(struct fsm_tx *tx, const struct nm_job *old, int64_t submit
     nm_unref(job);
 }
 
+void tx_stop_jobs(struct fsm_tx *tx, const char *ns)
+{
+    struct store_iter it = store_jobs(tx->store, ns, NULL);
+    nomad_strings ids = { 0 };
+
+    for (const struct nm_job *job; (job = store_next(&it)) != NULL;)
+        if (!job->stop)
+            nm_strings_push(tx->arena, &ids, nm_arena_str(tx->arena, job->id));
+    for (uint32_t i = 0; i < ids.n; i++)
+        job_stop(tx, store_job(tx->store, ns, ids.v[i]), 0);
+}
+
 int apply_job_deregister(struct fsm_tx *tx, struct nm_job_deregister_request *req)
 {
     const struct nm_job *job = store_job(tx->store, req->opt.namespace, req->job_id);

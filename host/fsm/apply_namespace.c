@@ -144,24 +144,6 @@ int variable_check_quota(struct fsm_tx *tx, const struct nm_var_apply_state_requ
 
 /* ---- namespaces -------------------------------------------------------------------- */
 
-int apply_namespaces_upsert(struct fsm_tx *tx, struct nm_namespace_upsert_request *req)
-{
-    int r = namespace_check_quotas(tx, &req->namespaces);
-
-    if (r < 0)
-        return r;
-    for (uint32_t i = 0; i < req->namespaces.n; i++) {
-        struct nm_namespace *namespace =
-            NM_COPY(NULL, nm_namespace, req->namespaces.v[i]);
-        const struct nm_namespace *old = store_namespace(tx->store, namespace->name);
-
-        namespace->create_index = old ? old->create_index : tx->index;
-        namespace->modify_index = tx->index;
-        tx_put_owned(tx, STORE_NAMESPACES, namespace, FACT_NAMESPACE, old);
-    }
-    return 0;
-}
-
 static int namespace_check_unused(struct fsm_tx *tx, const char *name)
 {
     nomad_strings uses = fsm_list_uses(tx->store, STORE_NAMESPACES, name, tx->arena);
@@ -194,6 +176,19 @@ static void namespace_delete_services(struct fsm_tx *tx, const char *name)
         tx_delete(tx, STORE_SERVICES, row, FACT_SERVICE_DELETED);
 }
 
+static void namespace_delete(struct fsm_tx *tx, const char *name, bool deletes_services,
+                             bool stops_jobs)
+{
+    if (stops_jobs)
+        tx_stop_jobs(tx, name);
+    tx_delete_intentions(tx, name);
+    namespace_delete_rollouts(tx, name);
+    if (deletes_services)
+        namespace_delete_services(tx, name);
+    tx_delete(tx, STORE_NAMESPACES, store_namespace(tx->store, name),
+              FACT_NAMESPACE_DELETED);
+}
+
 int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_request *req)
 {
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
@@ -202,13 +197,45 @@ int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_reques
         if (r < 0)
             return r;
     }
+    for (uint32_t i = 0; i < req->namespaces.n; i++)
+        namespace_delete(tx, req->namespaces.v[i], req->deletes_services,
+                         req->stops_jobs);
+    return 0;
+}
+
+/* Returns true if the authoritative region has deleted the stored namespace, and created
+ * `copy` before this region has seen that. Like a deletion, this spares a namespace that
+ * is in use here. */
+static bool namespace_is_replaced(struct fsm_tx *tx, const struct nm_namespace *copy)
+{
+    const struct nm_namespace *old = store_namespace(tx->store, copy->name);
+
+    return old && !nm_empty(old->id) && !nm_empty(copy->id) &&
+           !nm_streq(old->id, copy->id) && !nm_streq(copy->name, "default") &&
+           !fsm_list_uses(tx->store, STORE_NAMESPACES, copy->name, tx->arena).n;
+}
+
+int apply_namespaces_upsert(struct fsm_tx *tx, struct nm_namespace_upsert_request *req)
+{
+    int r = namespace_check_quotas(tx, &req->namespaces);
+
+    if (r < 0)
+        return r;
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
-        tx_delete_intentions(tx, req->namespaces.v[i]);
-        namespace_delete_rollouts(tx, req->namespaces.v[i]);
-        if (req->deletes_services)
-            namespace_delete_services(tx, req->namespaces.v[i]);
-        tx_delete(tx, STORE_NAMESPACES, store_namespace(tx->store, req->namespaces.v[i]),
-                  FACT_NAMESPACE_DELETED);
+        struct nm_namespace *namespace =
+            NM_COPY(NULL, nm_namespace, req->namespaces.v[i]);
+        const struct nm_namespace *old;
+
+        if (req->is_copy && namespace_is_replaced(tx, namespace))
+            namespace_delete(tx, namespace->name, true, true);
+        old = store_namespace(tx->store, namespace->name);
+        if (!req->stores_ids)
+            namespace->id = "";
+        else if (!req->is_copy && old && !nm_empty(old->id))
+            namespace->id = nm_arena_str(nm_arena_of(namespace), old->id);
+        namespace->create_index = old ? old->create_index : tx->index;
+        namespace->modify_index = tx->index;
+        tx_put_owned(tx, STORE_NAMESPACES, namespace, FACT_NAMESPACE, old);
     }
     return 0;
 }

@@ -357,10 +357,20 @@ static void *command_copy_with_effects(const struct server *server, enum fsm_com
     struct nm_acl_policy_upsert_request *upsert;
     struct nm_acl_policy_delete_request *deletion;
 
+    if (cmd == FSM_namespaces_upsert) {
+        struct nm_namespace_upsert_request *copy =
+            NM_COPY(NULL, nm_namespace_upsert_request, obj);
+
+        copy->stores_ids = server_cluster_speaks(server, SERVER_SPEAKS_NAMESPACE_IDS);
+        copy->is_copy = copy->stores_ids && !server_is_authoritative(server);
+        return copy;
+    }
     if (cmd == FSM_namespaces_delete) {
         namespaces = NM_COPY(NULL, nm_namespace_delete_request, obj);
         namespaces->deletes_services =
             server_cluster_speaks(server, SERVER_SPEAKS_ENDED_SERVICES);
+        namespaces->stops_jobs =
+            server_cluster_speaks(server, SERVER_SPEAKS_NAMESPACE_IDS);
         return namespaces;
     }
     if (cmd == FSM_acl_policies_upsert) {

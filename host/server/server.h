@@ -297,11 +297,14 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 #define SERVER_SPEAKS_RECOVERED_CLAIMS 28
 /* Version 28 also stores needs_attachment of a claim. */
 #define SERVER_SPEAKS_ATTACHMENTS 28
+/* Version 29 also stores the ID of a namespace, ends a namespace whose ID changes, and
+ * stops the jobs of a deleted namespace. */
+#define SERVER_SPEAKS_NAMESPACE_IDS 29
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not
  * know. A new effect of an existing entry also needs a version, and a member of the entry
  * that requests it. */
-#define SERVER_SPEAKS_OWN SERVER_SPEAKS_RECOVERED_CLAIMS
+#define SERVER_SPEAKS_OWN SERVER_SPEAKS_NAMESPACE_IDS
 /* Returns true if all servers of this region have at least this protocol version
  * (SERVER_SPEAKS), so that the log can contain entries that need it. */
 bool server_all_speak(const struct server *server, int64_t version);

@@ -422,6 +422,7 @@ static void namespace_upsert(struct endpoint_call *call)
     }
     req = NM_COPY(call->arena, nm_namespace_upsert_request, in);
     for (uint32_t i = 0; i < req->namespaces.n; i++) {
+        NM_AT(nm_namespace, req->namespaces, i)->id = endpoint_new_uuid(call);
         namespace_keep_ingress(call, req->namespaces.v[i]);
         namespace_set_hash(call->arena, NM_AT(nm_namespace, req->namespaces, i));
     }

@@ -22,6 +22,7 @@ F(nm_namespace, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_namespace, MAP, required_extra_claims, "RequiredExtraClaims", NULL, 0, "Claims in the tokens of all workloads of the namespace.")
 F(nm_namespace, MAP, optional_extra_claims, "OptionalExtraClaims", NULL, 0, "Claims that an identity of a job can ask for by name.")
 S(nm_namespace, BLOCK, ingress_configuration, "IngressConfiguration", NULL, nm_namespace_ingress_configuration, ADDED, "")
+F(nm_namespace, STRING, id, "ID", NULL, ADDED | RPC_ONLY | SERVER, "Distinguishes namespaces that have had the same name. Earlier versions set none.")
 END(nm_namespace)
 
 OBJECT(nm_namespace_ingress_configuration, "NamespaceIngressConfiguration", 0)

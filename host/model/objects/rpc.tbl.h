@@ -1055,12 +1055,15 @@ END(nm_single_namespace_response)
 
 OBJECT(nm_namespace_upsert_request, "NamespaceUpsertRequest", 0)
 S(nm_namespace_upsert_request, LIST, namespaces, "Namespaces", NULL, nm_namespace, 0, "")
+F(nm_namespace_upsert_request, BOOL, stores_ids, "StoresIDs", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers store the IDs of namespaces.")
+F(nm_namespace_upsert_request, BOOL, is_copy, "IsCopy", NULL, ADDED | RPC_ONLY, "Set by the leader of a region that is not authoritative.")
 E(nm_namespace_upsert_request, opt, nm_write_options)
 END(nm_namespace_upsert_request)
 
 OBJECT(nm_namespace_delete_request, "NamespaceDeleteRequest", 0)
 F(nm_namespace_delete_request, STRINGS, namespaces, "Namespaces", NULL, 0, "")
 F(nm_namespace_delete_request, BOOL, deletes_services, "DeletesServices", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers delete the services of a namespace with it.")
+F(nm_namespace_delete_request, BOOL, stops_jobs, "StopsJobs", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers stop the dead jobs of a namespace with it.")
 E(nm_namespace_delete_request, opt, nm_write_options)
 END(nm_namespace_delete_request)
 

@@ -236,7 +236,7 @@ static void export_row(const struct store *store, const struct offline_signer *s
     } else if (table == STORE_NAMESPACES) {
         struct nm_namespace *namespace = NM_SHALLOW(arena, nm_namespace, row);
 
-        namespace->quota = "";
+        namespace->quota = namespace->id = "";
         row = namespace;
     }
     nm_msgpack_encode(store_table_schema(table), row, out);

@@ -176,6 +176,63 @@ def test_removed_root_key():
     check_equal([(each['ID'], each['ClientStatus']) for each in agent.allocs('reader')], [(alloc, 'running')])
 
 
+def test_region_notices_a_reused_namespace_name():
+    """The deletion and the next creation reach the second region as one change. Its task outlives the namespace."""
+    ((first,), _), ((second,), _) = regions_start(['west', 'global'], clients=0)
+    node = Node(second)
+    variable = f'{VARIABLE}?namespace=team'
+
+    def describe(text):
+        first.put('/v1/namespace/team', {'Name': 'team', 'Description': text})
+        second.until(lambda: second.get('/v1/namespace/team')['Description'] == text, 'the copy of the namespace')
+        second.put(variable, {'Items': {'owner': text}})
+    first.put('/v1/namespace/team', {'Name': 'team'})
+    second.until(lambda: second.get('/v1/namespace/team'), 'the namespace')
+    second.cli('job', 'run', '-detach', second.job_file(JOB.replace('  group', '  namespace = "team"\n  group')))
+    (alloc,) = second.until(node.list_allocations, 'an allocation on the node')
+    node.update_allocation(alloc, 'running')
+    second.cli('job', 'stop', '-detach', '-namespace=team', 'reader')
+    second.until(lambda: second.get('/v1/job/reader?namespace=team')['Status'] == 'dead', 'a dead job')
+    describe('changed')
+    check_equal(status_with(second, alloc['SignedIdentities']['t'], variable), 200)
+    second.cli('var', 'purge', '-namespace=team', VARIABLE.removeprefix('/v1/var/'))
+    # The copy pauses after each change, so that the next two arrive as one.
+    connection = first.connection(30)
+    for method, description in ('PUT', 'leaving'), ('DELETE', ''), ('PUT', 'next'):
+        connection.request(method, '/v1/namespace/team', json.dumps({'Name': 'team', 'Description': description}), {'X-Nomad-Token': first.token})
+        response = connection.getresponse()
+        assert response.status == 200, response.read()
+        response.read()
+    describe('next')
+    check_equal(status_with(second, alloc['SignedIdentities']['t'], variable), 403)
+
+
+def test_dead_job_does_not_start_in_the_next_namespace():
+    """The job is dead because its node is down. The node returns after another team has got the name of the namespace."""
+    server = Agent(jobs=False).start(node=False)
+    node = Node(server)
+    server.put('/v1/namespace/team', {'Name': 'team'})
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}
+    server.put('/v1/jobs', {'Job': {'ID': 'old', 'Type': 'sysbatch', 'Namespace': 'team', 'TaskGroups': [
+        {'Name': 'g', 'Tasks': [task]}]}})
+    server.put('/v1/jobs', {'Job': {'ID': 'scaled', 'Type': 'batch', 'Namespace': 'team', 'TaskGroups': [
+        {'Name': 'g', 'Count': 0, 'Scaling': {'Max': 1, 'Enabled': True}, 'Tasks': [task]}]}})
+    (alloc,) = server.until(node.list_allocations, 'an allocation on the node')
+    node.update_allocation(alloc, 'running')
+    node.heartbeats = node.lives = False
+    node.update_status('down')
+    server.until(lambda: {job['Status'] for job in server.get('/v1/jobs?namespace=team')} == {'dead'}, 'dead jobs')
+    server.cli('namespace', 'delete', 'team')
+    server.put('/v1/namespace/team', {'Name': 'team'})
+    other = Node(server, name='other')
+    node.update_status('ready')
+    node.update_allocation(alloc, 'failed')
+    node.update_status('ready')
+    server.until(lambda: 'pending' not in [each['Status'] for each in server.get('/v1/job/old/evaluations?namespace=team')], 'the evaluations')
+    check_equal(other.list_allocations(), [])
+    check_equal([server.get('/v1/job/old?namespace=team')['Stop'], server.get('/v1/scaling/policies?namespace=team')], [True, []])
+
+
 def test_identity_ends_with_its_namespace():
     """The task of a stopped job runs on, as with a long shutdown_delay. It gets nothing from the next owner of the namespace's name."""
     server = Agent(jobs=False).start(node=False)

@@ -315,7 +315,7 @@ static void leader_refuses_an_older_server(void **state)
     member_announce(world->server, "10");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 1);
-    member_announce(world->server, "28");
+    member_announce(world->server, "29");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 2);
 }
