@@ -23,11 +23,12 @@
  *   [V7] A server without a leader gets no changes, but the other servers can continue.
  *        Silence means that the health of a job is unchanged, so such a server ends and
  *        refuses streams with this topic. So does a server whose log is stalled.
- *   [V8] All subscribers together get a limited time in each loop iteration, in turns. A
- *        subscriber can cause much work without any output, by keys that never match. */
+ *   [V8] All subscribers together get a limited time in each loop iteration. A
+ *        subscriber can cause much work without any output, by keys that never match. So
+ *        callers share this time equally, however many streams they have (turns.h). */
 #include "acl/acl.h"
 #include "base/request_limits.h"
-#include "endpoints/internal.h"
+#include "endpoints/turns.h"
 #include "jobspec/jobspec.h"
 
 #define HEARTBEAT (30 * NM_SECOND)
@@ -65,8 +66,7 @@ struct event_broker {
     struct nm_list subs;
     struct nm_timer flush;
     struct nm_timer election; /* armed when the leader is lost [V7] */
-    bool is_congested;        /* all subscribers wait for `flush` [V5], [V8] */
-    int64_t used_ns;          /* by all subscribers since the last `flush` */
+    struct turns *turns;      /* [V5], [V8] */
     struct store_watch watch; /* [V4] */
     uint64_t generation;      /* of the state that the ring describes */
 };
@@ -75,6 +75,7 @@ struct event_subscriber {
     struct event_broker *ev;
     struct rpc_stream *st;
     struct nm_list node;
+    struct nm_list turn; /* in `turns` while a batch is pending */
     const struct nm_event_stream_request *req;
     struct endpoint_who caller; /* [V3]                            */
     struct nm_arena *rights;    /* memory of `caller` */
@@ -603,6 +604,7 @@ static void subscriber_free(struct event_subscriber *sub)
 {
     env_timer_cancel(server_env(sub->ev->server), &sub->heartbeat);
     nm_list_del(&sub->node);
+    nm_list_del(&sub->turn);
     nm_arena_unref(sub->rights);
     free(sub);
 }
@@ -677,48 +679,44 @@ static void subscriber_send_batch(struct event_subscriber *sub,
     nm_buf_done(&line);
 }
 
-static void subscriber_send_pending(struct event_subscriber *sub)
+static bool subscriber_is_behind(const struct event_subscriber *sub)
 {
-    struct event_broker *ev = sub->ev;
-    struct nm_env *env = server_env(ev->server);
+    return sub->next < sub->ev->first;
+}
+
+static void subscriber_request_turn(struct event_subscriber *sub)
+{
+    if (!sub->turn.next && sub->next < sub->ev->end &&
+        (!sub->full || subscriber_is_behind(sub)))
+        turns_add(sub->ev->turns, &sub->caller, &sub->st->peer, &sub->turn);
+}
+
+/* Sends the next batch. */
+static void subscriber_on_turn(struct nm_list *item)
+{
+    struct event_subscriber *sub = NM_CONTAINER(item, struct event_subscriber, turn);
     struct nm_error error = { 0 };
 
-    if (sub->next < ev->end && !subscriber_check_rights(sub))
+    if (!subscriber_check_rights(sub))
         return;
-    if (sub->next < ev->first) { /* [V2] */
+    if (subscriber_is_behind(sub)) { /* [V2] */
         nm_fail(&error, NM_EREMOTE, RESUBSCRIBE_TEXT);
         subscriber_end(sub, &error);
         return;
     }
-    while (!ev->is_congested && !sub->full && sub->next < ev->end) {
-        int64_t began_ns = env_mono(env);
-
-        ev->is_congested = rpc_stream_count_queued(sub->st) >= QUEUED_MAX_BYTES;
-        if (!ev->is_congested) {
-            subscriber_send_batch(sub, batch_at(ev, sub->next++));
-            ev->used_ns += env_mono(env) - began_ns;
-            ev->is_congested = ev->used_ns >= TURN_NS;
-        }
-        if (ev->is_congested && !ev->flush.armed)
-            env_timer(env, &ev->flush, 0, events_send_to_subscribers, ev);
-    }
+    subscriber_send_batch(sub, batch_at(sub->ev, sub->next++));
+    if (rpc_stream_count_queued(sub->st) >= QUEUED_MAX_BYTES) /* [V5] */
+        turns_yield(sub->ev->turns);
+    subscriber_request_turn(sub);
 }
 
 static void events_send_to_subscribers(void *arg)
 {
     struct event_broker *ev = arg;
 
-    ev->is_congested = false;
-    ev->used_ns = 0;
-    NM_LIST_EACH_SAFE (it, &ev->subs) {
-        subscriber_send_pending(NM_CONTAINER(it, struct event_subscriber, node));
-        /* The next round begins with this subscriber [V5], unless it has had its time. */
-        if (ev->is_congested) {
-            nm_list_del(&ev->subs);
-            nm_list_add(ev->used_ns >= TURN_NS ? it->next : it, &ev->subs);
-            return;
-        }
-    }
+    NM_LIST_EACH (it, &ev->subs)
+        subscriber_request_turn(NM_CONTAINER(it, struct event_subscriber, node));
+    turns_serve(ev->turns);
 }
 
 static void subscriber_send_heartbeat(void *arg)
@@ -730,7 +728,7 @@ static void subscriber_send_heartbeat(void *arg)
     subscriber_send(sub, "{}\n", 3);
     env_timer(server_env(sub->ev->server), &sub->heartbeat, HEARTBEAT,
               subscriber_send_heartbeat, sub);
-    subscriber_send_pending(sub);
+    subscriber_request_turn(sub);
 }
 
 static void subscriber_on_drain(struct rpc_stream *st, void *arg)
@@ -739,7 +737,7 @@ static void subscriber_on_drain(struct rpc_stream *st, void *arg)
 
     (void)st;
     sub->full = false;
-    subscriber_send_pending(sub);
+    subscriber_request_turn(sub);
 }
 
 static void subscriber_on_close(struct rpc_stream *st, void *arg)
@@ -876,6 +874,9 @@ void events_init(struct server *server)
     ev->server = server;
     ev->size = server_get_options(server)->events;
     ev->ring = nm_alloc(ev->size * sizeof *ev->ring);
+    ev->turns = turns_new(
+        server_env(server),
+        &(struct turns_options){ .turn_ns = TURN_NS, .run = subscriber_on_turn });
     nm_list_init(&ev->subs);
     endpoint_methods(server)->events = ev;
     server_on_fact(server, events_on_fact, ev);
@@ -899,6 +900,7 @@ void events_free(struct server *server)
         rpc_handle_stream(server_rpc(server), RPC_event_stream, NULL, NULL);
     env_timer_cancel(server_env(server), &ev->flush);
     env_timer_cancel(server_env(server), &ev->election);
+    turns_free(ev->turns);
     free(ev->ring);
     free(ev);
 }

@@ -49,7 +49,7 @@ struct endpoints_methods {
     struct nm_list calls;  /* unanswered calls, struct endpoint_call */
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */
     struct query_answers *answers;       /* answers that several calls share (query.c) */
-    struct read_turns *read_turns;       /* owned by query.c */
+    struct turns *read_turns;            /* owned by query.c */
     struct ingress_views *ingress_views; /* owned by rpc_ingress.c */
     struct ingress_cache ingress_cache;  /* owned by rpc_ingress.c */
     struct ingress_drains *ingress_drains;     /* owned by rpc_ingress_drain.c */
@@ -257,13 +257,6 @@ void query_init(struct server *server);
 void query_free(struct server *server);
 /* Drops the shared answer that the call builds, if any. Its readers run again. */
 void query_cancel(struct endpoint_call *call);
-
-/* ---- time for reads (read_turns.c) ------------------------------------------------- */
-struct read_turns *read_turns_new(struct nm_env *env);
-void read_turns_free(struct read_turns *turns);
-/* Calls run(call) now if reads have time left, and otherwise at the caller's turn in a
- * later loop iteration. */
-void read_turns_run(struct endpoint_call *call, void (*run)(void *arg));
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
 /* The state of a request that lists objects, with pagination and a filter. The method

@@ -19,13 +19,40 @@
  *        client that the state was replaced.
  *   [Q8] After a wait, a leader confirms that it still leads before it answers.
  *   [Q9] Reads with an index from before a restore do not block, either.
- *   [Q10] Each run, and each part of a long list, waits for its turn (read_turns.c). */
+ *   [Q10] Each run, and each part of a long list, waits for its turn (turns.h). The
+ *        methods that only servers call do not wait: they decide about failovers. */
 #include "endpoints/call_memory.h"
+#include "endpoints/turns.h"
 
 #include <inttypes.h>
 
 #define BLOCK_MAX (300 * NM_SECOND)
 #define SHARED_FOR (100 * NM_MILLISECOND)
+#define TURN_NS (10 * NM_MILLISECOND)
+
+/* ---- turns [Q10] ------------------------------------------------------------------- */
+
+static void query_on_turn(struct nm_list *item)
+{
+    struct endpoint_call *call = NM_CONTAINER(item, struct endpoint_call, paused);
+
+    call->retry(call);
+}
+
+static void query_wait_for_turn(struct endpoint_call *call, void (*run)(void *arg))
+{
+    enum rpc_audience audience = call->rpc->method->audience;
+
+    if (audience == RPC_SERVER || audience == RPC_REGION) {
+        nm_list_del(&call->paused);
+        run(call);
+        return;
+    }
+    call->retry = run;
+    call->waiting = true; /* a disconnect of the caller ends the call */
+    turns_run_or_add(endpoint_methods(call->server)->read_turns, &call->caller,
+                     &call->rpc->peer, &call->paused);
+}
 
 /* ---- shared answers [Q5] ----------------------------------------------------------- */
 
@@ -95,7 +122,10 @@ void query_init(struct server *server)
 
     answers->by_key = nm_map_new();
     endpoint_methods(server)->answers = answers;
-    endpoint_methods(server)->read_turns = read_turns_new(server_env(server));
+    endpoint_methods(server)->read_turns = turns_new(
+        server_env(server), &(struct turns_options){ .turn_ns = TURN_NS,
+                                                     .pauses_after_long_items = true,
+                                                     .run = query_on_turn });
     server_on_fact(server, query_on_restore, NULL);
 }
 
@@ -103,7 +133,7 @@ void query_free(struct server *server)
 {
     struct query_answers *answers = endpoint_methods(server)->answers;
 
-    read_turns_free(endpoint_methods(server)->read_turns);
+    turns_free(endpoint_methods(server)->read_turns);
     answers_forget(answers);
     env_timer_cancel(server_env(server), &answers->forget);
     nm_map_free(answers->by_key);
@@ -428,7 +458,7 @@ static void query_add_page_part(void *arg)
 
 static void query_continue_page(void *arg)
 {
-    read_turns_run(arg, query_add_page_part);
+    query_wait_for_turn(arg, query_add_page_part);
 }
 
 static void query_run_in_turn(void *arg)
@@ -477,7 +507,7 @@ static void query_run(void *arg)
     call->arrived_ns =
         call->arrived_ns ? call->arrived_ns : env_mono(server_env(call->server));
     call->rerun = true; /* A change or a restore must not start a second run meanwhile. */
-    read_turns_run(call, query_run_in_turn);
+    query_wait_for_turn(call, query_run_in_turn);
 }
 
 void endpoint_read(struct endpoint_call *call, struct nm_query_meta *meta,

@@ -306,6 +306,26 @@ static void many_reads_leave_time_for_another_caller(void **state)
     world->node->env.mono = real_mono;
 }
 
+/* An unanswered ping starts a failover. */
+static void servers_do_not_wait_for_reads(void **state)
+{
+    enum { READS = 100 };
+    struct world *world = *state;
+    int answered = 0;
+
+    real_mono = world->node->env.mono;
+    world->node->env.mono = mono_fast;
+    for (int i = 0; i < READS; i++)
+        rpc_local(world->rpc, RPC_job_list, REQ(world, nm_job_list_request), answer_count,
+                  &answered);
+    world_call(world, RPC_region_uses, REQ(world, nm_region_use_request));
+    world_call(world, RPC_rollout_status, REQ(world, nm_rollout_status_request));
+    assert_in_range(answered, 0, READS / 2);
+    while (answered < READS)
+        assert_true(sim_step(world->sim, sim_time(world->sim) + NM_SECOND));
+    world->node->env.mono = real_mono;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = { WORLD_TEST(each_row_is_returned_once),
@@ -315,6 +335,7 @@ int main(void)
                                         WORLD_TEST(search_is_read_in_time_slices),
                                         WORLD_TEST(
                                             many_reads_leave_time_for_another_caller),
+                                        WORLD_TEST(servers_do_not_wait_for_reads),
                                         WORLD_TEST(server_stops_during_a_long_list) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,10 +4,12 @@
 
 #include "server/watchers.h"
 #include "net/net.h"
+#include "rpc/internal.h"
 
 /* ---- events ------------------------------------------------------------------------ */
 
 struct listener {
+    const char *origin; /* address of the caller, or NULL */
     struct nm_buf text;
     bool ended;
     size_t backlog;
@@ -37,13 +39,16 @@ static struct rpc_stream_call *listener_start(struct world *world,
 {
     struct nm_event_stream_request *req = REQ(world, nm_event_stream_request);
     struct nm_arena *arena = nm_arena_of(req);
+    struct rpc_peer peer = rpc_peer_local;
 
+    peer.origin = listener->origin;
     req->topics.n = 1;
     req->topics.k = NM_GET_N(arena, 1, const char *);
     req->topics.v = NM_GET_N(arena, 1, nomad_strings);
     req->topics.k[0] = topic;
     nm_strings_push(arena, &req->topics.v[0], key);
-    return rpc_stream_local(world->rpc, RPC_event_stream, req, &stream_ops, listener);
+    return rpc_dispatch_stream(world->rpc, rpc_method(RPC_event_stream), req, peer,
+                               &stream_ops, listener);
 }
 
 static bool listener_received(struct listener *listener, const char *what)
@@ -83,6 +88,30 @@ static void streams_take_turns_by_time(void **state)
     rpc_stream_cancel(streams[1]);
     nm_buf_done(&first.text);
     nm_buf_done(&second.text);
+}
+
+static void many_streams_of_a_caller_do_not_delay_another(void **state)
+{
+    enum { MANY = 20 };
+    struct world *world = *state;
+    struct listener listeners[MANY + 1] = { [MANY].origin = "192.0.2.1:50000" };
+    struct rpc_stream_call *streams[MANY + 1];
+
+    for (char id[] = "job0"; id[3] <= '9'; id[3]++)
+        job_submit(world, job_new_service(world, id, 0, "a", "null"));
+    world_advance(world, NM_SECOND);
+    real_mono = world->node->env.mono;
+    world->node->env.mono = mono_fast;
+    for (int i = 0; i <= MANY; i++)
+        streams[i] = listener_start(world, &listeners[i], "Job", "*");
+    while (!listener_received(&listeners[MANY], "job9"))
+        assert_true(sim_step(world->sim, sim_time(world->sim) + NM_SECOND));
+    assert_false(listener_received(&listeners[0], "job5"));
+    world->node->env.mono = real_mono;
+    for (int i = 0; i <= MANY; i++) {
+        rpc_stream_cancel(streams[i]);
+        nm_buf_done(&listeners[i].text);
+    }
 }
 
 static void event_stream_contains_matching_events(void **state)
@@ -687,6 +716,7 @@ int main(void)
         WORLD_TEST(event_stream_contains_matching_events),
         WORLD_TEST(event_stream_closes_slow_clients),
         WORLD_TEST(streams_take_turns_by_time),
+        WORLD_TEST(many_streams_of_a_caller_do_not_delay_another),
         WORLD_TEST(event_stream_ends_with_each_restore),
         WORLD_TEST(purge_ends_the_health_in_the_event_stream),
         WORLD_TEST(periodic_job_is_launched_each_minute),
