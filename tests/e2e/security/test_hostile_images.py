@@ -952,6 +952,20 @@ def test_read_only_volumes_work_with_remapped_docker():
         check_contains(job_events(agent, name, namespace), expected)
 
 
+def test_read_only_volume_with_many_mounts_is_refused():
+    """Each start copies these mounts, and all programs of the node share one table of them."""
+    for name, count in ('few', 32), ('many', 33):
+        subprocess.run(f'for i in $(seq {count}); do mount --mkdir -t tmpfs -o ro none /srv/{name}/$i; done', shell=True, check=True)
+    volumes = ''.join(f'host_volume "{name}" {{\n path = "/srv/{name}"\n}}\n' for name in ('few', 'many'))
+    node, image = Node('podman', config=f'client {{\n{volumes}}}\n'), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    for name, result in ('few', SUCCESS), ('many', 'too many mounts'):
+        check_contains(node.run(image, shell('test $(busybox grep -c " /v/" /proc/mounts) = 32'), namespace='team',
+                                group=f'volume "v" {{\n type = "host"\n source = "{name}"\n read_only = true\n}}\n',
+                                task='volume_mount {\n volume = "v"\n destination = "/v"\n}\n'), result)
+    node.agent.until(lambda: '/nomad-mounts/' not in pathlib.Path('/proc/mounts').read_text(), 'the removal of the mounts')
+
+
 def test_podman_starts_no_container_with_a_wrong_writable_mount():
     """A faulty runtime leaves one mount writable. Only the driver's own folders and read-write volumes may be."""
     pathlib.Path('/usr/local/libexec/podman').mkdir(parents=True, exist_ok=True)
