@@ -105,8 +105,8 @@ int connector_connect_task(const struct launcher_state *launcher, char **argumen
                            struct nm_error *reterr);
 int connector_exec_container(const struct launcher_state *launcher, char **arguments,
                              struct nm_error *reterr);
-/* Returns 0 only if no mount of a created container is writable against its
- * configuration, and none of the kernel's file systems. */
+/* Returns 0 only if a created container has the read-only mounts of its configuration,
+ * and no writable mount of the kernel's file systems. */
 int connector_check_mounts(const struct launcher_state *launcher, char **arguments,
                            struct nm_error *reterr);
 /* Returns 0 only if the container has no processes afterwards. */

@@ -2,6 +2,7 @@
 /* Converts a task to the body of POST /containers/create (Podman's SpecGenerator). */
 #include <inttypes.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "common/engine/pids.h"
 #include "common/engine/rights.h"
@@ -455,6 +456,37 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
     json_put_text(body, "init_path", config->init_path);
 }
 
+/* Podman mounts its init program from the node. An untrusted container gets a read-only
+ * source, and no init program by a default of containers.conf. */
+static int body_protect_init(struct nomad_task *task, const struct config *config,
+                             json_t *body)
+{
+    static const char *const programs[] = { "/usr/local/libexec/podman/catatonit",
+                                            "/usr/libexec/podman/catatonit",
+                                            "/usr/lib/podman/catatonit",
+                                            "/usr/bin/catatonit" };
+    struct nomad_mount mount = { .size = sizeof mount, .readonly = true };
+    char source[PATH_MAX];
+    int code;
+
+    json_object_set_new(body, "init", json_boolean(config->init));
+    if (!config->init || *config->init_path)
+        return 0;
+    for (size_t i = 0; !mount.host_path && i < sizeof programs / sizeof *programs; i++)
+        if (access(programs[i], F_OK) == 0)
+            mount.host_path = programs[i];
+    if (!mount.host_path)
+        return nomad_fail(task, -EPERM,
+                          "init needs the program catatonit on the node: install it, or "
+                          "list \"%s\" in old_runtime_namespaces of the agent's plugin "
+                          "\"podman\"",
+                          task->ns);
+    code = engine_get_volume_source(task, &mount, true, source);
+    if (code == 0)
+        json_object_set_new(body, "init_path", json_string(source));
+    return code;
+}
+
 /* Sets the log driver. Its options are one map or a list of maps. Podman keeps its own
  * copy of the output, which it empties at the limit. */
 static int body_set_logging(struct nomad_task *task, const struct config *config,
@@ -516,6 +548,8 @@ json_t *container_json(struct nomad_task *task, const char *image)
     if (r == 0)
         r = rights_check_read_only(task, &rights,
                                    settings->volumes && settings->volumes->enabled);
+    if (r == 0 && !task_is_trusted(task))
+        r = body_protect_init(task, config, body);
     if (r == 0)
         limits_set_cpu(task, config, limits);
     r = r < 0 ? r : body_set_logging(task, config, body);

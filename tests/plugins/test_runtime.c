@@ -243,7 +243,7 @@ static void root_must_be_confined(void **state)
         { "name=selinux", "", true },
         { "name=userns", "", true },
         { "name=rootless", "", true },
-        { "", "apparmorEnabled", true },
+        { "", "apparmorEnabled", false },
         { "", "selinuxEnabled", true },
         { "", "rootless", true },
     };

@@ -5,13 +5,15 @@
  * An engine adds read-only mounts of its own: the kernel's file systems, an init program,
  * the libraries of devices. read_only.c cannot give them a source, so this check compares
  * the kernel's table with the configuration. It identifies a mount by what it shows, and
- * never by its target, because a job controls the paths in its container. */
+ * never by its target, because a job controls the paths in its container. The table can
+ * omit mounts, so each protected one must have a row. */
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/mount_table.h"
+#include "base/text/strings.h"
 #include "launcher/connector/supervisor.h"
 #include "launcher/serve.h"
 #include "model/model.h"
@@ -32,7 +34,8 @@ struct bind_source {
 /* A file or folder of the node, as the mount table identifies it. */
 struct mounted_file {
     const char *device, *root;
-    const struct bind_source *source;
+    const struct bind_source *source; /* NULL: a hierarchy of control groups */
+    bool is_seen;                     /* read-only, in the container */
     struct mounted_file *next;
 };
 
@@ -86,7 +89,31 @@ static const char *source_find_root(const struct bind_source *source,
     return nm_arena_printf(arena, "%s%s", *rest && !row->root[1] ? "" : row->root, rest);
 }
 
-/* Lists what the bind mounts of a configuration show of the node. */
+static void files_add(struct mounted_file **files, const struct nm_mount_row *row,
+                      const char *root, const struct bind_source *source,
+                      struct nm_arena *arena)
+{
+    struct mounted_file *file = NM_GET(arena, struct mounted_file);
+
+    *file = (struct mounted_file){ .device = nm_arena_str(arena, row->device),
+                                   .root = root,
+                                   .source = source,
+                                   .next = *files };
+    *files = file;
+}
+
+/* Returns true if runtimes show this mount of the node to each container, and if it has
+ * controllers. */
+static bool row_has_limits(const struct nm_mount_row *row)
+{
+    if (nm_streq(row->type, "cgroup2"))
+        return nm_streq(row->point, CGROUP_MOUNT);
+    return nm_streq(row->type, "cgroup") && nm_has_prefix(row->point, CGROUP_MOUNT "/") &&
+           !strchr(row->point + sizeof CGROUP_MOUNT, '/') &&
+           !nm_has_suffix(row->point, "/systemd");
+}
+
+/* Lists what the mounts of a configuration show of the node. */
 static int config_list_files(const struct container_supervisor *supervisor,
                              const struct nm_value *mounts, struct mounted_file **ret)
 {
@@ -95,52 +122,75 @@ static int config_list_files(const struct container_supervisor *supervisor,
     _cleanup_close_ int root = folder_open(supervisor->process, "root");
     struct nm_arena *arena = supervisor->arena;
     struct bind_source *sources = NM_GET_N(arena, mounts->n, struct bind_source);
+    bool has_groups = false;
     size_t count = 0;
 
     for (size_t i = 0; i < mounts->n; i++) {
         const struct nm_value *mount = mounts->v[i];
         int code = 0;
 
+        has_groups |= nm_has_prefix(nm_value_get_str(mount, "type", ""), "cgroup");
         if (mount_has_option(mount, "bind") || mount_has_option(mount, "rbind"))
             code = source_resolve(root, mount, arena, &sources[count++]);
         if (code < 0)
             return code;
     }
     *ret = NULL;
-    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);)
+    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
+        if (has_groups && row_has_limits(&row))
+            files_add(ret, &row, nm_arena_str(arena, row.root), NULL, arena);
         for (size_t i = 0; i < count; i++) {
             const char *shown = source_find_root(&sources[i], &row, arena);
-            struct mounted_file *file;
 
-            if (!shown)
-                continue;
-            file = NM_GET(arena, struct mounted_file);
-            *file = (struct mounted_file){ nm_arena_str(arena, row.device), shown,
-                                           &sources[i], *ret };
-            *ret = file;
+            if (shown)
+                files_add(ret, &row, shown, &sources[i], arena);
         }
+    }
     return nm_mount_table_is_complete(&table) ? 0 : -EIO;
 }
 
-/* Returns a name of what a writable mount shows, if the container must not write it. */
-static const char *row_find_violation(const struct nm_mount_row *row,
-                                      const struct mounted_file *files)
+/* Returns true if a read-write mount of the configuration contains the file. */
+static bool files_grant_write(const struct mounted_file *files, const char *device,
+                              const char *root)
 {
-    static const char *const kernel_types[] = { "cgroup", "cgroup2", "proc", "sysfs" };
-    const char *name = NULL;
+    for (const struct mounted_file *file = files; file; file = file->next)
+        if (file->source && !file->source->is_read_only &&
+            nm_streq(device, file->device) && path_is_below(root, file->root))
+            return true;
+    return false;
+}
 
-    for (size_t i = 0; i < NM_COUNT(kernel_types); i++)
-        if (nm_streq(row->type, kernel_types[i]))
-            name = kernel_types[i];
-    for (const struct mounted_file *file = files; file; file = file->next) {
-        if (!nm_streq(row->device, file->device))
-            continue;
-        if (!file->source->is_read_only && path_is_below(row->root, file->root))
-            return NULL; /* Another mount grants it. */
-        if (file->source->is_read_only && nm_streq(row->root, file->root))
-            name = file->source->path;
-    }
-    return name;
+static bool file_is_protected(const struct mounted_file *file)
+{
+    return !file->source || file->source->is_read_only;
+}
+
+/* With version 1, a container gets only its own control group, and a volume can show the
+ * whole hierarchy. */
+static bool row_shows_file(const struct nm_mount_row *row,
+                           const struct mounted_file *file)
+{
+    return nm_streq(row->device, file->device) &&
+           (file->source
+                ? nm_streq(row->root, file->root)
+                : nm_streq(row->type, "cgroup2") || !nm_streq(row->root, file->root));
+}
+
+/* Marks the file that a read-only mount shows. Each mount stands for only one file. */
+static void files_mark_seen(struct mounted_file *files, const struct nm_mount_row *row)
+{
+    for (struct mounted_file *file = files; file; file = file->next)
+        if (file_is_protected(file) && !file->is_seen && row_shows_file(row, file)) {
+            file->is_seen = true;
+            return;
+        }
+}
+
+static bool row_is_of_kernel(const struct nm_mount_row *row)
+{
+    static const char *const types[] = { "cgroup", "cgroup2", "proc", "sysfs" };
+
+    return nm_is_one_of(row->type, types, NM_COUNT(types));
 }
 
 /* Opens the mount table of the container's first process. */
@@ -159,22 +209,28 @@ container_open_table(const struct container_supervisor *supervisor)
 }
 
 static int container_check_table(const struct container_supervisor *supervisor,
-                                 const struct mounted_file *files,
-                                 struct nm_error *reterr)
+                                 struct mounted_file *files, struct nm_error *reterr)
 {
     _cleanup_(nm_mount_table_done) struct nm_mount_table table =
         container_open_table(supervisor);
 
     for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
-        const char *name = row.is_read_only ? NULL : row_find_violation(&row, files);
-
-        if (name)
-            return nm_fail(reterr, -EPERM, "container %s has a writable mount of '%s'",
-                           supervisor->container, name);
+        if (row.is_read_only)
+            files_mark_seen(files, &row);
+        else if (row_is_of_kernel(&row) &&
+                 !files_grant_write(files, row.device, row.root))
+            return nm_fail(reterr, -EPERM, "container %s has a writable mount of %s",
+                           supervisor->container, row.type);
     }
     if (!nm_mount_table_is_complete(&table))
         return nm_fail(reterr, -EIO, "cannot read the mounts of container %s",
                        supervisor->container);
+    for (const struct mounted_file *file = files; file; file = file->next)
+        if (file_is_protected(file) && !file->is_seen &&
+            !files_grant_write(files, file->device, file->root))
+            return nm_fail(reterr, -EPERM, "container %s has no read-only mount of '%s'",
+                           supervisor->container,
+                           file->source ? file->source->path : CGROUP_MOUNT);
     return 0;
 }
 

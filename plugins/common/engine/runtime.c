@@ -198,6 +198,8 @@ bool runtime_null_is_read_only(void)
 void runtime_inspect_confinement(const json_t *info, bool null_is_read_only,
                                  struct runtime_defects *defects)
 {
+    const json_t *of_podman = json_object_get(json_object_get(info, "host"), "security");
+
     /* A job of Podman chooses its own userns. */
     if (engine_has_feature(info, "name=rootless", "rootless") ||
         engine_has_feature(info, "name=userns", ""))
@@ -207,6 +209,12 @@ void runtime_inspect_confinement(const json_t *info, bool null_is_read_only,
         defects_add(defects,
                     "The engine does not confine root in containers; enable "
                     "AppArmor or SELinux, or accept the risk with allow_unconfined");
+    /* The driver cannot give Podman's own mounts a read-only source. */
+    else if (json_is_true(json_object_get(of_podman, "apparmorEnabled")) &&
+             !json_is_true(json_object_get(of_podman, "selinuxEnabled")))
+        defects_add(defects,
+                    "AppArmor does not confine root in containers of Podman; use "
+                    "SELinux, or accept the risk with allow_unconfined");
     if (!null_is_read_only)
         defects_add(defects, "Containers can change the node's /dev/null; run "
                              "\"mount --bind -o ro /dev/null /dev/null\" at each boot");

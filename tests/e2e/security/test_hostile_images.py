@@ -36,13 +36,13 @@ OF_MACHINE = pytest.mark.engines('machine')  # The drivers have further checks f
 SUCCESS = 'Exit Code: 0'
 
 
-# Gets the arguments of "runc create", and makes the mount at the path in /srv/target writable.
+# Gets the arguments of "runc create", and makes the mount at the path in /srv/target writable. After "-", removes it.
 MAKE_WRITABLE = '''import ctypes, os, sys
 target, pid = open("/srv/target", "rb").read(), open(sys.argv[sys.argv.index("--pid-file") + 1]).read()
-mount, MS_REMOUNT, MS_BIND = ctypes.CDLL(None).mount, 32, 4096
+libc, MS_REMOUNT, MS_BIND = ctypes.CDLL(None), 32, 4096
 if target and os.path.exists(f"/proc/{pid}/root/alloc"):
     os.setns(os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY))
-    assert mount(None, target, None, MS_REMOUNT | MS_BIND, None) == 0
+    assert not (libc.umount(target[1:]) if target.startswith(b"-") else libc.mount(None, target, None, MS_REMOUNT | MS_BIND, None))
 '''
 
 
@@ -952,6 +952,20 @@ def test_read_only_volumes_work_with_remapped_docker():
         check_contains(job_events(agent, name, namespace), expected)
 
 
+def test_init_program_of_podman_has_a_read_only_source():
+    pathlib.Path('/usr/local/libexec/podman').mkdir(parents=True, exist_ok=True)
+    subprocess.run(['cp', '/usr/bin/tini-static', '/usr/local/libexec/podman/catatonit'], check=True)
+    node, image = Node('podman'), Registry().add_image('plain')
+    node.agent.put('/v1/namespace/team', {'Name': 'team'})
+    job_submit(node.agent, 'j', f'image = "{image}"\n network_mode = "none"\n init = true\n auth {{ tls_verify = false }}\n'
+               + shell('busybox cp /proc/1/cmdline /alloc/seen; exec sleep 600'), driver='podman', namespace='team')
+    node.agent.until(lambda: any('podman-init' in path.read_text() for path in node.agent.data.glob('alloc/*/alloc/seen')), 'the start')
+    source, = pathlib.Path('/var/lib/nomad-mounts').glob('*/*/*/*/source')
+    process = node.engine.run_client('inspect', '--format', '{{.State.Pid}}', node.engine.run_client('ps', '-q').strip()).strip()
+    script = f'nsenter --mount --target {process} /bin/busybox mount -o remount,bind,rw /run/podman-init'
+    assert source.is_file() and 'denied' in subprocess.run(script.replace('nsenter', 'nsenter --pid'), shell=True, capture_output=True, text=True).stderr
+
+
 def test_read_only_volume_with_many_mounts_is_refused():
     """Each start copies these mounts, and all programs of the node share one table of them."""
     for name, count in ('few', 32), ('many', 33):
@@ -967,9 +981,7 @@ def test_read_only_volume_with_many_mounts_is_refused():
 
 
 def test_podman_starts_no_container_with_a_wrong_writable_mount():
-    """A faulty runtime leaves one mount writable. Only the driver's own folders and read-write volumes may be."""
-    pathlib.Path('/usr/local/libexec/podman').mkdir(parents=True, exist_ok=True)
-    subprocess.run(['cp', '/usr/bin/tini-static', '/usr/local/libexec/podman/catatonit'], check=True)
+    """A faulty runtime leaves one mount writable, or the table lacks it. Only the driver's own folders and read-write volumes may be."""
     pathlib.Path('/srv/shared files').mkdir()
     fault, choice = pathlib.Path('/srv/fault.py'), pathlib.Path('/srv/target')
     fault.write_text(MAKE_WRITABLE)
@@ -977,13 +989,13 @@ def test_podman_starts_no_container_with_a_wrong_writable_mount():
     choice.write_text('')
     node, image = Node('podman', volumes=['/srv/shared files:/shared:ro']), Registry().add_image('plain')
     node.agent.put('/v1/namespace/team', {'Name': 'team'})
-    config = 'init = true\n volumes = ["local:/own:ro"]\n' + shell('echo >> /alloc/ran')
+    config = 'volumes = ["local:/own:ro"]\n' + shell('echo >> /alloc/ran')
     groups = '/sys/fs/cgroup' + '/memory' * os.path.isdir('/sys/fs/cgroup/memory')
 
     def run(target):
         choice.write_text(target)
         return node.run(image, config, namespace='team')
-    for target in groups, '/sys', '/proc', '/run/podman-init', '/shared':
+    for target in groups, '/sys', '/proc', '/shared', f'-{groups}', '-/shared':
         check_contains(run(target), 'cannot confirm that the read-only mounts')
     assert not list(node.agent.data.glob('alloc/*/alloc/ran')) and not node.engine.run_client('ps', '-aq')
     for target in '', '/own':
