@@ -417,6 +417,8 @@ bool endpoint_token_is_expired(struct server *server, const struct nm_acl_token 
 /* Checks the certificate with which a node calls, and writes its machine ID into a
  * registration or a heartbeat. Accepts all other calls. */
 int machine_check_call(struct endpoint_call *call, struct nm_error *error);
+/* Repeats the checks that depend on the state, on the server that runs the method. */
+int machine_check_certificate(struct endpoint_call *call, struct nm_error *error);
 /* Returns the node, or NULL if it is NULL or its machine is banned. */
 const struct nm_node *machine_filter_node(struct server *server,
                                           const struct nm_node *node);

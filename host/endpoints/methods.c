@@ -362,6 +362,10 @@ static void call_begin(void *arg)
         endpoint_wait_until_ready(call, call->deadline, call_begin);
         return;
     }
+    if (machine_check_certificate(call, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     if (endpoint_authorize(call, &error) < 0) {
         if (!endpoint_retry_at_leader(call))
             endpoint_fail(call, &error);

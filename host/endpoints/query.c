@@ -168,6 +168,7 @@ static const char *query_make_shared_key(struct endpoint_call *call)
         return NULL;
     options->min_query_index = 0;
     options->max_query_time.ns = 0;
+    options->certificate = NULL;
     if (call->rpc->method->id == RPC_service_get)
         options->auth_token = ""; /* query_make_answer_key() checks the rights */
     nm_buf_printf(&buffer, "%d\n", call->rpc->method->id);

@@ -187,6 +187,9 @@ struct rpc_call_state *rpc_dispatch_call(struct rpc_server *server,
     if (peer.machine_id) {
         state->pub.peer.machine_id = nm_arena_str(arena, peer.machine_id);
         state->pub.peer.node_pool = nm_arena_str(arena, peer.node_pool);
+        state->pub.peer.node_digest = nm_arena_str(arena, nm_s(peer.node_digest));
+        state->pub.peer.join_accessor_id =
+            nm_arena_str(arena, nm_s(peer.join_accessor_id));
     }
     if (!nm_empty(peer.origin))
         state->memory_bytes = rpc_request_count_memory(req);

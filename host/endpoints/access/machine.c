@@ -7,6 +7,8 @@
  *
  *   [M1] Only the server that has the connection sees the certificate. This server checks
  *        it, and writes the machine ID into the request before it forwards the request.
+ *        Its state can be empty or old. So each method of nodes also carries a
+ * description of the certificate, and the server that runs the method checks it again.
  *   [M2] The module rpc refuses all requests over connections of a banned machine. Such
  *        connections are closed whenever the bans change, also by a restore.
  *   [M3] Tokens work without a certificate, over HTTP. So the tokens of a node and of its
@@ -75,12 +77,12 @@ static int machine_check_node_pool(const struct rpc_peer *peer,
 /* Checks that a registration moves no allocations or volumes of another node pool to the
  * node pool of the certificate. */
 static int machine_check_former_pool(const struct endpoint_call *call,
-                                     const char *node_id, struct nm_error *error)
+                                     const char *node_pool, const char *node_id,
+                                     struct nm_error *error)
 {
     const struct nm_node_tombstone *tombstone =
         store_node_tombstone(endpoint_store(call), node_id);
     const struct nm_node *old = store_node(endpoint_store(call), node_id);
-    const char *node_pool = call->rpc->peer.node_pool;
 
     if (nm_empty(node_pool) || (!old && !tombstone) ||
         nm_streq(node_pool, old ? old->node_pool : tombstone->node_pool) ||
@@ -131,10 +133,10 @@ static int machine_check_node_count(struct endpoint_call *call,
 
 /* Checks that the node whose token the call has is in the pool of the certificate. A
  * server of another region cannot check this, so it must not forward such a call. */
-static int machine_check_caller_pool(struct endpoint_call *call, struct nm_error *error)
+static int machine_check_caller_pool(struct endpoint_call *call, const char *node_pool,
+                                     bool is_from_region, struct nm_error *error)
 {
-    const char *node_pool = call->rpc->peer.node_pool, *token;
-    bool is_from_region = *call->rpc->peer.region;
+    const char *token;
     const struct nm_node *node;
 
     if ((nm_empty(node_pool) && !is_from_region) || !call->rpc->method->whose.thing ||
@@ -169,6 +171,42 @@ static void machine_write_id(const struct rpc_peer *peer, const char *const *mac
         peer->join_time || !nm_empty(peer->node_digest);
 }
 
+/* Returns the member for the certificate, or NULL if the request has none. */
+static struct nm_node_certificate **
+call_find_certificate(const struct endpoint_call *call)
+{
+    if (call->write_options)
+        return &((struct nm_write_options *)(uintptr_t)call->write_options)->certificate;
+    return call->options
+               ? &((struct nm_query_options *)(uintptr_t)call->options)->certificate
+               : NULL;
+}
+
+/* Replaces the description that the sender has claimed. */
+static void call_write_certificate(const struct endpoint_call *call)
+{
+    struct nm_node_certificate **member = call_find_certificate(call), *certificate;
+    const struct rpc_peer *peer = &call->rpc->peer;
+    struct nm_arena *arena;
+
+    if (!member)
+        return;
+    *member = NULL;
+    if (!call->rpc->method->whose.thing || (!peer->machine_id && !*peer->region))
+        return;
+    arena = nm_arena_of(call->req);
+    certificate = *member = NM_NEW(arena, nm_node_certificate);
+    certificate->is_of_region = *peer->region;
+    if (certificate->is_of_region)
+        return;
+    certificate->machine_id = nm_arena_str(arena, peer->machine_id);
+    certificate->node_pool = nm_arena_str(arena, peer->node_pool);
+    certificate->node_digest = nm_arena_str(arena, peer->node_digest);
+    certificate->join_accessor_id = nm_arena_str(arena, peer->join_accessor_id);
+    certificate->join_time = peer->join_time;
+    certificate->join_ban_count = peer->join_ban_count;
+}
+
 int machine_check_call(struct endpoint_call *call, struct nm_error *error)
 {
     const struct nm_node_update_status_request *heartbeat = call->req;
@@ -177,20 +215,22 @@ int machine_check_call(struct endpoint_call *call, struct nm_error *error)
 
     if (peer->server || peer->local) /* [M1] */
         return 0;
+    call_write_certificate(call);
     if (call->rpc->method->id == RPC_node_update_status) {
         machine_write_id(peer, &heartbeat->machine_id, &heartbeat->keeps_machine_ids);
         if (machine_check_region(call, error) < 0)
             return error->code;
     }
     if (call->rpc->method->id != RPC_node_register || !registration->node)
-        return machine_check_caller_pool(call, error);
+        return machine_check_caller_pool(call, peer->node_pool, *peer->region, error);
     machine_write_id(peer, &registration->node->machine_id,
                      &registration->keeps_machine_ids);
     if (machine_check_region(call, error) < 0 ||
         machine_check_node_pool(peer, registration->node, error) < 0 ||
         machine_check_node_count(call, registration->node, error) < 0)
         return error->code;
-    return machine_check_former_pool(call, nm_s(registration->node->id), error);
+    return machine_check_former_pool(call, peer->node_pool, nm_s(registration->node->id),
+                                     error);
 }
 
 /* ---- node IDs [M4] ----------------------------------------------------------------- */
@@ -355,6 +395,32 @@ static bool peer_is_refused(const struct rpc_peer *peer, void *server,
             "machine with a "
             "new join secret or join token, and reload the agent");
     return true;
+}
+
+int machine_check_certificate(struct endpoint_call *call, struct nm_error *error)
+{
+    const struct nm_node_register_request *registration = call->req;
+    struct nm_node_certificate *const *member = call_find_certificate(call);
+    struct rpc_peer peer = call->rpc->peer;
+
+    if (member && *member && (*member)->is_of_region)
+        return machine_check_caller_pool(call, NULL, true, error);
+    if (member && *member) {
+        peer.machine_id = (*member)->machine_id;
+        peer.node_pool = (*member)->node_pool;
+        peer.node_digest = (*member)->node_digest;
+        peer.join_accessor_id = (*member)->join_accessor_id;
+        peer.join_time = (*member)->join_time;
+        peer.join_ban_count = (*member)->join_ban_count;
+    } else if (!peer.machine_id || peer.server || *peer.region) {
+        return 0;
+    }
+    if (peer_is_refused(&peer, call->server, error))
+        return error->code;
+    if (call->rpc->method->id == RPC_node_register && registration->node)
+        return machine_check_former_pool(call, peer.node_pool,
+                                         nm_s(registration->node->id), error);
+    return machine_check_caller_pool(call, peer.node_pool, false, error);
 }
 
 static void machine_on_bans_changed(struct store_watch *watch, uint64_t index,

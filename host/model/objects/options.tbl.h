@@ -8,6 +8,17 @@
  *   E(object, member, embedded object)
  *
  * model/kinds.h describes kinds and flags. */
+/* The certificate with which a node calls, as in struct rpc_peer. */
+OBJECT(nm_node_certificate, "NodeCertificate", 0)
+F(nm_node_certificate, STRING, machine_id, "MachineID", NULL, 0, "")
+F(nm_node_certificate, STRING, node_pool, "NodePool", NULL, 0, "")
+F(nm_node_certificate, STRING, node_digest, "NodeDigest", NULL, 0, "")
+F(nm_node_certificate, STRING, join_accessor_id, "JoinAccessorID", NULL, 0, "")
+F(nm_node_certificate, INT, join_time, "JoinTime", NULL, 0, "")
+F(nm_node_certificate, UINT, join_ban_count, "JoinBanCount", NULL, 0, "")
+F(nm_node_certificate, BOOL, is_of_region, "IsOfRegion", NULL, 0, "The caller is a server of another region.")
+END(nm_node_certificate)
+
 OBJECT(nm_query_options, "QueryOptions", 0)
 F(nm_query_options, STRING, region, "Region", NULL, 0, "")
 F(nm_query_options, STRING, namespace, "Namespace", NULL, 0, "")
@@ -21,6 +32,7 @@ F(nm_query_options, INT, per_page, "PerPage", NULL, 0, "")
 F(nm_query_options, STRING, next_token, "NextToken", NULL, 0, "")
 F(nm_query_options, BOOL, reverse, "Reverse", NULL, 0, "")
 F(nm_query_options, BOOL, forwarded, "Forwarded", NULL, 0, "")
+S(nm_query_options, BLOCK, certificate, "Certificate", NULL, nm_node_certificate, ADDED | RPC_ONLY, "Set by the server that has the connection, for the leader.")
 END(nm_query_options)
 
 OBJECT(nm_write_options, "WriteRequest", 0)
@@ -29,6 +41,7 @@ F(nm_write_options, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_write_options, STRING, auth_token, "AuthToken", NULL, 0, "")
 F(nm_write_options, STRING, idempotency_token, "IdempotencyToken", NULL, 0, "")
 F(nm_write_options, BOOL, forwarded, "Forwarded", NULL, 0, "")
+S(nm_write_options, BLOCK, certificate, "Certificate", NULL, nm_node_certificate, ADDED | RPC_ONLY, "Set by the server that has the connection, for the leader.")
 END(nm_write_options)
 
 OBJECT(nm_query_meta, "QueryMeta", 0)

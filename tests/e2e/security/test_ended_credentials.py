@@ -176,6 +176,60 @@ def test_removed_root_key():
     check_equal([(each['ID'], each['ClientStatus']) for each in agent.allocs('reader')], [(alloc, 'running')])
 
 
+def leader_and_follower_start():
+    servers, _ = cluster_start(servers=3, clients=0, jobs=False)
+    leader = next(server for server in servers if server.get('/v1/status/leader').endswith(f':{server.rpc}'))
+    return leader, next(server for server in servers if server is not leader)
+
+
+def check_refused_during_start(server, attempt, refusal):
+    """Starts a stopped server, and repeats attempt() without a pause until the server is up to date. Each attempt must fail."""
+    is_current = threading.Event()
+
+    def repeat():
+        while True:
+            is_last = is_current.is_set()
+            try:
+                return f'accepted: {attempt()}'
+            except (OSError, RuntimeError, http.client.HTTPException) as error:
+                if is_last:
+                    return str(error)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        results = [pool.submit(repeat) for _ in range(3)]
+        try:
+            server.spawn()
+            server.until(lambda: server.put('/v1/var/mark', {'Items': {'a': 'b'}}), 'a write')
+            server.until(lambda: server.get('/v1/var/mark?stale'), 'the write on this server')
+        finally:
+            is_current.set()
+        for result in results:
+            check_contains(result.result(), refusal)
+
+
+def test_starting_server_admits_no_ended_certificate():
+    """A follower listens before it has the state with the ban."""
+    leader, follower = leader_and_follower_start()
+    secret = secret_create(leader)
+    first, spare = machine_join(leader, secret), machine_join(leader, secret)
+    node_id = first.register(leader)
+    secret_revoke(leader, secret)
+    leader.cli('node', 'purge', '-ban', node_id)
+    follower.stop()
+    check_refused_during_start(follower, lambda: spare.register(follower), 'a ban has ended')
+    check_equal(leader.get('/v1/nodes'), [])
+
+
+def test_starting_server_keeps_node_pools_apart():
+    """A machine has stolen the token of a node in another pool."""
+    leader, follower = leader_and_follower_start()
+    leader.put('/v1/node/pool/dmz', {'Name': 'dmz'})
+    victim = Node(leader, context=machine_join(leader, secret_create(leader)).context)
+    thief = machine_join(leader, secret_create(leader, '-node-pool=dmz'), 'client?node_pool=dmz')
+    follower.stop()
+    check_refused_during_start(follower, lambda: thief.call(follower, 'Node.GetClientAllocs', AuthToken=victim.token, NodeID=victim.id,
+                                                            SecretID=victim.node['SecretID']), 'not in the node pool')
+
+
 def test_region_notices_a_reused_namespace_name():
     """The deletion and the next creation reach the second region as one change. Its task outlives the namespace."""
     ((first,), _), ((second,), _) = regions_start(['west', 'global'], clients=0)
