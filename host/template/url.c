@@ -180,9 +180,10 @@ static const char *host_without_port(struct nm_arena *arena, const char *host)
 {
     const char *end = *host == '[' ? strrchr(host, ']') : strrchr(host, ':');
 
+    if (!end) /* A bracket can come from an escape, and have no partner. */
+        return host;
     return *host == '[' ? nm_arena_strn(arena, host + 1, (size_t)(end - host - 1))
-           : end        ? nm_arena_strn(arena, host, (size_t)(end - host))
-                        : host;
+                        : nm_arena_strn(arena, host, (size_t)(end - host));
 }
 
 gtv sp_url_parse(struct template_call *call)

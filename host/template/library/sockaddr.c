@@ -501,7 +501,8 @@ static gtv fn_join_attr(struct template_call *call)
 
     for (size_t i = 0; i < in->n; i++) {
         nm_buf_puts(&buffer, i ? call->arg[1]->s : "");
-        if (!address_write_attr(call, value_iface(in->v[i]), &buffer)) {
+        if (!template_call_reserve(call, buffer.n) ||
+            !address_write_attr(call, value_iface(in->v[i]), &buffer)) {
             nm_buf_done(&buffer);
             return NULL;
         }
@@ -549,12 +550,13 @@ static bool address_calculate(struct template_call *call, struct nm_ip *ip,
         (mask ? u > UINT32_MAX
               : ip->width == 32 && (n > UINT32_MAX || n < -(int64_t)UINT32_MAX - 1)))
         r = -ERANGE;
-    *ret_why = nm_arena_printf(
-        call->arena, "unable to convert %s to int for operation %s: %s",
-        call_quote(call, text, false), q,
-        number_error_text(call, mask ? "ParseUint" : "ParseInt", text, r));
-    if (r < 0)
+    if (r < 0) {
+        *ret_why = nm_arena_printf(
+            call->arena, "unable to convert %s to int for operation %s: %s",
+            call_quote(call, text, false), q,
+            number_error_text(call, mask ? "ParseUint" : "ParseInt", text, r));
         return false;
+    }
     *ret_why = nm_arena_printf(
         call->arena,
         "parameter for operation %s on %s addresses must be between 0 and %d", q,
@@ -580,6 +582,8 @@ static gtv fn_math(struct template_call *call)
         struct nm_iface *iface = NM_GET(call->arena, struct nm_iface);
         const char *reason;
 
+        if (!template_call_has_time(call, call->arg[0]->len + call->arg[1]->len))
+            break;
         *iface = *value_iface(in->v[i]);
         if (!address_calculate(call, &iface->ip, &reason)) {
             _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
