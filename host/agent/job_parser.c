@@ -3,23 +3,20 @@
  * time. A job file is a program. The evaluator counts its work, but a mistake in this
  * accounting must not crash or block the agent.
  *
- * The child runs /proc/self/exe, so both sides have the same version, also after an
- * upgrade has replaced the file. They share one socket:
+ * The child (base/child.h) and the agent share one socket:
  *
  *   request:  CANONICALIZE or AS_WRITTEN, job file, 0, variables, 0, end of stream
  *   answer:   ACCEPTED or REJECTED, text, 0, end of stream */
 #include "agent/job_parser.h"
 
-#include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
-#include <spawn.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "agent/agent.h"
+#include "base/child.h"
 #include "base/clock.h"
 #include "base/confine.h"
 #include "base/crypto/guard.h"
@@ -124,85 +121,6 @@ void job_parser_main(void)
 }
 
 /* ---- the agent --------------------------------------------------------------------- */
-/* Returns the variables without which the program could fail to load its libraries, or
- * would leave FIPS mode. The caller frees the array, but not its elements. */
-static char **child_select_environment(void)
-{
-    static const char *const prefixes[] = { "LD_LIBRARY_PATH=", "NOMAD_FIPS=",
-                                            "OPENSSL_" };
-    char **selected = nm_alloc(sizeof *selected);
-    size_t count = 0;
-
-    for (char **variable = environ; *variable; variable++)
-        for (size_t i = 0; i < NM_COUNT(prefixes); i++) {
-            if (strncmp(*variable, prefixes[i], strlen(prefixes[i])) != 0)
-                continue;
-            selected = nm_realloc(selected, count + 2, sizeof *selected);
-            selected[count++] = *variable;
-            selected[count] = NULL;
-        }
-    return selected;
-}
-
-/* Starts the child with `fd` as stdin and stdout. It inherits no other descriptor. */
-static int child_spawn(int fd, pid_t *ret)
-{
-    char name[] = "nomad-parser", argument[] = JOB_PARSER_ARGUMENT;
-    char *argv[] = { name, argument, NULL };
-    _cleanup_free_ char **environment = child_select_environment();
-    posix_spawn_file_actions_t actions;
-    int error = posix_spawn_file_actions_init(&actions);
-
-    if (error)
-        return -error;
-    if (posix_spawn_file_actions_adddup2(&actions, fd, STDIN_FILENO) ||
-        posix_spawn_file_actions_adddup2(&actions, fd, STDOUT_FILENO) ||
-        posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY,
-                                         0) ||
-        posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1))
-        error = ENOMEM;
-    else
-        error = posix_spawn(ret, "/proc/self/exe", &actions, NULL, argv, environment);
-    posix_spawn_file_actions_destroy(&actions);
-    return -error;
-}
-
-/* Sets the limits of the child, which evaluates nothing until it has the request. */
-static int child_set_limits(pid_t child)
-{
-    static const struct {
-        int resource;
-        rlim_t value;
-    } limits[] = {
-        { RLIMIT_CPU, JOB_PARSER_CPU_SECONDS },
-#ifndef NM_SANITIZED /* sanitizers reserve terabytes of addresses */
-        { RLIMIT_AS, (rlim_t)JOB_PARSER_MEMORY_MB << 20 },
-#endif
-    };
-
-    for (size_t i = 0; i < NM_COUNT(limits); i++) {
-        struct rlimit limit;
-
-        if (getrlimit(limits[i].resource, &limit) < 0)
-            return -errno;
-        limit.rlim_cur = limit.rlim_max = NM_MIN(limit.rlim_cur, limits[i].value);
-        if (prlimit(child, limits[i].resource, &limit, NULL) < 0)
-            return -errno;
-    }
-    return 0;
-}
-
-/* Kills the child if it still runs, and returns its wait status. */
-static int child_stop(pid_t child)
-{
-    int status = 0;
-
-    kill(child, SIGKILL);
-    while (waitpid(child, &status, 0) < 0 && errno == EINTR)
-        ;
-    return status;
-}
-
 static int child_send_request(int fd, const struct nm_jobs_parse_request *request,
                               int64_t deadline_ns)
 {
@@ -248,27 +166,22 @@ static int answer_report_failure(struct nm_buf *answer, int code, int wait_statu
 int job_parser_run(const struct nm_jobs_parse_request *request, int64_t timeout_ns,
                    struct nm_buf *answer)
 {
+    static const struct nm_child_options options = { .name = "nomad-parser",
+                                                     .argument = JOB_PARSER_ARGUMENT,
+                                                     .memory_mb = JOB_PARSER_MEMORY_MB,
+                                                     .cpu_seconds =
+                                                         JOB_PARSER_CPU_SECONDS };
     int64_t deadline_ns = nm_mono_ns() + timeout_ns;
-    _cleanup_close_ int fd = -1;
-    int ends[2], code, wait_status, http_status;
+    int code, wait_status, http_status;
     pid_t child = 0;
+    _cleanup_close_ int fd = nm_child_start(&options, &child);
 
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
-        return answer_report_start_error(answer, -errno);
-    fd = ends[0];
-    code = child_spawn(ends[1], &child);
-    close(ends[1]);
-    if (code < 0)
-        return answer_report_start_error(answer, code);
-    code = child_set_limits(child);
-    if (code < 0) {
-        child_stop(child);
-        return answer_report_start_error(answer, code);
-    }
+    if (fd < 0)
+        return answer_report_start_error(answer, fd);
     code = child_send_request(fd, request, deadline_ns);
     if (code == 0)
         code = message_receive(fd, ANSWER_BYTES_MAX, deadline_ns, answer);
-    wait_status = child_stop(child);
+    wait_status = nm_child_stop(child);
     if (code < 0)
         return answer_report_failure(answer, code, wait_status);
     http_status = answer->p[0] == ACCEPTED ? 200 : 400;

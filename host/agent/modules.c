@@ -634,6 +634,7 @@ int agent_start_client(struct agent *ag, struct nm_error *error)
         .loop = ag->loop,
         .launcher = ag->launcher,
         .serve = ag->rpc,
+        .isolates_templates = true,
         .state_dir = ag->set.client_dir,
         .alloc_dir = ag->set.alloc_dir,
         .host_volumes_dir = *client->host_volumes_dir ? client->host_volumes_dir : NULL,

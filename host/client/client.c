@@ -46,6 +46,7 @@ static void client_free(void *arg)
     node_done(client);
     devices_done(client);
     described_requests_done(client);
+    renderer_process_free(client->renderer);
     nm_map_free(client->allocs);
     usage_history_done(client);
     serve_samples_drop(client, true);
@@ -409,6 +410,7 @@ int client_new(const struct client_options *options, struct client **ret,
     nm_list_init(&client->service_moves);
     nm_list_init(&client->scripts);
     nm_list_init(&client->storages);
+    client->renderer = client->o.isolates_templates ? renderer_process_new() : NULL;
     nm_list_init(&client->disk_reservations);
     client->catalogs = nm_map_new();
     client->catalog_tls = nm_map_new();

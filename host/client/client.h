@@ -102,6 +102,8 @@ struct client_options {
      * [0]. */
     const nomad_strings *template_deny;
     bool template_any_file;
+    /* Renders in a child process. main() must call client_renderer_main() for it. */
+    bool isolates_templates;
     /* Returns the CPU time that limits templates [that of the calling thread]. */
     int64_t (*template_cpu_ns)(void);
     /* if a task has no Consul token, its templates use the agent's token */
@@ -216,5 +218,10 @@ int client_at_rest(struct nm_env *env, struct nm_buf *out, struct nm_error *rete
 
 /* The other public headers of the module. */
 #include "client/template/template.h"
+
+/* The only argument of the child process that renders templates. */
+#define CLIENT_RENDERER_ARGUMENT "--template-renderer"
+/* Serves the requests of the parent on standard input, until the parent closes it. */
+[[noreturn]] void client_renderer_main(void);
 
 #endif

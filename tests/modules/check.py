@@ -16,7 +16,7 @@ from tree import source_files  # noqa: E402
 
 PURE = {'model', 'jobspec', 'hcl', 'store', 'gossip', 'fsm', 'sched', 'acl', 'template'}
 SYSTEM_HEADERS = re.compile(r'<(uv|curl/.*|openssl/.*|ltdl|sys/socket|pthread)\.h>')
-IMPURE_HEADERS = {'base/artifact_filter.h', 'base/clock.h', 'base/confine.h', 'base/crypto/entropy.h', 'base/logging/log.h', 'base/logging/rotate.h',
+IMPURE_HEADERS = {'base/artifact_filter.h', 'base/child.h', 'base/clock.h', 'base/confine.h', 'base/crypto/entropy.h', 'base/logging/log.h', 'base/logging/rotate.h',
                   'base/node_mounts.h', 'base/route.h'}
 ALSO_PUBLIC = re.compile(r'jobspec/(admission/\w+|agent_memory|environment/taskenv|fixed_names|providers/(task_catalog|template_calls)|variable_path)\.h|model/(job_refusal|service_fault)\.h|net/task_socket\.h|rpc/write_epoch\.h|sched/node/selection\.h|plugin/(config|facts|kind_properties|program_search|task_memory)\.h|plugin/kinds/(?!registry|request|define|volume_mount)\w+\.h')  # each kind has a header
 OPAQUE = {'server', 'client', 'agent'}  # the main struct of these modules has its name

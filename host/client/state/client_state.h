@@ -110,6 +110,7 @@ struct client {
     nomad_map unusable_volume_plugins;    /* unusable program -> reason; in arena */
     nomad_map secret_providers;           /* attribute -> version; in arena */
     nomad_map store_health;               /* plugin -> static text; in arena */
+    struct renderer_process *renderer;    /* NULL: templates render in this process */
     int64_t templates_resume_ns;          /* monotonic end of the pause of templates */
     struct nm_map *service_subscriptions; /* owned by template_services.c; can be NULL */
     int64_t loops_paid_ns;                /* see restart_pace() */

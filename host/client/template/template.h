@@ -76,7 +76,26 @@ int renderer_run(const char *text, const struct renderer_options *options,
                  const struct renderer_io *io, struct nm_arena *arena, struct nm_buf *out,
                  bool *ret_missing, struct nm_error *reterr);
 
-/* Returns the CPU time of the calling thread. (template_budget.c) */
+/* A child process that renders templates, and starts when it is needed. Only one thread
+ * can use it at a time. (template_process.c) */
+struct renderer_process *renderer_process_new(void);
+void renderer_process_free(struct renderer_process *process); /* accepts NULL */
+
+struct renderer_outcome {
+    bool lacks_data;     /* as *ret_missing of renderer_run() */
+    size_t memory_bytes; /* of the template and its values */
+};
+
+/* Calls renderer_run() in `process`, or in this process if it is NULL. Blocks. A crash,
+ * or a function that ignores the limits, fails only this rendering. `options` must have a
+ * usage with a clock. The functions of `io` run on this thread. */
+int renderer_process_run(struct renderer_process *process, const char *text,
+                         const struct renderer_options *options,
+                         const struct renderer_io *io, struct nm_buf *out,
+                         struct renderer_outcome *ret, struct nm_error *reterr);
+
+/* Returns the CPU time of the calling thread, plus the time that a child process has
+ * rendered for it. */
 int64_t template_read_thread_cpu_ns(void);
 
 /* Parses a template, and checks the calls that every rendering reaches. Returns 0, or

@@ -8,8 +8,6 @@
  * Steps and sizes give the same result on each machine. CPU time limits the work that
  * they do not count, such as a search in a long text. After each round, the templates of
  * all allocations pause, so that they get at most a quarter of one core. */
-#include <time.h>
-
 #include "client/state/alloc_memory.h"
 #include "client/state/share.h"
 #include "client/task/task.h"
@@ -49,15 +47,6 @@ static const struct {
                                  "resources.memory, up to 256 MiB)",
                                  1 },
 };
-
-/* Unlike the wall clock, this clock does not depend on the load of the machine. */
-int64_t template_read_thread_cpu_ns(void)
-{
-    struct timespec used = { 0 };
-
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return used.tv_sec * NM_SECOND + used.tv_nsec;
-}
 
 static size_t alloc_get_cost(const struct alloc_runner *alloc,
                              enum template_resource resource)

@@ -28,6 +28,7 @@
 struct template_round {
     struct nm_work work;
     struct net_loop *loop;
+    struct renderer_process *renderer;
     struct task_runner *task; /* own reference */
     /* Only the loop uses this member. NULL: the round has ended, or was canceled. */
     struct task_templates *templates;
@@ -323,7 +324,6 @@ static const struct nm_value *round_get_value(void *arg, enum renderer_source ki
 
 static void round_render_file(struct template_round *round)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct template_result *result = &round->results[round->index];
     const struct renderer_io io = { .env = round_get_env,
                                     .file = round_read_file,
@@ -333,11 +333,13 @@ static void round_render_file(struct template_round *round)
                                     .random = nm_entropy,
                                     .now_ns = round->now_ns };
     size_t steps_before = round->usage.steps;
+    struct renderer_outcome outcome;
     uint8_t sum[64];
 
     round->inputs = nm_digest_new(NM_SHA256);
-    (void)renderer_run(round->text, &round->options, &io, arena, &result->text,
-                       &result->lacks_data, &round->render_error);
+    (void)renderer_process_run(round->renderer, round->text, &round->options, &io,
+                               &result->text, &outcome, &round->render_error);
+    result->lacks_data = outcome.lacks_data;
     (void)nm_digest_end(nm_take(&round->inputs), sum);
     memcpy(result->made_from, sum, sizeof result->made_from);
     (void)nm_digest(NM_SHA256, result->text.p, result->text.n, sum);
@@ -345,7 +347,7 @@ static void round_render_file(struct template_round *round)
     result->is_rendered = true;
     round->used_cpu_ns = round->usage.cpu_ns() - round->start_cpu_ns;
     round->cost = (struct template_cost){ .steps = round->usage.steps - steps_before,
-                                          .bytes = nm_arena_size(arena),
+                                          .bytes = outcome.memory_bytes,
                                           .round_cpu_ns = round->used_cpu_ns,
                                           .is_exhausted = round->usage.is_exhausted };
 }
@@ -380,6 +382,7 @@ void template_round_queue(struct task_templates *templates)
     round = templates->round = NM_GET(arena, struct template_round);
     round->work = (struct nm_work){ .run = round_run, .done = round_free, .arg = round };
     round->loop = client->o.loop;
+    round->renderer = client->renderer;
     round->task = templates->task;
     round->templates = templates;
     round->arena = arena;

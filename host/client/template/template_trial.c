@@ -22,6 +22,7 @@ struct template_trial {
     struct nm_work work;
     struct nm_timer timer;
     struct net_loop *loop;
+    struct renderer_process *renderer;
     struct task_runner *task; /* own reference */
     struct nm_arena *arena;   /* owns the trial; only the loop allocates from it */
     const struct task_env *env;
@@ -127,14 +128,14 @@ static void trial_render(struct template_trial *trial, const struct nm_template 
                                     .now_ns = trial->now_ns,
                                     .arg = trial };
     nomad_map variables = { 0 };
-    bool lacks_data;
+    struct renderer_outcome outcome;
 
     trial->must_stop = false;
-    if (renderer_run(nm_s(template->embedded_tmpl), &options, &io, arena, &out,
-                     &lacks_data, &trial->error) == 0 &&
-        template->envvars && !lacks_data)
+    if (renderer_process_run(trial->renderer, nm_s(template->embedded_tmpl), &options,
+                             &io, &out, &outcome, &trial->error) == 0 &&
+        template->envvars && !outcome.lacks_data)
         (void)envfile_parse(nm_buf_cstr(&out), out.n, arena, &variables, &trial->error);
-    if (trial->spec && !trial->error.code && !trial->must_stop && !lacks_data &&
+    if (trial->spec && !trial->error.code && !trial->must_stop && !outcome.lacks_data &&
         hook_destination_is_in_memory(template->dest_path)) {
         trial->secrets_bytes += (int64_t)out.n;
         (void)hook_check_secrets_size(trial->spec, trial->secrets_bytes, &trial->error);
@@ -224,6 +225,7 @@ struct template_trial *template_trial_start(struct task_runner *task,
     trial->done = done;
     trial->arg = arg;
     trial->wait_end_ns = env_mono(client->env) + TRIAL_WAIT_NS;
+    trial->renderer = client->renderer;
     trial->usage.cpu_ns = client->o.template_cpu_ns;
     trial->usage.must_stop = &trial->must_stop;
     task_runner_request_begin(task);

@@ -4,6 +4,7 @@
 #include "agent/agent.h"
 #include "agent/job_parser.h"
 #include "base/crypto/fips.h"
+#include "client/client.h"
 
 #include <signal.h>
 #include <sys/prctl.h>
@@ -20,6 +21,8 @@ int main(int argc, char **argv)
     }
     if (argc == 2 && !strcmp(argv[1], JOB_PARSER_ARGUMENT))
         job_parser_main();
+    if (argc == 2 && !strcmp(argv[1], CLIENT_RENDERER_ARGUMENT))
+        client_renderer_main();
     if (argc < 2 || strcmp(argv[1], "agent") != 0) {
         fputs("To start an agent, run: nomad agent\n", stderr);
         return 1;
