@@ -257,6 +257,8 @@ struct consensus {
     uint64_t applied, applied_term;
     /* index of the last entry that may have been committed when the server started */
     uint64_t known_index;
+    /* commit index of the leader at the first contact after a start or a long silence */
+    uint64_t return_index;
     uint64_t stored; /* last durable index, as reported to the engine */
     struct { /* an entry or snapshot whose application takes long [consensus_delay_apply]
               */
@@ -478,5 +480,8 @@ void handover_begin(struct consensus *consensus, uint64_t to, const char *addres
 void handover_continue(struct consensus *consensus);
 void handover_cancel(struct consensus *consensus);
 void consensus_fail_changes(struct consensus *consensus, int code, const char *what);
+
+/* receive.c: notes that a message of a leader has arrived. */
+void consensus_record_contact(struct consensus *consensus);
 
 #endif

@@ -5,6 +5,17 @@
 
 #include "base/logging/log.h"
 
+#define LONG_SILENCE_NS (2 * NM_SECOND)
+
+void consensus_record_contact(struct consensus *consensus)
+{
+    int64_t now_ns = env_mono(consensus->env);
+
+    if (now_ns - consensus->contact > LONG_SILENCE_NS)
+        consensus->return_index = 0;
+    consensus->contact = now_ns;
+}
+
 static void engine_receive_message(struct consensus *consensus, uint64_t from,
                                    struct c_message *message)
 {
@@ -150,6 +161,12 @@ uint64_t consensus_get_progress(struct consensus *consensus)
                : 0;
 }
 
+bool consensus_is_catching_up(const struct consensus *consensus)
+{
+    return !consensus->leader &&
+           (!consensus->return_index || consensus->applied < consensus->return_index);
+}
+
 void consensus_check_progress(struct consensus *consensus, uint64_t earlier)
 {
     uint64_t last =
@@ -187,7 +204,9 @@ static void consensus_on_append(struct consensus *consensus, uint64_t from,
                                entries->prev_log_index);
         return;
     }
-    consensus->contact = env_mono(consensus->env);
+    consensus_record_contact(consensus);
+    if (!consensus->return_index)
+        consensus->return_index = entries->leader_commit;
     consensus->clock_of = from;
     consensus->leader_clock = message->clock;
     consensus_record_committed(

@@ -718,7 +718,7 @@ void consensus_on_offer(struct consensus *consensus, uint64_t from,
         configuration_decode(message->snap.data, message->snap.n, &conf) < 0)
         return;
     raft_configuration_close(&conf);
-    consensus->contact = env_mono(consensus->env);
+    consensus_record_contact(consensus);
     if (message->snap.term < raft_current_term(&consensus->raft)) {
         consensus_reject_stale(consensus, from, message->address, message->snap.index);
         return;

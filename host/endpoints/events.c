@@ -817,6 +817,14 @@ static int topics_check_count(const nm_strings_map *topics, struct nm_error *err
                         NM_HTTP_PARAMETERS_MAX, count);
 }
 
+/* A replay of the log passes through states in which deleted tokens are valid. */
+static int events_check_state(struct server *server, struct nm_error *error)
+{
+    if (!server_get_options(server)->acl_enabled || !endpoint_state_is_outdated(server))
+        return 0;
+    return nm_fail(error, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
+}
+
 static void event_stream_open(struct rpc_stream *st, void *arg)
 {
     struct event_broker *ev = arg;
@@ -828,6 +836,7 @@ static void event_stream_open(struct rpc_stream *st, void *arg)
     sub->req = st->req;
     nm_list_add(&ev->subs, &sub->node);
     if (topics_check_count(&sub->req->topics, &error) < 0 ||
+        events_check_state(ev->server, &error) < 0 ||
         subscriber_check_leader(sub, &error) < 0 ||
         subscriber_authorize(sub, &error) < 0) {
         subscriber_free(sub);

@@ -45,6 +45,7 @@ struct endpoints_methods {
     struct nm_list flights;       /* requests to nodes in progress (rpc_volume.c) */
     struct nm_list sign_ins;      /* logins in progress (login.c) */
     struct endpoints_auth auth;   /* zeroed if the server has no plugins (login.c) */
+    int64_t started_ns;           /* monotonic */
     uint8_t *oidc_key;     /* authenticates started logins, or NULL (rpc_acl_oidc.c) */
     struct nm_list calls;  /* unanswered calls, struct endpoint_call */
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */
@@ -257,6 +258,10 @@ void query_init(struct server *server);
 void query_free(struct server *server);
 /* Drops the shared answer that the call builds, if any. Its readers run again. */
 void query_cancel(struct endpoint_call *call);
+
+/* Returns true if this server must not authorize calls yet, because it has no state, or
+ * one with credentials that can have ended while it was away (methods.c). */
+bool endpoint_state_is_outdated(struct server *server);
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
 /* The state of a request that lists objects, with pagination and a filter. The method

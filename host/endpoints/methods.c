@@ -22,6 +22,8 @@
 #include "endpoints/node_load.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
+/* Time after its start in which a server expects a leader. Less than LEADER_WAIT. */
+#define FIRST_CONTACT_WAIT (3 * NM_SECOND)
 /* Longest time that a call waits for the cluster's first key. Creating this key is slow
  * on a busy machine. */
 #define KEY_WAIT (30 * NM_SECOND)
@@ -214,9 +216,21 @@ bool endpoint_leadership_is_unconfirmed(const struct endpoint_call *call)
            !server_may_read(call->server, call->arrived_ns);
 }
 
+bool endpoint_state_is_outdated(struct server *server)
+{
+    if (server_is_blank(server))
+        return true;
+    /* In an outage, operators need the old state. */
+    return server_get_options(server)->acl_enabled &&
+           consensus_is_catching_up(server_consensus(server)) &&
+           (server_leader_address(server) ||
+            env_mono(server_env(server)) <
+                endpoint_methods(server)->started_ns + FIRST_CONTACT_WAIT);
+}
+
 /* Returns true if the call has to wait for a state that is being restored. Until this
- * server has any state, all calls about the cluster wait. While a snapshot replaces a
- * state, only writes wait: reads and the heartbeats of nodes use the old state. */
+ * server has a usable state, all calls about the cluster wait. While a snapshot replaces
+ * a state, only writes wait: reads and the heartbeats of nodes use the old state. */
 static bool call_waits_for_state(const struct endpoint_call *call)
 {
     enum rpc_mode mode = call->rpc->method->mode;
@@ -225,7 +239,7 @@ static bool call_waits_for_state(const struct endpoint_call *call)
      */
     if (call->rpc->method->id == RPC_operator_raft_get && !call_needs_leader(call))
         return false;
-    if (server_is_blank(call->server))
+    if (endpoint_state_is_outdated(call->server))
         return mode == RPC_WRITE || mode == RPC_READ || mode == RPC_BLOCKING;
     return server_restoring(call->server) >= 0 && server_is_ready(call->server) &&
            mode == RPC_WRITE && call->rpc->method->id != RPC_node_update_status;
@@ -626,6 +640,7 @@ static void methods_init(struct server *server)
     struct endpoints_methods *methods = nm_alloc(sizeof *methods);
 
     methods->server = server;
+    methods->started_ns = env_mono(server_env(server));
     methods->node_loads = nm_map_new();
     methods->node_epochs = nm_map_new();
     methods->memory_queues = nm_map_new();

@@ -230,6 +230,25 @@ def test_starting_server_keeps_node_pools_apart():
                                                             SecretID=victim.node['SecretID']), 'not in the node pool')
 
 
+@pytest.mark.parametrize('path', ['/v1/acl/tokens?stale', '/v1/event/stream'])
+def test_returning_server_accepts_no_deleted_token(path):
+    """The log of the follower ends long before the deletion."""
+    leader, follower = leader_and_follower_start()
+    token = leader.put('/v1/acl/token', {'Type': 'management'})
+    follower.until(lambda: follower.get(f'/v1/acl/token/{token["AccessorID"]}?stale'), 'the token on the follower')
+    follower.stop()
+    for number in range(200):
+        leader.put_as_operator(f'/v1/var/filler/{number}', b'{"Items":{"a":"%s"}}' % (b'x' * 50000), 30)
+    leader.cli('acl', 'token', 'delete', token['AccessorID'])
+
+    def attempt():
+        with contextlib.closing(follower.connection(30)) as connection:
+            connection.request('GET', path, headers={'X-Nomad-Token': token['SecretID']})
+            if (status := connection.getresponse().status) != 200:
+                raise RuntimeError(f'status {status}')
+    check_refused_during_start(follower, attempt, 'status 403')
+
+
 def test_region_notices_a_reused_namespace_name():
     """The deletion and the next creation reach the second region as one change. Its task outlives the namespace."""
     ((first,), _), ((second,), _) = regions_start(['west', 'global'], clients=0)
