@@ -739,8 +739,11 @@ void tx_stop_jobs(struct fsm_tx *tx, const char *ns)
     for (const struct nm_job *job; (job = store_next(&it)) != NULL;)
         if (!job->stop)
             nm_strings_push(tx->arena, &ids, nm_arena_str(tx->arena, job->id));
-    for (uint32_t i = 0; i < ids.n; i++)
+    for (uint32_t i = 0; i < ids.n; i++) {
         job_stop(tx, store_job(tx->store, ns, ids.v[i]), 0);
+        /* No evaluation follows, so a job without any must not wait for one. */
+        job_update_status(tx, ns, ids.v[i], true, NULL);
+    }
 }
 
 int apply_job_deregister(struct fsm_tx *tx, struct nm_job_deregister_request *req)
