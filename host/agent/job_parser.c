@@ -25,7 +25,6 @@
 
 #define READ_BYTES (64u << 10)
 #define ANSWER_BYTES_MAX NM_JSON_BODY_MAX /* a larger job cannot be submitted */
-#define EXIT_NOT_LOADED 127               /* exit code of the dynamic linker */
 
 enum { CANONICALIZE = 'c', AS_WRITTEN = 'w', ACCEPTED = 'a', REJECTED = 'r' };
 
@@ -147,7 +146,7 @@ static int answer_report_start_error(struct nm_buf *answer, int code)
 static int answer_report_failure(struct nm_buf *answer, int code, int wait_status)
 {
     nm_buf_clear(answer);
-    if (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == EXIT_NOT_LOADED)
+    if (WIFEXITED(wait_status) && WEXITSTATUS(wait_status) == NM_CHILD_NOT_LOADED)
         return answer_report_start_error(answer, -ELIBACC);
     nm_buf_puts(answer, "Failed to parse job: ");
     if (code == -ETIMEDOUT)

@@ -9,6 +9,8 @@
 
 #include <sys/types.h>
 
+#define NM_CHILD_NOT_LOADED 127 /* exit code of the dynamic linker */
+
 struct nm_child_options {
     const char *name, *argument; /* argv[0] and argv[1] */
     unsigned memory_mb;          /* of addresses; no limit with sanitizers */

@@ -803,6 +803,13 @@ void templates_repeat_round(struct task_templates *templates)
     template_reader_start(templates, templates_await_folder, templates_resume, templates);
 }
 
+void templates_retry_round(struct task_templates *templates, const struct nm_error *fault)
+{
+    template_round_cancel(templates);
+    template_budget_delay(templates, fault);
+    templates_await_memory(templates);
+}
+
 bool templates_begin_round(struct task_templates *templates)
 {
     if (templates->busy) { /* A restart has begun to write files meanwhile. */

@@ -86,6 +86,9 @@ struct renderer_outcome {
     size_t memory_bytes; /* of the template and its values */
 };
 
+/* A failure of the node, and not of the template. A later rendering can succeed. */
+#define RENDERER_UNAVAILABLE (-ECHILD)
+
 /* Calls renderer_run() in `process`, or in this process if it is NULL. Blocks. A crash,
  * or a function that ignores the limits, fails only this rendering. `options` must have a
  * usage with a clock. The functions of `io` run on this thread. */

@@ -102,13 +102,11 @@ bool template_budget_texts_are_assured(const struct alloc_runner *alloc)
     return bytes <= jobspec_get_assured_bytes(alloc->tg);
 }
 
-bool template_budget_postpone(struct task_templates *templates,
-                              const struct nm_error *refusal)
+void template_budget_delay(struct task_templates *templates,
+                           const struct nm_error *refusal)
 {
     struct task_runner *task = templates->task;
 
-    if (templates->first && !task->started_ns)
-        return false;
     if (!templates->retry_ns) {
         _cleanup_free_ char *text =
             nm_asprintf("Changes of templates are postponed: %s", refusal->what);
@@ -119,6 +117,14 @@ bool template_budget_postpone(struct task_templates *templates,
     }
     if (templates->retry_ns <= env_mono(task->alloc->client->env))
         templates->retry_ns = env_mono(task->alloc->client->env) + MEMORY_RETRY_NS;
+}
+
+bool template_budget_postpone(struct task_templates *templates,
+                              const struct nm_error *refusal)
+{
+    if (templates->first && !templates->task->started_ns)
+        return false;
+    template_budget_delay(templates, refusal);
     template_watch_stop_unknown(templates);
     return true;
 }

@@ -117,6 +117,9 @@ void templates_end_round(struct task_templates *templates,
                          struct template_result *results, const struct nm_error *error);
 /* Cancels a round whose file is late, and renders again when the folder answers. */
 void templates_repeat_round(struct task_templates *templates);
+/* Cancels a round that a fault of the node has ended, and renders again after a pause. */
+void templates_retry_round(struct task_templates *templates,
+                           const struct nm_error *fault);
 
 /* Call template_watch_begin() before rendering all templates, and template_watch_end()
  * afterward. The latter starts to watch the data that templates requested in between, and
@@ -173,6 +176,9 @@ int template_budget_charge(struct task_templates *templates,
  * started, it must not fail: this function delays its next round, and returns true. */
 bool template_budget_postpone(struct task_templates *templates,
                               const struct nm_error *refusal);
+/* Delays the next round, and reports the reason once. */
+void template_budget_delay(struct task_templates *templates,
+                           const struct nm_error *refusal);
 /* Sets the limits for the next rendering of a round. `start_cpu_ns` is the CPU time of
  * the rendering thread at the start of the round. */
 void template_budget_get_usage(const struct task_templates *templates,

@@ -18,13 +18,14 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/time.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/child.h"
 #include "base/confine.h"
 #include "base/crypto/entropy.h"
-#include "base/crypto/guard.h"
+#include "base/crypto/secret.h"
 #include "base/ip.h"
 #include "base/limits.h"
 #include "client/client.h"
@@ -354,7 +355,7 @@ void client_renderer_main(void)
     sigset_t none;
 
     nm_oom_score_raise();
-    nm_guard_process();
+    nm_guard_memory();
     prctl(PR_SET_NAME, "nomad-render");
     (void)setsid(); /* Signals of the terminal are for the agent. */
     /* A service manager can signal all processes. The agent ends this one itself. */
@@ -385,13 +386,32 @@ static void process_count_cpu(struct renderer_process *process)
     process->counted_ns = used_ns;
 }
 
-static void process_stop(struct renderer_process *process)
+/* Returns the wait status of the child, or 0 if none runs. */
+static int process_stop(struct renderer_process *process)
 {
     if (process->fd < 0)
-        return;
+        return 0;
     close(process->fd);
     process->fd = -1;
-    (void)nm_child_stop(process->child);
+    return nm_child_stop(process->child);
+}
+
+/* Ends the child after a failed exchange. The kernel's SIGKILL means that the node lacks
+ * memory; a crash has another signal. */
+static int process_fail(struct renderer_process *process, int code,
+                        struct nm_error *reterr)
+{
+    int status = process_stop(process);
+
+    if (code == -EPIPE &&
+        (WIFSIGNALED(status) ? WTERMSIG(status) == SIGKILL
+                             : WEXITSTATUS(status) == NM_CHILD_NOT_LOADED))
+        return nm_fail(reterr, RENDERER_UNAVAILABLE,
+                       "the process that renders templates has ended");
+    return nm_fail(reterr, NM_EINVALID,
+                   "the rendering crashed, or needed more than %d seconds of CPU time "
+                   "or %d MiB of memory: simplify the template",
+                   TEMPLATE_CPU_SECONDS_MAX, MEMORY_MB);
 }
 
 static int process_start_if_needed(struct renderer_process *process)
@@ -533,7 +553,7 @@ int renderer_process_run(struct renderer_process *process, const char *text,
     code = process_start_if_needed(process);
     if (code < 0) {
         process_stop(process);
-        return nm_fail(reterr, code,
+        return nm_fail(reterr, RENDERER_UNAVAILABLE,
                        "cannot start the process that renders templates: %s",
                        nm_code_text(code));
     }
@@ -542,14 +562,8 @@ int renderer_process_run(struct renderer_process *process, const char *text,
     if (code == 0)
         code = rendering_wait(&rendering, &result, &payload);
     process_count_cpu(process);
-    if (code < 0) {
-        process_stop(process);
-        return nm_fail(
-            reterr, NM_EINVALID,
-            "the rendering crashed, or needed more than %d seconds of CPU time "
-            "or %d MiB of memory: simplify the template",
-            TEMPLATE_CPU_SECONDS_MAX, MEMORY_MB);
-    }
+    if (code < 0)
+        return process_fail(process, code, reterr);
     options->usage->steps = result.steps;
     options->usage->bytes = result.bytes;
     options->usage->is_exhausted = result.is_exhausted;

@@ -231,6 +231,11 @@ static void round_on_rendered(void *arg)
         template_budget_pause(round->task->alloc->client, round->used_cpu_ns);
         return;
     }
+    if (!round->error.code && round->render_error.code == RENDERER_UNAVAILABLE) {
+        template_budget_pause(round->task->alloc->client, round->used_cpu_ns);
+        templates_retry_round(templates, &round->render_error);
+        return;
+    }
     if (!round->error.code &&
         template_budget_add_rendering(templates, &templates->files[index], &round->cost,
                                       &round->results[index].text, &round->error) == 0)

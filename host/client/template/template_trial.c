@@ -140,8 +140,8 @@ static void trial_render(struct template_trial *trial, const struct nm_template 
         trial->secrets_bytes += (int64_t)out.n;
         (void)hook_check_secrets_size(trial->spec, trial->secrets_bytes, &trial->error);
     }
-    if (trial->must_stop || trial->usage.is_exhausted ||
-        trial->usage.cpu_ns() > trial->usage.cpu_deadline_ns)
+    if (trial->must_stop || trial->error.code == RENDERER_UNAVAILABLE ||
+        trial->usage.is_exhausted || trial->usage.cpu_ns() > trial->usage.cpu_deadline_ns)
         trial->error = (struct nm_error){ 0 };
 }
 

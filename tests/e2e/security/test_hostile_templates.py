@@ -50,7 +50,7 @@ def test_crash_of_a_rendering_fails_only_its_task():
     before = cpu_seconds(agent)[1]
     job_submit(agent, 'slow', shell('true'), task=template(SEARCHES % 1000000))
     agent.until(lambda: cpu_seconds(agent)[1] > before + 0.3, 'the slow rendering')
-    os.kill(renderer, signal.SIGKILL)
+    os.kill(renderer, signal.SIGSEGV)
     check_contains(job_events(agent, 'slow'), 'the rendering crashed')
     with contextlib.ExitStack() as stack:  # One of these connections gets the descriptor of the renderer.
         for _ in range(20):
@@ -63,6 +63,15 @@ def test_crash_of_a_rendering_fails_only_its_task():
     (renderer,) = renderer_find(agent)
     agent.stop()
     assert not pathlib.Path(f'/proc/{renderer}').exists()
+
+
+def test_killed_renderer_fails_no_task():
+    """The kernel prefers this process when the node lacks memory."""
+    agent = Agent().start()
+    job_submit(agent, 'slow', shell('grep -c ^.2a.10 local/a'), task=template(HASHES + SEARCHES % 100))
+    (renderer,) = agent.until(lambda: renderer_find(agent), 'the renderer')
+    os.kill(renderer, signal.SIGKILL)
+    agent.wait_for_log(agent.wait_for_alloc('slow', 'complete')['ID'], '12')
 
 
 def test_functions_do_not_exhaust_the_agent():
