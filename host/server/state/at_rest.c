@@ -54,13 +54,12 @@ static const struct at_rest_shown {
     { "cluster_meta", NULL, "ClusterMetadata" },
 };
 
-/* Replaces "SecretID":"..." by "SecretID":"", starting at byte `from`. Text inside a JSON
- * string never matches, because quotes inside a string are escaped. A map of a job can
- * have such a key, so the value can contain escaped quotes. */
-static void hide_secret_ids(struct nm_buf *buffer, size_t from)
+/* Removes the text between `key` and the next quote, starting at byte `from`. Text inside
+ * a JSON string never matches, because quotes inside a string are escaped. A map of a job
+ * can have such a key, so the value can contain escaped quotes. */
+static void hide_values(struct nm_buf *buffer, size_t from, const char *key)
 {
-    static const char key[] = "SecretID\":\"";
-    size_t to = from, n = sizeof key - 1;
+    size_t to = from, n = strlen(key);
 
     for (size_t at = from; at < buffer->n;) {
         const uint8_t *hit = memmem(buffer->p + at, buffer->n - at, key, n);
@@ -72,6 +71,13 @@ static void hide_secret_ids(struct nm_buf *buffer, size_t from)
             at += buffer->p[at] == '\\' ? 2 : 1;
     }
     buffer->n = to;
+}
+
+static void hide_secret_ids(struct nm_buf *buffer, size_t from)
+{
+    hide_values(buffer, from, "SecretID\":\"");
+    /* Many entries of the log contain the options of their caller. */
+    hide_values(buffer, from, "\"AuthToken\":\"");
 }
 
 /* Writes the rows that match the filter (NULL: all). Rows without the filter's member do

@@ -176,6 +176,15 @@ def test_removed_root_key():
     check_equal([(each['ID'], each['ClientStatus']) for each in agent.allocs('reader')], [(alloc, 'running')])
 
 
+def test_dump_of_the_log_has_no_token_of_a_caller():
+    server = Agent(jobs=False).start(node=False)
+    deleted = server.put('/v1/acl/token', {'Type': 'management'})
+    server.cli('acl', 'token', 'delete', deleted['AccessorID'])
+    server.stop()
+    dump = server.cli('operator', 'raft', 'logs', str(server.data))
+    assert deleted['AccessorID'] in dump and deleted['SecretID'] not in dump and server.token not in dump
+
+
 def leader_and_follower_start():
     servers, _ = cluster_start(servers=3, clients=0, jobs=False)
     leader = next(server for server in servers if server.get('/v1/status/leader').endswith(f':{server.rpc}'))
