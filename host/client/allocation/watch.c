@@ -108,12 +108,24 @@ static void watch_hold_stops(struct client *client)
     }
 }
 
+/* Returns true if a restore has brought back a successor whose removal has begun. The
+ * client reads the list again after this removal. */
+static bool alloc_successor_returns(const struct alloc_runner *alloc)
+{
+    while ((alloc = client_alloc(alloc->client, alloc->alloc->next_allocation)) != NULL)
+        if (alloc->listed_again && alloc->phase != ALLOC_AWAITS_PREVIOUS)
+            return true;
+    return false;
+}
+
 static void watch_release_stops(struct client *client)
 {
+    if (!client->synced.index) /* watch_restart() has declared this list as outdated. */
+        return;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         struct alloc_runner *alloc = iter.val;
 
-        if (!alloc->is_stop_held)
+        if (!alloc->is_stop_held || alloc_successor_returns(alloc))
             continue;
         alloc->is_stop_held = false;
         if (!alloc_awaits_prefetch(alloc))
