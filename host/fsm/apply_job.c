@@ -731,13 +731,13 @@ static void job_stop(struct fsm_tx *tx, const struct nm_job *old, int64_t submit
     nm_unref(job);
 }
 
-void tx_stop_jobs(struct fsm_tx *tx, const char *ns)
+void tx_stop_dead_jobs(struct fsm_tx *tx, const char *ns)
 {
     struct store_iter it = store_jobs(tx->store, ns, NULL);
     nomad_strings ids = { 0 };
 
     for (const struct nm_job *job; (job = store_next(&it)) != NULL;)
-        if (!job->stop)
+        if (!job->stop && nm_state_is(job->status, NM_JOB_DEAD))
             nm_strings_push(tx->arena, &ids, nm_arena_str(tx->arena, job->id));
     for (uint32_t i = 0; i < ids.n; i++) {
         job_stop(tx, store_job(tx->store, ns, ids.v[i]), 0);

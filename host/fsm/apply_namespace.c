@@ -176,11 +176,8 @@ static void namespace_delete_services(struct fsm_tx *tx, const char *name)
         tx_delete(tx, STORE_SERVICES, row, FACT_SERVICE_DELETED);
 }
 
-static void namespace_delete(struct fsm_tx *tx, const char *name, bool deletes_services,
-                             bool stops_jobs)
+static void namespace_delete(struct fsm_tx *tx, const char *name, bool deletes_services)
 {
-    if (stops_jobs)
-        tx_stop_jobs(tx, name);
     tx_delete_intentions(tx, name);
     namespace_delete_rollouts(tx, name);
     if (deletes_services)
@@ -198,8 +195,7 @@ int apply_namespaces_delete(struct fsm_tx *tx, struct nm_namespace_delete_reques
             return r;
     }
     for (uint32_t i = 0; i < req->namespaces.n; i++)
-        namespace_delete(tx, req->namespaces.v[i], req->deletes_services,
-                         req->stops_jobs);
+        namespace_delete(tx, req->namespaces.v[i], req->deletes_services);
     return 0;
 }
 
@@ -227,8 +223,10 @@ int apply_namespaces_upsert(struct fsm_tx *tx, struct nm_namespace_upsert_reques
         const struct nm_namespace *old;
 
         if (req->is_copy && namespace_is_replaced(tx, namespace))
-            namespace_delete(tx, namespace->name, true, true);
+            namespace_delete(tx, namespace->name, true);
         old = store_namespace(tx->store, namespace->name);
+        if (req->stores_ids && !old)
+            tx_stop_dead_jobs(tx, namespace->name);
         if (!req->stores_ids)
             namespace->id = "";
         else if (!req->is_copy && old && !nm_empty(old->id))

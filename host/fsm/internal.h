@@ -149,9 +149,9 @@ int variable_check_quota(struct fsm_tx *tx, const struct nm_var_apply_state_requ
 /* apply_service.c: deletes the intentions that name a namespace, so that a later
  * namespace of the same name inherits no access. */
 void tx_delete_intentions(struct fsm_tx *tx, const char *ns);
-/* apply_job.c: stops the jobs of a namespace. A dead job can otherwise start again by
- * itself, such as by a scaling policy, in a later namespace of the same name. */
-void tx_stop_jobs(struct fsm_tx *tx, const char *ns);
+/* apply_job.c: stops the dead jobs of a deleted namespace. They can otherwise start again
+ * by themselves, such as by a scaling policy, in a later namespace of the same name. */
+void tx_stop_dead_jobs(struct fsm_tx *tx, const char *ns);
 
 /* init.c: encodes a row; an allocation without its job */
 void fsm_encode_row(enum store_table table, const void *obj, struct nm_buf *out);

@@ -369,8 +369,6 @@ static void *command_copy_with_effects(const struct server *server, enum fsm_com
         namespaces = NM_COPY(NULL, nm_namespace_delete_request, obj);
         namespaces->deletes_services =
             server_cluster_speaks(server, SERVER_SPEAKS_ENDED_SERVICES);
-        namespaces->stops_jobs =
-            server_cluster_speaks(server, SERVER_SPEAKS_NAMESPACE_IDS);
         return namespaces;
     }
     if (cmd == FSM_acl_policies_upsert) {

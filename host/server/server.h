@@ -298,7 +298,7 @@ void server_outgoing_closed(struct server *server, uint64_t id);
 /* Version 28 also stores needs_attachment of a claim. */
 #define SERVER_SPEAKS_ATTACHMENTS 28
 /* Version 29 also stores the ID of a namespace, ends a namespace whose ID changes, and
- * stops the jobs of a deleted namespace. */
+ * stops the dead jobs that a new namespace finds. */
 #define SERVER_SPEAKS_NAMESPACE_IDS 29
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not

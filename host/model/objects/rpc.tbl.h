@@ -1063,7 +1063,6 @@ END(nm_namespace_upsert_request)
 OBJECT(nm_namespace_delete_request, "NamespaceDeleteRequest", 0)
 F(nm_namespace_delete_request, STRINGS, namespaces, "Namespaces", NULL, 0, "")
 F(nm_namespace_delete_request, BOOL, deletes_services, "DeletesServices", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers delete the services of a namespace with it.")
-F(nm_namespace_delete_request, BOOL, stops_jobs, "StopsJobs", NULL, ADDED | RPC_ONLY, "Set by the leader if all servers stop the dead jobs of a namespace with it.")
 E(nm_namespace_delete_request, opt, nm_write_options)
 END(nm_namespace_delete_request)
 

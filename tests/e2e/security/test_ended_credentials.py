@@ -315,13 +315,15 @@ def test_dead_job_does_not_start_in_the_next_namespace():
     check_equal([server.get('/v1/job/old?namespace=team')['Stop'], server.get('/v1/scaling/policies?namespace=team')], [True, []])
 
 
-def test_dead_job_stays_dead_without_its_namespace():
+def test_dead_job_stays_dead_in_the_next_namespace():
     server = Agent(jobs=False).start(node=False)
     server.put('/v1/namespace/team', {'Name': 'team'})
     server.put('/v1/jobs', {'Job': {'ID': 'idle', 'Namespace': 'team', 'TaskGroups': [
         {'Name': 'g', 'Count': 0, 'Tasks': [{'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'}}]}]}})
     server.until(lambda: server.cli('system', 'gc') is not None and not server.get('/v1/job/idle/evaluations?namespace=team'), 'no evaluations')
     server.cli('namespace', 'delete', 'team')
+    check_equal([(job['Status'], job['Stop']) for job in server.get('/v1/jobs?namespace=*')], [('dead', False)])
+    server.put('/v1/namespace/team', {'Name': 'team'})
     check_equal([(job['Status'], job['Stop']) for job in server.get('/v1/jobs?namespace=*')], [('dead', True)])
 
 
