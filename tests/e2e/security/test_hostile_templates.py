@@ -75,7 +75,7 @@ def test_killed_renderer_fails_no_task():
 
 
 def test_functions_do_not_exhaust_the_agent():
-    """join repeats a long text for 1,000 addresses. The URL has a bracket that only its decoding reveals."""
+    """join and math repeat their work on a long text for 1,000 addresses. The URL has a bracket that only its decoding reveals."""
     addresses = '$l := . | limit 1' + ' | include "type" "ip|ip|ip|ip|ip|ip|ip|ip|ip|ip"' * 3
     agent = Agent().start()
     job_submit(agent, 'join', shell('true'), task=template(
@@ -83,4 +83,7 @@ def test_functions_do_not_exhaust_the_agent():
     check_contains(job_events(agent, 'join'), 'the templates of the allocation need more than')
     job_submit(agent, 'url', shell('cat local/a'), task=template('{{ (sprig_urlParse "http://%5B").hostname }} end\n'))
     agent.wait_for_log(agent.wait_for_alloc('url', 'complete')['ID'], '[ end')
+    job_submit(agent, 'math', shell('true'), task=template(
+        '{{ sockaddr `' + addresses + ' }}{{ $s := printf "%01000000d" 0 }}{{ math "mask" (print' + ' $s' * 50 + ') $l` }}'))
+    check_contains(job_events(agent, 'math'), 'seconds of CPU time')
     assert int(re.search(r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text())[1]) < 200 << 10
