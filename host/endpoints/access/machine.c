@@ -8,7 +8,7 @@
  *   [M1] Only the server that has the connection sees the certificate. This server checks
  *        it, and writes the machine ID into the request before it forwards the request.
  *        Its state can be empty or old. So each method of nodes also carries a
- * description of the certificate, and the server that runs the method checks it again.
+ *        description of the certificate, which the server that runs it checks again.
  *   [M2] The module rpc refuses all requests over connections of a banned machine. Such
  *        connections are closed whenever the bans change, also by a restore.
  *   [M3] Tokens work without a certificate, over HTTP. So the tokens of a node and of its
