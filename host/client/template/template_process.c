@@ -207,8 +207,9 @@ static struct {
     struct template_usage usage;
     _Atomic bool must_stop;
     struct nm_buf answer;
-    struct nm_arena *arena; /* of the watched data of one rendering */
-    struct nm_map *values;  /* "<source> <key>" -> struct nm_value */
+    struct nm_arena *arena;   /* of the watched data of one rendering */
+    struct nm_map *values;    /* "<source> <key>" -> struct nm_value */
+    struct nm_map *variables; /* name -> struct nm_value, which is null if it is unset */
 } worker = { .channel.fd = STDIN_FILENO };
 
 static void worker_set_limits(const struct render_message *message)
@@ -231,9 +232,15 @@ static struct render_message worker_ask(struct render_message request, const cha
 
 static const char *worker_get_env(void *, const char *name)
 {
-    return worker_ask((struct render_message){ .type = ENV }, name).flag
-               ? nm_buf_cstr(&worker.answer)
-               : NULL;
+    struct nm_value *value = nm_map_get(worker.variables, name);
+
+    if (!value) {
+        value = worker_ask((struct render_message){ .type = ENV }, name).flag
+                    ? nm_value_str(worker.arena, nm_buf_cstr(&worker.answer))
+                    : nm_value_null(worker.arena);
+        nm_map_put(worker.variables, name, value);
+    }
+    return value->type == NM_STRING ? value->s : NULL;
 }
 
 static int worker_read_file(void *, const char *path, struct nm_buf *out,
@@ -331,9 +338,11 @@ static ssize_t worker_serve(void)
               NULL);
     worker.arena = nm_arena_new();
     worker.values = nm_map_new();
+    worker.variables = nm_map_new();
     code = worker_render(&message, (const char *)input.p, &out, &outcome, &error);
     used_bytes = outcome.memory_bytes + nm_arena_size(worker.arena) + out.n;
     nm_map_free(worker.values);
+    nm_map_free(worker.variables);
     nm_arena_free(worker.arena);
     nm_buf_done(&worker.answer);
     message = (struct render_message){ .type = RESULT,

@@ -39,6 +39,16 @@ def test_slow_template_leaves_the_event_loop_free():
     assert loop - loop_before < (others - others_before) / 2
 
 
+def test_repeated_variables_cost_the_agent_no_time():
+    agent = Agent().start()
+    text = '{{ range loop 250000 }}{{ if env "UNSET" }}x{{ end }}{{ end }}{{ env "NOMAD_JOB_NAME" }} {{ env "NOMAD_JOB_NAME" }}\n'
+    job_submit(agent, 'many', shell('cat local/a'), task=template(text))
+    check_equal(agent.wait_for_log(agent.wait_for_alloc('many', 'complete')['ID'], 'many').strip(), 'many many')
+    (renderer,) = renderer_find(agent)
+    waits = re.search(r'^voluntary_ctxt_switches:\s*(\d+)', pathlib.Path(f'/proc/{renderer}/status').read_text(), re.MULTILINE)[1]
+    assert int(waits) < 1000
+
+
 def test_crash_of_a_rendering_fails_only_its_task():
     agent = Agent().start()
 
