@@ -37,6 +37,7 @@
  *              update); other changes are made in place
  *   ADDED      not in Nomad's objects: omitted from every format if it is zero, or,
  *              with PTR, if it is not set
+ *   CALLER     a credential of the caller of a request: entries of the log omit it
  *   PARTS      for an object or a list in a job: a change replaces running tasks only if
  *              the row of the changed member has REPLACE. PARTS | REPLACE: adding or
  *              removing the object replaces them, too
@@ -103,7 +104,8 @@ enum nm_column_flags {
     NM_C_KEYS = 1 << 20,
     NM_C_REPLACE = 1 << 21,
     NM_C_PARTS = 1 << 22,
-    NM_C_ADDED = 1 << 23
+    NM_C_ADDED = 1 << 23,
+    NM_C_CALLER = 1 << 24
 };
 /* Returns the number of bits of an integer with these flags. */
 static inline int nm_integer_bits(uint32_t flags)

@@ -27,6 +27,7 @@
 #define PARTS NM_C_PARTS
 #define BITS32 NM_C_BITS32
 #define ADDED NM_C_ADDED
+#define CALLER NM_C_CALLER
 #define OMIT_ZERO NM_O_OMIT_ZERO
 #define SORT_HTTP NM_O_SORT_HTTP
 #define SPELT_FIRST NM_O_SPELT_FIRST
@@ -121,7 +122,8 @@ static bool kind_has_no_pointer(uint8_t kind)
 
 static void layout_add_row(const struct object_tables *tables, uint32_t index)
 {
-    const uint32_t optional = NM_C_PTR | NM_C_ADDED | NM_C_HTTP_ONLY | NM_C_CLIENT;
+    const uint32_t optional =
+        NM_C_PTR | NM_C_ADDED | NM_C_HTTP_ONLY | NM_C_CLIENT | NM_C_CALLER;
     const struct nomad_field *field = &tables->schema->fields[index];
     struct nm_member *member = &tables->members[index];
     struct nm_layout *layout = tables->layout;

@@ -179,6 +179,9 @@ int nm_msgpack_decode(const struct nomad_schema *schema, void *obj, const void *
                       size_t size, struct nm_arena *arena, struct nm_error *reterr);
 void nm_msgpack_encode(const struct nomad_schema *schema, const void *obj,
                        struct nm_buf *out);
+/* Like nm_msgpack_encode(), but without the credentials of a caller (flag CALLER). */
+void nm_msgpack_encode_stored(const struct nomad_schema *schema, const void *obj,
+                              struct nm_buf *out);
 /* The values that a compact message contains only once. Each level includes the earlier
  * ones. Decoded objects share these values, so the reader must not change them. */
 enum nm_compact_level {
@@ -187,7 +190,7 @@ enum nm_compact_level {
     NM_COMPACT_DIFFERENCES, /* members that objects of one type have in common */
 };
 /* Encodes an object in the compact format of the log (codec/compact.h), or in Nomad's
- * format if it is large. */
+ * format if it is large. Omits the same members as nm_msgpack_encode_stored(). */
 void nm_msgpack_encode_compact(const struct nomad_schema *schema, const void *obj,
                                enum nm_compact_level level, struct nm_buf *out);
 /* Decodes either format, with the same result. A compact message can need far more memory

@@ -328,7 +328,7 @@ static void command_encode(enum fsm_command cmd, const struct nomad_schema *sche
                            const void *obj, struct nm_buf *out)
 {
     nm_buf_putc(out, (int)cmd);
-    nm_msgpack_encode(schema, obj, out);
+    nm_msgpack_encode_stored(schema, obj, out);
 }
 
 static void command_encode_compact(const struct server *server, enum fsm_command cmd,

@@ -145,6 +145,8 @@ void nm_msgpack_put_value(struct nm_buf *out, const struct nm_value *value)
 }
 
 /* ---- objects ----------------------------------------------------------------------- */
+#define NEVER_ENCODED (NM_C_HTTP_ONLY | NM_C_CLIENT)
+#define NEVER_STORED (NEVER_ENCODED | NM_C_CALLER)
 #define REPEAT_MIN 1024 /* minimum bytes of a block whose encoding is reused */
 #define SEEN_BITS 8
 #define SEEN_SLOTS (1u << SEEN_BITS)
@@ -174,6 +176,7 @@ struct compact_writer {
 struct msgpack_writer {
     struct nm_buf *out;
     struct compact_writer *compact; /* NULL: Nomad's format */
+    uint32_t omitted_flags;         /* members with one of them are never written */
     /* The last large block that was encoded, and its position in the output. Hundreds of
      * allocations in one response can have the same job, which is much larger than the
      * rest: it is encoded once and then copied. */
@@ -442,13 +445,14 @@ static void msgpack_encode_duration_text(struct nm_buf *out, const char *text)
     nm_msgpack_put_int(out, ns);
 }
 
-static bool member_is_omitted(const struct nomad_schema *schema, const void *obj,
+static bool member_is_omitted(const struct msgpack_writer *writer,
+                              const struct nomad_schema *schema, const void *obj,
                               uint32_t index)
 {
     const struct nomad_field *field = nm_row(schema, index);
     uint32_t flags = nm_row_flags(schema, index);
 
-    if (flags & (NM_C_HTTP_ONLY | NM_C_CLIENT))
+    if (flags & writer->omitted_flags)
         return true;
     if (!(nm_object_flags(schema) & NM_O_OMIT_ZERO) && !(flags & NM_C_ADDED))
         return false;
@@ -496,7 +500,8 @@ static void msgpack_encode_members(struct msgpack_writer *writer,
             msgpack_encode_members(writer, field->sub, p, nm_shadow_schema(schema, i));
             continue;
         }
-        if (member_is_omitted(schema, obj, i) || nm_row_is_shadowed(outer, schema, i))
+        if (member_is_omitted(writer, schema, obj, i) ||
+            nm_row_is_shadowed(outer, schema, i))
             continue;
         msgpack_encode_name(writer, schema, i);
         if (flags & NM_C_PTR && !nm_has_bit(obj, i))
@@ -507,17 +512,18 @@ static void msgpack_encode_members(struct msgpack_writer *writer,
 }
 
 /* Returns the number of members that msgpack_encode_members() writes. */
-static uint32_t object_count_members(const struct nomad_schema *schema, const void *obj,
+static uint32_t object_count_members(const struct msgpack_writer *writer,
+                                     const struct nomad_schema *schema, const void *obj,
                                      const struct nomad_schema *outer)
 {
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < schema->n; i++)
         n += nm_row(schema, i)->kind == NM_K_EMBED
-                 ? object_count_members(nm_row(schema, i)->sub,
+                 ? object_count_members(writer, nm_row(schema, i)->sub,
                                         NM_CAT_OFFSET(obj, nm_row(schema, i)),
                                         nm_shadow_schema(schema, i))
-                 : !member_is_omitted(schema, obj, i) &&
+                 : !member_is_omitted(writer, schema, obj, i) &&
                        !nm_row_is_shadowed(outer, schema, i);
     return n;
 }
@@ -599,7 +605,8 @@ static uint32_t compact_base_remove_common(const struct compact_base *base,
 }
 
 /* Adds the rows whose members are not blank to `rows`, and returns their number. */
-static uint32_t compact_select_rows(const struct nomad_schema *schema, const void *obj,
+static uint32_t compact_select_rows(const struct msgpack_writer *writer,
+                                    const struct nomad_schema *schema, const void *obj,
                                     nm_row_set rows)
 {
     const struct nm_member *members = nm_layout_of(schema)->members;
@@ -611,7 +618,7 @@ static uint32_t compact_select_rows(const struct nomad_schema *schema, const voi
         if ((member->flags & NM_C_PTR
                  ? !nm_has_bit(obj, i)
                  : nm_member_is_blank(member, NM_CAT_OFFSET(obj, member))) ||
-            member_is_omitted(schema, obj, i))
+            member_is_omitted(writer, schema, obj, i))
             continue;
         rows[i / 64] |= UINT64_C(1) << i % 64;
         count++;
@@ -632,7 +639,7 @@ static void compact_encode_object(struct msgpack_writer *writer,
 
     if (compact->level >= NM_COMPACT_OBJECTS && compact_put_reference(writer, obj))
         return;
-    count = compact_select_rows(schema, obj, own.rows);
+    count = compact_select_rows(writer, schema, obj, own.rows);
     base = compact_find_base(compact, schema);
     inherited = base ? compact_base_remove_common(base, obj, own.rows) : 0;
     if (inherited) {
@@ -663,7 +670,7 @@ static void compact_encode_object(struct msgpack_writer *writer,
 static void msgpack_encode_flat_object(struct msgpack_writer *writer,
                                        const struct nomad_schema *schema, const void *obj)
 {
-    const uint32_t optional = NM_C_HTTP_ONLY | NM_C_CLIENT | NM_C_ADDED;
+    const uint32_t optional = writer->omitted_flags | NM_C_ADDED;
     const struct nm_member *members = nm_layout_of(schema)->members;
     bool omits_zero = nm_object_flags(schema) & NM_O_OMIT_ZERO;
     uint8_t rows[NM_ROWS_MAX];
@@ -671,7 +678,7 @@ static void msgpack_encode_flat_object(struct msgpack_writer *writer,
 
     for (uint32_t i = 0; i < schema->n; i++)
         if (!(omits_zero || members[i].flags & optional) ||
-            !member_is_omitted(schema, obj, i))
+            !member_is_omitted(writer, schema, obj, i))
             rows[n++] = (uint8_t)i;
     nm_msgpack_put_map(writer->out, n);
     for (uint32_t k = 0; k < n; k++) {
@@ -705,14 +712,22 @@ static void msgpack_encode_object(struct msgpack_writer *writer,
         msgpack_encode_flat_object(writer, schema, obj);
         return;
     }
-    nm_msgpack_put_map(writer->out, object_count_members(schema, obj, NULL));
+    nm_msgpack_put_map(writer->out, object_count_members(writer, schema, obj, NULL));
     msgpack_encode_members(writer, schema, obj, NULL);
 }
 
 void nm_msgpack_encode(const struct nomad_schema *schema, const void *obj,
                        struct nm_buf *out)
 {
-    struct msgpack_writer writer = { .out = out };
+    struct msgpack_writer writer = { .out = out, .omitted_flags = NEVER_ENCODED };
+
+    msgpack_encode_object(&writer, schema, obj);
+}
+
+void nm_msgpack_encode_stored(const struct nomad_schema *schema, const void *obj,
+                              struct nm_buf *out)
+{
+    struct msgpack_writer writer = { .out = out, .omitted_flags = NEVER_STORED };
 
     msgpack_encode_object(&writer, schema, obj);
 }
@@ -721,12 +736,14 @@ void nm_msgpack_encode_compact(const struct nomad_schema *schema, const void *ob
                                enum nm_compact_level level, struct nm_buf *out)
 {
     struct compact_writer compact = { .start = out->n + 1, .level = level };
-    struct msgpack_writer writer = { .out = out, .compact = &compact };
+    struct msgpack_writer writer = { .out = out,
+                                     .compact = &compact,
+                                     .omitted_flags = NEVER_STORED };
 
     nm_buf_putc(out, COMPACT_MARK);
     msgpack_encode_object(&writer, schema, obj);
     if (!compact_is_too_large(&writer))
         return;
     out->n = compact.start - 1;
-    nm_msgpack_encode(schema, obj, out);
+    nm_msgpack_encode_stored(schema, obj, out);
 }

@@ -76,7 +76,7 @@ static void hide_values(struct nm_buf *buffer, size_t from, const char *key)
 static void hide_secret_ids(struct nm_buf *buffer, size_t from)
 {
     hide_values(buffer, from, "SecretID\":\"");
-    /* Many entries of the log contain the options of their caller. */
+    /* Earlier builds wrote the tokens of callers to the log. */
     hide_values(buffer, from, "\"AuthToken\":\"");
 }
 

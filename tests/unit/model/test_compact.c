@@ -49,7 +49,7 @@ static void *object_pass(const struct nomad_schema *schema, const void *obj,
     struct nm_buf full = { 0 }, compact = { 0 };
     void *back;
 
-    nm_msgpack_encode(schema, obj, &full);
+    nm_msgpack_encode_stored(schema, obj, &full);
     nm_msgpack_encode_compact(schema, obj, level, &compact);
     back = message_decode(schema, &compact, arena);
     assert_objects_identical(schema, message_decode(schema, &full, arena), back);
