@@ -479,6 +479,7 @@ static void consensus_arm_timer(struct consensus *consensus)
 
     if (consensus->dead)
         return;
+    catch_up_check_pause(consensus);
     /* The engine's next timeout can be in the past, because it also counts servers to
      * which the engine sends nothing. */
     if (after < NM_MILLISECOND)

@@ -171,9 +171,9 @@ int64_t consensus_peer_silence_ns(const struct consensus *consensus, uint64_t id
 /* Returns the index of the last entry that is committed and durable here, or 0 while this
  * server has not caught up with a leader. An intact log never ends before this index. */
 uint64_t consensus_get_progress(struct consensus *consensus);
-/* Returns true if this follower has heard no leader since its start, or still lacks
- * entries that were committed according to the first message after a long silence. That
- * message can be old if the connection has outlived the silence. */
+/* Returns true if this server can lack entries that were committed before its start, or
+ * during a pause or a partition. A server that finds no leader within three seconds after
+ * its start or pause cannot catch up, so the result is then false. */
 bool consensus_is_catching_up(const struct consensus *consensus);
 /* Compares the log with an earlier result of consensus_get_progress(). If the log is
  * shorter, the server takes no part in elections until it has caught up with a leader. */

@@ -131,7 +131,9 @@ enum c_message_type {
     MSG_HAS_SPACE,
     MSG_NO_SPACE,
     MSG_ASK_LOG_END, /* copied_log.c; earlier versions drop these two types */
-    MSG_LOG_END
+    MSG_LOG_END,
+    MSG_ASK_COMMIT, /* catch_up.c; earlier versions drop these two types */
+    MSG_COMMIT
 };
 
 /* The last entry of a log; both numbers are 0 for an empty log. */
@@ -154,6 +156,7 @@ struct c_message {
         size_t n;
     } snap; /* OFFER (data: configuration), GET (n: requested length), CHUNK */
     struct raft_log_end log_end; /* ASK_LOG_END, LOG_END: of the sender */
+    uint64_t commit_index; /* COMMIT; `clock` is that of the follower in its question */
 };
 /* Returns 0 or -EBADMSG. raft_message_done() frees what the engine did not take over. */
 int raft_message_decode(const void *bytes, size_t size, struct c_message *ret);
@@ -165,6 +168,9 @@ void raft_message_encode_snapshot(struct nm_buf *out, const struct c_message *me
                                   const char *address);
 void raft_message_encode_log_end(struct nm_buf *out, enum c_message_type type,
                                  struct raft_log_end end, const char *address);
+void raft_message_encode_commit(struct nm_buf *out, enum c_message_type type,
+                                int64_t clock, uint64_t commit_index,
+                                const char *address);
 
 struct held_message {
     struct nm_list link;
@@ -203,7 +209,7 @@ struct snapshot_creation { /* a snapshot that is being created */
     uint64_t index, term, conf_index;
     struct nm_buf conf, chunk;
     bool last;
-    uint64_t bytes; /* size of the snapshot so far, with its earlier parts */
+    uint64_t bytes;      /* size of the snapshot so far, with its earlier parts */
     uint64_t base_index; /* the snapshot that is extended, or 0 */
     uint64_t log_bytes;  /* applied since the last snapshot */
 };
@@ -257,8 +263,12 @@ struct consensus {
     uint64_t applied, applied_term;
     /* index of the last entry that may have been committed when the server started */
     uint64_t known_index;
-    /* commit index of the leader at the first contact after a start or a long silence */
-    uint64_t return_index;
+    struct {                /* catch_up.c; the times are monotonic */
+        int64_t resumed_ns; /* start of this server, or end of its last pause */
+        int64_t since_ns; /* first contact after that or after a long silence; 0: none */
+        int64_t asked_ns;
+        uint64_t index; /* commit index of the leader after `since_ns`; 0: unknown */
+    } catch_up;
     uint64_t stored; /* last durable index, as reported to the engine */
     struct { /* an entry or snapshot whose application takes long [consensus_delay_apply]
               */
@@ -298,7 +308,7 @@ struct consensus {
     uint64_t snap_index, snap_term, bytes_since; /* last snapshot; bytes applied since */
     uint64_t bytes_before_pause; /* bytes_since when idle_timer was started */
     uint64_t snap_bytes;         /* size of the snapshot last written or loaded, or 0 */
-    uint64_t created_index; /* of the snapshot that was begun last, if it is complete */
+    uint64_t created_index;   /* of the snapshot that was begun last, if it is complete */
     int64_t increments_until; /* monotonic time from which snapshots are full ones */
     /* monotonic time before which no automatic snapshot starts after a failure */
     int64_t snap_again;
@@ -481,7 +491,15 @@ void handover_continue(struct consensus *consensus);
 void handover_cancel(struct consensus *consensus);
 void consensus_fail_changes(struct consensus *consensus, int code, const char *what);
 
-/* receive.c: notes that a message of a leader has arrived. */
+/* catch_up.c */
+/* Notes that a message of a leader has arrived. */
 void consensus_record_contact(struct consensus *consensus);
+/* Notes a pause of this process. Call it before the timer of the engine changes. */
+void catch_up_check_pause(struct consensus *consensus);
+void catch_up_on_append(struct consensus *consensus, uint64_t from,
+                        const struct c_message *message);
+void catch_up_on_question(struct consensus *consensus, uint64_t from,
+                          const struct c_message *message);
+void catch_up_on_answer(struct consensus *consensus, const struct c_message *message);
 
 #endif

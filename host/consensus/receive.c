@@ -5,17 +5,6 @@
 
 #include "base/logging/log.h"
 
-#define LONG_SILENCE_NS (2 * NM_SECOND)
-
-void consensus_record_contact(struct consensus *consensus)
-{
-    int64_t now_ns = env_mono(consensus->env);
-
-    if (now_ns - consensus->contact > LONG_SILENCE_NS)
-        consensus->return_index = 0;
-    consensus->contact = now_ns;
-}
-
 static void engine_receive_message(struct consensus *consensus, uint64_t from,
                                    struct c_message *message)
 {
@@ -161,12 +150,6 @@ uint64_t consensus_get_progress(struct consensus *consensus)
                : 0;
 }
 
-bool consensus_is_catching_up(const struct consensus *consensus)
-{
-    return !consensus->leader &&
-           (!consensus->return_index || consensus->applied < consensus->return_index);
-}
-
 void consensus_check_progress(struct consensus *consensus, uint64_t earlier)
 {
     uint64_t last =
@@ -205,8 +188,7 @@ static void consensus_on_append(struct consensus *consensus, uint64_t from,
         return;
     }
     consensus_record_contact(consensus);
-    if (!consensus->return_index)
-        consensus->return_index = entries->leader_commit;
+    catch_up_on_append(consensus, from, message);
     consensus->clock_of = from;
     consensus->leader_clock = message->clock;
     consensus_record_committed(
@@ -409,6 +391,7 @@ void consensus_receive(struct consensus *consensus, uint64_t from, const void *b
         consensus->bad_messages++;
         return;
     }
+    catch_up_check_pause(consensus);
     peer_get(consensus, from)->received_ns = env_mono(consensus->env);
     switch (message.type) {
     case MSG_APPEND:
@@ -440,6 +423,12 @@ void consensus_receive(struct consensus *consensus, uint64_t from, const void *b
         break;
     case MSG_LOG_END:
         copy_record_log_end(peer_get(consensus, from), message.log_end);
+        break;
+    case MSG_ASK_COMMIT:
+        catch_up_on_question(consensus, from, &message);
+        break;
+    case MSG_COMMIT:
+        catch_up_on_answer(consensus, &message);
         break;
     case MSG_VOTE:
         if (!copy_allows_candidate(consensus, peer_get(consensus, from),

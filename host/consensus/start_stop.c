@@ -287,6 +287,7 @@ int consensus_start(struct consensus *consensus, struct nm_error *reterr)
     assert(consensus->recovered);
     /* [G11] In its first term no server has received a message of a leader yet. */
     consensus->began = consensus->recovered->term > 1 ? env_mono(consensus->env) : 0;
+    consensus->catch_up.resumed_ns = env_mono(consensus->env);
     r = consensus_write_own_term(consensus, reterr);
     if (r < 0)
         return r;

@@ -141,6 +141,15 @@ void raft_message_encode_log_end(struct nm_buf *out, enum c_message_type type,
     message_finish(out);
 }
 
+void raft_message_encode_commit(struct nm_buf *out, enum c_message_type type,
+                                int64_t clock, uint64_t commit_index, const char *address)
+{
+    message_begin(out, (int)type, address, 1);
+    write_u64(out, (uint64_t)clock);
+    write_u64(out, commit_index);
+    message_finish(out);
+}
+
 void raft_message_encode_snapshot(struct nm_buf *out, const struct c_message *message,
                                   const char *address)
 {
@@ -325,6 +334,12 @@ static void message_read_log_end(struct wire_reader *in, struct c_message *ret)
     ret->log_end.index = message_read_uint(in, 8);
 }
 
+static void message_read_commit(struct wire_reader *in, struct c_message *ret)
+{
+    ret->clock = (int64_t)message_read_uint(in, 8);
+    ret->commit_index = message_read_uint(in, 8);
+}
+
 int raft_message_decode(const void *bytes, size_t size, struct c_message *ret)
 {
     const uint8_t *p = bytes;
@@ -338,7 +353,7 @@ int raft_message_decode(const void *bytes, size_t size, struct c_message *ret)
         message_read_uint(&crc, 4) != nm_crc32c(0, p + HEAD, size - HEAD))
         return -EBADMSG;
     address_n = (size_t)p[2] | (size_t)p[3] << 8;
-    if (address_n >= CONSENSUS_ADDRESS_MAX || p[1] < MSG_APPEND || p[1] > MSG_LOG_END)
+    if (address_n >= CONSENSUS_ADDRESS_MAX || p[1] < MSG_APPEND || p[1] > MSG_COMMIT)
         return -EBADMSG;
     ret->type = (enum c_message_type)p[1];
     ret->timed = p[0] == WITH_CLOCK;
@@ -353,6 +368,8 @@ int raft_message_decode(const void *bytes, size_t size, struct c_message *ret)
         message_read_append(&in, ret);
     else if (ret->type == MSG_ASK_LOG_END || ret->type == MSG_LOG_END)
         message_read_log_end(&in, ret);
+    else if (ret->type == MSG_ASK_COMMIT || ret->type == MSG_COMMIT)
+        message_read_commit(&in, ret);
     else if (ret->type == MSG_OFFER || ret->type > MSG_TIMEOUT_NOW)
         message_read_snapshot(&in, ret);
     else

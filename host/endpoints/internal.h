@@ -45,7 +45,6 @@ struct endpoints_methods {
     struct nm_list flights;       /* requests to nodes in progress (rpc_volume.c) */
     struct nm_list sign_ins;      /* logins in progress (login.c) */
     struct endpoints_auth auth;   /* zeroed if the server has no plugins (login.c) */
-    int64_t started_ns;           /* monotonic */
     uint8_t *oidc_key;     /* authenticates started logins, or NULL (rpc_acl_oidc.c) */
     struct nm_list calls;  /* unanswered calls, struct endpoint_call */
     struct nm_list paused; /* calls that wait in endpoint_wait_until_ready() */

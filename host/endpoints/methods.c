@@ -22,8 +22,6 @@
 #include "endpoints/node_load.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
-/* Time after its start in which a server expects a leader. Less than LEADER_WAIT. */
-#define FIRST_CONTACT_WAIT (3 * NM_SECOND)
 /* Longest time that a call waits for the cluster's first key. Creating this key is slow
  * on a busy machine. */
 #define KEY_WAIT (30 * NM_SECOND)
@@ -218,14 +216,9 @@ bool endpoint_leadership_is_unconfirmed(const struct endpoint_call *call)
 
 bool endpoint_state_is_outdated(struct server *server)
 {
-    if (server_is_blank(server))
-        return true;
-    /* In an outage, operators need the old state. */
-    return server_get_options(server)->acl_enabled &&
-           consensus_is_catching_up(server_consensus(server)) &&
-           (server_leader_address(server) ||
-            env_mono(server_env(server)) <
-                endpoint_methods(server)->started_ns + FIRST_CONTACT_WAIT);
+    return server_is_blank(server) ||
+           (server_get_options(server)->acl_enabled &&
+            consensus_is_catching_up(server_consensus(server)));
 }
 
 /* Returns true if the call has to wait for a state that is being restored. Until this
@@ -640,7 +633,6 @@ static void methods_init(struct server *server)
     struct endpoints_methods *methods = nm_alloc(sizeof *methods);
 
     methods->server = server;
-    methods->started_ns = env_mono(server_env(server));
     methods->node_loads = nm_map_new();
     methods->node_epochs = nm_map_new();
     methods->memory_queues = nm_map_new();

@@ -185,14 +185,28 @@ def test_dump_of_the_log_has_no_token_of_a_caller():
     assert deleted['AccessorID'] in dump and deleted['SecretID'] not in dump and server.token not in dump
 
 
+def test_log_has_no_token_of_a_caller():
+    """The log contains a token once, in the entry that creates it."""
+    server = Agent(jobs=False).start(node=False)
+    secret = server.put('/v1/acl/token', {'Type': 'management'})['SecretID']
+    for path, body in (('/v1/namespace/team', {'Name': 'team'}), ('/v1/acl/policy/reader', {'Name': 'reader', 'Rules': 'node { policy = "read" }'}),
+                       ('/v1/node/pool/edge', {'Name': 'edge'}), ('/v1/operator/scheduler/configuration', {'SchedulerAlgorithm': 'spread'})):
+        with contextlib.closing(server.connection(30)) as connection:
+            connection.request('PUT', path, json.dumps(body), {'X-Nomad-Token': secret})
+            check_equal(connection.getresponse().status, 200)
+    server.stop()
+    log = b''.join(path.read_bytes() for path in (server.data / 'server').rglob('*') if path.is_file())
+    check_equal(log.count(secret.encode()) + log.count(uuid.UUID(secret).bytes), 1)
+
+
 def leader_and_follower_start():
     servers, _ = cluster_start(servers=3, clients=0, jobs=False)
     leader = next(server for server in servers if server.get('/v1/status/leader').endswith(f':{server.rpc}'))
     return leader, next(server for server in servers if server is not leader)
 
 
-def check_refused_during_start(server, attempt, refusal):
-    """Starts a stopped server, and repeats attempt() without a pause until the server is up to date. Each attempt must fail."""
+def check_refused_during_start(server, attempt, refusal, start=None):
+    """Starts a stopped server, or calls start(), and repeats attempt() without a pause until the server is up to date. Each attempt must fail."""
     is_current = threading.Event()
 
     def repeat():
@@ -206,7 +220,7 @@ def check_refused_during_start(server, attempt, refusal):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         results = [pool.submit(repeat) for _ in range(3)]
         try:
-            server.spawn()
+            (start or server.spawn)()
             server.until(lambda: server.put('/v1/var/mark', {'Items': {'a': 'b'}}), 'a write')
             server.until(lambda: server.get('/v1/var/mark?stale'), 'the write on this server')
         finally:
@@ -239,23 +253,33 @@ def test_starting_server_keeps_node_pools_apart():
                                                             SecretID=victim.node['SecretID']), 'not in the node pool')
 
 
-@pytest.mark.parametrize('path', ['/v1/acl/tokens?stale', '/v1/event/stream'])
-def test_returning_server_accepts_no_deleted_token(path):
-    """The log of the follower ends long before the deletion."""
-    leader, follower = leader_and_follower_start()
-    token = leader.put('/v1/acl/token', {'Type': 'management'})
-    follower.until(lambda: follower.get(f'/v1/acl/token/{token["AccessorID"]}?stale'), 'the token on the follower')
-    follower.stop()
-    for number in range(200):
-        leader.put_as_operator(f'/v1/var/filler/{number}', b'{"Items":{"a":"%s"}}' % (b'x' * 50000), 30)
-    leader.cli('acl', 'token', 'delete', token['AccessorID'])
+@pytest.mark.parametrize('absence, path', [('stopped', '/v1/acl/tokens?stale'), ('stopped', '/v1/event/stream'),
+                                           ('paused', '/v1/acl/tokens?stale'), ('paused leader', '/v1/acl/tokens?stale')])
+def test_returning_server_accepts_no_deleted_token(absence, path):
+    """The log of the absent server ends long before the deletion. After a pause, old messages wait in its connections."""
+    present, absent = leader_and_follower_start()
+    token = present.put('/v1/acl/token', {'Type': 'management'})
+    absent.until(lambda: absent.get(f'/v1/acl/token/{token["AccessorID"]}?stale'), 'the token on the follower')
+    if absence == 'paused leader':
+        present, absent = absent, present
+    if absence == 'stopped':
+        absent.stop()
+    else:
+        os.kill(absent.proc.pid, signal.SIGSTOP)
+    paused_at = time.monotonic()
+    present.until(lambda: present.get('/v1/status/leader') not in ('', f'127.0.0.1:{absent.rpc}'), 'a leader')
+    number = 0
+    while number < 200 or time.monotonic() < paused_at + 5:  # A shorter pause is a normal delay of replication.
+        present.put_as_operator(f'/v1/var/filler/{number % 200}', b'{"Items":{"a":"%s"}}' % (b'x' * 50000), 30)
+        number += 1
+    present.cli('acl', 'token', 'delete', token['AccessorID'])
 
     def attempt():
-        with contextlib.closing(follower.connection(30)) as connection:
+        with contextlib.closing(absent.connection(30)) as connection:
             connection.request('GET', path, headers={'X-Nomad-Token': token['SecretID']})
             if (status := connection.getresponse().status) != 200:
                 raise RuntimeError(f'status {status}')
-    check_refused_during_start(follower, attempt, 'status 403')
+    check_refused_during_start(absent, attempt, 'status 403', None if absence == 'stopped' else lambda: os.kill(absent.proc.pid, signal.SIGCONT))
 
 
 def test_region_notices_a_reused_namespace_name():
