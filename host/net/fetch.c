@@ -321,8 +321,11 @@ static void transfer_check_descriptors(struct net_transfer *transfer)
 static const char *transfer_get_host(struct net_transfer *transfer)
 {
     const char *at = strstr(transfer->url, "://");
+    const char *user_end;
 
     at = at ? at + 3 : transfer->url;
+    user_end = nm_url_find_user_end(at);
+    at = user_end ? user_end + 1 : at; /* Jobs read the errors. */
     return nm_arena_printf(transfer->arena, "%.*s", (int)strcspn(at, "/?#"), at);
 }
 
@@ -914,7 +917,8 @@ static void transfer_connect_to(struct net_transfer *transfer, const char *addre
 static void transfer_set_server_name(struct net_transfer *transfer, const char *name)
 {
     const char *host = transfer_get_host(transfer);
-    const char *path = transfer->url + strlen("https://") + strlen(host);
+    const char *path = transfer->url + strlen("https://") +
+                       strcspn(transfer->url + strlen("https://"), "/?#");
 
     if (strchr(name, ':'))
         name = nm_arena_printf(transfer->arena, "[%s]", name);

@@ -35,6 +35,10 @@ static void address_split(const char *text, struct consul_grpc *to)
 
     to->tls |= !strncmp(text, "https://", 8);
     at = at ? at + 3 : text;
+    if (strchr(
+            at,
+            '@')) /* Tasks get the result, so it must lack the user and the password. */
+        at = strrchr(at, '@') + 1;
     end = at + strcspn(at, "/");
     colon = end;
     while (colon > at && *colon != ':' && *colon != ']')

@@ -203,6 +203,28 @@ static const char *failure_get_advice(const struct git_work *work, const char *o
     return "";
 }
 
+/* Returns a fixed reason. git prints the URLs that the node's settings have rewritten,
+ * and other values of these settings. */
+static const char *failure_summarize(const char *output)
+{
+    static const char *const reasons[] = {
+        "Authentication failed",
+        "could not read Username",
+        "not found",
+        "invalid reference",
+        "bad revision",
+        "certificate",
+        "more than 8 levels",
+        "not allowed",
+        "unable to access",
+    };
+
+    for (size_t i = 0; i < sizeof reasons / sizeof *reasons; i++)
+        if (strstr(output, reasons[i]))
+            return reasons[i];
+    return "failed";
+}
+
 static char *program_get_last_output(const struct git_work *work)
 {
     static const char hint[] = "git printed no reason";
@@ -222,7 +244,12 @@ static char *program_get_last_output(const struct git_work *work)
     line = strstr(buf, "fatal:");
     if (!line)
         line = buf;
-    if (asprintf(&text, "%s%s", n ? failure_get_advice(work, buf) : hint, line) < 0)
+    if (work->tunnel.endpoints
+            ? asprintf(&text,
+                       "%s (the output is hidden, because it can contain the credentials "
+                       "of this node)",
+                       failure_summarize(buf)) < 0
+            : asprintf(&text, "%s%s", n ? failure_get_advice(work, buf) : hint, line) < 0)
         abort();
     return text;
 }

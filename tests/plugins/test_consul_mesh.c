@@ -536,6 +536,22 @@ static void key_of_node_needs_a_listed_namespace(void **state)
     nomad_mock_free(mock);
 }
 
+static void tasks_get_no_password_of_the_address(void **)
+{
+    const char *kinds[] = { "connect-proxy", "connect-native", "connect-ingress" };
+    struct nomad_mock *mock = consul_mock_new("http://me:PASSWORD@consul:8502", "");
+    const struct settings *settings = nomad_mock_instance(mock)->config;
+    struct consul_cluster *cluster = settings->cluster.v[0];
+
+    consul.proxy = "{\"ID\":\"p\",\"Proxy\":{\"Config\":{}}}";
+    cluster->address = "http://me:PASSWORD@consul:8500";
+    for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+        assert_int_equal(start_ask(mock, kinds[i], "host", "/alloc"), 0);
+        assert_false(answer_contains("PASSWORD"));
+    }
+    nomad_mock_free(mock);
+}
+
 static int count_and_fail(void *count, const struct nomad_http_request *request,
                           struct nomad_http_response *response)
 {
@@ -761,6 +777,7 @@ int main(void)
         cmocka_unit_test(proxy_uses_tls_and_settings),
         cmocka_unit_test(other_jobs_reach_no_admin_interface),
         cmocka_unit_test(key_of_node_needs_a_listed_namespace),
+        cmocka_unit_test(tasks_get_no_password_of_the_address),
         cmocka_unit_test(large_catalog_hides_no_lost_node),
         cmocka_unit_test(large_tokens_hide_no_others),
     };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Routes about the agent itself: configuration, membership, health and metrics. */
+#include "base/text/url.h"
 #include "agent/external_keys.h"
 #include "agent/routes/routes.h"
 #include "model/model.h"
@@ -56,9 +57,14 @@ static void text_put_redacted(struct nm_buf *out, const char *text)
         nm_buf_puts(out, " <redacted>");
         return;
     }
+    if (!strstr(text, "://") && text[strcspn(text, ":@")] == ':' &&
+        nm_url_find_user_end(text)) {
+        nm_buf_puts(out, "<redacted>"); /* The address of a service can lack a scheme. */
+        text = nm_url_find_user_end(text);
+    }
     while ((scheme_end = strstr(text, "://")) != NULL) {
         const char *authority = scheme_end + strlen("://");
-        const char *user_end = memrchr(authority, '@', strcspn(authority, "/"));
+        const char *user_end = nm_url_find_user_end(authority);
 
         nm_buf_put(out, text, (size_t)(authority - text));
         nm_buf_puts(out, user_end ? "<redacted>" : "");

@@ -86,6 +86,34 @@ const char *nm_url_read_scheme(struct nm_arena *arena, const char *url,
     return has_scheme ? nm_arena_strn(arena, url, length) : "";
 }
 
+/* A password can contain "/" by mistake, and then looks like a port that is no number. */
+const char *nm_url_find_user_end(const char *text)
+{
+    size_t length = strcspn(text, "/ \n");
+    const char *colon = *text == '[' ? NULL : memchr(text, ':', length);
+    const char *end = memrchr(text, '@', length);
+
+    if (end || !colon || colon + 1 + strspn(colon + 1, "0123456789") == text + length)
+        return end;
+    return memrchr(text, '@', strcspn(text, " \n"));
+}
+
+void nm_url_hide_users(char *message, size_t size)
+{
+    bool is_cut = strlen(message) + 1 >= size;
+
+    for (char *user = message; (user = strstr(user, "://")) != NULL;) {
+        size_t length = strcspn(user += strlen("://"), "/ \n");
+        const char *end =
+            is_cut && !user[length] ? user + length : nm_url_find_user_end(user);
+
+        if (end && end > user) {
+            *user = '*';
+            memmove(user + 1, end, strlen(end) + 1);
+        }
+    }
+}
+
 const char *nm_url_hide_credentials(struct nm_arena *arena, const char *url)
 {
     char *address = nm_arena_strn(arena, url, strcspn(url, "?"));

@@ -31,6 +31,12 @@ const char *nm_url_read_scheme(struct nm_arena *arena, const char *url,
 /* Returns a URL for messages: its user, password and query become "[redacted]". The URL
  * can lack a scheme. */
 const char *nm_url_hide_credentials(struct nm_arena *arena, const char *url);
+/* Returns the "@" after the user and the password at the start of `text`, or NULL. */
+const char *nm_url_find_user_end(const char *text);
+/* Hides the user and the password of each URL in a message, which has `size` bytes of
+ * space. A message that fills this space can be cut, so it also loses a host at its end.
+ */
+void nm_url_hide_users(char *message, size_t size);
 
 /* Returns true if the text can be the target of a request line: it has no spaces and no
  * control characters. */

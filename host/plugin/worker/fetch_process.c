@@ -27,6 +27,7 @@
 #include "base/destination.h"
 #include "base/mounts.h"
 #include "base/text/strings.h"
+#include "base/text/url.h"
 #include "executor/executor.h"
 #include "plugin/kinds/fetch.h"
 #include "plugin/plugin.h"
@@ -91,6 +92,7 @@ static void child_log(const void *ref, int severity, const char *format, ...)
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
+    nm_url_hide_users(text, sizeof text);
     if (severity != NOMAD_DEBUG)
         dprintf(STDERR_FILENO, "%s\n", text);
 }

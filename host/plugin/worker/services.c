@@ -7,9 +7,11 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/text/url.h"
 #include "plugin/worker/worker.h"
 
 /* ---- reason and deadline of each thread's current call ---------------------------- */
+/* Jobs can read it, so it never has the password of a URL in the settings. */
 static thread_local char reason[1024];
 static thread_local int64_t until_ns;
 
@@ -31,6 +33,7 @@ void reason_clear(void)
 int reason_set(int code, const char *what)
 {
     snprintf(reason, sizeof reason, "%s", nm_s(what));
+    nm_url_hide_users(reason, sizeof reason);
     return code;
 }
 
@@ -47,6 +50,7 @@ static int service_fail(const void *ref, int code, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(reason, sizeof reason, fmt, ap);
     va_end(ap);
+    nm_url_hide_users(reason, sizeof reason);
     return code;
 }
 
@@ -110,6 +114,7 @@ static void service_log(const void *ref, int severity, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(text, sizeof text, fmt, ap);
     va_end(ap);
+    nm_url_hide_users(text, sizeof text);
     if (ref_get_task(ref))
         line.task = ref_get_task(ref)->id;
     services_limit_rate(worker_of(ref));

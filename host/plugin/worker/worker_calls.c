@@ -2,6 +2,7 @@
 /* Calls to the plugin: each request of the agent becomes a struct worker_job on a strand.
  * The reader thread creates the job, the strand runs it, and the job sends exactly one
  * response. */
+#include "base/text/url.h"
 #include "base/clock.h"
 #include "base/request_limits.h"
 #include "nomad/external.h"
@@ -317,12 +318,22 @@ struct fingerprint_result {
     struct pw_fingerprint m;
 };
 
+/* Jobs can read the attributes and the health of a node. */
+static const char *fingerprint_copy_text(struct fingerprint_result *result,
+                                         const char *text)
+{
+    char *copy = nm_arena_str(result->arena, nm_s(text));
+
+    nm_url_hide_users(copy, SIZE_MAX);
+    return copy;
+}
+
 static void fingerprint_set_attribute(void *ref, const char *key, const char *value)
 {
     struct fingerprint_result *result = ref;
 
     nm_map_set(result->arena, &result->m.attrs, nm_arena_str(result->arena, key),
-               nm_arena_str(result->arena, nm_s(value)));
+               fingerprint_copy_text(result, value));
 }
 
 static void fingerprint_set_health(void *ref, int health, const char *description)
@@ -330,7 +341,7 @@ static void fingerprint_set_health(void *ref, int health, const char *descriptio
     struct fingerprint_result *result = ref;
 
     result->m.health = health;
-    result->m.description = nm_arena_str(result->arena, nm_s(description));
+    result->m.description = fingerprint_copy_text(result, description);
 }
 
 void job_fingerprint(struct worker_job *job,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Performs HTTP requests for plugins, with one libcurl handle for each request, on the
  * calling thread. */
+#include <ctype.h>
 #include <curl/curl.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -78,7 +79,8 @@ static size_t http_on_header(char *p, size_t size, size_t n, void *arg)
     key = nm_arena_strn(call->arena, p, name);
     for (char *k = key; *k; k++)
         *k = (char)(*k >= 'A' && *k <= 'Z' ? *k + 32 : *k);
-    for (val = p + name + 1; val < p + len && (*val == ' ' || *val == '\t'); val++)
+    for (val = p + name + 1; val < p + len && isspace((uint8_t)*val);
+         val++) /* as libcurl does */
         ;
     while (p + len > val && strchr("\r\n \t", p[len - 1]))
         len--;

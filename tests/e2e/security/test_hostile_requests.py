@@ -62,7 +62,7 @@ def site_start(address, folder='/nonexistent', tls=None):
             requests.append(f'{self.path}\n{self.headers}')
             if '/to/' in self.path:
                 self.send_response(302)
-                self.send_header('Location', 'http://' + self.path.split('/to/')[1])
+                self.send_header('Location', '\v' * ('/spaced/' in self.path) + 'http://' + self.path.split('/to/')[1])
                 self.end_headers()
             else:
                 self.path = '/' + self.path.removeprefix('http://').split('/', 1)[1]
@@ -419,6 +419,7 @@ def test_headers_do_not_leave_tls():
     secure = f'https://{NODE_IP}:8443'
     tasks_check(agent, 'redirect', [
         (download(f'{secure}/to/{SITE}/file', GetterInsecure=True, GetterHeaders={'Private-Token': 'hidden'}), 'from https to http'),
+        (download(f'{secure}/spaced/to/{SITE}/file', GetterInsecure=True, GetterHeaders={'Private-Token': 'hidden'}), 'from https to http'),
         (download(f'{secure}/file', GetterInsecure=True, GetterHeaders={'Private-Token': 'hidden'}), None),
         (download(f'{secure}/to/{SITE}/file', GetterInsecure=True), None),
         (download(f'http://{SITE}/to/{SITE}/file', GetterHeaders={'Accept': 'text/plain'}), None)])
@@ -459,6 +460,35 @@ def test_credentials_stay_with_listed_hosts_and_namespaces():
     fail_unless(len(stolen) == 1 and 'Credential=JOB/' in stolen[0] and 'NODE' not in stolen[0], f'the attacker has received {stolen}')
     tasks_check(agent, 'listed', [(members, None) for members in regular])
     check_contains(''.join(stored), 'Credential=NODE/', 'Bearer ')
+
+
+def test_jobs_do_not_learn_passwords_in_urls():
+    """The settings of git and several addresses contain passwords. A long source moves the start of the URL out of git's last output."""
+    secure = f'https://{NODE_IP}:8443'
+    variables = {'GIT_CONFIG_COUNT': '1', 'GIT_CONFIG_KEY_0': f'url.https://me:NODE-PASSWORD@{NODE_IP}:8443/.insteadOf',
+                 'GIT_CONFIG_VALUE_0': f'{secure}/', 'GIT_SSL_NO_VERIFY': '1'}
+    agent = agent_create(f'client {{\n artifact {{\n set_environment_variables = "{",".join(variables)}"\n}}\n}}\n'
+                         f'plugin "fetch-git" {{\n config {{\n namespaces = ["default"]\n endpoints = ["{secure}"]\n}}\n}}\n'
+                         f'consul {{\n address = "http://me:NODE-PASSWORD@{SITE}"\n}}\n'
+                         f'plugin "docker" {{\n config {{\n endpoint = "tcp://me:NODE-PASSWORD@{SITE}"\n}}\n}}\n'
+                         f'vault {{\n enabled = true\n address = "http://me:NODE-PASSWORD@{SITE}"\n'
+                         ' default_identity {\n aud = ["vault.io"]\n ttl = "1h"\n}\n}\n')
+    agent.env.update(variables)
+    files = agent.tls_create('client', agent.dir / 'site-tls')
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(files['cert_file'], files['key_file'])
+    site_start(f'{NODE_IP}:8443', agent.dir, tls)
+    repository_create(agent.dir / 'inner')
+    commit = subprocess.check_output(['git', 'rev-parse', 'HEAD'], cwd=agent.dir / 'inner', text=True).strip()
+    repository_create(agent.dir / 'outer', '../../inner/.git', commit)
+    agent.start()
+    search = {'Config': {'command': '/bin/sh', 'args': ['-c', 'test -e local/s/file && ! grep -r "NODE.PASSWORD" local']}}
+    tasks_check(agent, 'git', [({**download(f'git::{secure}/outer/.git'), **search}, None), (download(f'git::{secure}/missing'), 'not found'),
+                               *((download(f'git::{secure}/{"a" * length}%0a'), 'output is hidden') for length in range(940, 980, 10))])
+    agent.until(lambda: f'http://*@{SITE}' in agent.log.read_text(), 'the failure of Vault in the log')
+    job_submit(agent, 'key', shell('true'), task='template {\n destination = "local/a"\n data = "{{ key \\"a\\" }}"\n}')
+    agent.until(lambda: 'dial tcp' in json.dumps(agent.allocs('key')), 'the failure of Consul in an event')
+    assert 'NODE-PASSWORD' not in json.dumps([agent.get('/v1/allocations'), agent.get(f'/v1/node/{agent.get("/v1/nodes")[0]["ID"]}')]) + agent.log.read_text()
 
 
 def test_git_verifies_ssh_servers():

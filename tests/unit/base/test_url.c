@@ -68,12 +68,35 @@ static void line_breaks_in_requests_are_rejected(void **state)
     assert_false(nm_http_is_value("x\n"));
 }
 
+static void messages_lose_the_users_of_urls(void **)
+{
+    static const char *const rows[][2] = {
+        { "GET http://me:p@ss@h:1/a@b: failed", "GET http://*@h:1/a@b: failed" },
+        { "https://token@a and ssh://git@b", "https://*@a and ssh://*@b" },
+        { "http://h:1 for me@example.org, http://@h",
+          "http://h:1 for me@example.org, http://@h" },
+        { "http://me:a/b@h/ http://[::1]/a@b", "http://*@h/ http://[::1]/a@b" },
+        { "at http://h:1", "at http://h:1" },
+        { "a text that fills all the space at http://me:password@h",
+          "a text that fills all the space at http://*" },
+    };
+
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        char message[50] = "";
+
+        memcpy(message, rows[i][0], NM_MIN(strlen(rows[i][0]), sizeof message - 1));
+        nm_url_hide_users(message, sizeof message);
+        assert_string_equal(message, rows[i][1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(parts_and_paths_are_escaped),
         cmocka_unit_test(values_of_a_query_are_escaped),
         cmocka_unit_test(escapes_are_decoded),
+        cmocka_unit_test(messages_lose_the_users_of_urls),
         cmocka_unit_test(line_breaks_in_requests_are_rejected),
     };
 
