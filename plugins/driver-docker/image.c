@@ -257,7 +257,7 @@ void images_collect(struct nomad_instance *in)
 struct docker_reference {
     char repo[512], tag[256]; /* tag: the tag, or a digest including "sha256:" */
     char name[512 + 256 + 2]; /* repo with tag or digest */
-    char registry[256];       /* "": Docker Hub */
+    char registry[512];       /* "": Docker Hub */
 };
 
 static int reference_parse(const char *image, struct docker_reference *reference)
@@ -266,6 +266,7 @@ static int reference_parse(const char *image, struct docker_reference *reference
     const char *slash = strchr(name, '/'), *at = strchr(name, '@');
     const char *colon = strrchr(name, ':');
     size_t n = strlen(name);
+    char *registry;
 
     memset(reference, 0, sizeof *reference);
     if (n >= sizeof reference->repo || !n)
@@ -282,11 +283,11 @@ static int reference_parse(const char *image, struct docker_reference *reference
     snprintf(reference->repo, sizeof reference->repo, "%.*s", (int)n, name);
     snprintf(reference->name, sizeof reference->name, "%s%c%s", reference->repo,
              strchr(reference->tag, ':') ? '@' : ':', reference->tag);
-    /* The Engine must select the same registry, because it sends the password there. */
-    if (slash && (name + strcspn(name, ".:ABCDEFGHIJKLMNOPQRSTUVWXYZ") < slash ||
-                  !strncmp(name, "localhost/", 10)))
-        snprintf(reference->registry, sizeof reference->registry, "%.*s",
-                 (int)(slash - name), name);
+    /* Passwords must go to the registry that rights_check_pull() checks. */
+    registry = image_copy_registry(reference->repo);
+    if (registry)
+        snprintf(reference->registry, sizeof reference->registry, "%s", registry);
+    free(registry);
     if (!strcmp(reference->registry, "docker.io") ||
         !strcmp(reference->registry, "index.docker.io"))
         *reference->registry = '\0';
@@ -790,6 +791,11 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     if (!*ref.tag) /* The Engine would pull all tags of the repository. */
         return nomad_fail(task, -EINVAL,
                           "the image \"%s\" has an empty tag; write registry/name:tag",
+                          config->image);
+    if (strchr(ref.tag, '/')) /* Requests have the name in their path. */
+        return nomad_fail(task, -EINVAL,
+                          "the digest of the image \"%s\" is not valid; write "
+                          "registry/name@sha256:DIGEST",
                           config->image);
     slash = strrchr(ref.repo, '/');
     /* The Engine would pull the image under another name than the recorded one. */

@@ -6,13 +6,20 @@
  * the libraries of devices. read_only.c cannot give them a source, so this check compares
  * the kernel's table with the configuration. It identifies a mount by what it shows, and
  * never by its target, because a job controls the paths in its container. The table can
- * omit mounts, so each protected one must have a row. */
+ * omit mounts, so each protected one must have a row.
+ *
+ * Podman also mounts writable files of its own, such as /etc/hostname. They are in the
+ * node's /run, which a task could fill, so they become read-only before the check. */
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <linux/openat2.h>
+#include <sched.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/mount_table.h"
+#include "base/mounts.h"
 #include "base/text/strings.h"
 #include "launcher/connector/supervisor.h"
 #include "launcher/serve.h"
@@ -29,6 +36,7 @@ struct bind_source {
     const char *path; /* without links */
     uint64_t mount_id;
     bool is_read_only;
+    bool is_of_engine; /* The engine has created it for a container. */
 };
 
 /* A file or folder of the node, as the mount table identifies it. */
@@ -66,8 +74,12 @@ static int source_resolve(int root, const struct nm_value *mount, struct nm_aren
         statx(file, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &status) < 0)
         return -errno;
     host_path_read_current(file, path);
-    *ret = (struct bind_source){ nm_arena_str(arena, path), status.stx_mnt_id,
-                                 mount_has_option(mount, "ro") };
+    *ret = (struct bind_source){ .path = nm_arena_str(arena, path),
+                                 .mount_id = status.stx_mnt_id };
+    /* /dev/shm is in the same folder, but is a file system with its own limit. */
+    ret->is_of_engine = !(status.stx_attributes & STATX_ATTR_MOUNT_ROOT) &&
+                        fnmatch("*-containers/*/userdata/*", path, 0) == 0;
+    ret->is_read_only = ret->is_of_engine || mount_has_option(mount, "ro");
     return *path ? 0 : -ENAMETOOLONG;
 }
 
@@ -193,9 +205,9 @@ static bool row_is_of_kernel(const struct nm_mount_row *row)
     return nm_is_one_of(row->type, types, NM_COUNT(types));
 }
 
-/* Opens the mount table of the container's first process. */
-static struct nm_mount_table
-container_open_table(const struct container_supervisor *supervisor)
+/* Returns the path of a file in /proc for the container's first process. */
+static const char *container_format_path(const struct container_supervisor *supervisor,
+                                         const char *name)
 {
     char text[32];
     int pid = file_read(supervisor->process, supervisor->pid_path, text, sizeof text) > 0
@@ -203,9 +215,68 @@ container_open_table(const struct container_supervisor *supervisor)
                   : 0;
 
     /* The number belongs to the supervisor's namespace of process IDs. */
-    return nm_mount_table_open_at(
-        supervisor->process,
-        nm_arena_printf(supervisor->arena, "root/proc/%d/mountinfo", pid));
+    return nm_arena_printf(supervisor->arena, "root/proc/%d/%s", pid, name);
+}
+
+static struct nm_mount_table
+container_open_table(const struct container_supervisor *supervisor)
+{
+    return nm_mount_table_open_at(supervisor->process,
+                                  container_format_path(supervisor, "mountinfo"));
+}
+
+static bool row_shows_engine_file(const struct nm_mount_row *row,
+                                  const struct mounted_file *files)
+{
+    for (const struct mounted_file *file = files; file; file = file->next)
+        if (file->source && file->source->is_of_engine && row_shows_file(row, file))
+            return true;
+    return false;
+}
+
+/* Enters the mount namespace of the container, and makes the engine's files read-only. */
+static void container_enter_and_protect(const struct container_supervisor *supervisor,
+                                        const struct mounted_file *files)
+{
+    _cleanup_(nm_mount_table_done) struct nm_mount_table table =
+        container_open_table(supervisor);
+    _cleanup_close_ int root =
+        folder_open(supervisor->process, container_format_path(supervisor, "root"));
+    _cleanup_close_ int namespace =
+        openat(supervisor->process, container_format_path(supervisor, "ns/mnt"),
+               O_RDONLY | O_CLOEXEC);
+    struct open_how how = { .flags = O_PATH | O_CLOEXEC,
+                            .resolve = RESOLVE_IN_ROOT | RESOLVE_NO_SYMLINKS };
+    struct mount_attr read_only = { .attr_set = MOUNT_ATTR_RDONLY };
+
+    if (setns(namespace, CLONE_NEWNS) < 0)
+        return;
+    for (struct nm_mount_row row; nm_mount_table_next(&table, &row);) {
+        _cleanup_close_ int mount = -1;
+        struct statx status;
+
+        if (row.is_read_only || !row_shows_engine_file(&row, files))
+            continue;
+        mount = (int)syscall(SYS_openat2, root, row.point, &how, sizeof how);
+        if (statx(mount, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_MNT_ID, &status) ==
+                0 &&
+            status.stx_mnt_id == row.id)
+            (void)mount_setattr(mount, "", AT_EMPTY_PATH, &read_only, sizeof read_only);
+    }
+}
+
+/* Reports no failure: container_check_table() finds each mount that stays writable. */
+static void container_protect_engine_files(const struct container_supervisor *supervisor,
+                                           const struct mounted_file *files)
+{
+    pid_t child = fork();
+
+    if (child == 0) {
+        container_enter_and_protect(supervisor, files);
+        _exit(0);
+    }
+    if (child > 0)
+        (void)waitpid(child, NULL, 0);
 }
 
 static int container_check_table(const struct container_supervisor *supervisor,
@@ -253,6 +324,7 @@ static int supervisor_check_mounts(const struct container_supervisor *supervisor
         return nm_fail(request->error, -EIO,
                        "cannot examine the sources of container %s: %s",
                        request->container, nm_code_text(code));
+    container_protect_engine_files(supervisor, files);
     return container_check_table(supervisor, files, request->error);
 }
 

@@ -282,8 +282,7 @@ bool image_can_be_pulled(bool hardened, const char *name)
     return !hardened || !(is_loopback_address || text_has_prefix(name, "localhost/"));
 }
 
-/* Returns the registry in the name of an image, which the caller frees, or NULL. */
-static char *image_copy_registry(const char *name)
+char *image_copy_registry(const char *name)
 {
     size_t length = strcspn(name, "/");
     char *registry;
@@ -320,6 +319,17 @@ static bool registry_is_hosted(const char *registry)
     return registry_is_ecr(registry);
 }
 
+/* Returns true for a host with an optional port. Credential helpers insert the registry
+ * into a URL, where other characters would select another host than a pattern allows. */
+static bool registry_is_valid(const char *registry)
+{
+    const char *rest = registry + strspn(registry, LETTERS DIGITS ".-_");
+
+    if (*registry == '[')
+        rest = word_skip(registry + 1, DIGITS "abcdefABCDEF:", ']');
+    return rest && (!*rest || (*rest == ':' && word_skip(rest + 1, DIGITS, '\0')));
+}
+
 static int registry_check(struct nomad_task *task, bool hardened,
                           const nomad_strings *allowed, const char *image)
 {
@@ -339,6 +349,10 @@ static int registry_check(struct nomad_task *task, bool hardened,
                           "registries of your jobs, in allow_registries of the agent's "
                           "plugin \"%s\"",
                           registry, nomad_plugin.name);
+    else if (!registry_is_valid(registry))
+        code = nomad_fail(
+            task, -EINVAL,
+            "the registry \"%s\" is not a valid name of a host: correct image", registry);
     free(named);
     return code;
 }

@@ -107,6 +107,9 @@ int rights_check_archive(struct nomad_task *task, bool hardened,
 /* Returns false for the names of images that were built or loaded on the node. A task
  * can serve their registry, and so replace the images of other jobs. */
 bool image_can_be_pulled(bool hardened, const char *name);
+/* Returns the registry that the engine selects for the name of an image, or NULL if the
+ * name has none. The caller frees it. */
+char *image_copy_registry(const char *name);
 /* Refuses the pull of such an image, and from a registry that is not in `registries`. If
  * this list is not set, a hardened driver allows only those of registries.tbl.h. */
 int rights_check_pull(struct nomad_task *task, bool hardened,

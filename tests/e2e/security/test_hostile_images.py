@@ -495,6 +495,18 @@ def test_login_of_operator_allows_registry():
     check_contains(node.run(Registry().add_image('app')), 'allow_registries')
 
 
+def test_credential_helper_gets_only_allowed_hosts():
+    """A helper can insert the registry into a URL, and send a token of the node there."""
+    helper, asked = pathlib.Path('/usr/bin/docker-credential-recording'), pathlib.Path('/tmp/asked')
+    helper.write_text(f'#!/bin/sh\n{{ cat; echo; }} >>{asked}\nexit 1\n')
+    helper.chmod(0o755)
+    node = Node('docker', 'namespaces = ["default"]\n auth {\n helper = "recording"\n}', registries=['docker.io', '*.good.test'])
+    for number, image in enumerate(['a.good.test/app', 'x@evil.test/app', 'evil.test#.good.test/app', 'evil.test?.good.test/app', 'evil.test:.good.test/app']):
+        job_submit(node.agent, f'job-{number}', f'image = "{image}"\n force_pull = true', driver='docker', options=['-allow-invalid-tasks'])
+        job_events(node.agent, f'job-{number}')
+    assert 'a.good.test' in asked.read_text() and 'evil' not in asked.read_text()
+
+
 def test_file_of_docker_login():
     """Follows "Private registries" in docs/guide/jobs/drivers.md. Each name of Docker Hub gets its login."""
     hub, registry, logins = Registry(is_private=True), Registry(is_private=True), pathlib.Path('/etc/nomad/docker/config.json')
@@ -1107,6 +1119,15 @@ def test_untrusted_job_cannot_write_the_hosts_file_of_docker():
         config = f'image = "{image}"\n extra_hosts = ["db:10.0.0.1"]\n {mounts}\n' + shell(f'busybox grep -q db /etc/hosts && {script}')
         job_submit(agent, name, config, driver='docker', namespace=namespace, task=own_file)
         check_contains(job_events(agent, name, namespace), SUCCESS)
+
+
+def test_untrusted_job_cannot_write_the_files_of_podman():
+    """They are in the node's /run, which all drivers need."""
+    node, image = Node('podman'), Registry().add_image('plain')
+    node.agent.cli('namespace', 'apply', 'team')
+    script = 'echo > /dev/shm/a || exit 9; for f in /etc/hostname /etc/hosts /run/.containerenv; do test -e $f && echo >> $f && n=$((n + 1)); done; exit $((n))'
+    check_contains(node.run(image, shell(script), namespace='team'), SUCCESS)
+    check_contains(node.run(image, shell(script)), 'Exit Code: 3')
 
 
 def test_hosts_file_of_docker_has_a_read_only_source():
