@@ -90,8 +90,9 @@ struct http_request {
     /* HTTP/1.0: no chunks, no status 100, and the connection closes unless the client
      * asks otherwise */
     bool is_http10;
-    void *note; /* http_set_note() */
-    int failure_status; /* http_reply_failure_as_ok(), or 0 */
+    void *note;           /* http_set_note() */
+    bool body_is_message; /* http_reply_text(): the body contains no data */
+    int failure_status;   /* http_reply_failure_as_ok(), or 0 */
     /* what waits for http_continue() (hold.c) */
     enum { HELD_NOTHING, HELD_REQUEST, HELD_RESPONSE } held;
     struct nm_buf kept; /* buffered bytes of a held response */

@@ -274,7 +274,10 @@ void answer_send(struct http_request *request, int status, const char *type,
     int outcome = request->failure_status ? request->failure_status : status;
     struct nm_buf out = { 0 };
 
-    response_report(request, outcome, outcome >= 400 && size ? data : NULL, size);
+    /* Other bodies are data, such as the stored variable after a conflict. */
+    response_report(request, outcome,
+                    outcome >= 400 && size && request->body_is_message ? data : NULL,
+                    size);
     if (!request->conn) {
         response_end(request);
         return;
@@ -357,6 +360,7 @@ void http_reply_gzip(struct http_request *request, const char *type, const void 
 
 void http_reply_text(struct http_request *request, int status, const char *text)
 {
+    request->body_is_message = true;
     http_reply(request, status, "text/plain; charset=utf-8", text, strlen(text));
 }
 

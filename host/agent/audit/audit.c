@@ -79,9 +79,9 @@ struct audit_record {
     struct audit_event event;
     const char *path; /* what filters match: the HTTP path, or the name of the method */
     const char *token;
-    const char *budget_name;     /* [A5]; NULL: no limit, or a stranger */
-    const char *member_name;     /* [A6]; NULL: the request uses no reserve */
-    bool token_is_valid;         /* the token can be redacted */
+    const char *budget_name; /* [A5]; NULL: no limit, or a stranger */
+    const char *member_name; /* [A6]; NULL: the request uses no reserve */
+    bool token_is_valid;     /* the token can be redacted */
     enum { LOOKUP_FIRST, LOOKUP_AWAITS_LEADER, LOOKUP_REPEATED } lookup; /* [A4] */
     bool ignores_nodes;          /* calls of nodes for themselves are not recorded */
     bool creates_token;          /* [A3] */
@@ -639,7 +639,9 @@ static bool call_is_of_user(const struct rpc_observed *call)
         return false;
     if (method->id == RPC_service_get || method->id == RPC_status_history)
         return false;
-    return method->id != RPC_region_differences || !*call->peer.region;
+    /* Other regions poll for differences, but also forward the calls of their users. */
+    return method->id != RPC_region_differences || !*call->peer.region ||
+           !nm_streq(nm_s(call->peer.origin), call->peer.address);
 }
 
 /* Returns the text that filters match. Clients check every kind of right with ACL.Allows,

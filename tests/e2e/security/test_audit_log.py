@@ -14,6 +14,7 @@ import urllib.request
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless, wait_until
+from lib.installed import regions_start
 from lib.oidc import Key
 from lib.wire_node import Session
 
@@ -565,3 +566,22 @@ def test_restarted_follower_names_the_user(user):
     users = [event['auth'] for event in events_read(follower.data / 'audit/audit.log')
              if '?early' in event['request']['endpoint'] and event.get('response', {}).get('status_code') == 200]
     assert len(users) == 3 and 'unknown' not in str(users).lower(), users
+
+
+def test_conflict_records_no_variable():
+    """The answer to a conflict contains the stored variable."""
+    agent = Agent(config='audit { enabled = true }', jobs=False).start(node=False)
+    agent.cli('var', 'put', 'db', f'password={SECRET_VALUE}')
+    agent.cli('var', 'put', 'db', 'password=new', code=1)
+    agent.cli('var', 'purge', '-check-index=1', 'db', code=1)
+    log = (agent.data / 'audit/audit.log').read_text()
+    assert log.count('"status_code":409') == 2 and SECRET_VALUE not in log
+
+
+def test_differences_are_recorded_only_for_users():
+    """The answer contains the global tokens. A user sends the call through another region."""
+    west, east = (server for (server,), _ in regions_start(['west', 'east'], clients=0, server_config='audit { enabled = true }'))
+    token = west.put('/v1/acl/token', {'Name': 'Mallory', 'Type': 'management'})
+    Session(east, lambda *_: {}).call('Region.Differences', {'Region': 'west', 'AuthToken': token['SecretID'], 'Kind': 'tokens', 'Compare': True})
+    events = [event for event in events_read(west.data / 'audit/audit.log') if 'Region.Differences' in json.dumps(event)]
+    check_equal({event['auth']['name'] for event in events}, {'Mallory'})
